@@ -32,7 +32,7 @@ pub(super) struct FileMemory {
     path: PathBuf,
     pub(super) filesystem: Filesystem,
     // A tokio mutex, so that at most one thread per fence waits for other processes. Lock order:
-    // the gate of the name, this, the lock of the file, then `FileLock::locked`.
+    // the gate of the name, this, the lock of the file, then `FileLock::file`.
     state: Arc<Mutex<State>>,
 }
 

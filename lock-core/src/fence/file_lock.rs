@@ -3,15 +3,17 @@
 use std::fs::{File, TryLockError};
 use std::io::ErrorKind as Io;
 use std::path::Path;
+use std::sync::Mutex;
 
 use super::file_error::{OpenError, io_error, missing};
 use super::path::{check_alone, is_same, metadata};
+use crate::sync::locked;
 use crate::words::Result;
 
 /// The lock of the file, held while this handle has passes: it ends when the last pass is dropped.
 pub(super) struct FileLock {
     // The locked file. It is replaced when the fence is rewritten to a new file.
-    pub(super) locked: std::sync::Mutex<File>,
+    pub(super) file: Mutex<File>,
 }
 
 impl FileLock {
@@ -34,8 +36,26 @@ impl FileLock {
             let found = metadata(path)?;
             if is_same(&found, &file.metadata().map_err(|error| io_error("locked", path, error))?) {
                 check_alone(path, &found)?;
-                return Ok(Some(FileLock { locked: std::sync::Mutex::new(file) }));
+                return Ok(Some(FileLock { file: Mutex::new(file) }));
             }
         }
     }
+
+    /// Goes on with the lock of the file that has replaced the old one.
+    pub(super) fn move_to(&self, replacement: File) {
+        unlock(&std::mem::replace(&mut *locked(&self.file), replacement));
+    }
+}
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        unlock(&locked(&self.file));
+    }
+}
+
+/// Closing the file is not enough: a process that this one is starting has a copy of it, and with
+/// it the lock, until its own program runs.
+fn unlock(file: &File) {
+    // If that fails, closing it unlocks it.
+    let _ = file.unlock();
 }

@@ -10,7 +10,6 @@ use super::file_lock::FileLock;
 use super::format::{HEADER, KIND, check_version, corrupt, line, parse};
 use super::highest::{HighestTokens, Record};
 use super::path::{beside, check_alone, fresh_file, is_same, metadata, sync_directory};
-use crate::sync::locked;
 use crate::words::{Error, Result};
 
 /// The records read so far, and the position where they end.
@@ -91,7 +90,7 @@ impl Journal {
         let lock = File::open(&fresh).map_err(failed)?;
         lock.try_lock().map_err(|error| failed(error.into()))?;
         fs::rename(&fresh, path).map_err(failed)?;
-        *locked(&file_lock.locked) = lock;
+        file_lock.move_to(lock);
         sync_directory(path).map_err(failed)?;
         Ok(Journal { file, is_writable: true, tokens: tokens.clone(), end: text.len() as u64, lines, clean: true })
     }
