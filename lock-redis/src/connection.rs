@@ -17,7 +17,7 @@ pub(crate) struct Connection {
     /// The server that was reached; sentinels may name another one later.
     pub(crate) endpoint: Endpoint,
     pub(crate) subscriptions: Arc<Subscriptions>,
-    /// The server's retention, and when it was read.
+    /// The server's retention, and when it was read; not set if it has none.
     retention: OnceLock<(Retention, Instant)>,
 }
 

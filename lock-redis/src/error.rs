@@ -175,7 +175,7 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
             None if error.kind() == redis::ErrorKind::InvalidClientConfig => {
                 (ErrorKind::InvalidConfig, "its certificates or address cannot be used".to_owned())
             }
-            None if error.is_connection_dropped() => {
+            None if error.is_connection_dropped() && !error.is_connection_refusal() => {
                 let text =
                     format!("it ended the connection: {error}; is it a Redis without TLS? With TLS write rediss:");
                 (ErrorKind::Unavailable, text)
@@ -265,6 +265,13 @@ mod tests {
             assert_eq!(error.kind(), kind, "{words}: {error}");
             assert!(!error.may_have_taken_effect(), "{words}");
         }
+    }
+
+    #[test]
+    fn a_server_that_is_not_there_is_not_said_to_want_tls() {
+        let text = |kind: std::io::ErrorKind| classify_connect("redis", &std::io::Error::from(kind).into()).to_string();
+        assert_eq!(text(std::io::ErrorKind::ConnectionRefused), "redis: it cannot be reached: connection refused");
+        assert!(text(std::io::ErrorKind::ConnectionReset).contains("is it a Redis without TLS?"));
     }
 
     #[test]

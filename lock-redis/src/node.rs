@@ -149,9 +149,10 @@ impl Node {
         if let Some(text) = server.topology_mismatch(&self.connector) {
             return Err(Error::invalid_config(text));
         }
-        let retention = server.retention();
         // A connection of the program is made again unnoticed: then what was remembered since is unknown.
-        if !matches!(connection.endpoint, Endpoint::Own) || retention == Retention::Complete {
+        let is_known =
+            |retention: &Retention| !matches!(connection.endpoint, Endpoint::Own) || *retention == Retention::Complete;
+        if let Some(retention) = server.retention().filter(is_known) {
             connection.set_retention(retention);
         }
         for (script, hash) in Script::AT_CONNECT.into_iter().zip(loaded) {

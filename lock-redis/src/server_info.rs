@@ -88,18 +88,18 @@ impl ServerInfo {
         server
     }
 
-    /// Retention that was certain when the server was asked: none if it says nothing of itself, or
-    /// may evict locks at any time.
-    pub(crate) fn retention(&self) -> Retention {
+    /// Retention that was certain when the server was asked; `None` if it says nothing of itself, or
+    /// may evict locks at any time: then it has none later either.
+    pub(crate) fn retention(&self) -> Option<Retention> {
         const CRASH_AND_POWER_LOSS: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss]);
         if self.evicts() != Some(false) {
-            return Retention::Since(Duration::ZERO);
+            return None;
         }
         if self.durability().contains(CRASH_AND_POWER_LOSS) {
-            return Retention::Complete;
+            return Some(Retention::Complete);
         }
         // The uptime is in whole seconds, of which the first and the last may be partial.
-        Retention::Since(self.uptime.unwrap_or_default().saturating_sub(Duration::from_secs(2)))
+        Some(Retention::Since(self.uptime.unwrap_or_default().saturating_sub(Duration::from_secs(2))))
     }
 
     /// The reason for which the server does not fit the configured topology, if it reports another
@@ -173,15 +173,15 @@ pub(crate) mod tests {
 
     #[test]
     fn a_server_remembers_everything_if_it_keeps_every_write_and_else_for_as_long_as_it_has_run() {
-        assert_eq!(server("always", Some(0), "noeviction").retention(), Retention::Complete);
+        assert_eq!(server("always", Some(0), "noeviction").retention(), Some(Retention::Complete));
         for weaker in ["everysec", "no", ""] {
             let since = Retention::Since(Duration::from_secs(98));
-            assert_eq!(server(weaker, Some(0), "noeviction").retention(), since, "{weaker}");
+            assert_eq!(server(weaker, Some(0), "noeviction").retention(), Some(since), "{weaker}");
         }
-        let nothing = Retention::Since(Duration::ZERO);
-        assert_eq!(server("always", Some(0), "volatile-lru").retention(), nothing);
-        assert_eq!(ServerInfo { uptime: None, ..server("", Some(0), "noeviction") }.retention(), nothing);
-        assert_eq!(ServerInfo::default().retention(), nothing);
+        let since_now = Some(Retention::Since(Duration::ZERO));
+        assert_eq!(ServerInfo { uptime: None, ..server("", Some(0), "noeviction") }.retention(), since_now);
+        assert_eq!(server("always", Some(0), "volatile-lru").retention(), None);
+        assert_eq!(ServerInfo::default().retention(), None);
     }
 
     #[test]

@@ -68,7 +68,7 @@ pub enum Retention {
     /// It has forgotten nothing: every write survives whatever ends the server.
     Complete,
     /// It may have forgotten grants that are older than this: a server that does not persist every
-    /// write, and was started this long ago.
+    /// write, and was started this long ago. Zero if it may forget at any time.
     Since(Duration),
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Claim, ErrorKind, Fence, Guarantees, LockStore, RenewalBatch, RenewalOutcome};
+use lock_core::{Attempt, Claim, ErrorKind, Fence, Guarantees, LockStore, RenewalBatch, RenewalOutcome, Retention};
 use lock_testkit::RedisServer;
 
 use crate::fixture::{LONG, SYNCED, codes, grant, locks, name, open, request, server, warnings};
@@ -129,7 +129,12 @@ async fn a_server_that_keeps_everything_is_for_correctness_and_no_other() {
     }
     let evicting =
         RedisServer::start(&["--maxmemory-policy", "allkeys-lru", "--appendonly", "yes", "--appendfsync", "always"]);
-    assert_eq!(codes(&warnings(&*open(&evicting.url()).await).await), ["maxmemory-policy"]);
+    let store = open(&evicting.url()).await;
+    assert_eq!(codes(&warnings(&store).await), ["maxmemory-policy"]);
+    // It has no vote in a quorum, however long this connection lasts.
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    let Attempt::Granted(lease) = request(&store, &Claim::new(name("job"), LONG)).await else { panic!("it is free") };
+    assert_eq!(lease.retention, Retention::Since(Duration::ZERO));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
