@@ -98,6 +98,11 @@ fn leases_of_a_quorum_whose_members_forget_stay_lawful() {
     check_schedules(|_| Stores::quorum(3).forgetful());
 }
 
+#[test]
+fn leases_of_five_members_that_forget_stay_lawful() {
+    check_schedules(|_| Stores::quorum(5).forgetful());
+}
+
 const READERS_AND_WRITERS: &[Share] = &[Share::Read, Share::Write, Share::Read, Share::Write, Share::Lock];
 
 #[test]

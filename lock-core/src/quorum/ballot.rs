@@ -10,7 +10,6 @@ use crate::words::{Effect, Error, ErrorKind, FencingToken, HeldBy, Realm, Result
 /// The count of one attempt.
 pub(super) struct Ballot {
     rules: Rules,
-    longest_ttl: Duration,
     /// Number of the token that was issued for this claim before.
     issued: Option<u64>,
     granted: Vec<(usize, Lease)>,
@@ -21,9 +20,9 @@ pub(super) struct Ballot {
 }
 
 impl Ballot {
-    pub(super) fn new(rules: Rules, longest_ttl: Duration, issued: Option<u64>) -> Ballot {
+    pub(super) fn new(rules: Rules, issued: Option<u64>) -> Ballot {
         let (granted, voteless, held, silent) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        Ballot { rules, longest_ttl, issued, granted, voteless, held, silent }
+        Ballot { rules, issued, granted, voteless, held, silent }
     }
 
     /// Counts the answer of one member. Returns the realm of a member that has no place in the
@@ -39,7 +38,7 @@ impl Ballot {
                     self.voteless.push(at);
                     let text = format!("member {} has no vote: {why}", at + 1);
                     self.silent.push(Error::refused(ErrorKind::Unavailable, text));
-                    return self.stranger(&lease).cloned();
+                    return self.rules.stranger(&lease).cloned();
                 }
             },
         }
@@ -47,36 +46,18 @@ impl Ballot {
     }
 
     fn why_no_vote(&self, lease: &Lease) -> Option<&'static str> {
-        // "An instance that restarted makes itself unavailable for a bit more than the maximum
-        // TTL."
-        match lease.retention {
-            Retention::Since(time) if time < self.longest_ttl => {
-                return Some("it was restarted less than the longest TTL ago, and may have forgotten leases");
-            }
-            Retention::Since(_) | Retention::Complete => {}
+        match self.rules.vote_in(lease) {
+            Err(why) => Some(why),
+            Ok(Duration::ZERO) => self.is_twin(lease).then_some("it is the same store as another member"),
+            Ok(_) => Some("it was restarted less than the longest TTL ago, and may have forgotten leases"),
         }
-        if lease.session.is_some() {
-            return Some("its lease is carried by a session");
-        }
-        self.why_no_place(lease)
     }
 
-    /// The realm of a lease whose member has no place in the quorum.
-    fn stranger<'l>(&self, lease: &'l Lease) -> Option<&'l Realm> {
-        let roll = self.rules.membership.roll.as_ref()?;
-        lease.token.as_ref().map(FencingToken::realm).filter(|realm| !roll.has(realm))
-    }
-
-    /// A place belongs to the data, which the realm of a token identifies: a member that lost its
-    /// data, or was exchanged, does not know the tokens that were issued before.
-    fn why_no_place(&self, lease: &Lease) -> Option<&'static str> {
-        self.rules.membership.roll.as_ref()?;
-        let Some(realm) = lease.token.as_ref().map(FencingToken::realm) else { return Some("it gave no token") };
-        if self.stranger(lease).is_some() {
-            return Some("its data are not those that have a place in the quorum");
-        }
-        let voted = |(_, lease): &(usize, Lease)| lease.token.as_ref().map(FencingToken::realm) == Some(realm);
-        self.granted.iter().any(voted).then_some("it is the same store as another member")
+    /// True if a member with the same data has voted.
+    fn is_twin(&self, lease: &Lease) -> bool {
+        let realm = |lease: &Lease| lease.token.as_ref().map(|token| token.realm().clone());
+        let voted = |(_, other): &(usize, Lease)| realm(other) == realm(lease);
+        self.rules.membership.roll.is_some() && self.granted.iter().any(voted)
     }
 
     fn outstanding(&self) -> usize {

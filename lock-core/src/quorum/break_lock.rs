@@ -35,7 +35,14 @@ impl Quorum {
         // with it, and so has a greater token.
         let mut used: Vec<_> = evicted.iter().filter_map(|broken| rules.number(broken.token.as_ref()?)).collect();
         used.sort_unstable_by(|a, b| b.cmp(a));
-        let before = by.token.as_ref().or(seen.token.as_ref()).map_or(0, |token| token.number());
+        let known = by.token.as_ref().or(seen.token.as_ref()).map(|token| token.number());
+        // If no majority shows the holder's token: a majority has acknowledged it, and of those at
+        // least so many were evicted here, each with that number or a greater one.
+        let acknowledged = evicted.len() + self.majority() - self.len();
+        let mut shown: Vec<_> =
+            evicted.iter().filter_map(|broken| rules.number(broken.evicted.token.as_ref()?)).collect();
+        shown.sort_unstable_by(|a, b| b.cmp(a));
+        let before = known.or(shown.get(acknowledged - 1).copied()).unwrap_or(0);
         let used = used.get(self.majority() - 1).copied().filter(|used| rules.has_tokens && *used > before);
         Ok(Some(Eviction::new(by, used.map(|number| rules.token(number)), free_in)))
     }

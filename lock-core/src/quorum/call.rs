@@ -32,12 +32,16 @@ pub(super) fn interrupted() -> Error {
 
 /// Error of a step that too few members answered.
 pub(super) fn too_few(there: usize, of: usize, failed: &[Error], effect: Effect) -> Error {
+    undecided(format!("{there} of {of} members answered, and {} must", majority(of)), failed, effect)
+}
+
+/// Error of a step that the members without an answer would have decided.
+pub(super) fn undecided(text: String, failed: &[Error], effect: Effect) -> Error {
     let kinds: Vec<_> = failed.iter().map(Error::kind).collect();
     let kind = match kinds.split_first() {
         Some((first, rest)) if rest.iter().all(|kind| kind == first) => *first,
         _ => ErrorKind::Unavailable,
     };
-    let text = format!("{there} of {of} members answered, and {} must", majority(of));
     match failed.first() {
         Some(first) => {
             let each: Vec<_> = failed.iter().map(ToString::to_string).collect();

@@ -14,6 +14,7 @@ mod membership;
 mod present;
 mod promises;
 mod record;
+mod rejoin;
 mod release;
 mod renewal;
 mod roll;
@@ -28,7 +29,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::FutureExt;
 use tokio::sync::mpsc;
+use tokio::task::unconstrained;
 
 use self::ballot::Ballot;
 use self::call::{bounded, too_few};
@@ -36,7 +39,7 @@ pub use self::driver::QuorumDriver;
 pub use self::member::Member;
 use self::roster::Roster;
 use self::rules::Rules;
-use self::vote::{Vote, Votes};
+use self::vote::Votes;
 use crate::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, Lease, LockStore, Publisher, RaiseOutcome,
     ReleaseOutcome, RenewalBatch, TokenRaiser,
@@ -53,7 +56,7 @@ use crate::words::{Effect, Error, FencingToken, Guarantees, HeldBy, LockName, Re
 /// - A claim without a majority gives everything back at once, also where no answer came, and
 ///   retries after a random delay.
 /// - A lease is renewed if a majority renews it, and lost if so many members no longer have it that
-///   no majority can.
+///   no majority can. Members that answer that they do not have it are asked for it again.
 /// - A member that may have forgotten grants that are younger than the longest TTL has no vote
 ///   ([`Retention`](crate::Retention)): the rule that the specification calls *delayed restarts*.
 /// - The token is the greatest one of a granting majority. It is issued only after a majority has
@@ -132,6 +135,7 @@ impl Quorum {
             members: self.len(),
             majority: self.majority(),
             has_tokens: self.roster.has_tokens(),
+            longest_ttl: self.longest_ttl,
             membership: self.roster.membership(),
         }
     }
@@ -156,7 +160,7 @@ impl Quorum {
             return Err(rules.membership.refusal());
         }
         let issued = votes.token(&rules.membership.realm);
-        Ok(Ballot::new(rules, self.longest_ttl, issued))
+        Ok(Ballot::new(rules, issued))
     }
 
     /// The lease of a won ballot; `None` if it is not won, or no majority acknowledged its token.
@@ -221,10 +225,15 @@ impl Quorum {
         let (answer, answers) = mpsc::unbounded_channel();
         for at in members {
             let (answer, call) = (answer.clone(), call(at, self.roster.store(at)));
-            tokio::spawn(async move {
+            let mut call = Box::pin(async move {
                 // The receiver is gone if the ballot was decided without this answer.
                 let _ = answer.send((at, call.await));
             });
+            // Polled here first: a member gets the calls in the order in which they were made, whichever
+            // task runs first. Otherwise a release could overtake the request that it undoes.
+            if unconstrained(call.as_mut()).now_or_never().is_none() {
+                tokio::spawn(call);
+            }
         }
         answers
     }
@@ -266,25 +275,6 @@ impl Quorum {
     fn too_few(&self, there: usize, failed: &[Error], effect: Effect) -> Error {
         too_few(there, self.len(), failed, effect)
     }
-
-    /// Gives back what the claim may have at each member; returns when all `awaited` have answered.
-    async fn withdraw(&self, claim: &Claim, votes: &Arc<Votes>, awaited: &[usize], limit: Duration) {
-        let held: Vec<_> = (0..self.len()).filter(|at| votes.each[*at].may_hold()).collect();
-        if !held.is_empty() {
-            // A fresh holder for each attempt: a release that is applied a second time, late, must
-            // not end a later lease of its holder.
-            claim.retire();
-        }
-        let mut left: Vec<_> = awaited.iter().copied().filter(|at| votes.each[*at].may_hold()).collect();
-        let mut answers = self.each_of(held, |at, store| {
-            let vote = votes.each[at].clone();
-            async move { vote.release(at, &*store?, Duration::ZERO, limit).await }
-        });
-        while !left.is_empty() {
-            let Some((at, _)) = answers.recv().await else { return };
-            left.retain(|awaited| *awaited != at);
-        }
-    }
 }
 
 #[async_trait]
@@ -309,9 +299,10 @@ impl LockStore for Quorum {
         }
         let (votes, limit) = (self.votes(claim), self.limit(claim.ttl()));
         let mut ballot = self.open_ballot(&votes)?;
+        votes.set_wanted(true);
         let mut answers = self.each(|at, store| {
-            let vote: Arc<Vote> = votes.each[at].clone();
-            async move { vote.ask(at, &*store?, limit).await }
+            let (votes, rules) = (votes.clone(), self.rules());
+            async move { votes.ask(at, &*store?, &rules, limit).await }
         });
         while !ballot.is_decided() {
             let Some((at, answer)) = answers.recv().await else { break };

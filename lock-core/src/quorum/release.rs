@@ -1,8 +1,11 @@
-//! Releases a lease at every member.
+//! Gives a lease back at every member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Quorum;
+use super::call::undecided;
+use super::vote::Votes;
 use crate::contract::{Claim, ReleaseOutcome};
 use crate::words::{Effect, Result};
 
@@ -10,17 +13,22 @@ impl Quorum {
     /// Releases the claim's lease at all members, and answers by majority.
     pub(super) async fn release_everywhere(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
         let (votes, limit) = (self.votes(claim), self.limit(claim.ttl()));
+        votes.set_wanted(false);
         votes.forget();
+        let had: Vec<_> = votes.each.iter().map(|vote| vote.may_hold()).collect();
         // To all members, including those that did not answer or refused.
         let mut answers = self.each(|at, store| {
             let vote = votes.each[at].clone();
             async move { vote.release(at, &*store?, linger, limit).await }
         });
-        let (mut held, mut not_held, mut failed) = (0, 0, Vec::new());
-        while let Some((_, answer)) = answers.recv().await {
+        let (mut held, mut not_held, mut forgotten, mut failed) = (0, 0, false, Vec::new());
+        while let Some((at, answer)) = answers.recv().await {
             match answer {
                 Ok(ReleaseOutcome::Held) => held += 1,
-                Ok(ReleaseOutcome::NotHeld) => not_held += 1,
+                Ok(ReleaseOutcome::NotHeld) => {
+                    not_held += 1;
+                    forgotten |= had[at];
+                }
                 Err(error) => failed.push(error),
             }
             if held >= self.majority() {
@@ -30,6 +38,37 @@ impl Quorum {
                 return Ok(ReleaseOutcome::NotHeld);
             }
         }
-        Err(self.too_few(held + not_held, &failed, Effect::Unknown))
+        let answered = held + not_held;
+        if answered < self.majority() {
+            return Err(self.too_few(answered, &failed, Effect::Unknown));
+        }
+        // The lease is given back at a majority. Some of the members that granted it are away, and each
+        // of the others still had it. The core has checked that its TTL is not over, so it was held.
+        if !forgotten {
+            return Ok(ReleaseOutcome::Held);
+        }
+        let text =
+            format!("{held} of the {answered} members that answered had the lease, and {} must", self.majority());
+        Err(undecided(text, &failed, Effect::Unknown))
+    }
+
+    /// Gives back what the claim may have at each member; returns when all `awaited` have answered.
+    pub(super) async fn withdraw(&self, claim: &Claim, votes: &Arc<Votes>, awaited: &[usize], limit: Duration) {
+        votes.set_wanted(false);
+        let held: Vec<_> = (0..self.len()).filter(|at| votes.each[*at].may_hold()).collect();
+        if !held.is_empty() {
+            // A fresh holder for each attempt: a release that is applied a second time, late, must
+            // not end a later lease of its holder.
+            claim.retire();
+        }
+        let mut left: Vec<_> = awaited.iter().copied().filter(|at| votes.each[*at].may_hold()).collect();
+        let mut answers = self.each_of(held, |at, store| {
+            let vote = votes.each[at].clone();
+            async move { vote.release(at, &*store?, Duration::ZERO, limit).await }
+        });
+        while !left.is_empty() {
+            let Some((at, _)) = answers.recv().await else { return };
+            left.retain(|awaited| *awaited != at);
+        }
     }
 }

@@ -3,8 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
 use super::Quorum;
 use super::call::bounded;
+use super::rules::Rules;
 use super::vote::Votes;
 use crate::contract::{LockStore, Renewal, RenewalBatch, RenewalOutcome};
 use crate::words::{Clock, Effect, Error, Moment, Result};
@@ -12,6 +16,8 @@ use crate::words::{Clock, Effect, Error, Moment, Result};
 /// Tally of one entry of a batch, while the members answer.
 struct Tally<'b> {
     entry: &'b Renewal,
+    /// Members that did not have the lease before.
+    missing: Vec<usize>,
     /// TTL at each member that renewed it, counted from the sending of the whole batch.
     kept: Vec<Duration>,
     gone: usize,
@@ -23,8 +29,10 @@ impl Quorum {
         let mut claims = Vec::with_capacity(batch.len());
         let mut shortest = Duration::MAX;
         for (entry, claim) in batch.leases() {
-            tallies.push(Tally { entry, kept: Vec::new(), gone: 0 });
-            claims.push(self.votes(claim));
+            let votes = self.votes(claim);
+            let missing = votes.missing(self.limit(claim.ttl()));
+            tallies.push(Tally { entry, missing, kept: Vec::new(), gone: 0 });
+            claims.push(votes);
             shortest = shortest.min(claim.ttl());
         }
         if tallies.is_empty() {
@@ -32,10 +40,10 @@ impl Quorum {
         }
         let (claims, limit) = (Arc::new(claims), self.limit(shortest));
         let mut answers = self.each(|at, store| {
-            let (claims, clock) = (claims.clone(), batch.clock().clone());
+            let (claims, clock, rules) = (claims.clone(), batch.clock().clone(), self.rules());
             async move {
                 match store {
-                    Ok(store) => renew_at(at, &*store, &claims, &clock, limit).await,
+                    Ok(store) => renew_at(at, &*store, &claims, &clock, &rules, limit).await,
                     Err(error) => (vec![None; claims.len()], Some(error)),
                 }
             }
@@ -46,13 +54,27 @@ impl Quorum {
                 tally.answer(self);
             }
             if tallies.iter().all(|tally| tally.entry.outcome().is_some()) {
-                return Ok(());
+                break;
             }
             if let Some(failure) = failure {
                 batch.note_failure(failure);
             }
         }
-        Err(self.too_few(0, &[], Effect::Unknown))
+        // Later answers are no part of this decision.
+        drop(answers);
+        let mut undecided = 0;
+        for (tally, votes) in tallies.into_iter().zip(claims.iter()) {
+            match tally.entry.outcome() {
+                None => undecided += 1,
+                // What a minority still has ends by its TTL.
+                Some(RenewalOutcome::NotHeld) => {}
+                Some(_) => self.rejoin(votes, tally.missing, limit),
+            }
+        }
+        if undecided > 0 {
+            return Err(self.too_few(0, &[], Effect::Unknown));
+        }
+        Ok(())
     }
 }
 
@@ -84,13 +106,22 @@ async fn renew_at(
     store: &dyn LockStore,
     claims: &[Arc<Votes>],
     clock: &Clock,
+    rules: &Rules,
     limit: Duration,
 ) -> (Vec<Option<RenewalOutcome>>, Option<Error>) {
     let votes = claims.iter().map(|votes| &votes.each[at]);
     let asked: Vec<_> = votes.map(|vote| (!vote.is_stale()).then(|| vote.claim.clone())).collect();
     let batch = RenewalBatch::new(clock, asked.iter().flatten().cloned());
+    let sent = Instant::now();
     let failure = bounded(at, limit, store.renew(&batch)).await.err();
     let mut answers = batch.iter().map(Renewal::outcome);
-    let renewed = asked.iter().map(|asked| asked.as_ref().and_then(|_| answers.next().flatten())).collect();
-    (renewed, failure)
+    let renewed: Vec<_> = asked.iter().map(|asked| asked.as_ref().and_then(|_| answers.next().flatten())).collect();
+    let unknown = claims
+        .iter()
+        .zip(&renewed)
+        .filter(|(votes, renewed)| renewed.is_some_and(|renewed| votes.each[at].is_vote_unknown(renewed, rules)));
+    // The answers are noted with the votes.
+    join_all(unknown.map(|(votes, _)| votes.ask_again(at, store, rules, limit, limit))).await;
+    let counted = claims.iter().zip(renewed).map(|(votes, renewed)| votes.each[at].count_renewal(renewed?, sent));
+    (counted.collect(), failure)
 }

@@ -1,9 +1,11 @@
 //! [`Rules`] of a vote, as a value.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::membership::Membership;
-use crate::words::FencingToken;
+use crate::contract::{Lease, Retention};
+use crate::words::{FencingToken, Realm};
 
 /// The rules of one attempt, as a value: the number of members, and which of them count.
 #[derive(Clone)]
@@ -11,6 +13,7 @@ pub(super) struct Rules {
     pub(super) members: usize,
     pub(super) majority: usize,
     pub(super) has_tokens: bool,
+    pub(super) longest_ttl: Duration,
     pub(super) membership: Arc<Membership>,
 }
 
@@ -29,5 +32,37 @@ impl Rules {
     pub(super) fn number(&self, token: &FencingToken) -> Option<u64> {
         let has_place = self.membership.roll.as_ref().is_some_and(|roll| roll.has(token.realm()));
         has_place.then(|| token.number())
+    }
+
+    /// Time until the lease of a member counts as a vote, zero for at once; the reason if it never
+    /// will.
+    pub(super) fn vote_in(&self, lease: &Lease) -> Result<Duration, &'static str> {
+        // "An instance that restarted makes itself unavailable for a bit more than the maximum
+        // TTL."
+        let wait = match lease.retention {
+            Retention::Complete => Duration::ZERO,
+            Retention::Since(Duration::ZERO) => {
+                return Err("it was restarted just now, or may forget leases at any time");
+            }
+            Retention::Since(time) => self.longest_ttl.saturating_sub(time),
+        };
+        if lease.session.is_some() {
+            return Err("its lease is carried by a session");
+        }
+        if self.membership.roll.is_some() && lease.token.is_none() {
+            return Err("it gave no token");
+        }
+        // A place belongs to the data, which the realm of a token identifies: a member that lost its
+        // data, or was exchanged, does not know the tokens that were issued before.
+        if self.stranger(lease).is_some() {
+            return Err("its data are not those that have a place in the quorum");
+        }
+        Ok(wait)
+    }
+
+    /// The realm of a lease whose member has no place in the quorum.
+    pub(super) fn stranger<'l>(&self, lease: &'l Lease) -> Option<&'l Realm> {
+        let roll = self.membership.roll.as_ref()?;
+        lease.token.as_ref().map(FencingToken::realm).filter(|realm| !roll.has(realm))
     }
 }

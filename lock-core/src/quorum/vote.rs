@@ -4,8 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::sync::MutexGuard;
+use tokio::time::Instant;
+
 use super::call::bounded;
-use crate::contract::{Attempt, Claim, LockStore, RaiseOutcome, ReleaseOutcome};
+use super::rules::Rules;
+use crate::contract::{Attempt, Claim, Lease, LockStore, RaiseOutcome, ReleaseOutcome, RenewalOutcome};
 use crate::sync::locked;
 use crate::words::{Effect, Error, ErrorKind, FencingToken, Realm, Result};
 
@@ -15,11 +19,13 @@ pub(super) struct Votes {
     pub(super) each: Vec<Arc<Vote>>,
     /// The token that was issued for this claim.
     token: Mutex<Option<FencingToken>>,
+    /// False once the claim is given back: who has not been asked yet is then asked no more.
+    wanted: AtomicBool,
 }
 
-/// One claim at one member. Its calls are made one after the other, so that a release never
-/// overtakes the request that it undoes. `turn` orders them; it is the only mutex of a quorum that
-/// is held across an `await`.
+/// One claim at one member. Its calls are made one after the other, so that a release does not
+/// overtake the request that it undoes. `turn` orders them; it is the only mutex of a quorum that is
+/// held across an `await`.
 pub(super) struct Vote {
     pub(super) claim: Claim,
     turn: tokio::sync::Mutex<()>,
@@ -28,20 +34,131 @@ pub(super) struct Vote {
     /// A release was cut off, and may still be applied. It could silently end a lease that this
     /// member grants to this holder, so the member has no vote for this claim any more.
     spoiled: AtomicBool,
+    known: Mutex<Known>,
 }
+
+/// What is known of a claim's lease at one member.
+#[derive(Clone, Copy)]
+enum Known {
+    /// Nothing: the member was not asked, has not answered, or has refused.
+    Nothing,
+    /// It was granted. It counts as a vote from a moment on, or never.
+    Granted { answered: Instant, counts_from: Option<Instant> },
+    /// No renewal has found it since this moment.
+    Gone(Instant),
+}
+
+/// Minimum time for which a member is left alone after it has lost a lease. An operator may be breaking
+/// the lock: the holder must not take it back at one member before it is broken at the next.
+const MIN_GONE: Duration = Duration::from_secs(1);
+
+/// Number of calls for one claim that may be waiting at one member.
+const MAX_EARLIER_CALLS: u32 = 4;
 
 impl Votes {
     pub(super) fn new(claim: &Claim, members: usize, leave_marks: bool) -> Votes {
         let vote = || {
-            let (may_hold, spoiled) = (AtomicBool::new(false), AtomicBool::new(false));
             Arc::new(Vote {
                 claim: claim.for_member(leave_marks),
                 turn: tokio::sync::Mutex::new(()),
-                may_hold,
-                spoiled,
+                may_hold: AtomicBool::new(false),
+                spoiled: AtomicBool::new(false),
+                known: Mutex::new(Known::Nothing),
             })
         };
-        Votes { each: (0..members).map(|_| vote()).collect(), token: Mutex::default() }
+        let each = (0..members).map(|_| vote()).collect();
+        Votes { each, token: Mutex::default(), wanted: AtomicBool::new(false) }
+    }
+
+    /// Notes that the claim is wanted, before members are asked, or no longer, before it is given
+    /// back.
+    pub(super) fn set_wanted(&self, wanted: bool) {
+        self.wanted.store(wanted, Ordering::SeqCst);
+    }
+
+    /// Asks a member for its vote. A member that works on an earlier call for this claim until the
+    /// time-out gives none.
+    pub(super) async fn ask(
+        &self,
+        at: usize,
+        store: &dyn LockStore,
+        rules: &Rules,
+        limit: Duration,
+    ) -> Result<Attempt> {
+        let vote = &self.each[at];
+        // A ballot that was decided without this member does not wait for it; the next ballot,
+        // which may follow at once, does.
+        let asked = Instant::now();
+        let Ok(_turn) = tokio::time::timeout(limit, vote.turn.lock()).await else {
+            return Err(silent(at, "an earlier call"));
+        };
+        self.request(at, store, rules, limit.saturating_sub(asked.elapsed())).await
+    }
+
+    /// Asks a member again while the lease is held, after its earlier calls, for which it waits for
+    /// `patience`. `None` if the member does not grant it, or has a vote for it already.
+    pub(super) async fn ask_again(
+        &self,
+        at: usize,
+        store: &dyn LockStore,
+        rules: &Rules,
+        limit: Duration,
+        patience: Duration,
+    ) -> Option<Lease> {
+        let vote = &self.each[at];
+        let _turn = vote.turn(patience).await;
+        // An earlier call may have been answered meanwhile.
+        let has_vote = matches!(*locked(&vote.known), Known::Granted { counts_from: Some(_), .. });
+        if has_vote {
+            return None;
+        }
+        match self.request(at, store, rules, limit).await {
+            Ok(Attempt::Granted(lease)) => Some(lease),
+            _ => None,
+        }
+    }
+
+    async fn request(&self, at: usize, store: &dyn LockStore, rules: &Rules, limit: Duration) -> Result<Attempt> {
+        let vote = &self.each[at];
+        if vote.is_stale() {
+            return Err(silent(at, "an earlier release"));
+        }
+        // Who gives the claim back says so first, and looks at this afterwards: one of the two sees
+        // the other.
+        let before = vote.may_hold.swap(true, Ordering::SeqCst);
+        if !self.wanted.load(Ordering::SeqCst) {
+            vote.may_hold.store(before, Ordering::Release);
+            return Err(Error::refused(ErrorKind::Unavailable, format!("member {} was not asked in time", at + 1)));
+        }
+        *locked(&vote.known) = Known::Nothing;
+        let answer = bounded(at, limit, store.request(&vote.claim)).await;
+        let holds = match &answer {
+            Ok(Attempt::Granted(lease)) => {
+                let answered = Instant::now();
+                let counts_from = rules.vote_in(lease).ok().and_then(|wait| answered.checked_add(wait));
+                *locked(&vote.known) = Known::Granted { answered, counts_from };
+                true
+            }
+            Ok(Attempt::Held(_)) => vote.claim.is_in_doubt(),
+            Err(error) if error.may_have_taken_effect() => {
+                vote.claim.set_in_doubt();
+                true
+            }
+            Err(_) => before,
+        };
+        vote.may_hold.store(holds, Ordering::Release);
+        answer
+    }
+
+    /// The members that do not have this lease, and have answered so since they were last asked for
+    /// it: one that is silent is not asked again and again. `limit` is the time-out of one call.
+    pub(super) fn missing(&self, limit: Duration) -> Vec<usize> {
+        let break_time = limit.saturating_mul(2).max(MIN_GONE);
+        let is_missing = |vote: &Vote| match *locked(&vote.known) {
+            Known::Gone(since) => since.elapsed() >= break_time,
+            _ => false,
+        };
+        (0..self.each.len()).filter(|at| is_missing(&self.each[*at])).collect()
     }
 
     /// Number of the token that was issued in this realm.
@@ -60,42 +177,51 @@ impl Votes {
 
 impl Vote {
     pub(super) fn may_hold(&self) -> bool {
-        self.may_hold.load(Ordering::Acquire)
+        self.may_hold.load(Ordering::SeqCst)
     }
 
     pub(super) fn is_stale(&self) -> bool {
         self.spoiled.load(Ordering::Acquire)
     }
 
-    /// Asks the member for its vote. A member that works on an earlier call for this claim until
-    /// the time-out gives none.
-    pub(super) async fn ask(&self, at: usize, store: &dyn LockStore, limit: Duration) -> Result<Attempt> {
-        let silent = |why: &str| {
-            Error::new(ErrorKind::Unavailable, Effect::Unknown, format!("member {} has not answered {why}", at + 1))
+    /// True if the member has this lease, by its answer to a renewal, and it is not known if it has a
+    /// vote: the answer to its request did not come, or its lease did not count some time ago.
+    pub(super) fn is_vote_unknown(&self, renewed: RenewalOutcome, rules: &Rules) -> bool {
+        let is_unknown = match *locked(&self.known) {
+            Known::Granted { answered, counts_from: None } => answered.elapsed() >= rules.longest_ttl / 2,
+            Known::Granted { .. } => false,
+            Known::Nothing | Known::Gone(_) => true,
         };
-        // A ballot that was decided without this member does not wait for it; the next ballot,
-        // which may follow at once, does.
-        let asked = tokio::time::Instant::now();
-        let Ok(_turn) = tokio::time::timeout(limit, self.turn.lock()).await else {
-            return Err(silent("an earlier call"));
-        };
-        let limit = limit.saturating_sub(asked.elapsed());
-        if self.is_stale() {
-            return Err(silent("an earlier release"));
-        }
-        let before = self.may_hold.swap(true, Ordering::AcqRel);
-        let answer = bounded(at, limit, store.request(&self.claim)).await;
-        let holds = match &answer {
-            Ok(Attempt::Granted(_)) => true,
-            Ok(Attempt::Held(_)) => self.claim.is_in_doubt(),
-            Err(error) if error.may_have_taken_effect() => {
-                self.claim.set_in_doubt();
-                true
+        renewed != RenewalOutcome::NotHeld && is_unknown
+    }
+
+    /// What the member's answer to a renewal of the moment `sent` counts for; `None` if for nothing.
+    pub(super) fn count_renewal(&self, renewed: RenewalOutcome, sent: Instant) -> Option<RenewalOutcome> {
+        let mut known = locked(&self.known);
+        match (renewed, *known) {
+            // The member had looked before it granted.
+            (RenewalOutcome::NotHeld, Known::Granted { answered, .. }) if answered > sent => None,
+            (RenewalOutcome::NotHeld, Known::Gone(_)) => Some(renewed),
+            (RenewalOutcome::NotHeld, _) => {
+                *known = Known::Gone(sent);
+                Some(renewed)
             }
-            Err(_) => before,
-        };
-        self.may_hold.store(holds, Ordering::Release);
-        answer
+            (_, Known::Granted { answered, counts_from }) => {
+                counts_from.is_some_and(|from| from <= sent.max(answered)).then_some(renewed)
+            }
+            (_, Known::Nothing | Known::Gone(_)) => None,
+        }
+    }
+
+    /// Waits for the earlier calls for this claim, for `patience` at most. A call whose runtime stands
+    /// still, between two calls of `block_on`, does not end: the next one goes on without it, and it
+    /// may still be applied.
+    async fn turn(&self, patience: Duration) -> Option<MutexGuard<'_, ()>> {
+        let turn = tokio::time::timeout(patience, self.turn.lock()).await.ok();
+        if turn.is_none() {
+            self.claim.set_in_doubt();
+        }
+        turn
     }
 
     /// Raises the token of the lease that this claim has at the member.
@@ -106,7 +232,7 @@ impl Vote {
         token: u64,
         limit: Duration,
     ) -> Result<RaiseOutcome> {
-        let _turn = self.turn.lock().await;
+        let _turn = self.turn(patience(limit)).await;
         let raises = store.token_raiser().ok_or_else(|| {
             Error::refused(ErrorKind::Protocol, format!("member {} raises no tokens any more", at + 1))
         })?;
@@ -121,7 +247,7 @@ impl Vote {
         linger: Duration,
         limit: Duration,
     ) -> Result<ReleaseOutcome> {
-        let _turn = self.turn.lock().await;
+        let _turn = self.turn(patience(limit)).await;
         let answer = bounded(at, limit, store.release(&self.claim, linger)).await;
         match &answer {
             Ok(_) => self.may_hold.store(false, Ordering::Release),
@@ -130,4 +256,14 @@ impl Vote {
         }
         answer
     }
+}
+
+/// Time in which all earlier calls for a claim at a member have ended, if their runtimes go on.
+pub(super) fn patience(limit: Duration) -> Duration {
+    limit.saturating_mul(MAX_EARLIER_CALLS)
+}
+
+/// Error of a member that cannot be asked now.
+fn silent(at: usize, why: &str) -> Error {
+    Error::new(ErrorKind::Unavailable, Effect::Unknown, format!("member {} has not answered {why}", at + 1))
 }

@@ -7,6 +7,7 @@ mod opening;
 mod places;
 mod promising;
 mod readers;
+mod rejoining;
 mod tokens;
 
 use std::sync::Arc;

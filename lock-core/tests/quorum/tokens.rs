@@ -1,5 +1,7 @@
 //! The tokens of a quorum, and the claims that late requests and releases spend.
 
+use futures_util::FutureExt;
+
 use crate::*;
 
 #[tokio::test(start_paused = true)]
@@ -97,6 +99,40 @@ async fn asking_again_waits_for_the_majority_that_acknowledged_the_token() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn every_member_gets_a_request_before_its_caller_can_make_another_call() {
+    let fixture = Fixture::of(3).await;
+    fixture.always(0..3, &[Call::Request], Disturbance::Hang);
+    // A single poll: no other task has run since.
+    assert!(fixture.quorum.request(&claim()).now_or_never().is_none());
+    for (at, member) in fixture.faulty.iter().enumerate() {
+        assert_eq!(member.calls(Call::Request), 1, "member {at}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_that_a_bare_majority_granted_is_released_while_one_of_them_is_away() {
+    let fixture = Fixture::of(3).await;
+    fixture.always([2], &[Call::Request], Disturbance::Fail);
+    let guard = fixture.locks().lock("job").acquire().await.unwrap();
+    fixture.always([0], ALL, Disturbance::Fail);
+    guard.release().await.unwrap();
+    fixture.faulty[2].heal();
+    granted(&*fixture.quorum, &claim()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_is_in_doubt_if_one_member_lost_the_lease_and_another_is_away() {
+    let fixture = Fixture::of(3).await;
+    let guard = fixture.locks().lock("job").acquire().await.unwrap();
+    tokio::time::sleep(LIMIT).await;
+    fixture.memory[1].forget();
+    fixture.always([0], ALL, Disturbance::Fail);
+    let error = guard.release().await.unwrap_err();
+    assert!(error.may_have_taken_effect());
+    assert!(error.to_string().contains("1 of the 2 members that answered had the lease, and 2 must"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_release_that_may_still_be_applied_spends_the_claim() {
     let fixture = Fixture::of(3).await;
     let theirs = claim();
@@ -156,4 +192,25 @@ async fn a_release_that_comes_a_second_time_takes_no_later_vote() {
     let guard = acquire.await.unwrap().unwrap();
     tokio::time::sleep(2 * SECOND).await;
     assert_eq!(fixture.held_at(&job()).await, 3, "a vote for {:?} was taken", guard.name());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_that_a_break_gives_refuses_the_evicted_holder() {
+    let fixture = Fixture::of(3).await;
+    let other = claim();
+    for _ in 0..9 {
+        granted(&fixture.memory[0], &other).await;
+        fixture.memory[0].release(&other, Duration::ZERO).await.unwrap();
+    }
+    // The third member grants too late to learn of the token, and then one that knows it goes down.
+    fixture.always([2], &[Call::Request], Disturbance::DelayReply(LIMIT / 2));
+    let lease = granted(&*fixture.quorum, &claim()).await;
+    tokio::time::sleep(LIMIT).await;
+    let away = || async { Err(Error::refused(ErrorKind::Unavailable, "it is down")) };
+    let up = |at: usize| Member::from(Arc::new(fixture.memory[at].clone()) as Arc<dyn LockStore>);
+    let quorum = Quorum::open([up(0), Member::opened_by("b", away), up(2)]).await.unwrap();
+    let seen = quorum.inspect(&job(), Space::Locks).await.unwrap().pop().unwrap();
+    let broken = quorum.break_lock(&job(), &seen, BreakMode::Now).await.unwrap().unwrap();
+    let refuses = |token: &FencingToken| token.number() > number(&lease);
+    assert!(broken.token.as_ref().is_none_or(refuses), "{:?} after {:?}", broken.token, lease.token);
 }

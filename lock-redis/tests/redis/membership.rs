@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use lock_core::{Clock, ErrorKind, FencingToken, Locks, QuorumDriver, Registry, Result};
 use lock_redis::RedisDriver;
-use lock_testkit::{RedisServer, WAIT_TIMEOUT, redlock_url};
+use lock_testkit::{RedisServer, WAIT_TIMEOUT, redlock_url, until};
 
 use crate::fixture::server;
 
@@ -122,4 +122,42 @@ async fn servers_that_keep_nothing_go_on_in_a_new_realm_when_they_were_restarted
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_ne!(open().await.realm(), realm);
+}
+
+/// Whether the lock is held at this server.
+fn holds(server: &RedisServer) -> bool {
+    server.cli(&["EXISTS", "lock:job"]) == "1"
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_held_lock_outlives_a_member_that_granted_it_if_the_one_that_was_down_is_back() {
+    const TTL: Duration = Duration::from_secs(6);
+    let mut servers: Vec<_> = (0..3).map(|_| server()).collect();
+    let locks = open(&redlock_url(&servers)).await;
+    servers[0].kill();
+    let guard = locks.lock("job").ttl(TTL).wait(WAIT_TIMEOUT).acquire().await.unwrap();
+    servers[0].start_again();
+    until("its part in the lease", || holds(&servers[0]).then_some(()));
+    servers[1].kill();
+    tokio::time::sleep(TTL * 3 / 2).await;
+    guard.check().unwrap();
+    guard.release().await.unwrap();
+    assert!(!holds(&servers[0]) && !holds(&servers[2]), "it is given back");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_held_lock_outlives_restarts_of_a_majority_that_keeps_nothing() {
+    const TTL: Duration = Duration::from_secs(6);
+    let mut servers: Vec<_> = (0..3).map(|_| RedisServer::start(&[])).collect();
+    let known = Registry::new().with(RedisDriver).with(QuorumDriver::redlock());
+    let url = format!("{}?longest_ttl=6s&member_timeout=2s", redlock_url(&servers)).parse().unwrap();
+    let locks = Locks::builder_of(known.open(&url, &Clock::system()).await.unwrap()).ttl(TTL).build();
+    let guard = locks.lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
+    for server in &mut servers[..2] {
+        server.restart();
+        // It has a vote after the longest TTL, and a part in the lease after the next renewals.
+        tokio::time::sleep(3 * TTL).await;
+        guard.check().unwrap();
+    }
+    guard.release().await.unwrap();
 }
