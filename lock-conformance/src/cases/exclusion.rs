@@ -129,7 +129,9 @@ async fn no_two_tasks_of_any_handles_are_inside_at_once(cx: Context) -> CaseResu
 async fn expect_survival(cx: Context, fault: Fault) -> CaseResult {
     let job = name("job");
     let holder = cx.claim(&job);
-    let granted = cx.expect_granted(&cx.open().await?, &holder).await?;
+    // It stays open: a fault that comes while a store closes in an orderly way would show less.
+    let before = cx.open().await?;
+    let granted = cx.expect_granted(&before, &holder).await?;
     cx.deployment().inflict(fault).await?;
     let store = cx.open().await?;
     let refused = cx.expect_held(&store, &cx.claim(&job)).await;
