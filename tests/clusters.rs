@@ -4,10 +4,11 @@
 
 use std::time::Duration;
 
-use leasehold::{BreakMode, ErrorKind, Fence, Guarantees, Locks, WaitStyle};
+use leasehold::{BreakMode, ErrorKind, Fence, Guarantees, LockGuard, Locks, WaitStyle};
 use lock_testkit::{Cluster, Consul, Etcd, WAIT_TIMEOUT, ZooKeeper};
 
 const SCHEMES: [&str; 3] = ["consul", "etcd", "zk"];
+const TTL: Duration = Duration::from_secs(100);
 
 /// A cluster of this number of servers.
 fn start(scheme: &str, servers: usize) -> Box<dyn Cluster> {
@@ -24,7 +25,7 @@ fn url(scheme: &str, servers: &dyn Cluster) -> String {
 }
 
 async fn locks(url: &str) -> Locks {
-    leasehold::connect(url).ttl(Duration::from_secs(100)).await.unwrap()
+    leasehold::connect(url).ttl(TTL).await.unwrap()
 }
 
 /// Repeats `call` while it fails as it may during an election.
@@ -39,6 +40,20 @@ async fn retry<T>(mut call: impl AsyncFnMut() -> leasehold::Result<T>) -> T {
         }
     };
     tokio::time::timeout(WAIT_TIMEOUT, retried).await.expect("the store answers again")
+}
+
+/// Releases. During an election the answer may be missing: then the lock must be given back in the
+/// background, well before its TTL would end it.
+async fn release(locks: &Locks, guard: LockGuard) {
+    let (name, holder) = (guard.name().clone(), Some(guard.holder()));
+    let Err(error) = guard.release().await else { return };
+    assert!(error.is_retryable(), "{error:?}");
+    let given_back = async {
+        while retry(async || locks.inspect(&name).await).await.iter().any(|by| by.holder == holder) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(TTL / 2, given_back).await.expect("the lock is given back");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,10 +97,10 @@ async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall() {
             let held = retry(async || theirs.lock(&name).try_acquire().await).await;
             assert!(held.is_none(), "{scheme}, {servers}: a held lock was lost");
             let token = guard.token_if_any().cloned().unwrap();
-            guard.release().await.unwrap();
+            release(&ours, guard).await;
             let next = theirs.lock(&name).acquire().await.unwrap();
             assert!(*next.token_if_any().unwrap() > token, "{scheme}, {servers}: a token fell");
-            next.release().await.unwrap();
+            release(&theirs, next).await;
         }
     }
 }
@@ -103,10 +118,10 @@ async fn a_leader_that_is_killed_costs_no_lock_and_the_next_holder_gets_in() {
         assert_ne!(cluster.leader(), killed, "{scheme}");
         let waiting = tokio::spawn(theirs.lock("job").wait(WAIT_TIMEOUT).acquire());
         retry(async || held.renew().await).await;
-        held.release().await.unwrap();
+        release(&ours, held).await;
         let next = waiting.await.unwrap().unwrap_or_else(|error| panic!("{scheme}: {error:?}"));
         cluster.start_all();
-        next.release().await.unwrap();
+        release(&theirs, next).await;
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use etcd_client::Client;
+use lock_core::LockGuard;
 use lock_testkit::Etcd;
 
 use crate::fixture::{locks, secs, start_waiting, within_bound};
@@ -57,6 +58,14 @@ async fn outage(etcd: &Etcd, but: usize) -> impl Future<Output = Duration> + use
     }
 }
 
+/// Releases, and expects a confirmation. If two members were asked, the one that answers may find the
+/// key deleted by the other.
+async fn release(guard: LockGuard) {
+    if let Err(error) = within_bound("a release", guard.release()).await {
+        assert!(error.to_string().contains("is released; whether it was held until now is unknown"), "{error:?}");
+    }
+}
+
 /// Without one member, the preferred one or the leader, a held lock stays valid, and acquiring,
 /// renewing and releasing go on as soon as a bare client can write.
 async fn survives(fault: Fault) {
@@ -74,7 +83,7 @@ async fn survives(fault: Fault) {
         let guard = within_bound("an acquire", locks.lock("next").acquire()).await.unwrap();
         let acquired = began.elapsed();
         within_bound("a renewal", held.renew()).await.unwrap();
-        within_bound("a release", guard.release()).await.unwrap();
+        release(guard).await;
         let all = began.elapsed();
         let outage = within_bound("a bare write", outage).await.unwrap();
         println!(
@@ -88,11 +97,11 @@ async fn survives(fault: Fault) {
         );
         for i in 0..20 {
             let guard = within_bound("an acquire", locks.lock(format!("next/{i}")).acquire()).await.unwrap();
-            within_bound("a release", guard.release()).await.unwrap();
+            release(guard).await;
         }
         assert!(held.is_valid(), "{:?}", held.check());
         heal(&mut etcd, member, fault);
-        within_bound("a release", held.release()).await.unwrap();
+        release(held).await;
         locks.close().await;
     }
 }
@@ -120,9 +129,9 @@ async fn a_waiter_whose_watch_hangs_at_a_silent_member_is_served() {
     let holder = theirs.lock("job").acquire().await.unwrap();
     let waiter = start_waiting(&ours, "job").await;
     etcd.member(0).proxy().hold();
-    holder.release().await.unwrap();
+    release(holder).await;
     let guard = within_bound("the waiter's turn", waiter).await.unwrap().unwrap();
-    guard.release().await.unwrap();
+    release(guard).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,7 +146,7 @@ async fn while_two_of_three_are_gone_nothing_is_granted_and_the_guard_is_lost_on
     assert_eq!(within_bound("the loss", held.lost()).await, lock_core::LossReason::Expired);
     etcd.start_all();
     let guard = within_bound("an acquire", locks.lock("other").acquire()).await.unwrap();
-    guard.release().await.unwrap();
+    release(guard).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -148,14 +157,14 @@ async fn a_request_that_is_buffered_at_a_paused_member_leaves_nothing() {
     let other = ours.lock("other").acquire().await.unwrap();
     etcd.member(0).process().pause();
     let guard = within_bound("an acquire", ours.lock("job").acquire()).await.unwrap();
-    guard.release().await.unwrap();
+    release(guard).await;
     etcd.member(0).process().resume();
     let theirs = locks(vec![etcd.endpoints()[0].clone()], secs(20)).await;
     for _ in 0..20 {
         let guard = within_bound("an acquire", theirs.lock("job").acquire()).await.unwrap();
-        guard.release().await.unwrap();
+        release(guard).await;
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     assert!(theirs.inspect("job").await.unwrap().is_empty());
-    other.release().await.unwrap();
+    release(other).await;
 }
