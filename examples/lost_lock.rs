@@ -17,7 +17,7 @@ async fn import(rows: &mut u32) {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let locks = leasehold::connect("memory:").holder_info("importer").await?;
-    let guard = locks.lock("import").ttl(Duration::from_millis(300)).acquire().await?;
+    let guard = locks.lock("import").ttl(Duration::from_secs(3)).acquire().await?;
 
     let operator = async {
         let seen = locks.inspect("import").await?.pop().expect("it is held");

@@ -59,7 +59,7 @@ async fn pay_invoices(locks: Locks, worker: u64) -> Result<()> {
 
 /// Loses a lease, since an operator breaks the lock.
 async fn lose_report(locks: &Locks) -> Result<()> {
-    let report = locks.lock("nightly").class("report").ttl(Duration::from_secs(1)).acquire().await?;
+    let report = locks.lock("nightly").class("report").ttl(Duration::from_secs(3)).acquire().await?;
     let seen = locks.inspect("nightly").await?.pop().ok_or("nobody holds the lock")?;
     locks.break_lock("nightly", &seen, BreakMode::Now).await?;
     report.lost().await;

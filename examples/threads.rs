@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use leasehold::{Result, Validity, blocking};
 
-const TTL: Duration = Duration::from_millis(500);
+const TTL: Duration = Duration::from_secs(2);
 
 /// Computes for longer than a TTL, and asks between its steps if the lease is still valid.
 fn compute(lease: &Validity) -> Result<u64> {

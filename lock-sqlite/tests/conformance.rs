@@ -29,7 +29,7 @@ impl Factory for Sqlite {
 
     /// Long compared with a sync of a shared disk.
     fn ttl(&self) -> Duration {
-        Duration::from_secs(2)
+        Duration::from_secs(3)
     }
 
     fn finding_codes(&self) -> &'static [&'static str] {

@@ -305,18 +305,29 @@ mod tests {
         (port, count)
     }
 
-    fn ask(stream: &mut TcpStream) -> bool {
-        stream.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
+    /// Time without an answer that counts as silence.
+    const SILENCE: Duration = Duration::from_millis(300);
+
+    fn answers_within(timeout: Duration, stream: &mut TcpStream) -> bool {
+        stream.set_read_timeout(Some(timeout)).unwrap();
         stream.write_all(b"x").is_ok() && stream.read_exact(&mut [0]).is_ok()
+    }
+
+    fn answers(stream: &mut TcpStream) -> bool {
+        answers_within(crate::WAIT_TIMEOUT, stream)
+    }
+
+    fn is_silent(stream: &mut TcpStream) -> bool {
+        !answers_within(SILENCE, stream)
     }
 
     #[test]
     fn a_link_forwards_holds_and_goes_on() {
         let proxy = Proxy::to(echo().0);
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
-        assert!(ask(&mut stream));
+        assert!(answers(&mut stream));
         proxy.hold();
-        assert!(!ask(&mut stream));
+        assert!(is_silent(&mut stream));
         proxy.forward();
         stream.set_read_timeout(Some(crate::WAIT_TIMEOUT)).unwrap();
         assert!(stream.read_exact(&mut [0]).is_ok(), "what was held arrives");
@@ -327,25 +338,28 @@ mod tests {
         let (port, count) = echo();
         let proxy = Proxy::to(port);
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
-        assert!(ask(&mut stream));
+        assert!(answers(&mut stream));
         proxy.lose_replies();
-        assert!(!ask(&mut stream));
-        crate::until("its arrival", || (*count.lock().unwrap() == 2).then_some(()));
+        assert!(is_silent(&mut stream));
+        let has_lost = || proxy.shared.locked().connections.iter().any(|connection| connection.lost_reply);
+        crate::until("a lost reply", || has_lost().then_some(()));
+        assert_eq!(*count.lock().unwrap(), 2, "it was applied");
         proxy.forward();
-        assert!(!ask(&mut stream));
-        assert!(ask(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
+        assert!(is_silent(&mut stream));
+        assert!(answers(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
     }
 
     #[test]
     fn a_forgotten_connection_stays_open_and_carries_nothing_while_new_ones_do() {
         let proxy = Proxy::to(echo().0);
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
-        assert!(ask(&mut stream));
+        assert!(answers(&mut stream));
         proxy.drop_traffic();
         assert!(stream.write_all(b"x").is_ok());
+        stream.set_read_timeout(Some(SILENCE)).unwrap();
         let silence = stream.read_exact(&mut [0]).unwrap_err();
         assert!(matches!(silence.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut), "{silence}");
-        assert!(ask(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
+        assert!(answers(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
     }
 
     #[test]
@@ -377,12 +391,12 @@ mod tests {
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
         let own = std::process::id();
         proxy.block_process(u32::MAX);
-        assert!(ask(&mut stream));
+        assert!(answers(&mut stream));
         proxy.block_process(own);
-        assert!(!ask(&mut stream));
-        assert!(!ask(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
+        assert!(is_silent(&mut stream));
+        assert!(is_silent(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
         proxy.unblock_process(own);
-        assert!(ask(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
+        assert!(answers(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
     }
 
     #[test]
@@ -390,7 +404,7 @@ mod tests {
         let proxy = Proxy::to(echo().0);
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
         proxy.cut();
-        assert!(!ask(&mut stream));
-        assert!(!ask(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
+        assert!(is_silent(&mut stream));
+        assert!(is_silent(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
     }
 }

@@ -83,8 +83,24 @@ pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool +
     Ok(Run { plan: plan.clone(), store, promised, journal, overlaps, figures, violation, workers, started, ended })
 }
 
+/// Time limit for the first answer of a server that was started for this run.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Makes what the store needs, if it was started for this run. Returns what it promises.
 async fn prepare(deployment: &Deployment) -> Result<Guarantees> {
+    let started = Instant::now();
+    loop {
+        match try_prepare(deployment).await {
+            // Its first answers may take longer than a response may in the run.
+            Err(error) if deployment.is_own() && error.is_retryable() && started.elapsed() < START_TIMEOUT => {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            prepared => return prepared,
+        }
+    }
+}
+
+async fn try_prepare(deployment: &Deployment) -> Result<Guarantees> {
     if deployment.is_own() {
         registry().init(&deployment.url().parse()?).await?;
     }

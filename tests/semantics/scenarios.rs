@@ -178,7 +178,7 @@ async fn expired_holder(deployment: Deployment) -> Verdict {
     let store = deployment.open().await;
     let expired = Claim::new(name(), Deployment::TTL);
     assert!(matches!(store.request(&expired).await.unwrap(), Attempt::Granted(_)));
-    let next = locks(deployment.open().await).lock(NAME).acquire().await.unwrap();
+    let next = locks(deployment.open().await).lock(NAME).ttl(Deployment::LONG_TTL * 10).acquire().await.unwrap();
     let released = store.release(&expired, Duration::ZERO).await.unwrap();
     let renewed = renew(&*store, &expired).await;
     let holder = store.inspect(&name(), Space::Locks).await.unwrap().pop().and_then(|by| by.holder);
@@ -206,8 +206,9 @@ async fn renew(store: &dyn LockStore, claim: &Claim) -> Option<RenewalOutcome> {
 }
 
 async fn long_wait(deployment: Deployment) -> Verdict {
-    let holder = locks(deployment.open().await).lock(NAME).fixed().ttl(Deployment::TTL * 3).acquire().await.unwrap();
-    let waiting = tokio::spawn(locks(deployment.open().await).lock(NAME).acquire());
+    let ttl = Deployment::LONG_TTL;
+    let holder = locks(deployment.open().await).lock(NAME).fixed().ttl(ttl * 3).acquire().await.unwrap();
+    let waiting = tokio::spawn(locks(deployment.open().await).lock(NAME).ttl(ttl).acquire());
     holder.lost().await;
     drop(holder);
     let guard = waiting.await.unwrap().unwrap();

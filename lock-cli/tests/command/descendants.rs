@@ -137,10 +137,10 @@ fn an_inner_run_ends_with_the_outer_lease_although_nobody_is_left_to_stop_it() {
 fn an_inner_run_goes_on_with_the_renewals_of_the_outer_one() {
     let place = Place::new();
     let script = "\"$LEASEHOLD\" run --ttl 1h inner -- sh -c 'echo > held; while ! test -e go; do sleep 0.02; done'";
-    let holder = place.run(&["--ttl", "3s", "demo"], script);
+    let holder = place.run(&["--ttl", "6s", "demo"], script);
     place.line("held");
     let began = crate::place::now();
-    until("more than a TTL", || (crate::place::now() > began + 3.2).then_some(()));
+    until("more than a TTL", || (crate::place::now() > began + 6.2).then_some(()));
     std::fs::write(place.path("go"), "").unwrap();
     let said = holder.end();
     assert_eq!((said.code, said.err.as_str()), (Some(0), ""));

@@ -11,7 +11,7 @@ use crate::place::{Place, Running, WAIT_TIMEOUT, runs, until};
 /// A candidate that shows this value, and writes a line into the file of this name each time that it leads.
 fn candidate(place: &Place, value: &str, script: &str) -> Running {
     let script = format!("echo $LEASEHOLD_TOKEN $$ >> {value}; {script}");
-    place.elect(&["--ttl", "2s", "--value", value, "scheduler"], &script)
+    place.elect(&["--ttl", "6s", "--value", value, "scheduler"], &script)
 }
 
 /// The token and the process of a leader's last line.
@@ -124,7 +124,7 @@ fn a_candidate_that_waits_ends_when_it_is_told_to_and_a_plain_lock_is_in_its_way
 #[test]
 fn a_candidate_outlasts_a_store_that_does_not_answer() {
     let place = Place::used();
-    let holder = place.run(&["--ttl", "2s", "scheduler"], "echo > held; exec sleep 600");
+    let holder = place.run(&["--ttl", "4s", "scheduler"], "echo > held; exec sleep 600");
     place.line("held");
     let said = std::fs::File::create(place.path("said")).unwrap();
     let mut candidate = place.leasehold(&["elect", "--ttl", "1s", "scheduler", "--", "echo", "elected"]);

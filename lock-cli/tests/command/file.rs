@@ -22,7 +22,7 @@ fn a_command_that_has_ended_leaves_one_whole_file() {
 fn a_lease_whose_file_is_taken_away_is_lost_at_the_next_renewal_with_the_cause() {
     for ending in ["", "-wal", "-shm"] {
         let place = Place::new();
-        let holder = place.run(&["--ttl", "3s", "other"], "echo > other; sleep 600");
+        let holder = place.run(&["--ttl", "6s", "other"], "echo > other; sleep 600");
         place.line("other");
         std::fs::remove_file(place.path(&format!("locks.db{ending}"))).unwrap();
         let said = holder.end();

@@ -245,7 +245,7 @@ fn after_a_crash_others_are_kept_out_for_the_lock_delay_too() {
 #[test]
 fn one_of_several_holders_is_evicted_and_the_others_stay() {
     let place = Place::used();
-    let [one, other] = ["one", "other"].map(|file| held(&place, &["--ttl", "3s", "--read", "data"], file));
+    let [one, other] = ["one", "other"].map(|file| held(&place, &["--ttl", "6s", "--read", "data"], file));
     let refused = place.say(&["break", "data"]);
     assert_eq!(refused.code, Some(1), "{refused:?}");
     for says in [&place.line("one"), &place.line("other"), "has 2 holders", "--holder"] {

@@ -58,6 +58,16 @@ impl Screen {
         until(&format!("{text:?} on the screen"), || self.text().contains(text).then_some(()));
     }
 
+    /// Waits until the seconds that follow this text are more than `before`, and gives them.
+    fn counts_on(&self, text: &str, before: u64) -> u64 {
+        until(&format!("more than {before}s after {text:?}"), || {
+            let screen = self.text();
+            let (_, counted) = screen.split_once(text)?;
+            let seconds = counted.split_once('s')?.0.parse().ok()?;
+            (seconds > before).then_some(seconds)
+        })
+    }
+
     fn press(&mut self, keys: &str) {
         self.keys.write_all(keys.as_bytes()).unwrap();
         self.keys.flush().unwrap();
@@ -76,8 +86,8 @@ fn a_waiter_sees_who_holds_the_lock_and_its_line_is_erased() {
     let screen = Screen::leasehold(&place, &["run", "demo", "--", "echo", "entered"]);
     screen.shows("waiting for \"demo\": held by ");
     screen.shows(&format!("pid {} (nightly) for ", holder.pid()));
-    screen.shows("; waited 1s");
-    screen.shows("; waited 2s");
+    let seconds = screen.counts_on("; waited ", 0);
+    screen.counts_on("; waited ", seconds);
     std::fs::write(place.path("go"), "").unwrap();
     holder.end();
     screen.shows("entered");
@@ -91,8 +101,8 @@ fn who_follows_a_name_sees_its_last_line_kept_up_to_date() {
     let mut screen = Screen::leasehold(&place, &["status", "--watch", "demo"]);
     screen.shows("\"demo\" is free");
     assert_eq!(place.say(&["acquire", "demo", "--ttl", "1h", "--info", "by hand"]).code, Some(0));
-    screen.shows("(by hand) for 1s");
-    screen.shows("(by hand) for 2s");
+    let seconds = screen.counts_on("(by hand) for ", 0);
+    screen.counts_on("(by hand) for ", seconds);
     assert_eq!(screen.text().trim_end().lines().count(), 2, "{}", screen.text());
     screen.press("\x03");
     screen.end();

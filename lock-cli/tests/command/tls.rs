@@ -118,12 +118,12 @@ fn every_mode_of_tls_of_mysql_works_beside_the_other_stores() {
         PostgresServer::give_to_server_user(Path::new(&ours.file(&format!("{certificate}.key"))));
         let file = |setting: &str, ending: &str| format!("--ssl-{setting}={}.{ending}", ours.file(certificate));
         let server = MariaDb::start(&[&file("cert", "pem"), &file("key", "key")]);
-        assert_eq!(place.say(&["init", &server.url()]).code, Some(0));
+        assert_eq!(place.say(&["init", &patient(server.url())]).code, Some(0));
         server
     };
     let (right, elsewhere) = (start("server"), start("elsewhere"));
     let url = |server: &MariaDb, mode: &str, of: &Authority| {
-        format!("{}?sslmode={mode}&ca={}", server.url(), of.file("ca.pem"))
+        format!("{}&sslmode={mode}&ca={}", patient(server.url()), of.file("ca.pem"))
     };
     each(
         &place,

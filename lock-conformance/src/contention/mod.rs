@@ -5,6 +5,7 @@
 mod client;
 mod crowd;
 mod held;
+mod load;
 mod observations;
 
 use std::fmt::Debug;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use self::client::Client;
 pub use self::crowd::Crowd;
 pub use self::held::Held;
+pub use self::load::Load;
 pub use self::observations::{Observations, Subject};
 use crate::history::ObservedLease;
 use crate::sharing::permit_of;

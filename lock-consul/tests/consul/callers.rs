@@ -44,7 +44,7 @@ async fn a_release_is_noticed_by_whoever_waits_for_one_of_a_hundred_names() {
 async fn callers_who_stopped_polling_hold_nobody_up_for_ever() {
     let consul = Consul::start(1);
     let mut config = ConsulConfig::new(consul.proxy_endpoints());
-    config.response_timeout = Duration::from_millis(200);
+    config.response_timeout = secs(1);
     let store = ConsulStore::connect(config, &Clock::system()).await.unwrap();
     let claim = |what| Claim::new(unique_name(what), secs(60));
     assert!(is_granted(&store, &claim("session")).await);

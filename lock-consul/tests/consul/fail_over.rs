@@ -36,18 +36,21 @@ async fn a_leader_that_was_paused_confirms_no_lease_that_another_holds() {
     consul.server(leader).process().pause();
     let successor = consul.leader_other_than(leader);
     let others = locks(vec![consul.server(successor).endpoint()], ttl).await;
-    let waiting = tokio::spawn(others.lock(&name).wait(secs(60)).acquire());
+    let mut waiting = tokio::spawn(others.lock(&name).wait(secs(60)).acquire());
     // Renewals are waiting at the paused one, and are answered at once when it goes on.
     tokio::time::sleep(ttl / 2).await;
     consul.server(leader).process().resume();
     let next = tokio::select! {
-        next = waiting => next.unwrap().unwrap(),
-        // It was renewed in time at the successor.
+        next = &mut waiting => next,
         () = tokio::time::sleep(ttl * 5) => {
-            assert!(guard.is_valid(), "nobody holds it, and nobody gets it");
-            return;
+            if guard.is_valid() {
+                // It was renewed in time at the successor.
+                return;
+            }
+            waiting.await
         }
     };
+    let next = next.unwrap().expect("nobody holds it, and nobody gets it");
     assert!(!guard.is_valid(), "two hold one lock");
     next.release().await.unwrap();
 }

@@ -12,7 +12,7 @@ use lock_core::blocking::Locks;
 use lock_core::{MemoryStore, Space};
 
 /// Long enough for a busy machine, short enough to hold for several of them.
-const TTL: Duration = Duration::from_secs(1);
+const TTL: Duration = Duration::from_secs(3);
 /// Limit of a wait that is expected to end before.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 

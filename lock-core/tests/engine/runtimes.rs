@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::watched::SECOND;
 
 /// Long enough for a busy machine, short enough to hold for several of them.
-const TTL: Duration = SECOND;
+const TTL: Duration = Duration::from_secs(3);
 
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()

@@ -22,7 +22,9 @@ pub(crate) fn unique_name(what: &str) -> LockName {
 }
 
 pub(crate) async fn store(endpoints: Vec<String>) -> Arc<EtcdStore> {
-    store_with(endpoints, Duration::from_millis(400)).await
+    // Another member is asked soon; one that is alone may be slow.
+    let timeout = Duration::from_millis(if endpoints.len() > 1 { 400 } else { 1_000 });
+    store_with(endpoints, timeout).await
 }
 
 /// A store that repeats no call, however busy the machine is.

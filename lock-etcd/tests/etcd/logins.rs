@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use lock_conformance::{Rotation, survive_rotation};
 use lock_core::{Clock, Locks, Registry};
@@ -36,15 +37,15 @@ fn change(etcd: &Etcd, round: u32) {
     ctl(etcd, &format!("--user root:r00t user grant-role other{round} other{round}"));
 }
 
-async fn open(etcd: &Etcd) -> Locks {
+async fn open(etcd: &Etcd, ttl: Duration) -> Locks {
     let url = format!("etcd://app:s3cret@{}/app", etcd.endpoints()[0]);
     let store = Registry::new().with(EtcdDriver).open(&url.parse().unwrap(), &Clock::system()).await.unwrap();
-    Locks::builder_of(store).ttl(secs(3)).build()
+    Locks::builder_of(store).ttl(ttl).build()
 }
 
 async fn survive(mut etcd: Etcd, restart: bool) {
     enable(&etcd);
-    let (ours, theirs) = (open(&etcd).await, open(&etcd).await);
+    let (ours, theirs) = (open(&etcd, secs(30)).await, open(&etcd, secs(30)).await);
     let held = ours.lock("held").acquire().await.unwrap();
     let fixed = ours.lock("fixed").ttl(secs(60)).fixed().acquire().await.unwrap();
     let waiter = tokio::spawn(theirs.lock("held").acquire());
@@ -96,7 +97,7 @@ async fn a_jwt_that_has_run_out_costs_no_lock() {
     let jwt = format!("jwt,pub-key={},priv-key={},sign-method=RS256,ttl=1s", at("pub.pem"), at("key.pem"));
     let etcd = Etcd::start_with(1, &["--auth-token", &jwt, "--bcrypt-cost", "4"]);
     enable(&etcd);
-    let locks = open(&etcd).await;
+    let locks = open(&etcd, secs(3)).await;
     let held = locks.lock("held").acquire().await.unwrap();
     let end = tokio::time::Instant::now() + secs(5);
     until("many logins", || async {

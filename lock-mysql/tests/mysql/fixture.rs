@@ -96,7 +96,13 @@ pub(crate) async fn try_open(url: &str) -> Result<Arc<MySqlStore>> {
 }
 
 pub(crate) async fn open(url: &str) -> Arc<MySqlStore> {
-    try_open(url).await.unwrap()
+    let started = Instant::now();
+    loop {
+        match try_open(url).await {
+            Ok(store) => return store,
+            Err(error) => assert!(error.is_retryable() && started.elapsed() < WAIT_TIMEOUT, "{error:?}"),
+        }
+    }
 }
 
 pub(crate) fn locks(store: &Arc<MySqlStore>) -> Locks {

@@ -1,10 +1,9 @@
 //! Servers that crash or pause, and replies that are lost.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use lock_conformance::contention::Crowd;
+use lock_conformance::contention::{Crowd, Load};
 use lock_conformance::{KillableServers, ServerControls};
 use lock_core::{Attempt, Claim, ErrorKind, LockStore, Locks, Registry, ReleaseOutcome, Share};
 use lock_postgres::PostgresDriver;
@@ -145,20 +144,15 @@ async fn a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_
     }
     let crowd =
         Crowd { clients: 8, shares: &[Share::Lock], ttl: Duration::from_secs(3), pace: Duration::from_millis(8) };
-    let over = Arc::new(AtomicBool::new(false));
-    let is_over = over.clone();
-    let load = tokio::spawn(async move { crowd.run(&stores, move |_| is_over.load(Ordering::Relaxed)).await });
+    let load = Load::start(crowd, stores);
     for _ in 0..3 {
-        tokio::time::sleep(Duration::from_millis(700)).await;
+        load.go_on(Duration::from_millis(700), 6).await;
         server.restart();
         let other = Claim::new(name("held"), LONG);
         let attempt = crate::fixture::request(&*keeper, &other).await;
         assert!(matches!(attempt, Attempt::Held(_)), "a lease within its TTL was given to another: {attempt:?}");
     }
-    tokio::time::sleep(Duration::from_millis(700)).await;
-    over.store(true, Ordering::Relaxed);
-    let seen = load.await.unwrap();
-    assert!(seen.len() > 20, "{} leases are no load", seen.len());
-    assert_eq!(seen.check(), Ok(()));
+    load.go_on(Duration::from_millis(700), 6).await;
+    assert_eq!(load.end().await.check(), Ok(()));
     assert_eq!(grant(&*keeper, &held).await, token, "the holder itself still has it");
 }

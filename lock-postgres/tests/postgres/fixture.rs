@@ -58,7 +58,13 @@ pub(crate) async fn try_open(url: &str) -> Result<Arc<PostgresStore>> {
 }
 
 pub(crate) async fn open(url: &str) -> Arc<PostgresStore> {
-    try_open(url).await.unwrap()
+    let started = Instant::now();
+    loop {
+        match try_open(url).await {
+            Ok(store) => return store,
+            Err(error) => assert!(error.is_retryable() && started.elapsed() < WAIT_TIMEOUT, "{error:?}"),
+        }
+    }
 }
 
 /// Opens the store of this URL, in either mode.

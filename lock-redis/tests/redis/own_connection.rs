@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use lock_core::{ErrorKind, LockStore as _, Locks, WaitStyle};
 use lock_redis::{OwnConnection, RedisConfig, RedisStore};
-use lock_testkit::RedisServer;
+use lock_testkit::{RedisServer, WAIT_TIMEOUT};
+use redis::AsyncConnectionConfig;
+use redis::aio::{ConnectionManager, ConnectionManagerConfig, MultiplexedConnection};
 
 use crate::fixture::{locks, server};
 
@@ -17,6 +19,17 @@ fn client(server: &RedisServer) -> redis::Client {
     redis::Client::open(server.url()).unwrap()
 }
 
+/// A connection with a time-out that a busy machine keeps.
+async fn plain_connection(server: &RedisServer) -> MultiplexedConnection {
+    let config = AsyncConnectionConfig::new().set_response_timeout(Some(WAIT_TIMEOUT));
+    client(server).get_multiplexed_async_connection_with_config(&config).await.unwrap()
+}
+
+async fn managed_connection(server: &RedisServer) -> ConnectionManager {
+    let config = ConnectionManagerConfig::new().set_response_timeout(Some(WAIT_TIMEOUT));
+    client(server).get_connection_manager_with_config(config).await.unwrap()
+}
+
 /// Number of connections of the server, without the one that asks.
 fn count_connections(server: &RedisServer) -> usize {
     server.cli(&["CLIENT", "LIST"]).lines().filter(|line| !line.trim().is_empty()).count() - 1
@@ -25,7 +38,7 @@ fn count_connections(server: &RedisServer) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn there_is_no_connection_beside_that_of_the_program() {
     let server = server();
-    let store = borrow(client(&server).get_connection_manager().await.unwrap()).await;
+    let store = borrow(managed_connection(&server).await).await;
     assert_eq!(store.guarantees().waiting, WaitStyle::Polled);
     let locks = locks(&store);
     let guard = locks.lock("job").acquire().await.unwrap();
@@ -43,8 +56,8 @@ async fn there_is_no_connection_beside_that_of_the_program() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_managed_connection_is_made_again_and_a_plain_one_is_not() {
     let server = server();
-    let managed = locks(&borrow(client(&server).get_connection_manager().await.unwrap()).await);
-    let plain = locks(&borrow(client(&server).get_multiplexed_async_connection().await.unwrap()).await);
+    let managed = locks(&borrow(managed_connection(&server).await).await);
+    let plain = locks(&borrow(plain_connection(&server).await).await);
     let (held, lost) = (managed.lock("a").acquire().await.unwrap(), plain.lock("b").acquire().await.unwrap());
     server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
     while held.renew().await.is_err() {
@@ -58,7 +71,7 @@ async fn a_managed_connection_is_made_again_and_a_plain_one_is_not() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn settings_of_the_connection_are_refused() {
     let server = server();
-    let connection = client(&server).get_multiplexed_async_connection().await.unwrap();
+    let connection = plain_connection(&server).await;
     let refusal = async |change: fn(&mut RedisConfig)| {
         let mut config = RedisConfig::default();
         change(&mut config);

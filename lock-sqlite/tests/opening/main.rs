@@ -139,7 +139,7 @@ async fn a_database_of_another_program_is_refused_and_left_as_it_is() {
 #[tokio::test]
 async fn a_file_of_a_newer_layout_is_refused_and_left_as_it_is() {
     let folder = Folder::new();
-    drop(folder.open().await);
+    folder.open().await.close().await;
     folder.write("pragma user_version = 3");
     let error = refusal(&folder.path()).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
@@ -150,7 +150,7 @@ async fn a_file_of_a_newer_layout_is_refused_and_left_as_it_is() {
 #[tokio::test]
 async fn a_damaged_file_is_refused() {
     let folder = Folder::new();
-    drop(folder.open().await);
+    folder.open().await.close().await;
     let log = folder.path().with_extension("db-wal");
     folder.until(|| async { !log.exists() }).await;
     let mut bytes = std::fs::read(folder.path()).unwrap();
@@ -178,6 +178,7 @@ async fn a_file_of_another_machine_is_refused_until_it_is_adopted() {
     let store = folder.open().await;
     let mine = claim("x");
     let before = acquire(&store, &mine).await.token.unwrap();
+    store.close().await;
     drop(store);
     folder.write("update meta set machine = '00000000000000000000000000000001', boot = 'another', place = 'elsewhere'");
     let error = refusal(&folder.path()).await;
@@ -218,6 +219,7 @@ async fn a_lease_from_before_a_reboot_has_ended() {
     acquire(&store, &reader("y")).await;
     expect_held(&store, &waiting_writer("y", TTL)).await;
     let realm = store.realm();
+    store.close().await;
     drop(store);
     folder.write("update meta set boot = 'earlier'");
     let store = folder.open().await;

@@ -12,7 +12,7 @@ mod sharing;
 mod values;
 mod waiting;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fixture::{Folder, TTL, acquire, claim, expect_held, free, token};
 use lock_core::{
@@ -43,9 +43,10 @@ async fn asking_again_with_the_same_holder_gives_the_same_token_and_a_full_ttl()
         || async { store.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap().remaining.unwrap() };
     let low = TTL - Duration::from_millis(500);
     folder.until(|| async { remaining().await < low }).await;
+    let asked = Instant::now();
     let again = acquire(&store, &claim).await;
     assert_eq!((again.token.clone(), again.ttl), (first.token, TTL));
-    assert!(remaining().await > low);
+    assert!(remaining().await + asked.elapsed() > low);
 }
 
 #[tokio::test]

@@ -11,6 +11,9 @@ use lock_zk::ZkStore;
 
 use crate::fixture::{config, locks_on, secs, store, unique_name, within_bound};
 
+/// A connection that is silent for less than half of it is given up.
+const TTL: Duration = secs(10);
+
 /// Acquires, and retries as long as the error is retryable.
 async fn final_answer(locks: &Locks, name: &str) -> Result<LockGuard, Error> {
     let asking = async {
@@ -37,7 +40,7 @@ fn copy_directory(from: &Path, to: &Path) {
 /// A store that was used, and a held lock in it.
 async fn used_store(zookeeper: &ZooKeeper) -> (Arc<ZkStore>, Locks, LockGuard) {
     let store = store(zookeeper.endpoints()).await;
-    let locks = locks_on(&store, secs(2));
+    let locks = locks_on(&store, TTL);
     for _ in 0..10 {
         locks.lock("job").acquire().await.unwrap().release().await.unwrap();
     }
@@ -86,7 +89,7 @@ async fn an_open_handle_is_refused_by_another_ensemble_at_the_same_address() {
     assert_refused(final_answer(&locks, "theirs").await, "realm");
     assert!(old.fence_condition(&LockName::new("theirs").unwrap(), theirs.holder()).await.is_err());
     // Opened anew, the store is of that ensemble.
-    let anew = locks_on(&store(zookeeper.endpoints()).await, secs(2));
+    let anew = locks_on(&store(zookeeper.endpoints()).await, TTL);
     let guard = anew.lock("job").acquire().await.unwrap();
     assert_eq!(guard.token_if_any().unwrap().realm(), &new.realm());
     guard.release().await.unwrap();
@@ -138,14 +141,14 @@ async fn an_open_handle_that_begins_a_realm_goes_on_in_it_and_others_are_opened_
     let new = ours.new_realm().await.unwrap();
     assert_ne!(new, before);
     let name = LockName::new("after").unwrap();
-    for ttl in [2, 7] {
-        let claim = Claim::new(name.clone(), secs(ttl));
+    for ttl in [TTL, 2 * TTL] {
+        let claim = Claim::new(name.clone(), ttl);
         let lock_core::Attempt::Granted(lease) = ours.request(&claim).await.unwrap() else { panic!("not granted") };
         assert_eq!(lease.token.unwrap().realm(), &new);
         ours.release(&claim, Duration::ZERO).await.unwrap();
     }
     drop(locks);
     // A session that the other store opens finds another realm.
-    let refusal = other_locks.lock(&name).ttl(secs(9)).acquire().await;
+    let refusal = other_locks.lock(&name).ttl(3 * TTL).acquire().await;
     assert_refused(refusal, new.as_str());
 }

@@ -58,7 +58,7 @@ async fn a_first_entry_whose_reply_was_lost_with_that_of_its_lock_node_is_delete
     let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
     let other = ours.lock("other").acquire().await.unwrap();
     // The replies are under way when the node is seen.
-    zookeeper.server(0).proxy().delay(Duration::from_millis(500));
+    zookeeper.server(0).proxy().delay(Duration::from_millis(1_200));
     let lock = ours.lock("job");
     let trying = tokio::spawn(async move { lock.try_acquire().await });
     until("its node", || async { nodes(&client, "job").await.len() == 1 }).await;

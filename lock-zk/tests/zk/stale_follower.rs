@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use lock_core::{Fence, FencingToken, LockGuard, LockName, Locks};
 use lock_testkit::{ZooKeeper, until};
+use tokio::sync::oneshot;
 use zookeeper_client::Client;
 
 use crate::fixture::{client, locks, nodes, secs, within_bound};
@@ -18,9 +19,16 @@ fn cuts() -> u32 {
 const TTL: Duration = secs(2);
 
 /// Reads the holder's node from the follower, as a client does that takes an answer for a sign of
-/// life; gives the times of the answers that still had the node.
-async fn plain_readings(follower: String, node: String, over: Arc<AtomicBool>) -> Vec<Instant> {
+/// life; gives the times of the answers that still had the node. Says when it has begun.
+async fn plain_readings(
+    follower: String,
+    node: String,
+    begun: oneshot::Sender<()>,
+    over: Arc<AtomicBool>,
+) -> Vec<Instant> {
     let client = Client::connector().with_session_timeout(secs(60)).connect(&follower).await.unwrap();
+    assert!(client.check_stat(&node).await.unwrap().is_some());
+    begun.send(()).unwrap();
     let mut answered = Vec::new();
     while !over.load(Ordering::Relaxed) {
         let read = tokio::time::timeout(Duration::from_millis(200), client.check_stat(&node)).await;
@@ -58,7 +66,9 @@ async fn a_follower_that_is_cut_off_makes_no_guard_believe_past_the_next_grant()
         let old: FencingToken = holder.token_if_any().cloned().unwrap();
         let node = nodes(&client(&zookeeper).await, name.as_str()).await.remove(0);
         let over = Arc::new(AtomicBool::new(false));
-        let plain = tokio::spawn(plain_readings(endpoints[follower].clone(), node, over.clone()));
+        let (begun, reads) = oneshot::channel();
+        let plain = tokio::spawn(plain_readings(endpoints[follower].clone(), node, begun, over.clone()));
+        within_bound("the first reading", reads).await.unwrap();
         let waiter = tokio::spawn(acquire(next, name.clone()));
         // Another phase of the renewals at each cut.
         tokio::time::sleep(Duration::from_millis(500 + u64::from(cut) * 370 % 1_000)).await;
