@@ -128,7 +128,8 @@ fn ask_for_kind(error: Error, scheme: &str) -> Error {
 /// Default call time-out for this URL. It is not shorter than the sum of the time-outs in the URL,
 /// which would otherwise have no effect.
 fn default_call_timeout(url: &StoreUrl) -> Duration {
-    const TIMEOUTS: [&str; 3] = ["connect_timeout", "response_timeout", "wait_timeout"];
+    const TIMEOUTS: [&str; 5] =
+        ["connect_timeout", "response_timeout", "wait_timeout", "busy_timeout", "member_timeout"];
     // PostgreSQL's own `connect_timeout` is a number of seconds. Where a store takes none, it is
     // refused when the store is opened.
     let seconds = |key: &str| url.number(key).ok().flatten().map(Duration::from_secs);
@@ -164,6 +165,8 @@ mod tests {
             ("redis://h?connect_timeout=20s&response_timeout=10s", 30),
             ("etcd://h?response_timeout=7s", 7),
             ("postgres://h?connect_timeout=10", 10),
+            ("sqlite:locks.db?busy_timeout=20s", 20),
+            ("redlock://a,b,c?member_timeout=8s", 8),
         ] {
             let url = url.parse().expect("a URL");
             assert_eq!(default_call_timeout(&url), Duration::from_secs(seconds), "{url}");
