@@ -68,7 +68,27 @@ fn an_outage_is_told_in_a_few_lines_however_many_locks_it_concerns() {
         locks.close().await;
     });
     let lines = log.lines().count();
-    assert!(log.contains("the store does not answer") && lines <= 10, "{lines} lines, which begin with:\n{log:.2000}");
+    assert!(lines <= 10, "{lines} lines, which begin with:\n{log:.2000}");
+    assert!(log.matches("the store does not answer").count() >= 6, "one each ten seconds:\n{log}");
+    assert_eq!(log.matches("the store answers again").count(), 1, "{log}");
+}
+
+#[test]
+fn a_renewal_that_meets_a_release_is_no_failure() {
+    for disturbance in [Disturbance::Delay(SECOND), Disturbance::Hang] {
+        let log = logged(Level::WARN, async {
+            let store = Faulty::new(Arc::new(MemoryStore::new()));
+            let locks = Locks::builder_of(store.clone()).ttl(30 * SECOND).build();
+            let guard = locks.lock("job").acquire().await.unwrap();
+            store.always(Call::Renew, disturbance);
+            while store.calls(Call::Renew) == 0 {
+                tokio::time::sleep(SECOND / 10).await;
+            }
+            guard.release().await.unwrap();
+            tokio::time::sleep(60 * SECOND).await;
+        });
+        assert_eq!(log, "");
+    }
 }
 
 /// One lease that has a waiter, is renewed, broken and lost, and one that is released.

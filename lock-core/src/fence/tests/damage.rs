@@ -22,6 +22,11 @@ fn any_torn_tail_loses_nothing_but_itself() {
             let again = Fence::open(&path).unwrap();
             assert_eq!(again.highest(&name("a")).unwrap(), Some(token(7)), "cut at {cut}, {zeros} zeros");
             assert_eq!(again.highest(&name("b")).unwrap(), Some(token(8)));
+            // A record that lacks only its newline is whole.
+            if zeros == 0 {
+                let last = again.highest(&name("a \"quoted\" näme")).unwrap();
+                assert_eq!(last, (cut + 1 >= whole.len()).then(|| token(6)), "cut at {cut}");
+            }
         }
     }
 }
