@@ -1,6 +1,6 @@
 //! The command on Redis.
 
-use lock_testkit::{RedisServer, free_port};
+use lock_testkit::{RedisServer, free_port, redlock_url};
 
 use crate::place::{Place, patient};
 use crate::servers;
@@ -46,4 +46,19 @@ fn a_redis_without_persistence_is_refused_for_correctness_with_the_reason() {
     let forgetful = RedisServer::start(&[]);
     let why = servers::is_enough_for_correctness(&Place::at(url(&forgetful))).unwrap();
     assert!(why.contains("its fencing tokens do not survive") && why.contains("crash"), "{why}");
+}
+
+#[test]
+fn a_quorum_of_five_runs_a_command_with_two_dead_and_refuses_with_three() {
+    let mut servers: Vec<_> = (0..5).map(|_| RedisServer::start(PERSISTENT)).collect();
+    let place = Place::at(patient(redlock_url(&servers)) + "&member_timeout=4s");
+    let run = |wait| place.say(&["run", "--wait", wait, "q", "--", "echo", "held"]);
+    for (dead, next) in servers[..3].iter_mut().enumerate() {
+        let said = run("30s");
+        assert_eq!((said.code, said.out.as_str()), (Some(0), "held\n"), "{dead} dead: {said:?}");
+        next.kill();
+    }
+    let said = run("5s");
+    assert_eq!((said.code, said.out.as_str(), said.err.lines().count()), (Some(69), "", 1), "{said:?}");
+    assert!(said.err.contains("of 5 members answered, and 3 must"), "{said:?}");
 }

@@ -46,6 +46,16 @@ impl Authority {
 
 const KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
 
+/// The key of a URL that trusts this authority.
+fn ca(of: &Authority) -> String {
+    format!("&ca={}", of.file("ca.pem"))
+}
+
+/// The keys of a URL that show the client's certificate of this authority.
+fn identity(of: &Authority) -> String {
+    format!("&certificate={}&key={}", of.file("client.pem"), of.file("client.key"))
+}
+
 /// Whether the command locks there. If it does not, it says why, on one line.
 fn locks(place: &Place, url: &str) -> bool {
     let said = place.say(&["run", "--store", url, "--wait", "30s", "demo", "--", "echo", "held"]);
@@ -153,8 +163,6 @@ fn every_mode_of_tls_of_redis_works_beside_the_other_stores() {
     };
     let ((_strict, strict), (_open, open)) = (start("server", "yes"), start("server", "no"));
     let (_elsewhere, elsewhere) = start("elsewhere", "no");
-    let ca = |of: &Authority| format!("&ca={}", of.file("ca.pem"));
-    let identity = |of: &Authority| format!("&certificate={}&key={}", of.file("client.pem"), of.file("client.key"));
     each(
         &place,
         &[
@@ -190,8 +198,6 @@ fn every_mode_of_tls_of_etcd_works_beside_the_other_stores() {
     let (_open, open) = start("server", &[]);
     let (_strict, strict) = start("server", &["--client-cert-auth", "--trusted-ca-file", &ours.file("ca.pem")]);
     let (_elsewhere, elsewhere) = start("elsewhere", &[]);
-    let ca = |of: &Authority| format!("&ca={}", of.file("ca.pem"));
-    let identity = |of: &Authority| format!("&certificate={}&key={}", of.file("client.pem"), of.file("client.key"));
     let good = [format!("{open}{}", ca(&ours)), format!("{strict}{}{}", ca(&ours), identity(&ours))];
     for url in &good {
         until("a lock over TLS", || locks(&place, url).then_some(()));
@@ -230,8 +236,6 @@ fn every_mode_of_tls_of_zookeeper_works_beside_the_other_stores() {
         (server, format!("zks://127.0.0.1:{port}/{clients}?tick=500ms&connect_timeout=4s"))
     };
     let ((_strict, strict), (_open, open)) = (start("need"), start("want"));
-    let ca = |of: &Authority| format!("&ca={}", of.file("ca.pem"));
-    let identity = |of: &Authority| format!("&certificate={}&key={}", of.file("client.pem"), of.file("client.key"));
     // They listen there after they do without TLS.
     for url in [format!("{open}{}", ca(&ours)), format!("{strict}{}{}", ca(&ours), identity(&ours))] {
         until("a lock over TLS", || locks(&place, &url).then_some(()));
@@ -243,6 +247,31 @@ fn every_mode_of_tls_of_zookeeper_works_beside_the_other_stores() {
             ("another name", format!("{open}{}", ca(&ours)).replace("127.0.0.1", "localhost"), false),
             ("no certificate", format!("{strict}{}", ca(&ours)), false),
             ("a stranger's certificate", format!("{strict}{}{}", ca(&ours), identity(&theirs)), false),
+        ],
+    );
+}
+
+#[cfg(feature = "consul")]
+#[test]
+fn every_mode_of_tls_of_consul_works_beside_the_other_stores() {
+    let (place, ours, theirs, port) = (Place::new(), Authority::new(), Authority::new(), free_port());
+    let tls = serde_json::json!({ "https": {
+        "verify_incoming": true,
+        "ca_file": ours.file("ca.pem"),
+        "cert_file": ours.file("server.pem"),
+        "key_file": ours.file("server.key"),
+    } });
+    let _consul = lock_testkit::Consul::start_with_tls(port, &format!(r#""tls": {tls},"#));
+    let url = format!("consuls://127.0.0.1:{port}/app?connect_timeout=4s");
+    let good = format!("{url}{}{}", ca(&ours), identity(&ours));
+    until("a lock over TLS", || locks(&place, &good).then_some(()));
+    each(
+        &place,
+        &[
+            ("another authority", format!("{url}{}{}", ca(&theirs), identity(&ours)), false),
+            ("another name", good.replace("127.0.0.1", "localhost"), false),
+            ("no certificate", format!("{url}{}", ca(&ours)), false),
+            ("a stranger's certificate", format!("{url}{}{}", ca(&ours), identity(&theirs)), false),
         ],
     );
 }
