@@ -86,6 +86,13 @@ fn serve(group: &str) -> Order {
     Order::Serve { group: group.to_owned() }
 }
 
+/// Closes the locks of these workers, and expects that no release of this group has failed for good.
+fn expect_given_back(case: &mut Case, workers: &[usize], group: &str) {
+    workers.iter().for_each(|worker| case.ask(*worker, &Order::Close, "closed", 1));
+    let observer = case.worker();
+    case.ask(observer, &Order::List { group: group.to_owned() }, "still held", 0);
+}
+
 fn crowd(case: &mut Case) {
     const WAITERS: usize = 1_500;
     const IMPATIENT: usize = 150;
@@ -109,6 +116,7 @@ fn crowd(case: &mut Case) {
     case.ask(both[0], &release("job"), "released", 1);
     both.iter().for_each(|worker| case.send(*worker, &serve("job")));
     both.iter().for_each(|worker| case.expect_served(*worker, "served", WAITERS - IMPATIENT, IMPATIENT));
+    expect_given_back(case, &both, "job");
 }
 
 fn drop_at_once(case: &mut Case) {
@@ -117,8 +125,7 @@ fn drop_at_once(case: &mut Case) {
     case.ask(worker, &hold("kept", KEPT, TTL), "kept", KEPT);
     case.ask(worker, &hold("dropped", DROPPED, LONG_TTL), "held", DROPPED);
     case.ask(worker, &Order::Drop { group: "dropped".to_owned() }, "dropped", DROPPED);
-    case.ask(worker, &Order::Close, "closed", 1);
-    case.ask(worker, &Order::List { group: "dropped".to_owned() }, "still held", 0);
+    expect_given_back(case, &[worker], "dropped");
     case.ask(worker, &release("kept"), "kept until released", KEPT);
 }
 
@@ -192,11 +199,12 @@ fn tries(case: &mut Case) {
     const TTL: Duration = Duration::from_secs(3);
     let (url, links) = case.deployment.proxied();
     links.iter().for_each(|link| link.delay(DELAY));
-    // So far away a database needs more connections than one, as its page says.
-    let is_database = url.starts_with("mysql") || url.starts_with("postgres");
-    let worker = case.worker_at(&if is_database { format!("{url}?connections=8") } else { url });
+    // So far away MySQL needs more connections than one, as its page says.
+    let worker = case.worker_at(&if url.starts_with("mysql") { format!("{url}?connections=8") } else { url });
     case.ask(worker, &hold("kept", KEPT, TTL), "kept", KEPT);
     case.send(worker, &Order::Try { group: "tried".to_owned(), tasks: TASKS, time: TTL * 3 });
-    let _ = case.answer(worker, "tried");
+    let tried = case.answer(worker, "tried");
+    case.expect(tried.done > 0, || "every try was turned away".to_owned());
     case.ask(worker, &release("kept"), "kept until released", KEPT);
+    expect_given_back(case, &[worker], "tried");
 }

@@ -19,17 +19,20 @@ pub(super) type Pending<Op, Reply> = PendingOp<Op, Reply>;
 pub(super) type PendingRequest = Pending<Claim, Option<Attempt>>;
 pub(super) type PendingRelease = Pending<Claim, ReleaseOutcome>;
 
-/// Maximum number of claims in one statement.
-const MAX_BATCH_CLAIMS: usize = 128;
+/// Maximum number of claims in one statement. A batch of new names takes three round trips until it is
+/// released: so one connection serves 4,000 callers from 20 ms away well within the call time-out.
+pub(super) const MAX_BATCH_CLAIMS: usize = 384;
+/// The same for shares, whose statements compare each claim with each other one.
+pub(super) const MAX_BATCH_SHARES: usize = 128;
 
 /// A batcher of one kind of calls. One call in flight gathers the most for the next; the others are
 /// for full batches, and for calls that do not end.
-pub(super) fn batcher<Op, Reply>(database: &Database) -> kit::Batcher<Op, Reply>
+pub(super) fn batcher<Op, Reply>(database: &Database, max_entries: usize) -> kit::Batcher<Op, Reply>
 where
     Op: Send + 'static,
     Reply: Send + 'static,
 {
-    kit::Batcher::new("postgres", MAX_BATCH_CLAIMS).with_in_flight(1, database.config().connections)
+    kit::Batcher::new("postgres", max_entries).with_in_flight(1, database.config().connections)
 }
 
 /// A connection for this batch, as [`ConnectionPool::acquire_for`](kit::ConnectionPool::acquire_for).

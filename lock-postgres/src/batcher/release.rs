@@ -6,7 +6,7 @@ use lock_core::kit::{self, BatchExecutor, PendingOp};
 use lock_core::{Claim, ReleaseOutcome, Result};
 use sqlx::Row as _;
 
-use super::batch::{PendingRelease, batcher, connect, entry_of, without_row};
+use super::batch::{MAX_BATCH_CLAIMS, PendingRelease, batcher, connect, entry_of, without_row};
 use crate::database::Database;
 use crate::error::{self, StepError};
 use crate::pool::{PooledConnection, RunStatement as _};
@@ -49,7 +49,7 @@ impl BatchExecutor for ReleaseSender {
 impl ReleaseSender {
     pub(super) fn new(database: &Arc<Database>, statements: &Arc<Statements>) -> ReleaseSender {
         ReleaseSender {
-            batcher: batcher(database),
+            batcher: batcher(database, MAX_BATCH_CLAIMS),
             channel: database.config().table.channel(),
             database: database.clone(),
             statements: statements.clone(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use lock_core::kit::{self, BatchExecutor, PendingOp};
 use lock_core::{Attempt, Claim, Result};
 
-use super::batch::{PendingRequest, batcher, connect, entry_of, group_by};
+use super::batch::{MAX_BATCH_CLAIMS, PendingRequest, batcher, connect, entry_of, group_by};
 use crate::database::Database;
 use crate::description::Description;
 use crate::error::{self, StepError};
@@ -63,7 +63,7 @@ impl RequestSender {
         pruner: &Arc<Pruner>,
     ) -> RequestSender {
         RequestSender {
-            batcher: batcher(database),
+            batcher: batcher(database, MAX_BATCH_CLAIMS),
             database: database.clone(),
             statements: statements.clone(),
             decoder: decoder.clone(),

@@ -8,7 +8,7 @@ use lock_core::kit::{self, BatchExecutor, PendingOp};
 use lock_core::{Claim, Holder, ReleaseOutcome, Result};
 use sqlx::Row as _;
 
-use super::batch::{Pending, batcher, connect, entry_of, without_row};
+use super::batch::{MAX_BATCH_SHARES, Pending, batcher, connect, entry_of, without_row};
 use crate::database::Database;
 use crate::error::{self, StepError};
 use crate::pool::{PooledConnection, RunStatement as _};
@@ -47,7 +47,7 @@ impl BatchExecutor for ShareReleaseSender {
 impl ShareReleaseSender {
     pub(super) fn new(database: &Arc<Database>, statements: &Arc<Statements>) -> ShareReleaseSender {
         ShareReleaseSender {
-            batcher: batcher(database),
+            batcher: batcher(database, MAX_BATCH_SHARES),
             channel: database.config().table.channel(),
             database: database.clone(),
             statements: statements.clone(),

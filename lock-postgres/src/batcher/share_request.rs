@@ -8,7 +8,7 @@ use lock_core::{Attempt, Claim, Space};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::batch::{PendingRequest, batcher, connect, group_by};
+use super::batch::{MAX_BATCH_SHARES, PendingRequest, batcher, connect, group_by};
 use crate::database::Database;
 use crate::description::Description;
 use crate::error::{self, StepError};
@@ -58,7 +58,7 @@ impl ShareRequestSender {
         pruner: &Arc<Pruner>,
     ) -> ShareRequestSender {
         ShareRequestSender {
-            batcher: batcher(database),
+            batcher: batcher(database, MAX_BATCH_SHARES),
             concurrent: Semaphore::new(database.config().connections.div_ceil(2)),
             database: database.clone(),
             statements: statements.clone(),
