@@ -50,13 +50,15 @@ async fn is_free(locks: &Locks, name: &str) -> bool {
 }
 
 /// Whichever runtime acquired first, a guard of another one is renewed, given back when it is
-/// dropped, and waited for.
-fn lives_beside(first: impl FnOnce(&Locks) -> Option<Runtime>) {
+/// dropped, and waited for. `keep` decides on the first runtime while that guard is held: an acquire
+/// after its end could restart the renewals, and hide that they had ended with it.
+fn lives_beside(keep: impl FnOnce(Runtime) -> Option<Runtime>) {
     let locks = Locks::new(MemoryStore::new());
-    let _stands_still = first(&locks);
-    let living = runtime();
+    let (first, living) = (runtime(), runtime());
+    drop(first.block_on(locks.lock("first").acquire()).unwrap());
+    let guard = living.block_on(locks.lock("held").ttl(TTL).acquire()).unwrap();
+    let _stands_still = keep(first);
     living.block_on(async {
-        let guard = locks.lock("held").ttl(TTL).acquire().await.unwrap();
         tokio::time::sleep(4 * TTL).await;
         assert!(guard.is_valid());
         drop(guard);
@@ -68,19 +70,12 @@ fn lives_beside(first: impl FnOnce(&Locks) -> Option<Runtime>) {
 
 #[test]
 fn a_lease_is_kept_although_the_runtime_that_acquired_first_stands_still() {
-    lives_beside(|locks| {
-        let runtime = runtime();
-        drop(runtime.block_on(locks.lock("first").acquire()).unwrap());
-        Some(runtime)
-    });
+    lives_beside(Some);
 }
 
 #[test]
 fn a_lease_is_kept_although_the_runtime_that_acquired_first_has_ended() {
-    lives_beside(|locks| {
-        drop(runtime().block_on(locks.lock("first").acquire()).unwrap());
-        None
-    });
+    lives_beside(|_ended| None);
 }
 
 #[test]

@@ -34,6 +34,25 @@ fn what_was_planted_beside_a_fence_is_not_written_through() {
 }
 
 #[test]
+fn a_fence_that_is_rewritten_keeps_its_owner_and_mode() {
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+    const NOBODY: u32 = 65_534;
+    let (_directory, path) = place();
+    let fence = Fence::open(&path).unwrap();
+    fs::set_permissions(&path, PermissionsExt::from_mode(0o640)).unwrap();
+    // Only root can give a file away.
+    if fs::metadata(&path).unwrap().uid() == 0 {
+        chown(&path, Some(NOBODY), Some(NOBODY)).unwrap();
+    }
+    let before = fs::metadata(&path).unwrap();
+    File::options().append(true).open(&path).unwrap().write_all(b"0badc0de").unwrap();
+    fence.raise(&name("a"), &token(1)).unwrap();
+    let after = fs::metadata(&path).unwrap();
+    assert_ne!(after.ino(), before.ino(), "a torn write makes it a new file");
+    assert_eq!((after.uid(), after.gid(), after.mode()), (before.uid(), before.gid(), before.mode()));
+}
+
+#[test]
 fn a_fence_with_two_names_is_refused_before_it_becomes_two() {
     let (directory, path) = place();
     let fence = Fence::open(&path).unwrap();
