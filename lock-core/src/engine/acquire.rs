@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::call::catch_panic;
 use super::pending::{Grant, Pending, RequestOutcome, too_late};
 use super::shared::{Engine, closed};
 use super::wait_queue::{Ticket, held_by};
@@ -238,7 +239,7 @@ impl<'e> WaitingAcquire<'e> {
         // A store that always answers "retry at once" must not keep a processor busy.
         let retry_after = held.retry_after.max(Duration::from_millis(1));
         let hint = async {
-            if self.engine.store.wait(claim, held).await.is_err() {
+            if catch_panic("a wait", self.engine.store.wait(claim, held)).await.is_err() {
                 tokio::time::sleep(retry_after.min(Duration::from_millis(250))).await;
             }
         };

@@ -30,6 +30,7 @@ pub(crate) struct Seen {
     waits: AtomicUsize,
     releases: AtomicUsize,
     release_turn: tokio::sync::Mutex<()>,
+    next_panic: Mutex<Option<&'static str>>,
 }
 
 impl Watched {
@@ -47,6 +48,15 @@ impl Watched {
         let seen = Arc::new(Seen::default());
         let watching = Watching { memory: memory.clone(), seen: seen.clone(), guarantees };
         Watched { memory, seen, faulty: Faulty::new(Arc::new(watching)) }
+    }
+
+    /// Makes the next call of this method panic: a request after its effect, others before.
+    pub(crate) fn panic_once(&self, method: &'static str) {
+        *self.seen.next_panic.lock().unwrap() = Some(method);
+    }
+
+    pub(crate) fn has_panicked(&self) -> bool {
+        self.seen.next_panic.lock().unwrap().is_none()
     }
 
     pub(crate) fn locks(&self) -> Locks {
@@ -71,6 +81,13 @@ struct Watching {
     memory: MemoryStore,
     seen: Arc<Seen>,
     guarantees: Guarantees,
+}
+
+impl Watching {
+    fn panic_if_due(&self, method: &str) {
+        let due = self.seen.next_panic.lock().unwrap().take_if(|next| *next == method);
+        assert!(due.is_none(), "a bug in the store");
+    }
 }
 
 /// One call in flight.
@@ -100,16 +117,20 @@ impl LockStore for Watching {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        self.memory.request(claim).await
+        let attempt = self.memory.request(claim).await;
+        self.panic_if_due("request");
+        attempt
     }
 
     async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
         let _counted = InFlight::begin(&self.seen.waits, &self.seen.most_waits);
+        self.panic_if_due("wait");
         self.memory.wait(claim, held).await
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
         self.seen.batches.lock().unwrap().push(batch.len());
+        self.panic_if_due("renew");
         self.memory.renew(batch).await
     }
 
@@ -123,6 +144,7 @@ impl LockStore for Watching {
             let _turn = self.seen.release_turn.lock().await;
             tokio::time::sleep(release_time()).await;
         }
+        self.panic_if_due("release");
         self.memory.release(claim, linger).await
     }
 
