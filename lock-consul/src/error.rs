@@ -4,6 +4,7 @@ use std::error::Error as StdError;
 
 use hyper::body::Bytes;
 use hyper::{Response, StatusCode};
+use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
 /// The failure of one call to one agent.
@@ -57,7 +58,7 @@ pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>)
     Some(Failure { error: Error::new(kind, effect, text), fail_over })
 }
 
-/// The failure of a connection. Certificates are refused before anything is sent.
+/// The failure of a connection. Certificates are refused before a request is read.
 pub(crate) fn classify_transport(action: &str, agent: &str, why: &(dyn StdError + 'static), effect: Effect) -> Failure {
     // The innermost cause is the one that people can remove.
     let mut cause = why;
@@ -65,9 +66,9 @@ pub(crate) fn classify_transport(action: &str, agent: &str, why: &(dyn StdError 
         cause = inner;
     }
     let why = cause.to_string();
-    let kind = match why.contains("certificate") || why.contains("UnknownIssuer") {
-        true => ErrorKind::Denied,
-        false => ErrorKind::Unavailable,
+    let (kind, effect, why) = match certificate_refusal(&why) {
+        Some(refusal) => (ErrorKind::Denied, Effect::None, refusal),
+        None => (ErrorKind::Unavailable, effect, why),
     };
     let text = format!("{action} failed at the Consul agent {agent}: {why}");
     Failure { error: Error::new(kind, effect, text), fail_over: true }
@@ -80,6 +81,12 @@ mod tests {
     fn classified(status: u16, body: &str) -> Option<Failure> {
         let reply = Response::builder().status(status).body(Bytes::from(body.to_owned())).unwrap();
         classify_reply("asking", "a:1", &reply)
+    }
+
+    #[test]
+    fn a_client_certificate_that_is_refused_is_denied() {
+        let alert = std::io::Error::other("received fatal alert: UnknownCA");
+        assert_eq!(classify_transport("asking", "a:1", &alert, Effect::Unknown).error.kind(), ErrorKind::Denied);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::kit::suggest_certificate;
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Finding, Guarantees, HeldBy, Holder, LockName,
     LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, async_trait,
@@ -45,7 +46,8 @@ impl ConsulStore {
     /// [`Denied`]: lock_core::ErrorKind::Denied
     /// [`Protocol`]: lock_core::ErrorKind::Protocol
     pub async fn connect(config: ConsulConfig, clock: &Clock) -> Result<ConsulStore> {
-        Ok(ConsulStore { backend: Arc::new(connect::connect(&config, clock).await?) })
+        let explain = |error| if config.tls.is_some() { suggest_certificate(error) } else { error };
+        Ok(ConsulStore { backend: Arc::new(connect::connect(&config, clock).await.map_err(explain)?) })
     }
 
     /// The condition for writes inside Consul by the holder of this lock, as data for any client;

@@ -1,5 +1,6 @@
 //! [`classify`]: the meaning of a failed attempt.
 
+use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
 /// The failure of one attempt at one member.
@@ -96,8 +97,9 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> At
     let contains = |sign: &str| all.contains(sign);
     let server_error = SERVER_ERRORS.iter().find(|(sign, _)| contains(sign)).map(|(_, server_error)| *server_error);
     let from_server = contains("etcdserver: ") || server_error.is_some();
+    let refusal = causes.iter().find_map(|cause| certificate_refusal(cause));
     let (kind, effect, fail_over) = match (server_error, code) {
-        _ if contains("certificate") || contains("UnknownIssuer") => (ErrorKind::Denied, Effect::None, true),
+        _ if refusal.is_some() => (ErrorKind::Denied, Effect::None, true),
         (Some(ServerError::Unavailable(effect)), _) => (ErrorKind::Unavailable, effect, true),
         (Some(ServerError::TimedOut), _) => (ErrorKind::TimedOut, Effect::Unknown, true),
         (Some(ServerError::OutOfSpace), _) => (ErrorKind::Unavailable, Effect::None, false),
@@ -115,7 +117,7 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> At
         (None, _) => (ErrorKind::Unavailable, Effect::Unknown, true),
     };
     let reached = kind != ErrorKind::Denied && (from_server || !never_sent(&all));
-    let text = format!("{action} failed at the etcd member {member}: {}", message(causes));
+    let text = format!("{action} failed at the etcd member {member}: {}", refusal.unwrap_or_else(|| message(causes)));
     AttemptError {
         error: Error::new(kind, effect, text),
         fail_over,
@@ -161,7 +163,9 @@ fn causes(message: &str, error: &(dyn std::error::Error + 'static)) -> Vec<Strin
 /// The message for people: etcd's own text, or the innermost cause, which is the one that they can
 /// remove.
 fn message(causes: &[String]) -> String {
-    let Some(last) = causes.last() else { return "it says nothing".to_owned() };
+    // The client repeats the innermost cause first, so that its own empty words may be left as the last.
+    let telling = causes.iter().rfind(|cause| *cause != "transport error");
+    let Some(last) = telling.or(causes.last()) else { return "it says nothing".to_owned() };
     match causes.iter().any(|cause| cause.contains("dns error")) {
         true => format!("its name cannot be resolved: {last}"),
         false => last.clone(),
@@ -229,6 +233,11 @@ mod tests {
             let judged = classified(code, text);
             assert!(!judged.error.is_retryable() && !judged.fail_over && !judged.error.may_have_taken_effect());
         }
+    }
+
+    #[test]
+    fn the_reason_of_a_transport_error_is_told() {
+        assert_eq!(message(&["tls handshake eof".to_owned(), "transport error".to_owned()]), "tls handshake eof");
     }
 
     #[test]

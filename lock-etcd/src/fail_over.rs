@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use lock_core::ErrorKind;
 use tokio::time::Instant;
 
 use crate::call::{CallError, CallReply};
@@ -43,6 +44,8 @@ pub(crate) struct FailOver<'a, T> {
     in_doubt: bool,
     /// At least one member was reached. If none is, there is nothing to wait for.
     reached: bool,
+    /// The members that have refused a certificate, or whose certificate was refused.
+    denied: Vec<bool>,
     last_failure: AttemptError,
 }
 
@@ -68,6 +71,8 @@ impl<'a, T> FailOver<'a, T> {
     ) -> FailOver<'a, T> {
         let mut has_attempt = vec![false; limits.members];
         has_attempt[first] = in_flight.is_some();
+        let mut denied = vec![false; limits.members];
+        denied[first] = failure.error.kind() == ErrorKind::Denied;
         FailOver {
             limits,
             first,
@@ -78,6 +83,7 @@ impl<'a, T> FailOver<'a, T> {
             next_attempt_at: Instant::now(),
             in_doubt: failure.error.may_have_taken_effect(),
             reached: failure.reached,
+            denied,
             last_failure: failure,
         }
     }
@@ -88,6 +94,10 @@ impl<'a, T> FailOver<'a, T> {
         attempt: impl Fn(usize) -> AttemptFuture<'a, T>,
     ) -> Result<CallReply<T>, CallError> {
         loop {
+            // A refusal often shows only as a broken connection: a later attempt would hide the reason.
+            if !self.last_failure.fail_over || self.denied.iter().all(|denied| *denied) {
+                return Err(self.last_failure.into_call_error(self.in_doubt || !self.attempts.is_empty()));
+            }
             let may_start = self.may_start();
             if !may_start && self.attempts.is_empty() {
                 return Err(self.last_failure.into_call_error(self.in_doubt));
@@ -111,10 +121,7 @@ impl<'a, T> FailOver<'a, T> {
                 Ok(value) => {
                     return Ok(CallReply { value, in_doubt: self.in_doubt || others_in_flight, member: index });
                 }
-                Err(failure) => self.record(failure),
-            }
-            if !self.last_failure.fail_over {
-                return Err(self.last_failure.into_call_error(self.in_doubt || others_in_flight));
+                Err(failure) => self.record(index, failure),
             }
         }
     }
@@ -147,10 +154,11 @@ impl<'a, T> FailOver<'a, T> {
         if self.limits.members == 1 { timeout } else { timeout / RETRY_INTERVAL_DIVISOR }
     }
 
-    fn record(&mut self, failure: AttemptError) {
+    fn record(&mut self, index: usize, failure: AttemptError) {
         tracing::debug!(error = %failure.error, "moving on to the next member of etcd");
         self.in_doubt |= failure.error.may_have_taken_effect();
         self.reached |= failure.reached;
+        self.denied[index] |= failure.error.kind() == ErrorKind::Denied;
         let all_tried = self.started.is_multiple_of(self.limits.members);
         let backoff = if all_tried { self.limits.member_timeout / BACKOFF_DIVISOR } else { Duration::ZERO };
         self.next_attempt_at = self.next_attempt_at.min(Instant::now() + backoff);
@@ -160,5 +168,40 @@ impl<'a, T> FailOver<'a, T> {
     fn timed_out(&self) -> CallError {
         let Limits { action, first_endpoint, call_timeout, .. } = self.limits;
         no_answer(action, first_endpoint, call_timeout).into_call_error(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::classify;
+
+    const BROKEN: &str = "connection closed";
+    const REFUSED: &str = "received fatal alert: BadCertificate";
+
+    /// A call at two members whose attempts fail with these texts; any further attempt succeeds.
+    async fn call(failures: &[&str]) -> Result<(), ErrorKind> {
+        let failed = |text: &&str| classify("asking", "m", &etcd_client::Error::Internal((*text).to_owned()));
+        let (member_timeout, call_timeout) = (Duration::from_secs(1), Duration::from_secs(600));
+        let deadline = Instant::now() + call_timeout;
+        let limits =
+            Limits { action: "asking", members: 2, first_endpoint: "m", member_timeout, call_timeout, deadline };
+        let later = std::cell::RefCell::new(failures[1..].iter().map(failed));
+        let attempt = |index| {
+            let result = later.borrow_mut().next().map_or(Ok(()), Err);
+            Box::pin(async move { (index, result) }) as AttemptFuture<'_, ()>
+        };
+        let reply = FailOver::new(limits, 0, failed(&failures[0]), None).run(attempt).await;
+        reply.map(drop).map_err(|failed| failed.error.kind())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_is_denied_when_every_member_has_refused_the_certificate_once() {
+        assert_eq!(call(&[REFUSED, BROKEN, BROKEN, REFUSED]).await, Err(ErrorKind::Denied));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_member_that_refuses_the_certificate_fails_no_call() {
+        assert_eq!(call(&[REFUSED, BROKEN, REFUSED]).await, Ok(()));
     }
 }

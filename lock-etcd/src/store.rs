@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::kit::suggest_certificate;
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Finding, Guarantees, HeldBy, Holder, Lease,
     LockName, LockStore, Offers, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Share, Space, TokenRaiser,
@@ -48,7 +49,8 @@ impl EtcdStore {
     /// [`Protocol`]: lock_core::ErrorKind::Protocol
     pub async fn connect(config: EtcdConfig, clock: &Clock) -> Result<EtcdStore> {
         let members = Members::new(&config)?;
-        Ok(EtcdStore { backend: Arc::new(Backend::connect(members, config.prefix, clock).await?) })
+        let explain = |error| if config.tls.is_some() { suggest_certificate(error) } else { error };
+        Ok(EtcdStore { backend: Arc::new(Backend::connect(members, config.prefix, clock).await.map_err(explain)?) })
     }
 
     /// The condition for writes inside etcd by the holder of this lock, as data for any client;

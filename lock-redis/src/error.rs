@@ -196,7 +196,7 @@ fn tls_failure(error: &RedisError) -> Option<String> {
     let io_cause = cause.downcast_ref::<std::io::Error>().and_then(|error| error.get_ref());
     let tls = io_cause.and_then(|error| error.downcast_ref()).or_else(|| cause.downcast_ref::<rustls::Error>())?;
     Some(match tls {
-        rustls::Error::InvalidCertificate(why) => format!("its certificate is not accepted: {why:?}"),
+        rustls::Error::InvalidCertificate(why) => format!("its certificate is not accepted: {why}"),
         rustls::Error::AlertReceived(why) => format!("it does not accept this side's certificate, or its TLS: {why:?}"),
         rustls::Error::InvalidMessage(_) => "what it answers is no TLS".to_owned(),
         other => format!("it came to no TLS: {other}"),

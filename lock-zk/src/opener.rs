@@ -255,7 +255,11 @@ impl Inner {
             if !failed.error.is_retryable() || began.elapsed() < response_timeout / 2 {
                 return Err(match failed.error.kind() {
                     ErrorKind::Unavailable => {
-                        let why = "none of them can be reached, or they refuse this client";
+                        // The client does not say why a handshake failed.
+                        let why = match self.config.tls {
+                            None => "none of them can be reached, or they refuse this client",
+                            Some(_) => "none of them can be reached, or their certificate or ours is not accepted",
+                        };
                         self.cannot_open(why, &resolved.failures).into()
                     }
                     _ => failed,

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use lock_testkit::{MariaDb, PostgresServer, Process, RedisServer, ZooKeeper, free_port, until};
 
+use self::Outcome::{Locked, Refused, Suspected, Unavailable};
 use crate::place::{Place, patient};
 
 /// An authority, in a folder of its own, with what it has signed.
@@ -56,21 +57,43 @@ fn identity(of: &Authority) -> String {
     format!("&certificate={}&key={}", of.file("client.pem"), of.file("client.key"))
 }
 
-/// Whether the command locks there. If it does not, it says why, on one line.
-fn locks(place: &Place, url: &str) -> bool {
+/// How the command ends.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Outcome {
+    Locked,
+    /// Status 78, and the line names TLS or a certificate.
+    Refused,
+    /// Status 69, and the line suggests a certificate.
+    Suspected,
+    /// Status 69 otherwise.
+    Unavailable,
+}
+
+/// Runs the command. If it does not lock, it says why, on one line.
+fn run(place: &Place, url: &str) -> Outcome {
     let said = place.say(&["run", "--store", url, "--wait", "30s", "demo", "--", "echo", "held"]);
     if said.code == Some(0) {
         assert_eq!((said.out.as_str(), said.err.as_str()), ("held\n", ""), "{url}");
-        return true;
+        return Locked;
     }
-    assert!(matches!(said.code, Some(69 | 78)), "{url}: {said:?}");
-    assert!(said.err.starts_with("leasehold: ") && said.err.lines().count() == 1, "{url}: {said:?}");
-    false
+    println!("{said:?}");
+    assert!(said.err.starts_with("leasehold: ") && said.err.lines().count() == 1, "{url}");
+    assert!(!said.err.contains('{'), "{url}: a structure is dumped");
+    match said.code {
+        Some(78) if said.err.contains("TLS") || said.err.contains("certificate") => Refused,
+        Some(69) if said.err.contains("certificate") => Suspected,
+        Some(69) => Unavailable,
+        _ => panic!("{url}: the reason is not told"),
+    }
 }
 
-fn each(place: &Place, cases: &[(&str, String, bool)]) {
-    for (what, url, accepted) in cases {
-        assert_eq!(locks(place, url), *accepted, "{what}: {url}");
+/// Expects these outcomes. `Suspected` is for clients that often lose the alert; a refusal is as good.
+fn each(place: &Place, cases: &[(&str, String, Outcome)]) {
+    for (what, url, expected) in cases {
+        // A server may still be starting, and its reset of a connection may overtake its alert.
+        let is_early = |outcome: &Outcome| *expected == Refused && matches!(outcome, Suspected | Unavailable);
+        let outcome = until(what, || Some(run(place, url)).filter(|outcome| !is_early(outcome)));
+        assert!(outcome == *expected || (outcome, *expected) == (Refused, Suspected), "{what}: {url}: {outcome:?}");
     }
 }
 
@@ -97,24 +120,24 @@ fn every_mode_of_tls_of_postgresql_works_beside_the_other_stores() {
     each(
         &place,
         &[
-            ("disable", url(&right, "sslmode=disable"), true),
-            ("allow", url(&right, "sslmode=allow"), true),
-            ("prefer", url(&right, "sslmode=prefer"), true),
-            ("require", url(&right, "sslmode=require"), true),
-            ("verify-ca", url(&right, &format!("sslmode=verify-ca&{ca}")), true),
-            ("verify-ca, another name", url(&elsewhere, &format!("sslmode=verify-ca&{ca}")), true),
-            ("verify-full", url(&right, &format!("sslmode=verify-full&{ca}")), true),
-            ("a client's certificate", url(&right, &format!("sslmode=verify-full&{ca}&{}", identity(&ours))), true),
-            ("verify-ca and a client's", url(&right, &format!("sslmode=verify-ca&{ca}&{}", identity(&ours))), true),
-            ("prefer, no TLS there", url(&plain, "sslmode=prefer"), true),
-            ("require, no TLS there", url(&plain, "sslmode=require"), false),
-            ("verify-ca, another authority", url(&right, &format!("sslmode=verify-ca&{other}")), false),
-            ("verify-full, another authority", url(&right, &format!("sslmode=verify-full&{other}")), false),
-            ("verify-full, another name", url(&elsewhere, &format!("sslmode=verify-full&{ca}")), false),
+            ("disable", url(&right, "sslmode=disable"), Locked),
+            ("allow", url(&right, "sslmode=allow"), Locked),
+            ("prefer", url(&right, "sslmode=prefer"), Locked),
+            ("require", url(&right, "sslmode=require"), Locked),
+            ("verify-ca", url(&right, &format!("sslmode=verify-ca&{ca}")), Locked),
+            ("verify-ca, another name", url(&elsewhere, &format!("sslmode=verify-ca&{ca}")), Locked),
+            ("verify-full", url(&right, &format!("sslmode=verify-full&{ca}")), Locked),
+            ("a client's certificate", url(&right, &format!("sslmode=verify-full&{ca}&{}", identity(&ours))), Locked),
+            ("verify-ca and a client's", url(&right, &format!("sslmode=verify-ca&{ca}&{}", identity(&ours))), Locked),
+            ("prefer, no TLS there", url(&plain, "sslmode=prefer"), Locked),
+            ("require, no TLS there", url(&plain, "sslmode=require"), Refused),
+            ("verify-ca, another authority", url(&right, &format!("sslmode=verify-ca&{other}")), Refused),
+            ("verify-full, another authority", url(&right, &format!("sslmode=verify-full&{other}")), Refused),
+            ("verify-full, another name", url(&elsewhere, &format!("sslmode=verify-full&{ca}")), Refused),
             (
                 "a stranger's certificate",
                 url(&right, &format!("sslmode=verify-full&{ca}&{}", identity(&theirs))),
-                false,
+                Refused,
             ),
         ],
     );
@@ -138,14 +161,14 @@ fn every_mode_of_tls_of_mysql_works_beside_the_other_stores() {
     each(
         &place,
         &[
-            ("disable", url(&right, "disable", &ours), true),
-            ("prefer", url(&right, "prefer", &theirs), true),
-            ("require", url(&right, "require", &theirs), true),
-            ("verify-ca", url(&right, "verify-ca", &ours), true),
-            ("verify-ca, another name", url(&elsewhere, "verify-ca", &ours), true),
-            ("verify-ca, another authority", url(&right, "verify-ca", &theirs), false),
-            ("verify-full", url(&right, "verify-full", &ours), true),
-            ("verify-full, another name", url(&elsewhere, "verify-full", &ours), false),
+            ("disable", url(&right, "disable", &ours), Locked),
+            ("prefer", url(&right, "prefer", &theirs), Locked),
+            ("require", url(&right, "require", &theirs), Locked),
+            ("verify-ca", url(&right, "verify-ca", &ours), Locked),
+            ("verify-ca, another name", url(&elsewhere, "verify-ca", &ours), Locked),
+            ("verify-ca, another authority", url(&right, "verify-ca", &theirs), Refused),
+            ("verify-full", url(&right, "verify-full", &ours), Locked),
+            ("verify-full, another name", url(&elsewhere, "verify-full", &ours), Refused),
         ],
     );
 }
@@ -166,13 +189,13 @@ fn every_mode_of_tls_of_redis_works_beside_the_other_stores() {
     each(
         &place,
         &[
-            ("an authority", format!("{open}{}", ca(&ours)), true),
-            ("a client's certificate", format!("{strict}{}{}", ca(&ours), identity(&ours)), true),
-            ("another authority", format!("{open}{}", ca(&theirs)), false),
-            ("the system's authorities", open, false),
-            ("another name", format!("{elsewhere}{}", ca(&ours)), false),
-            ("no certificate", format!("{strict}{}", ca(&ours)), false),
-            ("a stranger's certificate", format!("{strict}{}{}", ca(&ours), identity(&theirs)), false),
+            ("an authority", format!("{open}{}", ca(&ours)), Locked),
+            ("a client's certificate", format!("{strict}{}{}", ca(&ours), identity(&ours)), Locked),
+            ("another authority", format!("{open}{}", ca(&theirs)), Refused),
+            ("the system's authorities", open, Refused),
+            ("another name", format!("{elsewhere}{}", ca(&ours)), Refused),
+            ("no certificate", format!("{strict}{}", ca(&ours)), Refused),
+            ("a stranger's certificate", format!("{strict}{}{}", ca(&ours), identity(&theirs)), Refused),
         ],
     );
 }
@@ -200,17 +223,17 @@ fn every_mode_of_tls_of_etcd_works_beside_the_other_stores() {
     let (_elsewhere, elsewhere) = start("elsewhere", &[]);
     let good = [format!("{open}{}", ca(&ours)), format!("{strict}{}{}", ca(&ours), identity(&ours))];
     for url in &good {
-        until("a lock over TLS", || locks(&place, url).then_some(()));
+        until("a lock over TLS", || (run(&place, url) == Locked).then_some(()));
     }
     each(
         &place,
         &[
-            ("another authority", format!("{open}{}", ca(&theirs)), false),
-            ("the system's authorities", open.clone(), false),
-            ("another name", format!("{elsewhere}{}", ca(&ours)), false),
-            ("no certificate", format!("{strict}{}", ca(&ours)), false),
-            ("a stranger's certificate", format!("{strict}{}{}", ca(&ours), identity(&theirs)), false),
-            ("no TLS", open.replace("etcds:", "etcd:"), false),
+            ("another authority", format!("{open}{}", ca(&theirs)), Refused),
+            ("the system's authorities", open.clone(), Refused),
+            ("another name", format!("{elsewhere}{}", ca(&ours)), Refused),
+            ("no certificate", format!("{strict}{}", ca(&ours)), Suspected),
+            ("a stranger's certificate", format!("{strict}{}{}", ca(&ours), identity(&theirs)), Suspected),
+            ("no TLS", open.replace("etcds:", "etcd:"), Unavailable),
         ],
     );
 }
@@ -238,15 +261,16 @@ fn every_mode_of_tls_of_zookeeper_works_beside_the_other_stores() {
     let ((_strict, strict), (_open, open)) = (start("need"), start("want"));
     // They listen there after they do without TLS.
     for url in [format!("{open}{}", ca(&ours)), format!("{strict}{}{}", ca(&ours), identity(&ours))] {
-        until("a lock over TLS", || locks(&place, &url).then_some(()));
+        until("a lock over TLS", || (run(&place, &url) == Locked).then_some(()));
     }
+    // Its client does not say why a handshake failed.
     each(
         &place,
         &[
-            ("another authority", format!("{open}{}", ca(&theirs)), false),
-            ("another name", format!("{open}{}", ca(&ours)).replace("127.0.0.1", "localhost"), false),
-            ("no certificate", format!("{strict}{}", ca(&ours)), false),
-            ("a stranger's certificate", format!("{strict}{}{}", ca(&ours), identity(&theirs)), false),
+            ("another authority", format!("{open}{}", ca(&theirs)), Suspected),
+            ("another name", format!("{open}{}", ca(&ours)).replace("127.0.0.1", "localhost"), Suspected),
+            ("no certificate", format!("{strict}{}", ca(&ours)), Suspected),
+            ("a stranger's certificate", format!("{strict}{}{}", ca(&ours), identity(&theirs)), Suspected),
         ],
     );
 }
@@ -264,14 +288,14 @@ fn every_mode_of_tls_of_consul_works_beside_the_other_stores() {
     let _consul = lock_testkit::Consul::start_with_tls(port, &format!(r#""tls": {tls},"#));
     let url = format!("consuls://127.0.0.1:{port}/app?connect_timeout=4s");
     let good = format!("{url}{}{}", ca(&ours), identity(&ours));
-    until("a lock over TLS", || locks(&place, &good).then_some(()));
+    until("a lock over TLS", || (run(&place, &good) == Locked).then_some(()));
     each(
         &place,
         &[
-            ("another authority", format!("{url}{}{}", ca(&theirs), identity(&ours)), false),
-            ("another name", good.replace("127.0.0.1", "localhost"), false),
-            ("no certificate", format!("{url}{}", ca(&ours)), false),
-            ("a stranger's certificate", format!("{url}{}{}", ca(&ours), identity(&theirs)), false),
+            ("another authority", format!("{url}{}{}", ca(&theirs), identity(&ours)), Refused),
+            ("another name", good.replace("127.0.0.1", "localhost"), Refused),
+            ("no certificate", format!("{url}{}", ca(&ours)), Suspected),
+            ("a stranger's certificate", format!("{url}{}{}", ca(&ours), identity(&theirs)), Suspected),
         ],
     );
 }

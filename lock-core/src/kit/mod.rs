@@ -4,6 +4,7 @@
 
 pub(crate) mod address;
 pub(crate) mod batcher;
+pub(crate) mod certificate_refusal;
 pub(crate) mod clock_offset;
 pub(crate) mod concurrency_limit;
 pub(crate) mod connection_pool;
@@ -24,6 +25,7 @@ pub use self::batcher::{
     BatchExecutor, Batcher, OpQueue, PendingOp, Permit, Priority, ReplyReceiver, ReplySender, Submission, Taken,
     reply_channel,
 };
+pub use self::certificate_refusal::{certificate_refusal, suggest_certificate};
 pub use self::clock_offset::ClockOffset;
 pub use self::concurrency_limit::{ConcurrencyLimit, ConcurrencyPermit};
 pub use self::connection_pool::{ConnectionPool, Connector, PooledConnection};

@@ -1,0 +1,50 @@
+//! [`certificate_refusal`]: tells a refused certificate from a server that is down.
+
+use crate::words::Error;
+
+/// The beginnings of the names of alerts by which a server refuses a client's certificate (RFC 8446,
+/// section 6.2). `DecryptError` is that of a wrong signature.
+const ALERTS: [&str; 6] =
+    ["AccessDenied", "BadCertificate", "Certificate", "DecryptError", "UnknownCA", "UnsupportedCertificate"];
+
+/// Says which side refused a certificate, and why, if `failure` has the text of such an error of
+/// `rustls`. A store reports that as [`Denied`](crate::ErrorKind::Denied): a retry is of no use.
+///
+/// It reads the text, since some clients keep nothing else of the error.
+pub fn certificate_refusal(failure: &str) -> Option<String> {
+    if let Some((_, why)) = failure.split_once("invalid peer certificate: ") {
+        return Some(format!("its certificate is not accepted: {why}"));
+    }
+    let (_, alert) = failure.split_once("received fatal alert: ")?;
+    let is_refusal = ALERTS.iter().any(|name| alert.starts_with(name));
+    is_refusal.then(|| format!("it does not accept this side's certificate: {alert}"))
+}
+
+/// Adds a likely reason to a retryable failure of opening a store over TLS. In TLS 1.3 a server refuses a
+/// client after the client's handshake has ended, so that the client may see a broken connection only.
+pub fn suggest_certificate(error: Error) -> Error {
+    match error.is_retryable() {
+        true => Error::refused(error.kind(), format!("{error}; if it is up, it may want another client certificate")),
+        false => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_names_the_side_whose_certificate_it_is() {
+        let theirs = certificate_refusal("connecting: invalid peer certificate: UnknownIssuer");
+        assert_eq!(theirs.unwrap(), "its certificate is not accepted: UnknownIssuer");
+        let ours = certificate_refusal("received fatal alert: CertificateExpired");
+        assert_eq!(ours.unwrap(), "it does not accept this side's certificate: CertificateExpired");
+    }
+
+    #[test]
+    fn a_connection_that_breaks_is_no_refusal() {
+        for failure in ["received fatal alert: BadRecordMac", "received fatal alert: InternalError", "broken pipe"] {
+            assert_eq!(certificate_refusal(failure), None, "{failure}");
+        }
+    }
+}
