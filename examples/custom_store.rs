@@ -1,7 +1,7 @@
 //! A store of your own, all of it: leases in one JSON file that the processes of a machine share.
 //!
 //! It writes single steps only; acquiring, renewing, waiting, retrying and giving back are the core's. Run it with
-//! `cargo run --example custom_store`. A real one runs the suite of `lock-conformance`; see `docs/writing-a-store.md`.
+//! `cargo run --example custom_store`. A real one runs the suite of `lock-conformance`; see `docs/guides/writing-a-store.md`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Holds the crates against the table of who may import whom (DESIGN.md, "Who may import whom?").
+# Holds the crates against the table of who may import whom (docs/internals/design.md, "Who may import whom?").
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures every store beside its bare client and beside other locks, and makes docs/performance.md of the figures.
+# Measures every store beside its bare client and beside other locks, and makes docs/reference/performance.md of the figures.
 #
 #   scripts/compare.sh                      all; about 20 minutes on a quiet machine, after what has to be built
 #   scripts/compare.sh --store redis,etcd   only these stores

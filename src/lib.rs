@@ -69,10 +69,10 @@
 //! | know what went wrong | [`Error`], [`ErrorKind`] |
 //! | do all of it without async | `leasehold::blocking`, with the feature `blocking` |
 //! | test your own code | `leasehold::testing`, with the feature `test-util` |
-//! | see it in metrics and traces | [`Lock::class`], with the feature `metrics`; the page `docs/metrics.md` |
+//! | see it in metrics and traces | [`Lock::class`], with the feature `metrics`; the page `docs/reference/metrics.md` |
 //! | look at the servers and their settings | [`Locks::diagnose`], [`Finding`], [`Severity`] |
 //!
-//! [Fencing your resource](https://github.com/leasehold/leasehold/blob/main/docs/fencing.md) says what to
+//! [Fencing your resource](https://github.com/leasehold/leasehold/blob/main/docs/guides/fencing.md) says what to
 //! write for files, services, databases, Redis, S3 and queues.
 //!
 //! Those who write a store find the contract in [`store`].
@@ -97,16 +97,16 @@
 //!
 //! # More
 //!
-//! - [Recipes](https://github.com/leasehold/leasehold/blob/main/docs/recipes.md): jobs that run once a
+//! - [Recipes](https://github.com/leasehold/leasehold/blob/main/docs/guides/recipes.md): jobs that run once a
 //!   period, leaders, worker pools, queues, readers and writers, several locks at once
 //! - [Examples](https://github.com/leasehold/leasehold/tree/main/examples), each a short program
-//! - [Shutting down](https://github.com/leasehold/leasehold/blob/main/docs/shutting-down.md),
-//!   [runtimes](https://github.com/leasehold/leasehold/blob/main/docs/runtimes.md),
-//!   [tests](https://github.com/leasehold/leasehold/blob/main/docs/testing.md),
-//!   [deployment](https://github.com/leasehold/leasehold/blob/main/docs/deploy.md)
-//! - [What each store does](https://github.com/leasehold/leasehold/blob/main/docs/semantics.md) when
-//!   something fails; [what operators do](https://github.com/leasehold/leasehold/blob/main/docs/operators.md)
-//! - [The command `leasehold`](https://github.com/leasehold/leasehold/blob/main/docs/command.md), for the shell
+//! - [Shutting down](https://github.com/leasehold/leasehold/blob/main/docs/guides/shutting-down.md),
+//!   [runtimes](https://github.com/leasehold/leasehold/blob/main/docs/guides/runtimes.md),
+//!   [tests](https://github.com/leasehold/leasehold/blob/main/docs/guides/testing.md),
+//!   [deployment](https://github.com/leasehold/leasehold/blob/main/docs/guides/deploy.md)
+//! - [What each store does](https://github.com/leasehold/leasehold/blob/main/docs/reference/semantics.md) when
+//!   something fails; [what operators do](https://github.com/leasehold/leasehold/blob/main/docs/guides/operators.md)
+//! - [The command `leasehold`](https://github.com/leasehold/leasehold/blob/main/docs/reference/command.md), for the shell
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -289,7 +289,7 @@ pub mod sqlite {
 }
 
 /// For the tests of your own code: a store that gives guards with fencing tokens, and loses locks, is
-/// slow or fails when a test says so. The page `docs/testing.md` shows how.
+/// slow or fails when a test says so. The page `docs/guides/testing.md` shows how.
 #[cfg(feature = "test-util")]
 pub mod testing {
     pub use lock_core::testing::*;

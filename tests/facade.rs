@@ -25,13 +25,13 @@ async fn a_url_chooses_the_store() {
 
 #[test]
 fn the_pages_show_code_that_runs() {
-    let (page, tests) = (include_str!("../docs/testing.md"), include_str!("testing.rs"));
+    let (page, tests) = (include_str!("../docs/guides/testing.md"), include_str!("testing.rs"));
     let (_, tests) = tests.split_once("\n\n").expect("a first line, and the tests");
-    assert!(page.contains(tests), "docs/testing.md and tests/testing.rs differ");
-    let (page, service) = (include_str!("../docs/shutting-down.md"), include_str!("../examples/service.rs"));
+    assert!(page.contains(tests), "docs/guides/testing.md and tests/testing.rs differ");
+    let (page, service) = (include_str!("../docs/guides/shutting-down.md"), include_str!("../examples/service.rs"));
     let (_, serve) = service.split_once("\nasync fn serve(").expect("the service");
     let (serve, _) = serve.split_once("\n\n").expect("its end");
-    assert!(page.contains(serve), "docs/shutting-down.md and examples/service.rs differ");
+    assert!(page.contains(serve), "docs/guides/shutting-down.md and examples/service.rs differ");
 }
 
 #[test]

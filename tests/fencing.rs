@@ -1,4 +1,4 @@
-//! The functions that `docs/fencing.md` shows, each with a holder that comes late.
+//! The functions that `docs/guides/fencing.md` shows, each with a holder that comes late.
 
 use std::fs;
 use std::path::Path;
@@ -178,7 +178,7 @@ async fn an_interface_that_remembers_nothing() -> Result {
 
 #[test]
 fn the_page_about_fencing_shows_what_is_run() {
-    let page = include_str!("../docs/fencing.md");
+    let page = include_str!("../docs/guides/fencing.md");
     let run = concat!(include_str!("fencing.rs"), include_str!("../examples/http_fence.rs"));
     let blocks: Vec<_> = page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert!(blocks.len() > 5, "the page has few examples");

@@ -14,15 +14,15 @@ use leasehold::zk::ZkStore;
 use leasehold::{MemoryStore, Quorum, Severity};
 
 const PAGES: [(&str, &str, &[&str]); 9] = [
-    ("docs/operators.md", include_str!("../docs/operators.md"), MemoryStore::FINDING_CODES),
-    ("docs/sqlite.md", include_str!("../docs/sqlite.md"), SqliteStore::FINDING_CODES),
-    ("docs/redis.md", include_str!("../docs/redis.md"), RedisStore::FINDING_CODES),
-    ("docs/postgres.md", include_str!("../docs/postgres.md"), PostgresStore::FINDING_CODES),
-    ("docs/mysql.md", include_str!("../docs/mysql.md"), MySqlStore::FINDING_CODES),
-    ("docs/etcd.md", include_str!("../docs/etcd.md"), EtcdStore::FINDING_CODES),
-    ("docs/consul.md", include_str!("../docs/consul.md"), ConsulStore::FINDING_CODES),
-    ("docs/zk.md", include_str!("../docs/zk.md"), ZkStore::FINDING_CODES),
-    ("docs/redlock.md", include_str!("../docs/redlock.md"), Quorum::FINDING_CODES),
+    ("docs/guides/operators.md", include_str!("../docs/guides/operators.md"), MemoryStore::FINDING_CODES),
+    ("docs/stores/sqlite.md", include_str!("../docs/stores/sqlite.md"), SqliteStore::FINDING_CODES),
+    ("docs/stores/redis.md", include_str!("../docs/stores/redis.md"), RedisStore::FINDING_CODES),
+    ("docs/stores/postgres.md", include_str!("../docs/stores/postgres.md"), PostgresStore::FINDING_CODES),
+    ("docs/stores/mysql.md", include_str!("../docs/stores/mysql.md"), MySqlStore::FINDING_CODES),
+    ("docs/stores/etcd.md", include_str!("../docs/stores/etcd.md"), EtcdStore::FINDING_CODES),
+    ("docs/stores/consul.md", include_str!("../docs/stores/consul.md"), ConsulStore::FINDING_CODES),
+    ("docs/stores/zk.md", include_str!("../docs/stores/zk.md"), ZkStore::FINDING_CODES),
+    ("docs/stores/redlock.md", include_str!("../docs/stores/redlock.md"), Quorum::FINDING_CODES),
 ];
 
 const HEADER: &str = "| code | severity | meaning | what to do |";

@@ -1,4 +1,4 @@
-//! Tests of a program that locks; `docs/testing.md` shows this file.
+//! Tests of a program that locks; `docs/guides/testing.md` shows this file.
 
 use std::time::Duration;
 

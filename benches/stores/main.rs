@@ -2,7 +2,7 @@
 //!
 //! `cargo bench --all-features --bench stores` measures all stores, and with `-- STORE …` some of
 //! them. `scripts/compare.sh` does the same with the peers in other languages, and makes
-//! `docs/performance.md` of it. Every client works in a process of its own, by the orders of
+//! `docs/reference/performance.md` of it. Every client works in a process of its own, by the orders of
 //! `benches/peers/README.md`. Clients take turns, in both orders. Figures are printed and none is
 //! asserted, since the machine may be busy.
 //!

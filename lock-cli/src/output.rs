@@ -103,7 +103,7 @@ pub(crate) fn table(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// The holder of a name as JSON. The fields are documented in `docs/command.md`, and stay.
+/// The holder of a name as JSON. The fields are documented in `docs/reference/command.md`, and stay.
 pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let info = by.and_then(|by| by.info.as_ref());

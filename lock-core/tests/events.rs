@@ -143,7 +143,7 @@ fn spans_say_which_lock_it_was_and_how_it_ended_as_the_page_says() {
             "no span {span} with {attribute:?} in\n{log}"
         );
     }
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md")).unwrap();
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md")).unwrap();
     let words = spans.iter().flat_map(|line| line.split([' ', '{', '='])).filter(|word| word.starts_with("leasehold."));
     for attribute in words.collect::<BTreeSet<_>>() {
         assert!(page.contains(&format!("`{attribute}`")), "the page has no {attribute}");

@@ -41,7 +41,7 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
     };
     let (kind, what) = match number {
         1044 | 1142 | 1143 | 1227 | 1370 => {
-            (ErrorKind::Denied, "this user may not: it needs the rights that docs/mysql.md lists")
+            (ErrorKind::Denied, "this user may not: it needs the rights that docs/stores/mysql.md lists")
         }
         1049 | 1054 | 1146 => {
             (ErrorKind::InvalidConfig, "the tables are not there, or are others: `leasehold init URL` makes them")

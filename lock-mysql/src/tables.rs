@@ -41,7 +41,7 @@ pub(crate) async fn read(database: &Database) -> Result<Realm> {
     if transactional < table.names().len() {
         return Err(refuse(format!(
             "of the tables {table}, _shares, _fence, _shares_fence and _meta some are missing, are not of InnoDB, or \
-             this user has no right on them: `leasehold init URL` makes them, and docs/mysql.md lists the rights"
+             this user has no right on them: `leasehold init URL` makes them, and docs/stores/mysql.md lists the rights"
         )));
     }
     Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))

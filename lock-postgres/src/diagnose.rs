@@ -132,7 +132,7 @@ impl ServerStatus {
             }
             (true, SharesTable::Denied) => {
                 "readers and permits are not offered: this user needs the rights on the table of shares that \
-                 docs/postgres.md lists"
+                 docs/stores/postgres.md lists"
             }
         };
         Finding::warning("table", text)

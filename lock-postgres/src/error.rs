@@ -76,7 +76,7 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
         return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(&error));
     };
     let (kind, what) = match sqlstate.as_str() {
-        "42501" => (ErrorKind::Denied, "this user may not: it needs the rights that docs/postgres.md lists"),
+        "42501" => (ErrorKind::Denied, "this user may not: it needs the rights that docs/stores/postgres.md lists"),
         "42P01" | "3F000" | "42703" => {
             (ErrorKind::InvalidConfig, "the tables are not there, or are others: `leasehold init URL` makes them")
         }

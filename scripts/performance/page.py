@@ -1,4 +1,4 @@
-"""Makes docs/performance.md and its charts of the figures of a run.
+"""Makes docs/reference/performance.md and its charts of the figures of a run.
 
 usage: page.py FIGURES FOLDER
 """

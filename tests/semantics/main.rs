@@ -1,4 +1,4 @@
-//! Runs the scenarios of `docs/semantics.md` on every store, and compares the outcomes with the
+//! Runs the scenarios of `docs/reference/semantics.md` on every store, and compares the outcomes with the
 //! table there: the comparison of the stores is executable, and cannot drift.
 //!
 //! `cargo test --all-features --test semantics`; with `-- --include-ignored` also what takes long: every

@@ -1,4 +1,4 @@
-//! The table in `docs/semantics.md`.
+//! The table in `docs/reference/semantics.md`.
 
 use libtest_mimic::Failed;
 
@@ -12,7 +12,7 @@ pub(crate) struct Table {
 
 impl Table {
     pub(crate) fn read() -> Table {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/semantics.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/semantics.md");
         let text = std::fs::read_to_string(path).unwrap();
         let mut rows = text
             .lines()

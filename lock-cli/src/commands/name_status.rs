@@ -32,7 +32,7 @@ impl NameStatus {
         all(self) != all(seen)
     }
 
-    /// One JSON object, with the fields that `docs/command.md` lists.
+    /// One JSON object, with the fields that `docs/reference/command.md` lists.
     pub(super) fn json(&self) -> String {
         let mut value = output::json_of(&self.name, self.held.first());
         let all = |by: &[HeldBy]| Value::Array(by.iter().map(|by| output::json_of(&self.name, Some(by))).collect());

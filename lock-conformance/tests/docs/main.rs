@@ -1,4 +1,4 @@
-//! Compares the tables of `docs/conformance.md` with the code: the groups and their cases, and the
+//! Compares the tables of `docs/internals/conformance.md` with the code: the groups and their cases, and the
 //! flaws of the mutants, and the bugs that others and this project had.
 //!
 //! A table that differs fails the test, which prints the table that the code has.
@@ -22,7 +22,7 @@ use self::known_bugs::KNOWN_BUGS;
 use self::own_bugs::OWN_BUGS;
 use self::session_flaw::SESSION_FLAWS;
 
-const PAGE: &str = include_str!("../../../docs/conformance.md");
+const PAGE: &str = include_str!("../../../docs/internals/conformance.md");
 
 /// The rows of the table below this header, without the line of dashes.
 fn rows(header: &str) -> Vec<&'static str> {

@@ -94,7 +94,7 @@ fn quoted(cell: &str) -> impl Iterator<Item = String> {
 
 #[test]
 fn the_page_has_every_metric_with_its_unit_and_labels() {
-    let page = read("metrics.md");
+    let page = read("reference/metrics.md");
     let rows = page.lines().filter(|line| line.starts_with("| `leasehold_"));
     let on_page: BTreeMap<_, _> = rows
         .map(|row| {
