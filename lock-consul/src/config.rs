@@ -88,8 +88,8 @@ impl ConsulConfig {
         let is_tls = url.scheme() == "consuls";
         if let Some(key) = ENTERPRISE_KEYS.iter().find(|key| url.value(key).is_some()) {
             let text = format!(
-                "{key} is not accepted: only Consul Enterprise has it; a prefix, as in \
-                                consul://host/prefix, keeps locks apart"
+                "the Consul Enterprise parameter {key} is not supported; separate locks with a prefix, as in \
+                 consul://host/prefix"
             );
             return Err(Error::invalid_config(text));
         }
@@ -99,7 +99,7 @@ impl ConsulConfig {
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
-            let text = format!("{url} is not accepted: it names no host; Consul is consul://host,host/prefix");
+            let text = format!("{url} has no host; use consul://host1,host2/prefix");
             return Err(Error::invalid_config(text));
         }
         let path = url.path().strip_prefix('/').unwrap_or(url.path());
@@ -109,7 +109,9 @@ impl ConsulConfig {
         config.token = token(url)?;
         config.credentials = url.credentials().cloned();
         if config.token.is_some() && config.credentials.is_some() {
-            return Err(Error::invalid_config(format!("{url} is not accepted: its token would not be used")));
+            return Err(Error::invalid_config(format!(
+                "{url} has a token, and a credentials provider is set too; remove one of them"
+            )));
         }
         config.datacenter = url.value("dc").map(str::to_owned);
         config.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;
@@ -129,7 +131,8 @@ fn token(url: &StoreUrl) -> Result<Option<String>> {
     let given = |text: &&str| !text.is_empty();
     match (url.user().filter(given), url.password().filter(given)) {
         (Some(_), Some(_)) => {
-            let text = format!("{url} is not accepted: Consul has a token and no user, as in consul://token@host");
+            let text =
+                format!("{url} has a user and a password, but Consul takes only a token; use consul://token@host");
             Err(Error::invalid_config(text))
         }
         (user, password) => Ok(user.or(password).map(str::to_owned)),
@@ -194,7 +197,7 @@ mod tests {
             ("consul://user:s3cret@h", "consul://token@host"),
             ("consul://h?lock_delay=61s", "0s to 60s"),
             ("consul://h?response_timeout=0s", "response_timeout"),
-            ("consul:", "names no host"),
+            ("consul:", "has no host"),
         ] {
             let error = config(url).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}");

@@ -1,9 +1,11 @@
 //! [`EtcdConfig`]: the settings of the store.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use lock_core::kit::{TIMEOUT_RANGE, host_and_port};
+use lock_core::kit::host_and_port;
+use lock_core::kit::sql::with_own_keys;
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::key_layout::KeyLayout;
@@ -32,6 +34,10 @@ pub struct EtcdConfig {
 }
 
 const URL_KEYS: [&str; 2] = ["connect_timeout", "response_timeout"];
+/// Wider than in other stores, because the first release had no upper limit.
+const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(24 * 3_600);
+/// Parameter names of the first release, each with its current name.
+const OLD_KEYS: [(&str, &str); 2] = [("timeout", "response_timeout"), ("cert", "certificate")];
 const DEFAULT_PORT: u16 = 2379;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -65,6 +71,7 @@ impl EtcdConfig {
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with a text that shows what is
     /// accepted.
     pub fn from_url(url: &StoreUrl) -> Result<EtcdConfig> {
+        let url = &with_own_keys(url, &OLD_KEYS)?;
         let is_tls = url.scheme() == "etcds";
         let mut keys = URL_KEYS.to_vec();
         if is_tls {
@@ -72,9 +79,7 @@ impl EtcdConfig {
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
-            return Err(Error::invalid_config(format!(
-                "{url} is not accepted: it names no host; etcd is etcd://host,host/prefix"
-            )));
+            return Err(Error::invalid_config(format!("{url} has no host; use etcd://host1,host2/prefix")));
         }
         let path = url.path().strip_prefix('/').unwrap_or(url.path());
         let endpoints = url.endpoints(DEFAULT_PORT).into_iter().map(|(host, port)| host_and_port(&host, port));
@@ -83,7 +88,7 @@ impl EtcdConfig {
         config.credentials = url.credentials().cloned();
         if config.credentials.is_some() && url.user().is_some_and(|user| !user.is_empty()) {
             return Err(Error::invalid_config(format!(
-                "{url} is not accepted: a provider of credentials names the user too, for etcd"
+                "{url} has a user, but for etcd the credentials provider supplies it; remove the user from the URL"
             )));
         }
         config.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;
@@ -169,12 +174,10 @@ mod tests {
     }
 
     #[test]
-    fn an_old_spelling_is_refused_with_the_right_one() {
-        for (url, says) in
-            [("etcds://h?cert=c.pem", "write certificate"), ("etcd://h?timeout=1s", "write response_timeout")]
-        {
-            let error = config(url).unwrap_err().to_string();
-            assert!(error.contains(says), "{error}");
+    fn a_parameter_under_both_of_its_names_is_refused() {
+        for query in ["timeout=1s&response_timeout=2s", "cert=a.pem&certificate=b.pem&key=k.pem"] {
+            let error = config(&format!("etcds://h?ca=ca.pem&{query}")).unwrap_err().to_string();
+            assert!(error.contains("response_timeout=") || error.contains("cert="), "{error}");
         }
     }
 

@@ -166,10 +166,12 @@ impl MySqlConfig {
     /// Checks the settings, as far as that is possible without a server.
     pub(crate) fn check(&self) -> Result<()> {
         match (self.hosts.is_empty(), &self.socket) {
-            (true, None) => return Err(Error::invalid_config("a host is missing, as in mysql://host/database")),
-            (false, Some(_)) => {
-                let text =
-                    "socket= is not accepted beside hosts: it takes the file of a socket, as in mysql:///database";
+            (true, None) => return Err(Error::invalid_config("a host is missing; use mysql://host/database")),
+            (false, Some(socket)) => {
+                let text = format!(
+                    "socket={} cannot be combined with a host; use mysql:///database?socket=PATH",
+                    socket.display()
+                );
                 return Err(Error::invalid_config(text));
             }
             _ => {}
@@ -187,11 +189,12 @@ impl MySqlConfig {
             check_duration(key, time, &TIMEOUT_RANGE)?;
         }
         if !(1..=1_000).contains(&self.connections) {
-            let text = format!("connections={} is not accepted: it takes 1 to 1000", self.connections);
+            let text = format!("connections={} is out of range; use 1 to 1000", self.connections);
             return Err(Error::invalid_config(text));
         }
         if self.prune_after > Duration::ZERO && self.prune_after < Duration::from_secs(1) {
-            let text = "prune_after is not accepted: it takes a second or more, or 0s for never";
+            let text =
+                format!("prune_after={:?} is too short; use 1s or more, or 0s to disable pruning", self.prune_after);
             return Err(Error::invalid_config(text));
         }
         Ok(())
@@ -232,9 +235,7 @@ impl Mode {
         match url.value("mode") {
             None | Some("rows") => Ok(Mode::Rows),
             Some("advisory") => Ok(Mode::Advisory),
-            Some(other) => {
-                Err(Error::invalid_config(format!("mode={other} is not accepted: it takes rows or advisory")))
-            }
+            Some(other) => Err(Error::invalid_config(format!("invalid mode={other}; use rows or advisory"))),
         }
     }
 }
@@ -289,11 +290,11 @@ mod tests {
             ("mysql://a/d?failover=maybe", "synchronous"),
             ("mysql://a/d?connections=0", "1 to 1000"),
             ("mysql://a/d?connect_timeout=0s", "1ms to 60s"),
-            ("mysql://a/d?prune_after=1ms", "a second or more"),
+            ("mysql://a/d?prune_after=1ms", "1s or more"),
             ("mysql://a/d?sslmode=on", "verify-full"),
             ("mysql://a/d?certificate=x", "both or neither"),
             ("mysql://a/d?timeout=1s", "write response_timeout"),
-            ("mysql://a/d?socket=/run/s", "beside hosts"),
+            ("mysql://a/d?socket=/run/s", "combined with a host"),
         ] {
             let error = read(url).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}");

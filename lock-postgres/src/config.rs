@@ -143,12 +143,13 @@ impl PostgresConfig {
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a part that there is not, an
     /// unknown key or a value out of range.
     pub fn from_url(url: &StoreUrl) -> Result<PostgresConfig> {
-        let url = &libpq::with_own_keys(url)?;
+        let url = &libpq::with_own_keys(&with_key_form(url))?;
         url.only_keys(&Self::KEYS)?;
         let mut config = PostgresConfig::new(url.hosts().iter().cloned());
         if let Some(host) = url.value("host") {
             if !config.hosts.is_empty() || !host.starts_with('/') {
-                let text = "host= is not accepted: it takes the folder of a socket, in a URL without hosts";
+                let text =
+                    format!("invalid host={host}; use the absolute path of a socket directory, in a URL without hosts");
                 return Err(Error::invalid_config(text));
             }
             config.hosts.push((host.to_owned(), None));
@@ -163,7 +164,7 @@ impl PostgresConfig {
             url.value("target_session_attrs").filter(|value| !["read-write", "primary"].contains(value))
         {
             return Err(Error::invalid_config(format!(
-                "target_session_attrs={other} is not accepted: locks need read-write"
+                "target_session_attrs={other} could select a standby; use read-write or primary"
             )));
         }
         config.mode = Mode::from_url(url)?;
@@ -205,14 +206,15 @@ impl PostgresConfig {
         }
         if !(1..=1_000).contains(&self.connections) {
             return Err(Error::invalid_config(format!(
-                "connections={} is not accepted: it takes 1 to 1000",
+                "connections={} is out of range; use 1 to 1000",
                 self.connections
             )));
         }
         if self.prune_after > Duration::ZERO && self.prune_after < Duration::from_secs(1) {
-            return Err(Error::invalid_config(
-                "prune_after is not accepted: it takes a second or more, or 0s for never",
-            ));
+            return Err(Error::invalid_config(format!(
+                "prune_after={:?} is too short; use 1s or more, or 0s to disable pruning",
+                self.prune_after
+            )));
         }
         self.tls.check()
     }
@@ -271,21 +273,25 @@ impl Default for PostgresConfig {
     }
 }
 
+/// Rewrites the first release's `key=FORM` to `key_form=FORM`. Any other `key` is the TLS key file.
+fn with_key_form(url: &StoreUrl) -> StoreUrl {
+    match (url.value("mode"), url.value("key_form"), url.value("key")) {
+        (Some("advisory"), None, Some(form)) if KeyForm::parse(form).is_ok() => {
+            url.clone().without_key("key").with_key("key_form", form)
+        }
+        _ => url.clone(),
+    }
+}
+
 impl Mode {
     fn from_url(url: &StoreUrl) -> Result<Mode> {
         match (url.value("mode"), url.value("key_form")) {
             (None | Some("rows"), None) => Ok(Mode::Rows),
-            (None | Some("rows"), Some(_)) => {
-                Err(Error::invalid_config("key_form= is not accepted without mode=advisory: lease rows have no keys"))
-            }
-            // Before TLS had keys of its own, the form was called so.
-            (Some("advisory"), None) if url.value("key").is_some_and(|key| KeyForm::parse(key).is_ok()) => {
-                Err(Error::invalid_config("key= names a file of TLS; the form of advisory keys is key_form="))
-            }
+            (None | Some("rows"), Some(form)) => Err(Error::invalid_config(format!(
+                "key_form={form} applies only to advisory locks; add mode=advisory or remove it"
+            ))),
             (Some("advisory"), form) => Ok(Mode::Advisory(form.map_or(Ok(KeyForm::default()), KeyForm::parse)?)),
-            (Some(other), _) => {
-                Err(Error::invalid_config(format!("mode={other} is not accepted: it takes rows or advisory")))
-            }
+            (Some(other), _) => Err(Error::invalid_config(format!("invalid mode={other}; use rows or advisory"))),
         }
     }
 }
@@ -343,7 +349,6 @@ mod tests {
             ("postgres://a?mode=row", "rows or advisory"),
             ("postgres://a?key_form=sqlx", "mode=advisory"),
             ("postgres://a?mode=advisory&key_form=md5", "sqlx"),
-            ("postgres://a?mode=advisory&key=sqlx", "key_form="),
             ("postgres://a?failover=maybe", "synchronous"),
             ("postgres://a?connections=0", "1 to 1000"),
             ("postgres://a?connect_timeout=0s", "1ms to 60s"),

@@ -106,8 +106,9 @@ impl RedisConfig {
             *time = url.duration_in(key, &TIMEOUT_RANGE)?.unwrap_or(*time);
         }
         if let Some(wait) = url.number("wait")? {
-            config.wait = u32::try_from(wait)
-                .map_err(|_| Error::invalid_config(format!("wait={wait} is not accepted: it is too many")))?;
+            config.wait = u32::try_from(wait).map_err(|_| {
+                Error::invalid_config(format!("wait={wait} is too large; use at most the number of replicas"))
+            })?;
         }
         config.check()?;
         Ok(config)
@@ -131,7 +132,11 @@ impl RedisConfig {
                 keys.push("tls");
                 url.flag("tls")?.unwrap_or(false)
             }
-            other => return Err(Error::invalid_config(format!("the scheme {other}: is not one of Redis"))),
+            other => {
+                return Err(Error::invalid_config(format!(
+                    "{other}: is not a Redis scheme; use redis, rediss, redis+unix, redis-sentinel or redis-cluster"
+                )));
+            }
         };
         if is_tls {
             keys.extend(Tls::KEYS);
@@ -169,7 +174,10 @@ impl RedisConfig {
         if let Topology::Cluster(_) = self.topology
             && self.database != 0
         {
-            return Err(Error::invalid_config("a database is not accepted on a cluster, which has only 0"));
+            return Err(Error::invalid_config(format!(
+                "Redis Cluster has no database {}; use database 0",
+                self.database
+            )));
         }
         self.tls.as_ref().map_or(Ok(()), Tls::check)
     }

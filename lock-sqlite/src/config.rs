@@ -67,11 +67,11 @@ impl SqliteConfig {
         url.only_keys(&Self::KEYS)?;
         if !url.hosts().is_empty() || url.user().is_some() {
             let hint = match url.hosts() {
-                [(host, None)] if url.user().is_none() => format!(": write sqlite:{host}{}", url.path()),
+                [(host, None)] if url.user().is_none() => format!("; write sqlite:{host}{}", url.path()),
                 _ => String::new(),
             };
             return Err(Error::invalid_config(format!(
-                "{url} is not accepted: the store is a file, sqlite:PATH, and has no host{hint}"
+                "{url} is not accepted: a SQLite URL is sqlite:PATH, without a host or user{hint}"
             )));
         }
         let mut config = SqliteConfig::new(url.path());
@@ -81,7 +81,7 @@ impl SqliteConfig {
             None => false,
             Some("adopt") => true,
             Some(other) => {
-                return Err(Error::invalid_config(format!("machine={other} is not accepted: it takes adopt")));
+                return Err(Error::invalid_config(format!("invalid machine={other}; the only value is adopt")));
             }
         };
         config.check()?;
@@ -93,15 +93,18 @@ impl SqliteConfig {
         let path = self.path.as_os_str();
         if path.is_empty() {
             return Err(Error::invalid_config(
-                "sqlite: is not accepted: it needs the path of a file, as in sqlite:/var/lib/app/locks.db",
+                "the sqlite: URL needs the path of a file, as in sqlite:/var/lib/app/locks.db",
             ));
         }
         if path == ":memory:" {
-            let text = "sqlite::memory: is not accepted: other processes could not see it; give the path of a file, or use the store memory:";
+            let text =
+                "sqlite::memory: cannot be shared between processes; give the path of a file, or use the memory: store";
             return Err(Error::invalid_config(text));
         }
         if path.as_encoded_bytes().contains(&0) {
-            return Err(Error::invalid_config("a path with a NUL is not accepted: give the path of a file"));
+            return Err(Error::invalid_config(format!(
+                "the SQLite path {path:?} contains a NUL byte; give the path of a file"
+            )));
         }
         check_duration("poll_interval", self.poll_interval, &TIMEOUT_RANGE)?;
         check_duration("busy_timeout", self.busy_timeout, &(Duration::ZERO..=*TIMEOUT_RANGE.end()))?;

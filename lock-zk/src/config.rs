@@ -1,9 +1,11 @@
 //! [`ZkConfig`]: the settings of a store in ZooKeeper.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use lock_core::kit::{TIMEOUT_RANGE, host_and_port};
+use lock_core::kit::host_and_port;
+use lock_core::kit::sql::with_own_keys;
 use lock_core::{Error, PemFile, Result, StoreUrl, Tls};
 use zookeeper_client::{Connector, Error as ZkError, SaslOptions, TlsOptions};
 
@@ -44,6 +46,10 @@ pub enum Login {
 }
 
 const URL_KEYS: [&str; 4] = ["auth", "connect_timeout", "response_timeout", "tick"];
+/// Wider than in other stores, because the first release had no upper limit.
+const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(24 * 3_600);
+/// Parameter names of the first release, each with its current name.
+const OLD_KEYS: [(&str, &str); 2] = [("timeout", "response_timeout"), ("cert", "certificate")];
 const DEFAULT_PORT: u16 = 2181;
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -71,6 +77,7 @@ impl ZkConfig {
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with the form that would be
     /// accepted.
     pub fn from_url(url: &StoreUrl) -> Result<ZkConfig> {
+        let url = &with_own_keys(url, &OLD_KEYS)?;
         let is_tls = url.scheme() == "zks";
         let mut keys = URL_KEYS.to_vec();
         if is_tls {
@@ -78,9 +85,7 @@ impl ZkConfig {
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
-            return Err(Error::invalid_config(format!(
-                "{url} is not accepted: it names no host; ZooKeeper is zk://host,host/prefix"
-            )));
+            return Err(Error::invalid_config(format!("{url} has no host; use zk://host1,host2/prefix")));
         }
         let servers = url.endpoints(DEFAULT_PORT).into_iter().map(|(host, port)| host_and_port(&host, port));
         let mut config = ZkConfig::new(servers, Layout::new(url.path())?.base());
@@ -104,13 +109,13 @@ impl ZkConfig {
     /// The servers in one text, as the client takes them.
     pub(crate) fn connect_string(&self) -> Result<String> {
         if self.servers.is_empty() {
-            return Err(Error::invalid_config("ZooKeeper needs at least one server"));
+            return Err(Error::invalid_config("the list of ZooKeeper servers is empty; add at least one host:port"));
         }
         // The client would take a comma or a slash for the end of an address, and panics at an
         // invalid host.
         let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:[]%".contains(c);
         match self.servers.iter().find(|server| !server.chars().all(is_host)) {
-            Some(server) => Err(Error::invalid_config(format!("{server:?} is not accepted: a server is host:port"))),
+            Some(server) => Err(Error::invalid_config(format!("invalid ZooKeeper server {server:?}; use host:port"))),
             None => Ok(self.servers.join(",")),
         }
     }
@@ -140,18 +145,20 @@ impl Login {
         let Some((user, password)) = url.login()? else {
             return match scheme {
                 None => Ok(None),
-                Some(_) => {
-                    Err(Error::invalid_config(format!("{url} is not accepted: auth needs a user and a password")))
-                }
+                Some(_) => Err(Error::invalid_config(format!(
+                    "{url} sets auth without a login; add user:password@ before the hosts"
+                ))),
             };
         };
         if user.contains(':') {
-            return Err(Error::invalid_config(format!("{url} is not accepted: a user has no colon in its name")));
+            return Err(Error::invalid_config(format!(
+                "the user name in {url} contains a colon; use a name without one"
+            )));
         }
         match scheme {
             None | Some("digest") => Ok(Some(Login::Digest(user, password))),
             Some("sasl") => Ok(Some(Login::Sasl(user, password))),
-            Some(other) => Err(Error::invalid_config(format!("auth={other} is not accepted: it is digest or sasl"))),
+            Some(other) => Err(Error::invalid_config(format!("invalid auth={other}; use digest or sasl"))),
         }
     }
 
@@ -168,7 +175,8 @@ fn load_tls(tls: &Tls) -> Result<TlsOptions> {
     drop(rustls::crypto::ring::default_provider().install_default());
     let files = tls.read()?;
     let ca = files.ca.as_ref().ok_or_else(missing_ca)?;
-    let refuse = |file: &PemFile, error: ZkError| file.refuse("it has no certificate or key in PEM").with_source(error);
+    let refuse =
+        |file: &PemFile, error: ZkError| file.refuse("it contains no PEM certificate or key").with_source(error);
     let options = TlsOptions::new().with_pem_ca(ca.text()?).map_err(|error| refuse(ca, error))?;
     match &files.identity {
         None => Ok(options),
@@ -179,7 +187,7 @@ fn load_tls(tls: &Tls) -> Result<TlsOptions> {
 }
 
 fn missing_ca() -> Error {
-    Error::invalid_config("zks: needs ca, the file with the authorities to trust")
+    Error::invalid_config("ZooKeeper over TLS needs a CA certificate; add ca=FILE to the zks: URL")
 }
 
 impl fmt::Debug for Login {
@@ -242,12 +250,10 @@ mod tests {
     }
 
     #[test]
-    fn an_old_spelling_is_refused_with_the_right_one() {
-        for (url, says) in
-            [("zks://h?ca=a.pem&cert=c.pem", "write certificate"), ("zk://h?timeout=1s", "write response_timeout")]
-        {
-            let error = config(url).unwrap_err().to_string();
-            assert!(error.contains(says), "{error}");
+    fn a_parameter_under_both_of_its_names_is_refused() {
+        for query in ["timeout=1s&response_timeout=2s", "cert=a.pem&certificate=b.pem&key=k.pem"] {
+            let error = config(&format!("zks://h?ca=ca.pem&{query}")).unwrap_err().to_string();
+            assert!(error.contains("response_timeout=") || error.contains("cert="), "{error}");
         }
     }
 
