@@ -60,6 +60,7 @@ pub(crate) fn contended(Observed { name, holder, meter }: Observed<'_>) {
 
 pub(crate) fn renewed(held: usize, not_held: usize) {
     tracing::trace!(held, not_held, "renewed");
+    meter::count_renewal_round("answered");
 }
 
 pub(crate) fn lost(Observed { name, holder, meter }: Observed<'_>, reason: LossReason) {
@@ -90,8 +91,9 @@ pub(crate) fn given_back(
 }
 
 /// The store has answered a release.
-pub(crate) fn released(Observed { name, holder, .. }: Observed<'_>) {
+pub(crate) fn released(Observed { name, holder, meter }: Observed<'_>) {
     tracing::debug!(%name, %holder, "released");
+    meter.count_release();
 }
 
 pub(crate) fn gave_up_withdrawing(Observed { name, holder, .. }: Observed<'_>, error: &Error) {

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::Observed;
 use super::burst::REPORT_INTERVAL;
-use super::{Meter, Observed};
+use super::meter::{Meter, count_renewal_round};
 use crate::sync::locked;
 use crate::words::Error;
 
@@ -54,6 +55,7 @@ impl Outage {
     /// Notes renewals without an answer, which are retried.
     pub(crate) fn renewal_failed(&self, unanswered: usize, of: usize, error: Option<&Error>) {
         tracing::debug!(unanswered, of, error = error.map(tracing::field::display), "renewals without an answer");
+        count_renewal_round("unanswered");
         self.failed(|counts| counts.renewals += unanswered, error);
     }
 
