@@ -116,6 +116,8 @@ pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
         "name": name.as_str(),
         "held": by.is_some_and(|by| !by.vacant),
         "vacant": by.is_some_and(|by| by.vacant),
+        // Deprecated. Scripts read it as "not held, but still blocked", and `HeldBy` does not say why a name is.
+        "revoked": by.is_some_and(|by| by.vacant),
         "share": share,
         "slots": slots,
         "value": by.and_then(|by| by.value.as_ref()).map(text),
@@ -155,6 +157,15 @@ mod tests {
             [text(1), text(2), text(4)],
             ["", ", and 1 other", ", and 3 others"].map(|end| format!("{first}{end}"))
         );
+    }
+
+    #[test]
+    fn revoked_is_true_only_for_a_blocked_name_without_a_holder() {
+        let name = LockName::new("demo").unwrap();
+        let mut blocked = HeldBy::default();
+        blocked.vacant = true;
+        let revoked = [None, Some(&HeldBy::default()), Some(&blocked)].map(|by| json_of(&name, by)["revoked"].clone());
+        assert_eq!(revoked, [false, false, true]);
     }
 
     #[test]

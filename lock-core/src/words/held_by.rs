@@ -34,6 +34,7 @@ pub struct HeldBy {
     pub ahead: Option<u32>,
     /// Nobody holds it any more, and it stays blocked while `remaining` lasts: an operator revoked
     /// the lease, or it was released before the time for which it was to be held at least.
+    #[serde(alias = "revoked")]
     pub vacant: bool,
 }
 
