@@ -110,6 +110,8 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod compat;
+
 pub use lock_core::{AllOf, AnyOf, MultiGuard};
 pub use lock_core::{BreakMode, Eviction, HeldBy, Holder, HolderInfo, Share, Space};
 pub use lock_core::{Clock, ClockKind, Expiry, Fault, Faults, Guarantees, Offer, Offers, Shortfall, WaitStyle};
@@ -128,7 +130,8 @@ pub use lock_core::{FencedReadGuard, ReadGuard, RwLock};
 pub use lock_core::{Finding, Severity};
 pub use lock_core::{Member, MemoryStore, Quorum};
 
-use lock_core::MemoryDriver;
+#[doc(hidden)]
+pub use self::compat::*;
 
 /// The contract for stores, for those who write one: everything that a store's crate imports.
 ///

@@ -86,6 +86,7 @@
 mod block_on;
 #[cfg(feature = "blocking")]
 pub mod blocking;
+mod compat;
 mod contract;
 mod engine;
 mod fence;
@@ -104,6 +105,8 @@ mod words;
 
 pub use async_trait::async_trait;
 
+#[doc(hidden)]
+pub use self::compat::*;
 pub use self::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, HandOver, Lease, LockStore, PendingSession,
     PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal, RenewalBatch, RenewalOutcome,

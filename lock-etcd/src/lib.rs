@@ -82,6 +82,7 @@
 mod backend;
 mod call;
 mod claim_state;
+mod compat;
 mod config;
 mod connections;
 mod conversion;
@@ -125,6 +126,8 @@ mod txn_reply;
 mod txn_sender;
 mod watches;
 
+#[doc(hidden)]
+pub use self::compat::*;
 pub use self::config::EtcdConfig;
 pub use self::driver::EtcdDriver;
 pub use self::fence_condition::FenceCondition;

@@ -55,6 +55,7 @@ mod admission;
 mod advisory;
 mod batcher;
 mod columns;
+mod compat;
 mod config;
 mod connect;
 mod connect_options;
@@ -94,6 +95,8 @@ mod wakeups;
 pub use lock_core::kit::sql::{FailOver, TlsMode};
 
 pub use self::advisory::AdvisoryStore;
+#[doc(hidden)]
+pub use self::compat::*;
 pub use self::config::{Mode, PostgresConfig};
 pub use self::driver::PostgresDriver;
 pub use self::fence::FenceCondition;

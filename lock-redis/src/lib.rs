@@ -59,6 +59,7 @@
 mod acknowledgement;
 mod claim_state;
 mod cluster;
+mod compat;
 mod config;
 mod connect;
 mod connection;
@@ -104,6 +105,8 @@ mod tokens;
 mod topology;
 mod value;
 
+#[doc(hidden)]
+pub use self::compat::*;
 pub use self::config::RedisConfig;
 pub use self::driver::RedisDriver;
 #[cfg(feature = "redis-connection")]

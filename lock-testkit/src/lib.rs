@@ -19,6 +19,7 @@
 mod authority;
 mod clock;
 mod cluster;
+mod compat;
 mod consul;
 mod disk;
 mod etcd;
@@ -38,6 +39,8 @@ mod zookeeper;
 pub use self::authority::Authority;
 pub use self::clock::WallClock;
 pub use self::cluster::Cluster;
+#[doc(hidden)]
+pub use self::compat::*;
 pub use self::consul::{Consul, ConsulServer};
 pub use self::disk::Disk;
 pub use self::etcd::{Etcd, EtcdMember};

@@ -90,6 +90,7 @@
 
 mod acl;
 mod claim_state;
+mod compat;
 mod config;
 mod connect;
 mod convert;
@@ -132,6 +133,8 @@ mod vacancy;
 mod wait;
 mod write_sender;
 
+#[doc(hidden)]
+pub use self::compat::*;
 pub use self::config::{Login, ZkConfig};
 pub use self::driver::ZkDriver;
 pub use self::fence_condition::FenceCondition;

@@ -304,7 +304,7 @@ impl Claim {
     }
 
     /// Number of the shared session that carries it; zero if none does.
-    pub(crate) fn session(&self) -> u64 {
+    pub(crate) fn session_number(&self) -> u64 {
         self.0.session.load(Ordering::Acquire)
     }
 

@@ -97,7 +97,8 @@ impl RenewalBatch {
     }
 
     /// Reason why entries stayed unanswered, if there is one.
-    pub(crate) fn failure(&self) -> Option<Error> {
+    #[doc(hidden)] // Public since the first release.
+    pub fn failure(&self) -> Option<Error> {
         locked(&self.failure).clone()
     }
 }

@@ -1,10 +1,10 @@
 //! [`Session`]: the liveness link that carries leases.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use super::claim::{Claim, WeakClaim};
@@ -57,6 +57,9 @@ struct Carried {
     sweep_at: usize,
 }
 
+/// The live shared sessions by number. Only the deprecated `Claim::session` reads it.
+static BY_NUMBER: Mutex<BTreeMap<u64, Weak<Inner>>> = Mutex::new(BTreeMap::new());
+
 /// Fewest entries at which a sweep starts, so that a session of few claims is not swept at each of
 /// them.
 const MIN_SWEEP_ENTRIES: usize = 64;
@@ -77,6 +80,10 @@ impl Session {
     /// The session of a lease with a TTL of its own.
     pub(crate) fn single(claim: Claim, clock: &Clock, sent: Moment, ttl: Duration) -> Session {
         Session::new(Kind::Single(claim), clock, sent, ttl)
+    }
+
+    pub(crate) fn by_number(number: u64) -> Option<Session> {
+        locked(&BY_NUMBER).get(&number)?.upgrade().map(Session)
     }
 
     fn new(kind: Kind, clock: &Clock, sent: Moment, ttl: Duration) -> Session {
@@ -255,7 +262,7 @@ impl Shared {
     }
 
     fn carries(&self, claim: &Claim) -> bool {
-        claim.session() == self.number && !claim.is_settled()
+        claim.session_number() == self.number && !claim.is_settled()
     }
 
     fn insert(&self, claim: &Claim) {
@@ -302,6 +309,12 @@ impl Shared {
     }
 }
 
+impl Drop for Shared {
+    fn drop(&mut self) {
+        locked(&BY_NUMBER).remove(&self.number);
+    }
+}
+
 impl PartialEq for Session {
     fn eq(&self, other: &Session) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -326,6 +339,10 @@ impl PendingSession {
     /// The session that the store opened: `key` is the number that the store gave it, `ttl` the TTL
     /// that it granted.
     pub fn established(self, key: u64, ttl: Duration) -> Session {
-        Session::new(Kind::Shared(Shared::new(key)), &self.clock, self.sent, ttl)
+        let shared = Shared::new(key);
+        let number = shared.number;
+        let session = Session::new(Kind::Shared(shared), &self.clock, self.sent, ttl);
+        locked(&BY_NUMBER).insert(number, Arc::downgrade(&session.0));
+        session
     }
 }

@@ -27,10 +27,9 @@ use crate::words::{Guarantees, HeldBy, LockName, Realm, Result, Share, Space};
 /// statement), conditional on the holder. A store must not panic; where a reply never comes, the
 /// error says that the effect is unknown ([`Effect::Unknown`](crate::Effect::Unknown)).
 ///
-/// There are no default methods, since a default would hide what a wrapper forgot. The exceptions are
-/// those without which nothing is wrong: [`close`](LockStore::close), [`hand_over`](LockStore::hand_over),
-/// [`request_owned`](LockStore::request_owned) and [`release_owned`](LockStore::release_owned). The
-/// conformance suite (the crate `lock-conformance`) proves an implementation.
+/// Methods for optional capabilities have defaults that report the capability as absent, so a store
+/// that wraps another one must forward those too. The conformance suite (the crate
+/// `lock-conformance`) tests an implementation.
 #[async_trait]
 pub trait LockStore: Debug + Send + Sync + 'static {
     /// The guarantees of this store as configured. It must not claim more than the suite can prove.
@@ -86,13 +85,24 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// one. `None` for a store whose server chooses the tokens itself, such as revisions.
     fn token_raiser(&self) -> Option<&dyn TokenRaiser>;
 
+    // `token_raiser` has no default: if each defaulted to the other, a store with neither would recurse forever.
+    #[doc(hidden)]
+    #[deprecated(note = "use `token_raiser`")]
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
     /// Converts a holder's share to another one. `None` for a store that offers neither
     /// [`Downgrade`](crate::Offer::Downgrade) nor [`Upgrade`](crate::Offer::Upgrade).
-    fn converter(&self) -> Option<&dyn Converter>;
+    fn converter(&self) -> Option<&dyn Converter> {
+        None
+    }
 
     /// Publishes values of holders. `None` for a store that does not offer
     /// [`Publish`](crate::Offer::Publish).
-    fn publisher(&self) -> Option<&dyn Publisher>;
+    fn publisher(&self) -> Option<&dyn Publisher> {
+        None
+    }
 
     /// Gives locks to the next holder in one step. `None` for a store that does so by a release and a
     /// request, which is right and takes longer, or has a queue of its own.
@@ -116,7 +126,9 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// # Errors
     ///
     /// As for [`request`](LockStore::request).
-    async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>>;
+    async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
+        Ok(Vec::new())
+    }
 
     /// Up to `limit` held names of this space that come after `after`, in their byte order, with
     /// their holders.
@@ -156,7 +168,9 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// # Cancel safety
     ///
     /// It leaves at most a session without a lease, which ends by itself.
-    async fn diagnose(&self) -> Result<Vec<Finding>>;
+    async fn diagnose(&self) -> Result<Vec<Finding>> {
+        Ok(Vec::new())
+    }
 
     /// Closes what the store has open, since no further calls are expected: a file is closed, so
     /// that it is complete by itself. [`Locks::close`](crate::Locks::close) calls it last. It ends

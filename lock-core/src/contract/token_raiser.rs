@@ -27,7 +27,9 @@ pub trait TokenRaiser: Send + Sync {
     /// The record that this store keeps for a quorum that it is a member of; `None` if it cannot
     /// keep one. A quorum whose members all keep a record can be opened by any majority of them;
     /// without it, all of them must be up.
-    fn record_store(&self) -> Option<&dyn RecordStore>;
+    fn record_store(&self) -> Option<&dyn RecordStore> {
+        None
+    }
 }
 
 /// Record that a store keeps for a [`Quorum`](crate::Quorum): a text that names its members.

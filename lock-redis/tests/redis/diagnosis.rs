@@ -1,6 +1,6 @@
 //! Faults that come after a store was opened, and that its diagnosis finds.
 
-use lock_core::{LockStore, Severity};
+use lock_core::Severity;
 use lock_redis::{RedisConfig, RedisStore};
 use lock_testkit::RedisCluster;
 
