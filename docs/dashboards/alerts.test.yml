@@ -22,7 +22,7 @@ tests:
           - exp_labels: {severity: warning, store: redis, class: invoice, reason: expired}
             exp_annotations:
               summary: "Leases of class invoice in redis were lost: expired"
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#leases-are-lost
+              runbook_url: docs/reference/metrics.md#leases-are-lost
       - alertname: LeaseholdLeasesLost
         eval_time: 20m
         exp_alerts: []
@@ -46,7 +46,7 @@ tests:
           - exp_labels: {severity: critical, store: etcd}
             exp_annotations:
               summary: Leases in etcd are not renewed, and will be lost
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#the-store-does-not-answer
+              runbook_url: docs/reference/metrics.md#the-store-does-not-answer
 
   - name: a tenth of the calls fails for long enough
     interval: 1m
@@ -65,7 +65,7 @@ tests:
           - exp_labels: {severity: warning, store: redis}
             exp_annotations:
               summary: 10% of the calls to redis fail
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#the-store-does-not-answer
+              runbook_url: docs/reference/metrics.md#the-store-does-not-answer
 
   - name: a holder that never lets go is told, and a line that is served is not
     interval: 1m
@@ -90,7 +90,7 @@ tests:
           - exp_labels: {severity: warning, store: redis, class: stuck}
             exp_annotations:
               summary: Locks of class stuck in redis are waited for, and nobody got one in 10 minutes
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#nobody-is-served
+              runbook_url: docs/reference/metrics.md#nobody-is-served
 
   - name: a late holder at a fence is told
     interval: 1m
@@ -104,4 +104,4 @@ tests:
           - exp_labels: {severity: warning, job: files, instance: a}
             exp_annotations:
               summary: A fence of a refused a late holder
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#a-fence-refuses-holders
+              runbook_url: docs/reference/metrics.md#a-fence-refuses-holders

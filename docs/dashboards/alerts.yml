@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. What each means, and what to do, is in docs/reference/metrics.md.
+# Prometheus alert rules. Each runbook_url is a path in the leasehold repository: prefix it with the address of your copy.
 groups:
   - name: leasehold
     rules:
@@ -8,7 +8,7 @@ groups:
           severity: warning
         annotations:
           summary: "Leases of class {{ $labels.class }} in {{ $labels.store }} were lost: {{ $labels.reason }}"
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#leases-are-lost
+          runbook_url: docs/reference/metrics.md#leases-are-lost
 
       - alert: LeaseholdRenewalsFail
         expr: sum by (store) (rate(leasehold_store_call_seconds_count{verb="renew", outcome!="ok"}[2m])) > 0
@@ -17,7 +17,7 @@ groups:
           severity: critical
         annotations:
           summary: "Leases in {{ $labels.store }} are not renewed, and will be lost"
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#the-store-does-not-answer
+          runbook_url: docs/reference/metrics.md#the-store-does-not-answer
 
       - alert: LeaseholdStoreFails
         expr: |
@@ -28,9 +28,9 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.store }} fail"
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#the-store-does-not-answer
+          runbook_url: docs/reference/metrics.md#the-store-does-not-answer
 
-      # Who stands for an election waits for as long as there is a leader. If yours have classes, exclude these.
+      # Election standbys wait indefinitely. If your elections have custom classes, exclude those too.
       - alert: LeaseholdNobodyIsServed
         expr: |
           sum by (store, class) (min_over_time(leasehold_waiters{class!="election"}[10m])) > 0
@@ -39,7 +39,7 @@ groups:
           severity: warning
         annotations:
           summary: "Locks of class {{ $labels.class }} in {{ $labels.store }} are waited for, and nobody got one in 10 minutes"
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#nobody-is-served
+          runbook_url: docs/reference/metrics.md#nobody-is-served
 
       - alert: LeaseholdFenceRefusesHolders
         expr: sum by (job, instance) (increase(leasehold_fence_refusals_total[5m])) > 0
@@ -47,4 +47,4 @@ groups:
           severity: warning
         annotations:
           summary: "A fence of {{ $labels.instance }} refused a late holder"
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/reference/metrics.md#a-fence-refuses-holders
+          runbook_url: docs/reference/metrics.md#a-fence-refuses-holders

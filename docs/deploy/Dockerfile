@@ -1,8 +1,8 @@
-# The command leasehold as one static file, in an image that has nothing else.
+# Builds leasehold as a static binary in an otherwise empty image.
 #
 #   docker build --file docs/deploy/Dockerfile --build-arg FEATURES=redis,etcd --tag leasehold .
 #
-# It runs in every image: COPY --from=leasehold /leasehold /usr/local/bin/leasehold
+# To add it to another image: COPY --from=leasehold /leasehold /usr/local/bin/leasehold
 FROM rust:1-slim-bookworm AS build
 RUN apt-get update && \
     apt-get install --yes --no-install-recommends ca-certificates libprotobuf-dev musl-tools protobuf-compiler && \

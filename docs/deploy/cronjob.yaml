@@ -1,4 +1,4 @@
-# A job that several clusters start, or that something else than this cluster starts too.
+# A job that runs once although several clusters schedule it.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -13,14 +13,14 @@ spec:
       template:
         spec:
           restartPolicy: Never
-          # What build-report takes after SIGTERM, and 10 s to give the lock back.
+          # The shutdown time of build-report, plus 10 s to release the lock.
           terminationGracePeriodSeconds: 40
           containers:
             - name: report
               image: registry.example.com/report:1
-              # It waits for longer than the TTL: a pod that replaces a dead one must outlast its lease. And it frees
-              # the name when the job fails, for the next try.
-              command: ["leasehold", "run", "--wait", "2m", "--conflict-exit-code", "0", "--hold-at-least", "23h",
+              # --wait exceeds the TTL, so that a replacement pod outlasts a dead pod's lease.
+              # --on-failure free lets Kubernetes retry a failed job.
+              command: ["leasehold", "run", "--wait", "2m", "--conflict-exit-code", "0", "--hold-at-least", "1h",
                         "--on-failure", "free", "nightly-report", "--", "/app/build-report"]
               env:
                 - name: LEASEHOLD_STORE

@@ -1,4 +1,5 @@
-# One step locks, another gives back. Where one command can do it all, `leasehold run` is better: see gitlab-ci.yaml.
+# Holds a lock across steps. Not for ZooKeeper, which caps the TTL at its session timeout.
+# If one command can do all the work, prefer `leasehold run`: see gitlab-ci.yaml.
 name: deploy
 on:
   push: { branches: [main] }
@@ -14,7 +15,7 @@ jobs:
         run: |
           holder=$(leasehold acquire production --ttl 30m --wait 1h --info "run ${{ github.run_id }}")
           echo "holder=$holder" >> "$GITHUB_OUTPUT"
-      # Nobody renews the lock: together the steps take less than its TTL.
+      # The lock is not renewed, so the timeouts must add up to less than its TTL.
       - run: ./migrate.sh
         timeout-minutes: 10
       - run: ./deploy.sh

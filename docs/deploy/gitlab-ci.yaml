@@ -1,4 +1,4 @@
-# One pipeline at a time deploys, of this project and of all others that use the same name.
+# Only one pipeline deploys at a time, across all projects that use this lock name.
 deploy:
   stage: deploy
   image: registry.example.com/tools:1 # which has leasehold, and LEASEHOLD_STORE is a masked variable

@@ -6,19 +6,19 @@ metadata:
 spec:
   replicas: 2
   selector: { matchLabels: { app: scheduler } }
-  # A rolling update would wait until new pods are ready, which none is while the old leader leads.
+  # A rolling update would stall, because no new pod becomes ready while the old leader runs.
   strategy: { type: Recreate }
   template:
     metadata: { labels: { app: scheduler } }
     spec:
-      # What the scheduler takes after SIGTERM, and 10 s to give the lock back.
+      # The scheduler's shutdown time, plus 10 s to release the lock.
       terminationGracePeriodSeconds: 40
       containers:
         - name: scheduler
           image: registry.example.com/scheduler:1
           command: ["leasehold", "elect", "--ttl", "15s", "--value", "$(POD_IP):8080", "scheduler", "--", "/app/scheduler"]
           ports: [{ containerPort: 8080 }]
-          # Nobody listens there but the leader.
+          # Only the leader listens on this port.
           readinessProbe: { tcpSocket: { port: 8080 }, periodSeconds: 2 }
           env:
             - name: POD_IP
