@@ -38,14 +38,14 @@ def beside(figures, part, figure, title, file):
         panel.margins(x=0.15)
         panel.invert_yaxis()
         panel.spines[["top", "right"]].set_visible(False)
-    panels[-1, 0].set_xlabel(title + ", on a logarithmic scale")
+    panels[-1, 0].set_xlabel(title + " (log scale)")
     save(chart, file)
     return True
 
 
 def growth(figures, file):
     """What leasehold does with more waiters, tasks and processes, of what it does with the fewest."""
-    titles = {"waiters": "waiters on one name", "tasks": "tasks with a name each", "processes": "processes of 16 tasks"}
+    titles = {"waiters": "tasks waiting on one name", "tasks": "tasks on separate names", "processes": "processes with 16 tasks each"}
     parts = [part for part in titles if any(figures.keys(store, part) for store in STORES)]
     if not parts:
         return False
@@ -67,7 +67,7 @@ def growth(figures, file):
             axis.set_minor_formatter(ticker.NullFormatter())
         panel.set_xlabel(titles[part])
         panel.grid(alpha=0.3)
-    panels[0, 0].set_ylabel("rate, of that of the fewest")
+    panels[0, 0].set_ylabel("rate relative to the smallest size")
     chart.legend(lines.values(), lines.keys(), loc="outside upper center", ncols=5, fontsize=8)
     save(chart, file)
     return True

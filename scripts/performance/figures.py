@@ -21,22 +21,10 @@ class Figures:
         values = [turn[figure] for turn in self.turns(store, part, key) if figure in turn]
         return statistics.median(values) if values else None
 
-    def span(self, store, part, key, figure):
-        values = [turn[figure] for turn in self.turns(store, part, key) if figure in turn]
-        return (min(values), max(values)) if values else None
-
     def ratios(self, store, part, key, figure, other="leasehold"):
         """What the other one has of this one's figure, within each turn."""
         pairs = zip(self.turns(store, part, other), self.turns(store, part, key))
         return [ours[figure] / theirs[figure] for ours, theirs in pairs if theirs.get(figure)]
-
-    def works(self, store, part, keys, whose):
-        """How long the processors of the server, or of the client, worked for a lock, for each of these."""
-        return [self.median(store, part, key, f"{whose}_work") for key in keys]
-
-    def longest_waits(self, store, part, key):
-        """The longest wait over the mean, of each turn."""
-        return [turn["longest"] / turn["mean"] for turn in self.turns(store, part, key)]
 
     def missing(self):
         """Store, part, client and reason of all that was not measured; one of each client and reason."""
@@ -51,12 +39,8 @@ class Figures:
         return [(store, parts, key, reason) for (store, key, reason), parts in seen.items()]
 
     def conditions(self):
-        """Each machine and day with the parts that were measured so."""
-        seen = {}
-        for store, parts in self.stores.items():
-            for part, figures in parts.items():
-                seen.setdefault((figures["date"], figures["conditions"]), []).append(f"{store} {part}")
-        return sorted(seen.items())
+        """The machines that the figures were measured on."""
+        return sorted({figures["conditions"] for parts in self.stores.values() for figures in parts.values()})
 
     def versions(self):
         found = {}

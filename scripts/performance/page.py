@@ -3,7 +3,6 @@
 usage: page.py FIGURES FOLDER
 """
 
-import fnmatch
 import pathlib
 import statistics
 import sys
@@ -12,10 +11,12 @@ import jinja2
 
 import charts
 from figures import Figures
-from names import BATCHES, CLIENTS, LONG_LINES, LONG_WAITS, PARTS, REASONS, STORES, UNEVEN
+from names import CLIENTS, OVERHEAD, STORES
 
-# Below this ratio leasehold counts as slower: turns differ by as much.
+# Ratios between this and 1 are within the noise between turns.
 SLOWER = 0.95
+# The workloads that compare clients, each with the figure that is compared.
+WORKLOADS = {"serial": "rate", "names": "rate", "one-name": "changes"}
 
 
 def number(value):
@@ -36,74 +37,22 @@ def ratio(values):
     return middle if least == most else f"{middle} ({least} to {most})"
 
 
-def duration(microseconds):
-    if microseconds is None:
-        return "–"
-    unit, size = next((unit, size) for unit, size in (("s", 1e6), ("ms", 1e3), ("µs", 0)) if microseconds >= size)
-    return f"{number(microseconds / (size or 1))} {unit}"
+def speedup(ratios: list[float]) -> str:
+    return f"{number(statistics.median(ratios))}×"
 
 
-def reason(store, part, client):
-    for wanted in REASONS:
-        if all(map(fnmatch.fnmatchcase, (store, part, client), wanted)):
-            return wanted[3]
-    print(f"not explained in scripts/performance/names.py: {store} {part}, beside {client}", file=sys.stderr)
-    return "The reason is not known yet."
-
-
-def slower(figures):
-    """What leasehold does slower than others, by reason."""
-    found = {}
-    for store in STORES:
-        for part in PARTS:
-            for client in figures.keys(store, part):
-                ratios = figures.ratios(store, part, client, "changes" if part == "one-name" else "rate")
-                if client != "leasehold" and ratios and statistics.median(ratios) < SLOWER:
-                    work = {whose: figures.works(store, part, ["leasehold", client], whose) for whose in ("server", "client")}
-                    place = {"store": store, "part": PARTS[part], "client": client, "ratios": ratios, "work": work}
-                    found.setdefault(reason(store, part, client), []).append(place)
-    return found
-
-
-def explained(reasons, stores):
-    """The reasons that concern these stores; a store without one is told of."""
-    for store in stores:
-        if store not in reasons:
-            print(f"not explained in scripts/performance/names.py: {STORES[store]}", file=sys.stderr)
-    return [f"{STORES[store]}: {reasons.get(store, 'the reason is not known yet.')}" for store in stores]
-
-
-def exceptions(figures):
-    """What leasehold does otherwise than it should, on which stores, and why."""
-
-    def where(is_missed):
-        return [store for store in STORES if is_missed(store)]
-
-    def long_line(store):
-        short, long = (figures.median(store, "waiters", size, "changes") for size in ("16", "1024"))
-        return short and long and long < 0.7 * short
-
-    def long_wait(store):
-        waits = figures.longest_waits(store, "one-name", "leasehold")
-        return waits and statistics.median(waits) > 20
-
-    def uneven(store):
-        share = figures.median(store, "shares", "leasehold", "least_share")
-        return share is not None and share < 0.4
-
-    return {
-        "long_lines": explained(LONG_LINES, where(long_line)),
-        "long_waits": explained(LONG_WAITS, where(long_wait)),
-        "uneven": explained(UNEVEN, where(uneven)),
-    }
+def is_slower(figures: Figures, store: str) -> bool:
+    """Whether some client beats leasehold on this store in some workload."""
+    ratios = (figures.ratios(store, part, client, figure) for part, figure in WORKLOADS.items() for client in CLIENTS)
+    return any(turns and statistics.median(turns) < SLOWER for turns in ratios)
 
 
 def main():
     data, folder = map(pathlib.Path, sys.argv[1:])
     figures = Figures(data)
     names = {
-        "one-name.svg": charts.beside(figures, "one-name", "changes", "changes of holder per second", folder / "performance/one-name.svg"),
-        "names.svg": charts.beside(figures, "names", "rate", "locks taken and given back per second", folder / "performance/names.svg"),
+        "one-name.svg": charts.beside(figures, "one-name", "changes", "handovers per second among 16 tasks in one process", folder / "performance/one-name.svg"),
+        "names.svg": charts.beside(figures, "names", "rate", "locks per second for 64 tasks in one process", folder / "performance/names.svg"),
         "growth.svg": charts.growth(figures, folder / "performance/growth.svg"),
     }
     templates = jinja2.Environment(
@@ -113,12 +62,20 @@ def main():
         keep_trailing_newline=True,
         undefined=jinja2.StrictUndefined,
     )
-    templates.filters.update(number=number, ratio=ratio, duration=duration)
+    templates.filters.update(number=number, ratio=ratio, speedup=speedup)
     page = templates.get_template("performance.md.j2").render(
-        figures=figures, charts=names, stores=STORES, clients=CLIENTS, slower=slower(figures), exceptions=exceptions(figures), batches=BATCHES, is_trial=folder.name != "docs"
+        figures=figures,
+        charts=names,
+        stores=STORES,
+        clients=CLIENTS,
+        workloads=WORKLOADS,
+        overhead={store: reason for store, reason in OVERHEAD.items() if is_slower(figures, store)},
+        is_trial=folder.name != "docs",
     )
-    (folder / "performance.md").write_text(page, encoding="utf-8")
-    print(f"{folder}/performance.md is made")
+    target = folder / "reference/performance.md"
+    target.parent.mkdir(exist_ok=True)
+    target.write_text(page, encoding="utf-8")
+    print(f"wrote {target}")
 
 
 main()
