@@ -36,9 +36,15 @@ fn code(page: &str) -> String {
         .collect()
 }
 
-fn files(folder: &str) -> Vec<PathBuf> {
+/// The files and directories in a directory, which is absolute or relative to the repository.
+fn entries(folder: impl AsRef<Path>) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder);
-    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file()).collect()
+    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+/// The files in a directory and all its subdirectories.
+fn files(folder: impl AsRef<Path>) -> Vec<PathBuf> {
+    entries(folder).into_iter().flat_map(|path| if path.is_dir() { files(path) } else { vec![path] }).collect()
 }
 
 /// What is wrong with this line, if something is. What a variable stands for is a holder, and a word may be
@@ -67,7 +73,7 @@ fn the_files_for_deployments_have_commands_that_there_are() {
 
 #[test]
 fn the_pages_have_commands_that_there_are() {
-    let pages = [files(""), files("docs")].concat();
+    let pages = [entries(""), files("docs")].concat();
     let (mut commands, mut refusals) = (0, Vec::new());
     for page in pages.into_iter().filter(|file| file.extension().is_some_and(|ending| ending == "md")) {
         let lines = in_text(&code(&fs::read_to_string(&page).unwrap()));
