@@ -1,0 +1,72 @@
+#!/usr/bin/env python3
+"""Checks the documentation's links, and that its Rust snippets are compiled.
+
+- Relative links and #anchors in tracked Markdown files resolve.
+- Each docs/ page that another tracked file mentions exists, with its anchor.
+- src/manual.rs names the README and each page under docs/ that has a Rust snippet.
+"""
+
+import re
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+from urllib.parse import unquote
+
+ROOT = Path(__file__).resolve().parent.parent
+CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
+LINK = re.compile(r"\]\(([^)\s]+)|^\[[^\]]+\]: +(\S+)", re.MULTILINE)
+MENTION = re.compile(r"(?<![\w-])docs/[\w/-]+\.md(?:#[\w-]+)?")
+
+
+def read(file: Path) -> str:
+    return file.read_text(encoding="utf-8", errors="replace")
+
+
+@cache
+def anchors(page: Path) -> set[str]:
+    """The anchors that GitHub gives to the page's headings."""
+    headings = re.findall(r"^#+ +(.*)", CODE_BLOCK.sub("", read(page)), re.MULTILINE)
+    texts = (re.sub(r"\]\([^)]*\)", "", heading).strip().lower() for heading in headings)
+    slugs = Counter(re.sub(r"[^\w -]", "", text).replace(" ", "-") for text in texts)
+    return {f"{slug}-{n}" if n else slug for slug, count in slugs.items() for n in range(count)}
+
+
+def resolves(link: str, base: Path, source: Path) -> bool:
+    path, _, anchor = unquote(link).partition("#")
+    target = base / path if path else source
+    return target.exists() and (not anchor or target.suffix != ".md" or anchor in anchors(target))
+
+
+def problems(name: str, manual: str) -> Iterator[str]:
+    file = ROOT / name
+    text = read(file)
+    for mention in MENTION.findall(text):
+        if not resolves(mention, ROOT, file):
+            yield f"{mention} does not exist"
+    if file.suffix != ".md":
+        return
+    prose = re.sub(r"`[^`\n]*`", "", CODE_BLOCK.sub("", text))
+    for inline, reference in LINK.findall(prose):
+        link = inline or reference
+        if not re.match(r"[a-z]+:", link) and not resolves(link, file.parent, file):
+            yield f"broken link {link}"
+    is_manual = name == "README.md" or name.startswith("docs/")
+    if is_manual and "```rust" in text and f'"../{name}"' not in manual:
+        yield "has Rust snippets; add it to src/manual.rs"
+
+
+def main() -> int:
+    tracked = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
+    manual = read(ROOT / "src/manual.rs")
+    files = (name for name in tracked if (ROOT / name).is_file())
+    found = sorted({f"{name}: {problem}" for name in files for problem in problems(name, manual)})
+    for line in found:
+        print(line, file=sys.stderr)
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
