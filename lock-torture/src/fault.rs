@@ -76,10 +76,10 @@ impl fmt::Display for FaultKind {
         f.write_str(match self {
             FaultKind::Paused => "paused",
             FaultKind::Killed => "killed",
-            FaultKind::ClockSet => "clock set",
+            FaultKind::ClockSet => "clock changed",
             FaultKind::FailOver => "failed over",
             FaultKind::Cut => "cut",
-            FaultKind::Held => "held up",
+            FaultKind::Held => "stalled",
             FaultKind::Delayed => "delayed",
             FaultKind::RepliesLost => "replies lost",
             FaultKind::Silenced => "silenced",

@@ -66,8 +66,7 @@ impl Journal {
     /// [`InvalidConfig`](leasehold::ErrorKind::InvalidConfig) if the file cannot be created.
     pub(crate) fn new(file: Option<&Path>) -> Result<Journal> {
         let create = |path: &Path| {
-            let refused =
-                |error| Error::invalid_config(format!("the file {} cannot be written: {error}", path.display()));
+            let refused = |error| Error::invalid_config(format!("cannot write {}: {error}", path.display()));
             File::create(path).map(BufWriter::new).map_err(refused)
         };
         Ok(Journal { file: file.map(create).transpose()?, ..Journal::default() })

@@ -43,7 +43,7 @@ struct Shared {
 impl Resource {
     /// Begins to listen. Writes are noted in this journal.
     pub(crate) fn start(journal: &Arc<Mutex<Journal>>) -> Result<Resource> {
-        let failed = |error| Error::invalid_config(format!("no port of 127.0.0.1 can be opened: {error}"));
+        let failed = |error| Error::invalid_config(format!("cannot listen on 127.0.0.1: {error}"));
         let listener = TcpListener::bind(("127.0.0.1", 0)).map_err(failed)?;
         let port = listener.local_addr().map_err(failed)?.port();
         let (fence, counters) = (Fence::in_memory(), Mutex::default());

@@ -51,7 +51,7 @@ pub struct Run {
 /// If a server that the run has started does not start again.
 pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool + Sync) -> Result<Run> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Error::invalid_config(format!("no runtime: {error}")))?;
+    let runtime = runtime.map_err(|error| Error::invalid_config(format!("cannot start the async runtime: {error}")))?;
     let promised = runtime.block_on(prepare(&deployment))?;
     let journal = Arc::new(Mutex::new(Journal::new(plan.journal.as_deref())?));
     let orders = orders(plan, &deployment, Resource::start(&journal)?.port());
@@ -110,7 +110,7 @@ async fn try_prepare(deployment: &Deployment) -> Result<Guarantees> {
     match promised.tokens_survive {
         Some(_) => Ok(promised),
         None => {
-            let text = "its locks have no fencing tokens, by which the checker orders them";
+            let text = "cannot test this store: it has no fencing tokens, which the checker needs to order leases";
             Err(Error::refused(ErrorKind::TooWeak, text))
         }
     }
@@ -175,7 +175,7 @@ impl Run {
     pub(crate) fn conclusion(&self) -> String {
         let conclusion = self.verdict().conclusion(&self.figures, &self.promised);
         match &self.violation {
-            Some(violation) => format!("{conclusion} The first broken law: {violation}."),
+            Some(violation) => format!("{conclusion} First violation: {violation}."),
             None => conclusion,
         }
     }

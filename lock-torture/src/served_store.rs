@@ -73,7 +73,7 @@ impl FromStr for ServedStore {
     fn from_str(text: &str) -> Result<ServedStore> {
         let (name, servers) = text.split_once(':').map_or((text, None), |(name, servers)| (name, Some(servers)));
         let Some(kind) = KINDS.iter().find(|kind| kind.name == name) else {
-            let text = format!("{text:?} is not accepted: it takes {}", ServedStore::kinds().join(", "));
+            let text = format!("unknown store {text:?}: expected {}", ServedStore::kinds().join(", "));
             return Err(Error::invalid_config(text));
         };
         let servers = servers.map_or(Some(kind.servers[0]), |servers| servers.parse().ok());
@@ -81,7 +81,7 @@ impl FromStr for ServedStore {
             Some(servers) => Ok(ServedStore { kind, servers }),
             None => {
                 let accepted: Vec<_> = kind.servers.iter().map(ToString::to_string).collect();
-                let text = format!("{text:?} is not accepted: {name} has {} servers here", accepted.join(" or "));
+                let text = format!("invalid server count in {text:?}: {name} supports {}", accepted.join(" or "));
                 Err(Error::invalid_config(text))
             }
         }

@@ -34,18 +34,18 @@ impl Verdict {
     pub(crate) fn conclusion(self, figures: &Figures, promised: &Guarantees) -> String {
         let mut text = match self {
             Verdict::Void => {
-                return "Too little happened to say anything. Let it run for longer, or look at what keeps the \
-                        workers from their locks."
+                return "The run had too few leases or faults to draw a conclusion. Increase --duration, or check why \
+                     the workers cannot acquire locks."
                     .to_owned();
             }
             Verdict::Kept => format!(
-                "Nobody held a lock beside another in {} leases, among {} faults. That is no proof: with 95 % \
-                 confidence it happens in fewer than one of {} leases.",
+                "No conflicting leases overlapped in {} leases and {} faults. This is not a proof: with 95% \
+                 confidence, the rate is below 1 in {} leases.",
                 figures.leases,
                 figures.faults(),
                 figures.leases / 3
             ),
-            Verdict::Broken => "Locks of this store were held twice under these faults.".to_owned(),
+            Verdict::Broken => "The store granted conflicting leases under these faults.".to_owned(),
         };
         if self == Verdict::Broken {
             let happened = |what| figures.faults.contains_key(&("servers", what));
@@ -53,22 +53,23 @@ impl Verdict {
                 |what, fault: Survivable| happened(what) && !promised.records_survive.contains(fault.into());
             text += match () {
                 () if is_exempt(FaultKind::FailOver, Survivable::FailOver) => {
-                    " It promises no more: what a replica had not received is forgotten when it takes over. Use it for \
-                     efficiency only."
+                    " This is within its guarantees: a failover loses the writes that the replica had not received. \
+                     Use this store for efficiency locks only."
                 }
                 () if is_exempt(FaultKind::ClockSet, Survivable::ClockStep) => {
-                    " It promises no more: its leases end by its wall clock, and end early when that is set forward."
+                    " This is within its guarantees: leases expire by the server's wall clock, so they end early \
+                     when it jumps forward."
                 }
-                () => " Its guarantees say otherwise: this is a fault, of the store or of this library.",
+                () => " This violates its guarantees, and indicates a bug in the store or in leasehold.",
             };
         }
         text + match (figures.lost_updates, figures.fence_failures) {
-            (0, 0) => " No late write came, so that the fence had nothing to do.",
+            (0, 0) => " No updates were lost, with or without the fence.",
             (_, 0) => {
-                " A holder that is paused past its lease writes late, whatever the lock does. The fence refused all of \
-                 these writes; without it updates were lost."
+                " With any lock, a holder that is paused beyond its lease can write late. The fence rejected these \
+                 writes; without it, updates were lost."
             }
-            _ => " The fence could not help, since tokens were given out twice.",
+            _ => " The fence could not prevent lost updates, because the store issued duplicate tokens.",
         }
     }
 }
@@ -76,9 +77,9 @@ impl Verdict {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Verdict::Kept => "no law of locks was broken",
+            Verdict::Kept => "no lock violations found",
             Verdict::Broken => "locks were held twice",
-            Verdict::Void => "this run says nothing",
+            Verdict::Void => "inconclusive run",
         })
     }
 }

@@ -48,7 +48,7 @@ pub fn is_worker() -> bool {
 pub fn run_worker() -> ExitCode {
     let order = std::env::var(ORDER).ok().and_then(|order| serde_json::from_str(&order).ok());
     let (Some(order), Ok(runtime)) = (order, tokio::runtime::Builder::new_current_thread().enable_all().build()) else {
-        eprintln!("{ORDER} is set by `leasehold torture` for its workers, and for nobody else");
+        eprintln!("{ORDER} is reserved for the workers of `leasehold torture`; unset it");
         return ExitCode::FAILURE;
     };
     std::thread::spawn(|| {

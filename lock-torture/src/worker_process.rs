@@ -66,7 +66,7 @@ impl WorkerProcess {
         }
         let said =
             said.lines().find(|line| !line.trim().is_empty() && !line.starts_with("thread ")).unwrap_or_default();
-        Err(Error::invalid_config(format!("a worker has ended by itself, {status}: {said}")))
+        Err(Error::invalid_config(format!("a worker exited unexpectedly ({status}): {said}")))
     }
 }
 

@@ -12,58 +12,56 @@ use super::time::duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FenceCommand {
-    /// Runs a command that writes, unless a later holder was there; meant to be run under
-    /// `leasehold run`
+    /// Run a command unless the fence has seen a newer token; use it inside `leasehold run`
     Run(FenceRun),
-    /// Refuses everything below a token, such as the one that `leasehold break` used up
+    /// Reject all tokens below the given one, such as the token printed by `leasehold break`
     Raise(FenceRaise),
-    /// Admits the tokens of another realm, and no others, after a store was swapped or restored
+    /// Switch the fence to another realm, after the store was replaced or restored
     Adopt(FenceAdopt),
-    /// Shows the highest token of every name
+    /// Show the highest token seen for each lock
     Show(FenceShow),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct FenceRun {
-    /// The fence's file, beside the resource; created if it is missing
+    /// Fence file, kept with the protected resource; created if missing
     #[arg(long, value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// The proof of the holder's lease; by default that of the `leasehold run` around this one
+    /// Sequencer that identifies the lease (default: from the enclosing `leasehold run`)
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["name", "token", "realm"])]
     pub(crate) sequencer: Option<Sequencer>,
-    /// The lock's name, if the `leasehold run` around this one holds several; by default
-    /// LEASEHOLD_NAME
+    /// Lock name, needed if the enclosing `leasehold run` holds several (default: LEASEHOLD_NAME)
     #[arg(long)]
     pub(crate) name: Option<OsString>,
-    /// The fencing token, or its number alone if its holder was; by default LEASEHOLD_TOKEN
+    /// Fencing token, or only its number if the lock is exclusive (default: LEASEHOLD_TOKEN)
     #[arg(long, value_name = "TOKEN")]
     pub(crate) token: Option<TokenArg>,
-    /// The realm of a token that is given by its number; by default LEASEHOLD_REALM
+    /// Realm of a token given as a number (default: LEASEHOLD_REALM)
     #[arg(long)]
     pub(crate) realm: Option<OsString>,
-    /// Waits for other writers for this long at most; by default without limit
+    /// Maximum time to wait for other writers, such as 30s (default: no limit)
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
-    /// The command and its arguments, after `--` if it begins with -
+    /// Command and arguments; put `--` first if the command starts with -
     #[arg(value_name = "COMMAND", trailing_var_arg = true, required = true)]
     pub(crate) command: Vec<OsString>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct FenceRaise {
-    /// The fence's file
+    /// Fence file
     #[arg(long, value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// The realm of a token that is given by its number; by default LEASEHOLD_REALM, else the fence's
+    /// Realm of a token given as a number (default: LEASEHOLD_REALM, then the fence's realm)
     #[arg(long)]
     pub(crate) realm: Option<OsString>,
-    /// Raises it as far as that, although it cannot be lowered again
+    /// Allow a very large increase; a fence cannot be lowered again
     #[arg(long)]
     pub(crate) force: bool,
-    /// The lock's name
+    /// Lock name
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,
-    /// The token, as `leasehold break` shows it, or its number alone
+    /// Token as printed by `leasehold break`, or only its number
     #[arg(value_name = "TOKEN")]
     pub(crate) token: TokenArg,
 }
@@ -88,20 +86,20 @@ impl FromStr for TokenArg {
 
 #[derive(Debug, Args)]
 pub(crate) struct FenceAdopt {
-    /// The fence's file
+    /// Fence file
     #[arg(long, value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// The realm, as `leasehold realm` shows it
+    /// Realm as printed by `leasehold realm`
     #[arg(value_name = "REALM")]
     pub(crate) realm: OsString,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct FenceShow {
-    /// The fence's file
+    /// Fence file
     #[arg(long, value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// Writes one JSON object
+    /// Print a JSON object
     #[arg(long)]
     pub(crate) json: bool,
 }

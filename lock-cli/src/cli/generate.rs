@@ -6,7 +6,7 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub(crate) struct Generate {
-    /// The folder, which is made if it is missing
+    /// Output directory; created if missing
     #[arg(value_name = "FOLDER")]
     pub(crate) folder: PathBuf,
 }

@@ -29,10 +29,10 @@ pub(crate) use self::store_args::StoreArgs;
 pub(crate) use self::torture::Torture;
 use crate::failure::Failure;
 
-/// Holds a distributed lock around a command, and shows and breaks locks.
+/// Run commands under a distributed lock, and inspect or break locks.
 ///
-/// The store is --store, or a profile of --config, else LEASEHOLD_STORE, else a profile of
-/// LEASEHOLD_CONFIG, else an SQLite file in your state folder.
+/// The store is the first of: --store, a profile in --config, LEASEHOLD_STORE, a profile in
+/// LEASEHOLD_CONFIG, or a local SQLite file in your state directory.
 #[derive(Debug, Parser)]
 #[command(name = "leasehold", version, arg_required_else_help = true, after_help = EXAMPLES)]
 pub(crate) struct Cli {
@@ -40,56 +40,53 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
     #[command(flatten)]
     pub(crate) store: StoreArgs,
-    /// Logs to standard error what leasehold does; twice for more. LEASEHOLD_LOG=debug does the
-    /// same
+    /// Log to standard error; repeat for more detail (or set LEASEHOLD_LOG=debug)
     #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = GLOBAL)]
     pub(crate) verbose: u8,
-    /// Writes results and failures, and nothing else: not who is waited for, and no notices
+    /// Print only results and errors, without progress or notices
     #[arg(short, long, global = true, help_heading = GLOBAL)]
     pub(crate) quiet: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Holds a lock while a command runs, and stops the command when the lease is lost
+    /// Run a command while holding a lock, and stop it if the lease is lost
     #[command(after_help = EXIT_STATUSES)]
     Run(Run),
-    /// Runs a command as the leader of an election, and again each time that it is elected
+    /// Run a command each time this process is elected leader
     #[command(after_help = EXIT_STATUSES)]
     Elect(Elect),
-    /// Shows who leads an election
+    /// Show the leader of an election
     Leader(Leader),
-    /// Shows who holds a name, and who waits for it
+    /// Show a lock's holders and waiters
     Status(Status),
-    /// Lists the names that are held
+    /// List held locks
     List(List),
-    /// Waits until nobody holds a name, and does not take it
+    /// Wait until a lock is free, without acquiring it
     Wait(Wait),
-    /// Takes a lock for a time and ends; `release` gives it back, in another step of a pipeline
+    /// Acquire a lock for a fixed time and exit; release it later with `release`
     Acquire(Acquire),
-    /// Gives back a lock that `acquire` took
+    /// Release a lock taken with `acquire`
     Release(Release),
-    /// Takes a name away from its holder
+    /// Evict the holder of a lock
     Break(Break),
-    /// Shows what each kind of store guarantees
+    /// Show the supported stores and their guarantees
     Stores(Stores),
-    /// Looks at a store and its servers: what they promise, and what weakens it
+    /// Check a store's configuration and report its guarantees
     Doctor(Doctor),
-    /// Puts a store to the test: processes take locks, are paused and killed, and a report shows what
-    /// became of them
+    /// Test a store by pausing and killing lock holders, and write an HTML report
     #[cfg(feature = "torture")]
     Torture(Torture),
-    /// Makes what a store needs before it can be used, such as a table; changes nothing if that was
-    /// done
+    /// Create or migrate the store's tables; safe to repeat
     Init(Init),
-    /// Removes what the store keeps of names that nobody locks any more
+    /// Delete the records of locks that are no longer used
     Prune(Prune),
-    /// Shows the realm of the store's tokens, or begins a new one after a restore from backup
+    /// Show the realm of the store's tokens, or start a new one after restoring a backup
     Realm(Realm),
-    /// Keeps late holders away from a resource, by the tokens of a lock
+    /// Protect a resource from stale lock holders with fencing tokens
     #[command(subcommand)]
     Fence(FenceCommand),
-    /// Writes man pages, and completions for shells, into a folder
+    /// Write man pages and shell completions to a directory
     #[command(hide = true)]
     Generate(Generate),
 }
@@ -97,17 +94,17 @@ pub(crate) enum Command {
 const EXAMPLES: &str = "\
 Examples:
   leasehold run nightly -- ./report.sh   hold the lock \"nightly\" while report.sh runs
-  leasehold status nightly               who holds it?
-  leasehold run --help                   waiting, once a period, readers, slots";
+  leasehold status nightly               show who holds it
+  leasehold run --help                   options for waiting, cron jobs and shared locks";
 
 /// What stands below the options of a command that runs another one.
 const EXIT_STATUSES: &str = "\
-Exit status:
-  that of the command, or 128 + n if signal n ended it
-  69  the store cannot be reached
-  75  the lock was not free in time
+Exit codes:
+  the command's exit code, or 128 + n if it was killed by signal n
+  69  the store is unreachable
+  75  the lock was not acquired in time
   76  the lease was lost, and the command was stopped
-  78  the configuration is wrong, or the store is too weak";
+  78  the configuration is invalid, or the store lacks a required guarantee";
 
 /// Reads the command line; `Err` if there is nothing more to do.
 pub(crate) fn parse() -> Result<Cli, Result<ExitCode, Failure>> {
@@ -125,7 +122,7 @@ pub(crate) fn parse() -> Result<Cli, Result<ExitCode, Failure>> {
         ErrorKind::InvalidSubcommand if error.get(ContextKind::SuggestedSubcommand).is_none() => {
             let complaint = one_line(&error.render().to_string());
             Err(Failure::usage(format!(
-                "{complaint}; to hold a lock around a command write: leasehold run NAME -- COMMAND"
+                "{complaint}; to run a command under a lock, use: leasehold run NAME -- COMMAND"
             )))
         }
         _ => Err(Failure::usage(one_line(&error.render().to_string()))),

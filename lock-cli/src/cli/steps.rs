@@ -10,29 +10,29 @@ use super::time::{duration, ttl};
 
 #[derive(Debug, Args)]
 pub(crate) struct Acquire {
-    /// How long the lock is held unless it is given back: nobody renews it
+    /// How long the lock is held unless it is released; the lease is not renewed
     #[arg(long, value_name = "TIME", value_parser = ttl)]
     pub(crate) ttl: Duration,
-    /// Waits for this long at most; by default that of the profile, else without limit
+    /// Maximum time to wait for the lock, such as 30s or 5m (default: from the profile, or no limit)
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
-    /// Free text that others see of the holder
+    /// Description of the holder, shown by `status` and `list`
     #[arg(long, value_name = "TEXT")]
     pub(crate) info: Option<String>,
-    /// Writes one JSON object
+    /// Print a JSON object
     #[arg(long)]
     pub(crate) json: bool,
-    /// The lock's name
+    /// Lock name
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Release {
-    /// What `acquire` has written
+    /// Holder ID printed by `acquire`
     #[arg(long, value_name = "HEX")]
     pub(crate) holder: Holder,
-    /// The lock's name
+    /// Lock name
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,
 }

@@ -5,18 +5,17 @@ use std::path::PathBuf;
 use clap::Args;
 
 /// The heading of the options that every command has.
-pub(super) const GLOBAL: &str = "Options of every command";
+pub(super) const GLOBAL: &str = "Global options";
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct StoreArgs {
-    /// The store's URL, such as sqlite:/var/lib/app/locks.db; `leasehold stores` lists the kinds
+    /// Store URL, such as sqlite:/var/lib/app/locks.db; see `leasehold stores`
     #[arg(long = "store", global = true, help_heading = GLOBAL, value_name = "URL")]
     pub(crate) url: Option<String>,
-    /// A TOML file with profiles of stores, by default LEASEHOLD_CONFIG: a password there is in no list
-    /// of processes
+    /// TOML file of store profiles; keeps passwords out of `ps` output (default: LEASEHOLD_CONFIG)
     #[arg(long, global = true, help_heading = GLOBAL, value_name = "FILE", conflicts_with = "url")]
     pub(crate) config: Option<PathBuf>,
-    /// The profile of that file, by default LEASEHOLD_PROFILE, else the only one
+    /// Profile to use from the config file (default: LEASEHOLD_PROFILE, or the only profile)
     #[arg(long, global = true, help_heading = GLOBAL, value_name = "NAME", conflicts_with = "url")]
     pub(crate) profile: Option<String>,
 }

@@ -6,7 +6,7 @@ use leasehold::Lock;
 
 /// A time such as `30s`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|error| format!("{error}; it takes a time such as 500ms, 30s or 1m 30s"))
+    humantime::parse_duration(text).map_err(|error| format!("{error}; expected a duration such as 500ms, 30s or 1m30s"))
 }
 
 /// The TTL of a lease.
@@ -15,7 +15,7 @@ pub(super) fn ttl(text: &str) -> Result<Duration, String> {
     if (<Lock>::MIN_TTL..=<Lock>::MAX_TTL).contains(&ttl) {
         return Ok(ttl);
     }
-    Err("a TTL is 10ms to 30days".to_owned())
+    Err("the TTL must be from 10ms to 30days".to_owned())
 }
 
 /// A time for which a name is held or blocked.
@@ -24,5 +24,5 @@ pub(super) fn hold(text: &str) -> Result<Duration, String> {
     if !time.is_zero() && time <= <Lock>::MAX_TTL {
         return Ok(time);
     }
-    Err("it takes a time above 0, up to 30days".to_owned())
+    Err("expected a duration above 0 and up to 30days".to_owned())
 }

@@ -10,35 +10,34 @@ use super::time::duration;
 
 #[derive(Debug, Args)]
 pub(crate) struct Torture {
-    /// A store that runs already, by default that of --store or LEASEHOLD_STORE. Nothing of it is
-    /// disturbed but the workers of this command
+    /// URL of a running store (default: --store or LEASEHOLD_STORE); faults are injected only into this
+    /// command's workers
     #[arg(value_name = "URL", conflicts_with = "serve")]
     pub(crate) url: Option<String>,
-    /// Starts a store by itself, and disturbs its servers and connections too: consul, etcd, mysql,
-    /// postgres, redis, redlock, sqlite or zk, with a number of servers as in etcd:3. redis-replica
-    /// fails over; the clock of redis-clock, postgres-clock and mysql-clock is set
+    /// Start a temporary store and inject server and network faults too: consul, etcd, mysql, postgres,
+    /// redis, redlock, sqlite or zk, with an optional server count (etcd:3). redis-replica adds failovers;
+    /// redis-clock, postgres-clock and mysql-clock add clock jumps
     #[arg(long, value_name = "KIND")]
     pub(crate) serve: Option<ServedStore>,
-    /// Time for which the workers take locks
+    /// Duration of the test
     #[arg(long = "for", value_name = "TIME", default_value = "60s", value_parser = duration)]
     pub(crate) duration: Duration,
-    /// Number of processes that take locks
+    /// Number of worker processes
     #[arg(long, value_name = "NUMBER", default_value = "5", value_parser = clap::value_parser!(u16).range(2..=64))]
     pub(crate) workers: u16,
-    /// TTL of the locks
+    /// Lease TTL
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration)]
     pub(crate) ttl: Duration,
-    /// Average time between two faults of the workers, and between two of the store
+    /// Average time between worker faults, and between store faults
     #[arg(long, value_name = "TIME", default_value = "500ms", value_parser = duration)]
     pub(crate) fault_interval: Duration,
-    /// Decides on the faults and on what the workers do, so that a run can be repeated; by default
-    /// another one each time
+    /// Random seed for faults and workload, to repeat a run (default: random)
     #[arg(long, value_name = "NUMBER")]
     pub(crate) seed: Option<u32>,
-    /// The page that shows what happened
+    /// Where to write the HTML report
     #[arg(long, value_name = "FILE", default_value = "torture.html")]
     pub(crate) report: PathBuf,
-    /// Also writes all that was observed to this file, one JSON object a line
+    /// Also write every event to this file, one JSON object per line
     #[arg(long, value_name = "FILE")]
     pub(crate) history: Option<PathBuf>,
 }

@@ -38,14 +38,16 @@ pub(crate) async fn run(args: Torture, store_args: &StoreArgs) -> Result<ExitCod
         }
     })?;
     std::fs::write(&args.report, lock_torture::page(&run)).map_err(|error| cannot_write(&args, &error))?;
-    output::print(&format!("{}\n\nthe report: {}", lock_torture::summary(&run), args.report.display()))?;
+    output::print(&format!("{}\n\nReport: {}", lock_torture::summary(&run), args.report.display()))?;
     Ok(ExitCode::from(u8::from(run.verdict() != Verdict::Kept)))
 }
 
 /// The URL of a store that runs already. One must be named: this is not for whatever is there.
 fn running_store(store_args: &StoreArgs) -> Result<StoreUrl, Failure> {
     let Some(store) = store::named(store_args)? else {
-        return Err(Failure::usage("name a store by its URL, or let one be started, as with --serve redis"));
+        return Err(Failure::usage(
+            "no store to test: give a store URL, or start a temporary store with an option such as --serve redis",
+        ));
     };
     store::require_persistent(&store)?;
     Ok(store.store_url()?)
@@ -60,12 +62,12 @@ fn random_seed() -> u32 {
 fn announce(args: &Torture, plan: &Plan, url: Option<&StoreUrl>) {
     let time = output::format_duration(plan.duration);
     let place = match args.serve {
-        Some(store) => format!("a store of its own, {store}"),
+        Some(store) => format!("a temporary store ({store})"),
         // Without its secrets.
         None => url.map(StoreUrl::to_string).unwrap_or_default(),
     };
     output::print_notice(&format!(
-        "for {time}, {} processes take locks whose names begin with \"leasehold torture/{}/\" in {place}",
+        "testing {place} for {time} with {} workers; lock names start with \"leasehold torture/{}/\"",
         plan.workers, plan.seed
     ));
 }
@@ -105,5 +107,5 @@ async fn run_until_interrupted(
 }
 
 fn cannot_write(args: &Torture, error: &std::io::Error) -> Failure {
-    Failure::config(format!("the report {} cannot be written: {error}", args.report.display()))
+    Failure::config(format!("cannot write the report {}: {error}", args.report.display()))
 }

@@ -73,5 +73,5 @@ fn man_pages_and_completions_are_written_into_a_folder() {
     assert!(read("leasehold.bash").contains("complete") && !read("leasehold.fish").is_empty());
     assert!(read("_leasehold").starts_with("#compdef leasehold"));
     let help = place.say(&["run", "--help"]);
-    assert!(help.out.contains("Exit status:") && !place.say(&["--help"]).out.contains("generate"), "{help:?}");
+    assert!(help.out.contains("Exit codes:") && !place.say(&["--help"]).out.contains("generate"), "{help:?}");
 }

@@ -20,9 +20,9 @@ fn a_sound_store_keeps_its_locks_among_faults_and_the_page_shows_them() {
     let words = ["--serve", "redis", "--for", "15s", "--history", history.to_str().unwrap()];
     let (said, page) = torture(&place, &words);
     assert_eq!(said.code, Some(0), "{said:?}");
-    assert!(said.out.starts_with("no law of locks was broken\n"), "{said:?}");
+    assert!(said.out.starts_with("no lock violations found\n"), "{said:?}");
     assert!(said.err.contains("leasehold torture/7/") && said.err.lines().count() == 1, "{said:?}");
-    for shown in ["No law of locks was broken", "Faults: workers paused", "seed 7"] {
+    for shown in ["No lock violations found", "Faults: workers paused", "seed 7"] {
         assert!(page.contains(shown), "{shown}");
     }
     assert!(!page.contains("http://") || page.matches("http://").count() == 1, "the page needs nothing else");
@@ -40,7 +40,7 @@ fn a_store_that_forgets_at_a_fail_over_is_caught() {
         let (said, page) = torture(&place, &["--serve", "redis-replica", "--for", "10s"]);
         if said.code == Some(1) && said.out.starts_with("locks were held twice") {
             assert!(said.out.contains("efficiency only"), "{said:?}");
-            return assert!(page.contains("Look here"));
+            return assert!(page.contains("Notable events"));
         }
     }
     panic!("no double hold was found: this proves nothing");

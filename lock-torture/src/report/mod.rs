@@ -58,17 +58,17 @@ pub fn summary(run: &Run) -> String {
 fn rows(run: &Run) -> Vec<(String, String)> {
     let figures = &run.figures;
     let mut rows = vec![
-        ("Leases".to_owned(), format!("{}, of them {} shared", figures.leases, figures.shared)),
-        ("Processes that took locks".to_owned(), run.workers.to_string()),
-        ("Granted beside a holder who believed".to_owned(), out_of(figures.double_holds, figures.leases, "leases")),
-        ("Writes, each of a number that was read before".to_owned(), figures.writes.to_string()),
+        ("Leases".to_owned(), format!("{} ({} shared)", figures.leases, figures.shared)),
+        ("Worker processes".to_owned(), run.workers.to_string()),
+        ("Overlapping leases".to_owned(), out_of(figures.double_holds, figures.leases, "leases")),
+        ("Read-modify-write updates".to_owned(), figures.writes.to_string()),
         ("Updates lost without a fence".to_owned(), out_of(figures.lost_updates, figures.writes, "writes")),
-        ("Writes that the fence refused".to_owned(), figures.refused.to_string()),
-        ("Updates lost behind the fence".to_owned(), out_of(figures.fence_failures, figures.writes, "writes")),
+        ("Writes rejected by the fence".to_owned(), figures.refused.to_string()),
+        ("Updates lost with the fence".to_owned(), out_of(figures.fence_failures, figures.writes, "writes")),
     ];
     if let Some((median, longest)) = figures.recovery {
-        let text = format!("{} after its TTL, at most {}", seconds(median), seconds(longest));
-        rows.push(("Next holder after one that was killed".to_owned(), text));
+        let text = format!("{} median, {} maximum, after lease expiry", seconds(median), seconds(longest));
+        rows.push(("Takeover from a killed holder".to_owned(), text));
     }
     let faults =
         figures.faults.iter().map(|((whom, kind), count)| (format!("Faults: {whom} {kind}"), count.to_string()));
@@ -79,7 +79,7 @@ fn rows(run: &Run) -> Vec<(String, String)> {
 /// A count, and of none the bound that it proves: three divided by the number of trials.
 fn out_of(count: usize, of: usize, what: &str) -> String {
     match (count, of / 3) {
-        (0, 2..) => format!("0 of {of} {what}: with 95 % confidence fewer than 1 of {}", of / 3),
+        (0, 2..) => format!("0 of {of} {what} (rate below 1 in {}, 95% confidence)", of / 3),
         _ => format!("{count} of {of} {what}"),
     }
 }
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_count_of_nothing_says_what_it_proves() {
-        assert_eq!(out_of(0, 300, "leases"), "0 of 300 leases: with 95 % confidence fewer than 1 of 100");
+        assert_eq!(out_of(0, 300, "leases"), "0 of 300 leases (rate below 1 in 100, 95% confidence)");
         assert_eq!(out_of(2, 300, "leases"), "2 of 300 leases");
         assert_eq!(out_of(0, 0, "writes"), "0 of 0 writes");
     }

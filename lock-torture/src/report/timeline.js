@@ -89,8 +89,8 @@ function draw() {
     bars(timeline, x, width, top + 2, ROW - 4, faults(worker));
     const leases = run.leases.filter(lease => lease[0] === worker && isOf(subject, lease));
     const text = ([, , kind, from, kept, believed, token]) =>
-      `worker ${worker + 1}: ${kind} with token ${token} from ${seconds(from)}; relied on until ${seconds(believed)}, ` +
-      `kept by the store until ${seconds(kept)}`;
+      `worker ${worker + 1}: ${kind} with token ${token} from ${seconds(from)}; valid until ${seconds(believed)}, ` +
+      `held in the store until ${seconds(kept)}`;
     bars(timeline, x, width, top + 8, ROW - 16, leases.map(lease => [lease[3], lease[4], "kept", text(lease)]));
     bars(timeline, x, width, top + 12, ROW - 24,
       leases.map(lease => [lease[3], lease[5], `believes ${lease[2]}`, text(lease)]));
@@ -110,10 +110,10 @@ function draw() {
 
 function drawWrites(x, width) {
   const outcomes = {
-    admitted: ["write", "admitted by the fence"],
-    refused: ["write refused", "refused by the fence; without one it would have come too late"],
-    lost: ["write lost", "it overwrote another write, where no fence is"],
-    "refused-lost": ["write refused lost", "refused by the fence; where no fence is, it overwrote another write"],
+    admitted: ["write", "accepted by the fence"],
+    refused: ["write refused", "rejected by the fence as stale"],
+    lost: ["write lost", "without a fence, it overwrote another write"],
+    "refused-lost": ["write refused lost", "rejected by the fence; without a fence, it overwrote another write"],
   };
   let last = -9;
   for (const [worker, name, time, outcome, token] of run.writes) {
@@ -172,7 +172,7 @@ function choose(chosen) {
 
 function overlapText(workers, from, until) {
   const who = workers.map(worker => worker + 1).join(", ");
-  return `workers ${who} relied on it at the same time, from ${seconds(from)} to ${seconds(until)}`;
+  return `workers ${who} held the lock at the same time, from ${seconds(from)} to ${seconds(until)}`;
 }
 
 function offerMoments() {
@@ -181,7 +181,7 @@ function offerMoments() {
   const moments = longest.slice(0, 6).map(({ name, permits, from, until }) =>
     [`held twice at ${(from / 1000).toFixed(1)} s`, name, permits, from, until]);
   const late = run.writes.filter(write => write[3] === "refused-lost").slice(0, 8 - moments.length);
-  for (const [, name, time] of late) moments.push([`a late write at ${(time / 1000).toFixed(1)} s`, name, false, time, time]);
+  for (const [, name, time] of late) moments.push([`late write at ${(time / 1000).toFixed(1)} s`, name, false, time, time]);
   document.getElementById("moments").hidden = moments.length === 0;
   for (const [text, name, permits, from, until] of moments) {
     const button = document.createElement("button");
