@@ -37,6 +37,6 @@ async fn main() -> Result<()> {
     transfers.join_all().await.into_iter().collect::<Result<()>>()?;
     let balances = BALANCES.each_ref().map(|balance| balance.load(SeqCst));
     println!("After 80 transfers {ACCOUNTS:?} have {balances:?}.");
-    assert_eq!(balances, [120, 80, 100], "money was lost or made");
+    assert_eq!(balances, [120, 80, 100], "the total balance changed");
     Ok(())
 }

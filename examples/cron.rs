@@ -12,10 +12,10 @@ const HOUR: Duration = Duration::from_secs(3600);
 async fn start(locks: &Locks, host: &str) -> Result<bool> {
     // Longer than the clocks of the hosts differ, and over before the next night.
     let Some(guard) = locks.lock("nightly-report").hold_at_least(23 * HOUR).try_acquire().await? else {
-        println!("{host}: another host does it, or has done it.");
+        println!("{host}: another host is running the job or has run it.");
         return Ok(false);
     };
-    guard.while_held(async { println!("{host}: I build the report.") }).await?;
+    guard.while_held(async { println!("{host}: building the report.") }).await?;
     guard.release().await?; // the store keeps the name blocked, and this process may end
     Ok(true)
 }

@@ -49,7 +49,8 @@ impl JsonStore {
             Ok(answer)
         };
         let done = tokio::task::spawn_blocking(step).await.unwrap_or_else(|panic| Err(std::io::Error::other(panic)));
-        let unknown = |error| Error::new(ErrorKind::Unavailable, Effect::Unknown, "the file failed").with_source(error);
+        let unknown =
+            |error| Error::new(ErrorKind::Unavailable, Effect::Unknown, "file access failed").with_source(error);
         done.map_err(unknown)
     }
 
@@ -179,7 +180,7 @@ impl LockStore for JsonStore {
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        Err(Error::invalid_config("the realm of this store is its path: move the file"))
+        Err(Error::invalid_config("this store's realm is its path; move the file to start a new one"))
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
@@ -198,16 +199,19 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let guard = ours.lock("deploy").acquire().await?;
     assert!(theirs.lock("deploy").try_acquire().await?.is_none(), "two holders at once");
-    println!("They do not get it: it is held by {}.", theirs.inspect("deploy").await?.pop().expect("it is held"));
+    println!(
+        "The second handle cannot acquire the lock: it is held by {}.",
+        theirs.inspect("deploy").await?.pop().expect("it is held")
+    );
 
     let waiter = tokio::spawn(theirs.lock("deploy").acquire());
     let first = guard.token_if_any().cloned();
     guard.release().await?;
     let guard = waiter.await??;
-    println!("We released it, and they hold it, with the token {:?}.", guard.token_if_any());
+    println!("After the release, the second handle holds it with token {:?}.", guard.token_if_any());
     assert!(guard.token_if_any() > first.as_ref(), "tokens must rise");
 
     let refused = ours.for_correctness().expect_err("a store that may lose its counter");
-    println!("For correctness it is refused: {refused}.");
+    println!("Requiring correctness fails: {refused}.");
     Ok(())
 }

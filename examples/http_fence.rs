@@ -37,7 +37,7 @@ fn request(guard: &FencedGuard, url: &str, text: &'static str) -> reqwest::Reque
 async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     // Beside this program, on a disk: where the temporary folder is in memory, the store is refused for correctness.
     let program = std::env::current_exe()?;
-    let folder = tempfile::tempdir_in(program.parent().ok_or("this program is in no folder")?)?;
+    let folder = tempfile::tempdir_in(program.parent().ok_or("the executable has no parent directory")?)?;
 
     let fence = Fence::open(folder.path().join("ledger.fence"))?;
     let ledger = Arc::new(Mutex::new(String::new()));
@@ -55,7 +55,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
 
     let late = slow.send().await?; // … and comes now
     assert_eq!(late.status(), StatusCode::PRECONDITION_FAILED, "the late write was admitted");
-    println!("The late write is refused: {}", late.text().await?.trim_end());
+    println!("The late write was rejected: {}", late.text().await?.trim_end());
     println!("The ledger is {}.", ledger.lock().expect("nobody panics"));
     Ok(second.release().await?)
 }

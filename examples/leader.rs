@@ -13,7 +13,7 @@ static DONE: Notify = Notify::const_new();
 /// A scheduler at this address: a candidate until it is elected, and then at work until the work is done.
 async fn scheduler(locks: Locks, address: &str) -> leasehold::Result<()> {
     let work = |_leader| async {
-        assert_eq!(LEADERS.fetch_add(1, SeqCst), 0, "two leaders at work");
+        assert_eq!(LEADERS.fetch_add(1, SeqCst), 0, "two leaders at once");
         DONE.notified().await;
         LEADERS.fetch_sub(1, SeqCst);
     };
@@ -42,6 +42,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for scheduler in schedulers {
         scheduler.await??;
     }
-    assert!(locks.election("scheduler").leader().await?.is_none(), "somebody leads after both have ended");
+    assert!(locks.election("scheduler").leader().await?.is_none(), "a leader remains after both schedulers ended");
     Ok(())
 }

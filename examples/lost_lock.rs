@@ -32,6 +32,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let release = guard.release().await.expect_err("a lost lease cannot be released");
     assert_eq!(release.kind(), ErrorKind::Lost);
-    println!("Releasing says so too: {release}.");
+    println!("The release reports the loss too: {release}.");
     Ok(())
 }

@@ -25,7 +25,7 @@ async fn main() -> Result<()> {
         .with_http_listener(address)
         .set_buckets_for_metric(Matcher::Prefix("leasehold_".to_owned()), &BUCKETS)?
         .install()?;
-    println!("Prometheus reads the metrics at http://{address}/metrics.");
+    println!("Serving Prometheus metrics at http://{address}/metrics.");
 
     let locks = leasehold::connect(arguments.next().unwrap_or("memory:".to_owned())).await?;
     let (start, mut rounds) = (Instant::now(), 0);

@@ -30,7 +30,7 @@ async fn work(old: Locks, new: Locks, version: Version) -> Result<()> {
         }
         let held = MultiGuard::join(guards);
         let append = async {
-            assert_eq!(AT_WORK.fetch_add(1, SeqCst), 0, "two are at work");
+            assert_eq!(AT_WORK.fetch_add(1, SeqCst), 0, "two workers at once");
             yield_now().await;
             AT_WORK.fetch_sub(1, SeqCst);
         };

@@ -44,7 +44,7 @@ async fn main() -> Result<()> {
 
     let guard = locks.lock("account").acquire().await?;
     pay(&pool, &fence, &guard, 100).await?;
-    println!("The holder with the token {} has paid 100.", guard.token().number());
+    println!("The holder with token {} paid 100.", guard.token().number());
 
     // It gives the lock back, and one of its payments is still on its way.
     let late = guard.sequencer();
@@ -52,12 +52,12 @@ async fn main() -> Result<()> {
     let guard = locks.lock("account").acquire().await?;
     let refusal = pay(&pool, &fence, late, 100).await.expect_err("it is late");
     assert_eq!(refusal.downcast_ref().map(Error::kind), Some(ErrorKind::Fenced), "{refusal}");
-    println!("A late payment was refused: {refusal}");
+    println!("A late payment was rejected: {refusal}");
     pay(&pool, &fence, &guard, 10).await?;
     guard.release().await?;
 
     let balance: i64 = sqlx::query_scalar("select balance from own_pool_account").fetch_one(&pool).await?;
     assert_eq!(balance, 110);
-    println!("The account has {balance}, and the pool {} connections for all of it.", pool.size());
+    println!("The balance is {balance}; the pool has {} connections.", pool.size());
     Ok(())
 }

@@ -32,7 +32,7 @@ struct Settings {
 
 /// Takes no guard without a token: such a call does not compile.
 fn book(guard: &FencedGuard) {
-    println!("The profile \"ledger\" gave {:?} with the token {}.", guard.name(), guard.token());
+    println!("The profile \"ledger\" acquired {:?} with token {}.", guard.name(), guard.token());
 }
 
 #[tokio::main]
@@ -52,6 +52,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // The same wish of a store that cannot keep it is refused before any lock is held.
     let refused = stores.connect(&registry, "wish")?.await.expect_err("memory keeps nothing");
     assert_eq!(refused.kind(), ErrorKind::TooWeak);
-    println!("The profile \"wish\" was refused: {refused}.");
+    println!("The profile \"wish\" was rejected: {refused}.");
     Ok(())
 }

@@ -12,25 +12,29 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let report = locks.lock("nightly-report").ttl(Duration::from_secs(10));
     let guard = report.acquire().await?;
-    println!("I hold {:?} and may believe so for {:?}, longer if it is renewed.", guard.name(), guard.remaining());
+    println!(
+        "Acquired {:?}; the lease is valid for {:?} and is renewed in the background.",
+        guard.name(),
+        guard.remaining()
+    );
 
     // Trying never waits, and that somebody else holds the lock is no error.
     assert!(report.try_acquire().await?.is_none(), "two holders at once");
     let by = locks.inspect("nightly-report").await?.pop().expect("it is held");
-    println!("Somebody else did not get it: it is held by {by}.");
+    println!("A second attempt failed: the lock is held by {by}.");
 
     // Waiting has a limit, or none; the waiter gets the lock when it is released.
     let waiter = tokio::spawn(report.clone().wait(Duration::from_secs(10)).acquire());
 
     let pages = guard.while_held(build_report()).await?;
-    println!("The report has {pages} pages, and the lease was valid from its first line to its last.");
+    println!("Built a report of {pages} pages while holding the lock.");
     guard.release().await?; // Ok: it was held until now
 
     let guard = waiter.await??;
-    println!("The waiter holds {:?} now, with the token {:?}.", guard.name(), guard.token_if_any());
+    println!("The waiter now holds {:?} with token {:?}.", guard.name(), guard.token_if_any());
     drop(guard);
     locks.close().await; // what was dropped is given back before the process ends
-    assert!(locks.inspect("nightly-report").await?.is_empty(), "still held after everything was given back");
+    assert!(locks.inspect("nightly-report").await?.is_empty(), "still held after everything was released");
     Ok(())
 }
 

@@ -53,6 +53,6 @@ async fn main() -> Result<()> {
         checker.release().await?;
     }
     readers.join_all().await.into_iter().collect::<Result<()>>()?;
-    println!("The configuration was changed {LAST_VERSION} times, and always read as a whole.");
+    println!("The configuration changed {LAST_VERSION} times, and no reader saw a partial update.");
     Ok(())
 }

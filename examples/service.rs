@@ -53,7 +53,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::process::Command::new("kill").arg(std::process::id().to_string()).status()?;
     let left = service.await??;
 
-    println!("The service has stopped, and leaves {left} job to its next start.");
+    println!("The service stopped with {left} job left for its next start.");
     assert_eq!(left, 1);
     assert!(Locks::new(store).lock("export").try_acquire().await?.is_some(), "the next start has to wait");
     Ok(())

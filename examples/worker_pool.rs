@@ -16,7 +16,7 @@ static BUSY: [AtomicBool; 2] = [const { AtomicBool::new(false) }; 2];
 async fn render(locks: Locks) -> Result<()> {
     let licence = locks.semaphore("render-licences", 3).acquire().await?;
     let work = async {
-        assert!(LICENCES_IN_USE.fetch_add(1, SeqCst) < 3, "more than there are licences");
+        assert!(LICENCES_IN_USE.fetch_add(1, SeqCst) < 3, "more holders than licences");
         yield_now().await;
         LICENCES_IN_USE.fetch_sub(1, SeqCst);
     };
@@ -46,6 +46,6 @@ async fn main() -> Result<()> {
         jobs.spawn(train(locks.clone()));
     }
     jobs.join_all().await.into_iter().collect::<Result<()>>()?;
-    println!("Ten jobs shared three licences, and ten others two machines.");
+    println!("Ten jobs shared three licences, and ten more shared two machines.");
     Ok(())
 }

@@ -47,7 +47,7 @@ fn the_front_page_lists_every_feature() {
 async fn an_unknown_scheme_is_refused_with_the_stores_that_there_are() {
     let error = refused("mongodb://h/app").await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
-    assert!(error.to_string().contains("no store mongodb:") && error.to_string().contains("memory:"), "{error}");
+    assert!(error.to_string().contains("unknown store mongodb:") && error.to_string().contains("memory:"), "{error}");
 }
 
 #[cfg(not(feature = "sqlite"))]
@@ -71,7 +71,7 @@ async fn a_store_that_is_too_weak_for_correctness_is_refused_with_what_is_missin
     assert_eq!(error.kind(), ErrorKind::TooWeak);
     let text = error.to_string();
     assert!(text.contains("its fencing tokens do not survive: crash, power loss, fail-over"), "{text}");
-    let able = text.split("stores that promise it: ").nth(1).expect("who has it");
+    let able = text.split("suitable stores: ").nth(1).expect("who has it");
     assert_eq!(able.contains("sqlite:"), cfg!(feature = "sqlite"), "{text}");
 }
 

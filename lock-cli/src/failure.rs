@@ -72,7 +72,7 @@ impl Failure {
     pub(crate) fn output(error: &io::Error) -> Failure {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Failure::new(0, ""),
-            _ => Failure::new(status::IO_ERROR, format!("the output cannot be written: {error}")),
+            _ => Failure::new(status::IO_ERROR, format!("cannot write the output: {error}")),
         }
     }
 

@@ -16,7 +16,7 @@ const OWN_TARGETS: [&str; 2] = ["lock_", "leasehold"];
 pub(crate) fn init(verbose: u8) -> Result<(), Failure> {
     let filter = match std::env::var("LEASEHOLD_LOG").ok().filter(|filter| !filter.is_empty()) {
         Some(filter) => parse_filter(&filter).map_err(|error| {
-            Failure::config(format!("LEASEHOLD_LOG={filter} is not accepted: {error}; it takes a level such as debug"))
+            Failure::config(format!("invalid LEASEHOLD_LOG={filter}: {error}; expected a level such as debug"))
         })?,
         None => match verbose {
             0 => return Ok(()),

@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     }
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return output::report(&Failure::system(format!("no runtime: {error}"))),
+        Err(error) => return output::report(&Failure::system(format!("cannot start the async runtime: {error}"))),
     };
     let result = if let Some(order) = supervise::WatchdogOrder::from_args(std::env::args_os()) {
         runtime.block_on(supervise::watch(order))
@@ -64,7 +64,7 @@ fn check_descriptors() -> Result<(), Failure> {
         (0..MIN_FREE_DESCRIPTORS).map(|_| std::io::stderr().as_fd().try_clone_to_owned()).collect();
     opened.map(drop).map_err(|error| {
         Failure::system(format!(
-            "{MIN_FREE_DESCRIPTORS} more files cannot be opened: {error}; `ulimit -n` shows how many may be"
+            "cannot open {MIN_FREE_DESCRIPTORS} more files: {error}; raise the limit with `ulimit -n`"
         ))
     })
 }

@@ -34,7 +34,7 @@ impl AgentFacts {
 
     pub(crate) fn parse(body: &[u8]) -> Result<AgentFacts> {
         serde_json::from_slice(body).map_err(|error| {
-            Error::unexpected_reply("what an agent of Consul says of itself is not understood").with_source(error)
+            Error::unexpected_reply("cannot parse the Consul agent's configuration").with_source(error)
         })
     }
 

@@ -134,7 +134,7 @@ impl Client {
             TxnOutcome::Applied(pairs) if pairs.len() == keys.len() => Ok(pairs),
             // Consul leaves out what a token may not read.
             TxnOutcome::Applied(_) => {
-                let text = "the ACL token may not read the keys of locks: it needs key:read beside key:write";
+                let text = "Consul denied reading the lock keys; use an ACL token with key:read and key:write";
                 Err(Error::refused(ErrorKind::Denied, text))
             }
             TxnOutcome::Refused(errors) => Err(refused(ACTION, &errors)),
@@ -144,7 +144,7 @@ impl Client {
     /// Reads one key as it is now.
     pub(crate) async fn read_key(&self, kind: CallKind, key: &str) -> Result<Pair> {
         let read = self.read(kind, &[key.to_owned()]).await?;
-        read.into_iter().next().ok_or_else(|| Error::unexpected_reply("a reading of Consul is empty"))
+        read.into_iter().next().ok_or_else(|| Error::unexpected_reply("Consul returned an empty read result"))
     }
 
     /// Creates a session; its id.
@@ -167,7 +167,7 @@ impl Client {
         match self.session_info(CallKind::Heartbeat, id).await? {
             None => Ok(false),
             Some(_) => {
-                let text = "renewing a session failed: the leader of Consul has only just been elected";
+                let text = "renewing a session failed: the Consul leader was just elected";
                 Err(Error::refused(ErrorKind::Unavailable, text))
             }
         }
@@ -176,7 +176,7 @@ impl Client {
     /// Ends a session. If this fails, it ends by itself.
     pub(crate) async fn destroy_session(&self, id: &str) {
         if let Err(error) = self.put(CallKind::Release, "ending a session", format!("/v1/session/destroy/{id}")).await {
-            tracing::debug!(%error, "a session that nobody needs was left to end by itself");
+            tracing::debug!(%error, "could not destroy an unused session; it will expire");
         }
     }
 
@@ -223,8 +223,8 @@ impl Client {
         let (action, path) = ("reading a key", format!("/v1/kv/{}?consistent", encode(key)));
         let (kind, method) = (CallKind::Request, Method::GET);
         let reply = self.call(&Call { kind, action, method, path, body: Bytes::new(), is_repeatable: true }).await?;
-        let index = index_of(reply.headers())
-            .ok_or_else(|| Error::unexpected_reply("a reading of Consul does not say its index"))?;
+        let index =
+            index_of(reply.headers()).ok_or_else(|| Error::unexpected_reply("a Consul response has no index"))?;
         if reply.status() == StatusCode::NOT_FOUND {
             return Ok((None, index));
         }
@@ -238,18 +238,18 @@ fn index_of(headers: &HeaderMap) -> Option<u64> {
 
 fn parse<T: DeserializeOwned>(action: &str, body: &[u8]) -> Result<T> {
     serde_json::from_slice(body).map_err(|error| {
-        Error::unexpected_reply(format!("{action}: the answer of Consul is not understood")).with_source(error)
+        Error::unexpected_reply(format!("{action}: cannot parse the Consul response")).with_source(error)
     })
 }
 
 /// The error of a transaction that was refused for this reason, if the reason is a token.
 fn denied(action: &str, what: &str) -> Option<Error> {
     let is_denied = what.contains("Permission denied") || what.contains("ACL not found");
-    is_denied.then(|| Error::refused(ErrorKind::Denied, format!("{action} is refused by Consul: {what}")))
+    is_denied.then(|| Error::refused(ErrorKind::Denied, format!("Consul denied {action}: {what}")))
 }
 
 /// The error of a transaction that should not have been refused.
 pub(crate) fn refused(action: &str, errors: &[TxnError]) -> Error {
-    let what = errors.first().map_or("it does not say why", |error| &error.what);
-    Error::new(ErrorKind::Protocol, Effect::None, format!("{action} was refused by Consul: {what}"))
+    let what = errors.first().map_or("no reason given", |error| &error.what);
+    Error::new(ErrorKind::Protocol, Effect::None, format!("Consul rejected {action}: {what}"))
 }

@@ -54,7 +54,7 @@ pub(crate) enum Refusal {
 }
 
 /// What a transaction that takes a key does, for the text of an error.
-const ASKING: &str = "asking for a lock";
+const ASKING: &str = "acquiring a lock";
 
 impl Backend {
     pub(crate) fn new(
@@ -121,8 +121,7 @@ impl Backend {
     pub(crate) fn refuse(&self, mark: &RealmMark) -> Error {
         let refusal = self.refusal.get_or_init(|| {
             let text = format!(
-                "Consul no longer has the data of {}; all locks of this handle are lost, and the store must be opened \
-                 anew",
+                "Consul no longer has the data of {}; all locks of this handle are lost; reconnect to the store",
                 mark.realm
             );
             tracing::error!("{text}");

@@ -136,7 +136,7 @@ fn answer_refused(batch: Vec<Pending>, errors: &[TxnError]) -> Vec<Pending> {
         }
     }
     if others.len() == count {
-        let error = Error::unexpected_reply("Consul refused a transaction, and none of its operations");
+        let error = Error::unexpected_reply("Consul rejected a transaction without naming a failed operation");
         others.drain(..).for_each(|pending| pending.reply.send(Err(error.clone())));
     }
     others

@@ -158,8 +158,7 @@ impl Client {
         let longest = self.response_timeout * self.agents.len() as u32;
         Box::pin(limit.acquire(timeout, longest)).await.ok_or_else(|| {
             let text = format!(
-                "{} failed: it was not sent to Consul within {timeout:?}, since too many calls of this process are under \
-                 way",
+                "{} failed: not sent to Consul within {timeout:?} because this process has too many calls in flight",
                 call.action
             );
             Error::refused(ErrorKind::Unavailable, text)
@@ -219,7 +218,7 @@ impl Client {
                     }
                     Err(SendError::NotSent(unsent)) if !is_new => request = *unsent,
                     Err(SendError::NotSent(_)) => {
-                        let closed = std::io::Error::other("it closed the connection at once");
+                        let closed = std::io::Error::other("the agent closed the connection immediately");
                         return Err(classify_transport(call.action, &agent.address, &closed, Effect::None));
                     }
                     Err(SendError::Broken(error)) => {
@@ -277,8 +276,8 @@ impl Client {
 }
 
 fn token_header(token: &str) -> Result<HeaderValue> {
-    let mut value = HeaderValue::from_str(token)
-        .map_err(|_| Error::invalid_config("the ACL token is not accepted: it has characters that none has"))?;
+    let mut value =
+        HeaderValue::from_str(token).map_err(|_| Error::invalid_config("the ACL token contains invalid characters"))?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -306,7 +305,9 @@ impl Agent {
             HeaderValue::from_str(&address).ok().filter(|_| !host.is_empty())?;
             Some(Agent { host, port, address })
         };
-        parse().ok_or_else(|| Error::refused(ErrorKind::InvalidConfig, format!("{address} is no address as host:port")))
+        parse().ok_or_else(|| {
+            Error::refused(ErrorKind::InvalidConfig, format!("invalid address {address}: expected host:port"))
+        })
     }
 }
 

@@ -15,7 +15,7 @@ pub(crate) async fn connect(config: &ConsulConfig, clock: &Clock) -> Result<Back
     let client = Client::new(config)?;
     let realm_key = KeyLayout::new(config.prefix.clone()).realm_key();
     let facts =
-        client.get::<AgentFacts>(CallKind::Request, "asking an agent for its settings", AgentFacts::PATH.to_owned());
+        client.get::<AgentFacts>(CallKind::Request, "reading the agent's configuration", AgentFacts::PATH.to_owned());
     let mark = RealmMark::load_or_create(&client, &realm_key);
     let (voters, facts, ttl_range, mark) = join4(count_voters(&client), facts, TtlRange::read(&client), mark).await;
     let (voters, mark, ttl_range) = (voters?, mark?, ttl_range?);
@@ -30,6 +30,6 @@ pub(crate) async fn count_voters(client: &Client) -> Result<usize> {
     let peers: Option<Vec<String>> = client.get(CallKind::Request, "counting the servers", path).await?;
     match peers.map(|peers| peers.len()) {
         Some(count) if count > 0 => Ok(count),
-        _ => Err(Error::refused(lock_core::ErrorKind::Unavailable, "Consul has no servers that vote")),
+        _ => Err(Error::refused(lock_core::ErrorKind::Unavailable, "Consul has no voting servers")),
     }
 }

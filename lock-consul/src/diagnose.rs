@@ -52,7 +52,7 @@ impl Backend {
 
     async fn ask_agent(&self, index: usize) -> Result<AgentFacts, Failure> {
         let (path, body) = (AgentFacts::PATH.to_owned(), Bytes::new());
-        let (kind, action) = (CallKind::Request, "asking an agent for its settings");
+        let (kind, action) = (CallKind::Request, "reading the agent's configuration");
         let call = Call { kind, action, method: Method::GET, path, body, is_repeatable: true };
         let reply = self.client.call_agent(index, &call, QUESTION_TIMEOUT).await?;
         AgentFacts::parse(reply.body()).map_err(Failure::permanent)
@@ -61,7 +61,7 @@ impl Backend {
     async fn datacenter_findings(&self) -> [Finding; 5] {
         let leader = async {
             let path = "/v1/status/leader".to_owned();
-            let leader = self.client.get::<String>(CallKind::Request, "asking for the leader", path).await?;
+            let leader = self.client.get::<String>(CallKind::Request, "looking up the leader", path).await?;
             Ok(leader.filter(|leader| !leader.is_empty()))
         };
         let realm_key = self.layout.realm_key();
@@ -77,18 +77,19 @@ impl Backend {
         [
             match voters {
                 Ok(voters) => Finding::quorum(voters),
-                Err(error) => Finding::error("quorum", format!("the servers cannot be counted: {error}")),
+                Err(error) => Finding::error("quorum", format!("cannot count the servers: {error}")),
             },
             match leader {
                 Ok(Some(leader)) => Finding::info("leader", leader),
-                Ok(None) => Finding::error("leader", "there is none, and so no lock is granted or renewed"),
-                Err(error) => Finding::error("leader", format!("it is not known: {error}")),
+                Ok(None) => Finding::error("leader", "no leader, so locks cannot be acquired or renewed"),
+                Err(error) => Finding::error("leader", format!("unknown: {error}")),
             },
             match ttl_range {
                 Ok(range) => Finding::shortest_ttl(range.shortest, "session_ttl_min"),
-                Err(error) => {
-                    Finding::error("shortest-ttl", format!("no session is opened, and so no lock granted: {error}"))
-                }
+                Err(error) => Finding::error(
+                    "shortest-ttl",
+                    format!("cannot open a session, so locks cannot be acquired: {error}"),
+                ),
             },
             Finding::guarantees(&promised, &now),
             self.realm_finding(mark),
@@ -100,18 +101,18 @@ impl Backend {
         match mark {
             Ok(Some(mark)) if mark.realm == known => Finding::info("realm", known.to_string()),
             Ok(mark) => {
-                let now = mark.map_or_else(|| "of no realm".to_owned(), |mark| format!("of realm {}", mark.realm));
-                let text = format!("the data is {now}, and this process knows {known}: connect again");
+                let now = mark.map_or_else(|| "no realm".to_owned(), |mark| format!("realm {}", mark.realm));
+                let text = format!("the store has {now}, but this process expects {known}; reconnect");
                 Finding::error("realm", text)
             }
-            Err(error) => Finding::error("realm", format!("it cannot be read: {error}")),
+            Err(error) => Finding::error("realm", format!("cannot read the realm: {error}")),
         }
     }
 }
 
 async fn limited<T>(question: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(QUESTION_TIMEOUT, question).await.unwrap_or_else(|_| {
-        let text = format!("Consul brought no answer within {QUESTION_TIMEOUT:?}");
+        let text = format!("Consul timed out after {QUESTION_TIMEOUT:?}");
         Err(Error::refused(ErrorKind::TimedOut, text))
     })
 }
@@ -119,27 +120,27 @@ async fn limited<T>(question: impl Future<Output = Result<T>>) -> Result<T> {
 fn agent_findings(facts: &AgentFacts) -> [Finding; 4] {
     let role = if facts.config.server { "a server" } else { "a client agent" };
     [
-        Finding::info("endpoint", format!("it answers, and is {role}")),
+        Finding::info("endpoint", format!("reachable, running as {role}")),
         match is_too_old(&facts.config.version) {
             false => Finding::info("version", facts.config.version.clone()),
             true => {
-                let text = format!("{:?} does not know all that locks need: use 1.14 or later", facts.config.version);
+                let text = format!("{:?} lacks features that locks need; use 1.14 or later", facts.config.version);
                 Finding::error("version", text)
             }
         },
         match facts.leaves_when_stopped() {
-            false => Finding::info("leaving", "it stays in the cluster when it is stopped"),
+            false => Finding::info("leaving", "the agent stays in the cluster when stopped"),
             true => {
-                let text = "it leaves the cluster when it is stopped, and all locks that were acquired through it are \
-                            then lost; name the servers instead, or set leave_on_terminate to false";
+                let text = "the agent leaves the cluster when stopped, which loses all locks acquired through it; connect \
+                     to the servers instead, or set leave_on_terminate to false";
                 Finding::warning("leaving", text)
             }
         },
         match facts.is_in_memory() {
-            false => Finding::info("persistence", "it is not in development mode"),
+            false => Finding::info("persistence", "not in development mode"),
             true => {
-                let text = "it is in development mode, and forgets all locks and tokens when it is stopped: start it \
-                            without -dev, and with a data_dir";
+                let text = "development mode loses all locks and tokens when the agent stops; start it with a data_dir and \
+                     without -dev";
                 Finding::warning("persistence", text)
             }
         },
@@ -148,10 +149,10 @@ fn agent_findings(facts: &AgentFacts) -> [Finding; 4] {
 
 fn unknown_agent_findings(failure: &Failure) -> [Finding; 4] {
     let endpoint = match failure.error.kind() {
-        ErrorKind::Denied => Finding::info("endpoint", "it answers"),
-        _ => Finding::warning("endpoint", format!("it does not answer: {}", failure.error)),
+        ErrorKind::Denied => Finding::info("endpoint", "reachable"),
+        _ => Finding::warning("endpoint", format!("unreachable: {}", failure.error)),
     };
-    let unknown = |code| Finding::warning(code, "not known: that needs an ACL token with agent:read");
+    let unknown = |code| Finding::warning(code, "unknown: requires an ACL token with agent:read");
     [endpoint, unknown("version"), unknown("leaving"), unknown("persistence")]
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>)
         (None, _) => (ErrorKind::Unavailable, Effect::Unknown),
     };
     let fail_over = matches!(kind, ErrorKind::Unavailable | ErrorKind::TimedOut);
-    let text = format!("{action} failed at the Consul agent {agent}: {says} ({})", status.as_u16());
+    let text = format!("{action} failed at Consul agent {agent}: {says} ({})", status.as_u16());
     Some(Failure { error: Error::new(kind, effect, text), fail_over })
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn classify_transport(action: &str, agent: &str, why: &(dyn StdError 
         Some(refusal) => (ErrorKind::Denied, Effect::None, refusal),
         None => (ErrorKind::Unavailable, effect, why),
     };
-    let text = format!("{action} failed at the Consul agent {agent}: {why}");
+    let text = format!("{action} failed at Consul agent {agent}: {why}");
     Failure { error: Error::new(kind, effect, text), fail_over: true }
 }
 

@@ -117,7 +117,7 @@ impl Backend {
                 return Ok(Some(Eviction::new(by, Some(FencingToken::new(self.realm(), index)), free_in)));
             }
         }
-        let text = format!("breaking \"{name}\" failed: it is changed all the time");
+        let text = format!("breaking \"{name}\" failed: the lock keeps changing; try again");
         Err(Error::refused(ErrorKind::Unavailable, text))
     }
 

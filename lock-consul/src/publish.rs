@@ -19,7 +19,7 @@ impl Publisher for Backend {
             (Some(Carrier::Shared(_)), Some(_)) => {
                 // Its value is its record, without which it would be nobody's on a shared session.
                 return Err(Error::invalid_config(
-                    "a lock without a value from its grant on can publish none in Consul",
+                    "on Consul, a lock can publish a value only if it was acquired with one",
                 ));
             }
             _ => return Ok(false),

@@ -29,21 +29,24 @@ impl RealmMark {
         if let Some(mark) = RealmMark::load(client, key).await? {
             return Ok(mark);
         }
-        write(client, "beginning a realm", key, 0).await?;
+        write(client, "creating the realm", key, 0).await?;
         // Another process may have been first.
-        RealmMark::load(client, key).await?.ok_or_else(|| Error::unexpected_reply("Consul lost the mark of the realm"))
+        RealmMark::load(client, key)
+            .await?
+            .ok_or_else(|| Error::unexpected_reply("the realm key disappeared from Consul"))
     }
 
     /// Begins a new realm of the same data, with a new mark.
     pub(crate) async fn begin_realm(&self, client: &Client) -> Result<RealmMark> {
-        let action = "beginning a new realm";
+        let action = "starting a new realm";
         if !write(client, action, &self.key, self.index).await? {
-            let text = format!("{action} failed: it is no longer {}, since somebody has begun another", self.realm);
+            let text =
+                format!("{action} failed: the realm is no longer {}; another client started a new one", self.realm);
             return Err(Error::invalid_config(text));
         }
         RealmMark::load(client, &self.key)
             .await?
-            .ok_or_else(|| Error::unexpected_reply("Consul lost the mark of the realm"))
+            .ok_or_else(|| Error::unexpected_reply("the realm key disappeared from Consul"))
     }
 
     /// The condition that the realm is unchanged. It must be the first operation of a transaction.
@@ -64,8 +67,9 @@ impl RealmMark {
         let text = std::str::from_utf8(&pair.value)
             .ok()
             .filter(|text| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric()));
-        let text = text
-            .ok_or_else(|| Error::unexpected_reply(format!("the key {} of Consul is no mark of a realm", pair.key)))?;
+        let text = text.ok_or_else(|| {
+            Error::unexpected_reply(format!("the Consul key {} does not contain a valid realm", pair.key))
+        })?;
         let realm = Realm::new(format!("consul:{text}"));
         Ok(RealmMark { realm, key: pair.key.clone(), index: pair.modify_index })
     }

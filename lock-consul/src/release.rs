@@ -99,7 +99,7 @@ impl Backend {
         };
         match runtime::background() {
             Ok(background) => drop(background.spawn(end)),
-            Err(error) => tracing::debug!(%error, "a name stays blocked until Consul ends its session"),
+            Err(error) => tracing::debug!(%error, "the name stays blocked until its Consul session expires"),
         }
     }
 }

@@ -127,7 +127,7 @@ impl SessionBackend for Backend {
             return Ok(RenewalOutcome::NotHeld);
         }
         let found = self.read_in_realm(&[key]).await?;
-        let pair = found.first().ok_or_else(|| Error::unexpected_reply("a reading of Consul is empty"))?;
+        let pair = found.first().ok_or_else(|| Error::unexpected_reply("Consul returned an empty read result"))?;
         Ok(match pair.session == own.id {
             true => RenewalOutcome::HeldSince(since, own.ttl),
             false => RenewalOutcome::NotHeld,

@@ -35,7 +35,7 @@ impl Backend {
                 None => forget_session(state),
             }
         }
-        Err(Error::refused(ErrorKind::Unavailable, "Consul ended two sessions in a row at once"))
+        Err(Error::refused(ErrorKind::Unavailable, "Consul ended two consecutive sessions immediately"))
     }
 
     /// Waits until the lock may have become free.
@@ -114,7 +114,7 @@ impl Backend {
                 vec![KvOp::check_index(key, pair.modify_index), KvOp::delete(key)]
             }
             Some(_) => {
-                let text = format!("the key {key} of Consul is used for something else than a lock");
+                let text = format!("the Consul key {key} is in use for something other than a lock");
                 return Err(Error::invalid_config(text));
             }
         };
@@ -184,7 +184,7 @@ pub(crate) fn delayed() -> Contention {
 /// The key that a transaction has created.
 pub(crate) fn created(pairs: &[Pair], key: &str) -> Result<HeldKey> {
     let pair = pairs.iter().rev().find(|pair| pair.key == key).ok_or_else(|| {
-        let text = "Consul does not show the lock that it granted: the ACL token needs key:read beside key:write";
+        let text = "cannot read the lock that Consul granted; the ACL token needs key:read as well as key:write";
         Error::unexpected_reply(text)
     })?;
     Ok(HeldKey { create_index: pair.create_index, modify_index: pair.modify_index })

@@ -67,11 +67,12 @@ impl Semaphore {
         let document = match pair.exists() {
             false => Document { limit: u32::MAX, holders: BTreeMap::new() },
             true if pair.flags != SEMAPHORE_FLAGS => {
-                let text = format!("the key {} of Consul is used for something else than a semaphore", pair.key);
+                let text = format!("the Consul key {} is in use for something other than a semaphore", pair.key);
                 return Err(Error::invalid_config(text));
             }
             true => serde_json::from_slice::<Document>(&pair.value).map_err(|error| {
-                Error::unexpected_reply(format!("the key {} of Consul is no semaphore", pair.key)).with_source(error)
+                Error::unexpected_reply(format!("the Consul key {} does not contain a valid semaphore", pair.key))
+                    .with_source(error)
             })?,
         };
         let sessions: Vec<_> = document.holders.keys().cloned().collect();

@@ -18,7 +18,7 @@ pub(crate) fn connector(tls: &Tls) -> Result<TlsConnector> {
     // Of its own, so that it does not depend on what the program has chosen for the process.
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let versions = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let invalid = |error: rustls::Error| Error::invalid_config(format!("TLS cannot be set up: {error}"));
+    let invalid = |error: rustls::Error| Error::invalid_config(format!("cannot set up TLS: {error}"));
     let authorities = match &files.ca {
         Some(ca) => authorities_in(ca)?,
         None => authorities_of_system()?,
@@ -29,18 +29,21 @@ pub(crate) fn connector(tls: &Tls) -> Result<TlsConnector> {
         Some((certificate, key)) => {
             let chain: Vec<_> = CertificateDer::pem_slice_iter(certificate.bytes()).filter_map(Result::ok).collect();
             if chain.is_empty() {
-                return Err(certificate.refuse("it holds no certificate in PEM"));
+                return Err(certificate.refuse("the file contains no PEM certificate"));
             }
             let secret = PrivateKeyDer::from_pem_slice(key.bytes());
-            let secret = secret.map_err(|_| key.refuse("it holds no private key in PEM"))?;
-            builder.with_client_auth_cert(chain, secret).map_err(|error| key.refuse(error))?
+            let secret = secret.map_err(|_| key.refuse("the file contains no PEM private key"))?;
+            builder.with_client_auth_cert(chain, secret).map_err(|error| match error {
+                rustls::Error::InconsistentKeys(_) => key.mismatch(certificate),
+                error => key.refuse(error),
+            })?
         }
     };
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
 fn authorities_in(ca: &PemFile) -> Result<RootCertStore> {
-    let refused = || ca.refuse("it holds no certificates of authorities in PEM");
+    let refused = || ca.refuse("the file contains no PEM CA certificates");
     let mut authorities = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(ca.bytes()) {
         authorities.add(certificate.map_err(|_| refused())?).map_err(|_| refused())?;
@@ -52,7 +55,7 @@ fn authorities_of_system() -> Result<RootCertStore> {
     let mut authorities = RootCertStore::empty();
     authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if authorities.is_empty() {
-        return Err(Error::invalid_config("this system has no certificates of authorities: name a file with ca"));
+        return Err(Error::invalid_config("no system CA certificates were found; set ca to a CA file"));
     }
     Ok(authorities)
 }

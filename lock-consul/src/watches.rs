@@ -88,7 +88,7 @@ impl Watches {
             for page in keys.chunks(MAX_TXN_OPS) {
                 match self.client.read(CallKind::Request, page).await {
                     Ok(pairs) => self.notify(&pairs),
-                    Err(error) => tracing::debug!(%error, "keys that are waited for were not read"),
+                    Err(error) => tracing::debug!(%error, "could not read the keys being waited for"),
                 }
             }
         }

@@ -49,7 +49,7 @@ pub fn background() -> Result<Handle> {
         return Ok(handle.clone());
     }
     let handle = start().map_err(|error| {
-        let text = format!("the background thread of this library could not be started: {error}");
+        let text = format!("cannot start the leasehold background thread: {error}");
         Error::new(ErrorKind::Unavailable, Effect::None, text)
     })?;
     Ok(BACKGROUND.get_or_init(|| handle).clone())

@@ -143,7 +143,7 @@ impl Backend {
         };
         let found = try_join_all(keys.chunks(MAX_KEYS_PER_READ).map(read)).await?.concat();
         if found.len() != keys.len() {
-            return Err(Error::unexpected_reply("a transaction of etcd has other answers than questions"));
+            return Err(Error::unexpected_reply("an etcd transaction returned unexpected results"));
         }
         Ok(found)
     }
@@ -151,8 +151,8 @@ impl Backend {
     /// Revokes an etcd lease that is no longer used. If this fails, the lease ends by itself.
     pub(crate) async fn revoke(&self, lease_id: i64) {
         let revoke = |client: Arc<Client>| async move { client.lease_client().revoke(lease_id).await };
-        if let Err(failed) = self.members.call(CallKind::Release, "ending a lease", revoke).await {
-            tracing::debug!(error = %failed.error, "a lease that nobody needs was left to end by itself");
+        if let Err(failed) = self.members.call(CallKind::Release, "revoking a lease", revoke).await {
+            tracing::debug!(error = %failed.error, "could not revoke an unused lease; it will expire");
         }
     }
 

@@ -20,7 +20,7 @@ impl Backend {
         let Some(token) = entry.token else { return Ok(None) };
         if candidate_record(&entry.key).is_some() || to.space() == Space::Permits || claim.share().space() != to.space()
         {
-            let text = "etcd converts writers and readers only, and no candidates of an election";
+            let text = "etcd can convert only read and write locks, not permits or election candidates";
             return Err(Error::new(ErrorKind::InvalidConfig, Effect::None, text));
         }
         if entry.share().is_exclusive() == to.is_exclusive() {

@@ -54,7 +54,7 @@ impl Backend {
                     findings.extend(found.map(|finding| finding.about(self.members.endpoint(index))));
                 }
                 Err(failed) => {
-                    let silent = Finding::warning("endpoint", format!("it gives no status: {}", failed.error));
+                    let silent = Finding::warning("endpoint", format!("cannot read the status: {}", failed.error));
                     findings.push(silent.about(self.members.endpoint(index)));
                 }
             }
@@ -106,7 +106,10 @@ impl Backend {
             alarms_finding(&alarms),
             match shortest_ttl {
                 Ok(ttl) => Finding::shortest_ttl(ttl, "--election-timeout"),
-                Err(error) => Finding::error("shortest-ttl", format!("no lease is granted, and so no lock: {error}")),
+                Err(error) => Finding::error(
+                    "shortest-ttl",
+                    format!("cannot grant a lease, so locks cannot be acquired: {error}"),
+                ),
             },
             Finding::guarantees(&Guarantees::of_consensus(self.voters), &now),
             self.realm_finding(mark),
@@ -116,7 +119,7 @@ impl Backend {
     async fn limited<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
         let limit = self.members.timeout() * CLUSTER_TIMEOUTS;
         tokio::time::timeout(limit, call).await.unwrap_or_else(|_| {
-            let text = format!("the cluster brought no answer within {limit:?}");
+            let text = format!("the cluster timed out after {limit:?}");
             Err(Error::refused(ErrorKind::TimedOut, text))
         })
     }
@@ -126,11 +129,11 @@ impl Backend {
         match mark {
             Ok(Some(mark)) if mark.realm == known => Finding::info("realm", known.to_string()),
             Ok(mark) => {
-                let now = mark.map_or_else(|| "of no realm".to_owned(), |mark| format!("of realm {}", mark.realm));
-                let text = format!("the data is {now}, and this process knows {known}: connect again");
+                let now = mark.map_or_else(|| "no realm".to_owned(), |mark| format!("realm {}", mark.realm));
+                let text = format!("the store has {now}, but this process expects {known}; reconnect");
                 Finding::error("realm", text)
             }
-            Err(error) => Finding::error("realm", format!("it cannot be read: {error}")),
+            Err(error) => Finding::error("realm", format!("cannot read the realm: {error}")),
         }
     }
 }
@@ -138,11 +141,11 @@ impl Backend {
 fn role_finding(status: &StatusResponse) -> Finding {
     let is_leader = status.header().is_some_and(|header| header.member_id() == status.leader());
     match status.errors() {
-        [] if status.leader() == 0 => Finding::warning("endpoint", "it answers, and has no leader"),
-        [] if is_leader => Finding::info("endpoint", "it answers, and is the leader"),
-        [] if status.is_learner() => Finding::info("endpoint", "it answers, and is a learner without a vote"),
-        [] => Finding::info("endpoint", "it answers, and is a follower"),
-        reported => Finding::warning("endpoint", format!("it answers, and reports: {}", reported.join("; "))),
+        [] if status.leader() == 0 => Finding::warning("endpoint", "reachable, but has no leader"),
+        [] if is_leader => Finding::info("endpoint", "reachable, leader"),
+        [] if status.is_learner() => Finding::info("endpoint", "reachable, non-voting learner"),
+        [] => Finding::info("endpoint", "reachable, follower"),
+        reported => Finding::warning("endpoint", format!("reachable, but reports: {}", reported.join("; "))),
     }
 }
 
@@ -151,8 +154,8 @@ fn version_finding(version: &str) -> Finding {
         false => Finding::info("version", version),
         true => {
             let text = format!(
-                "{version:?} may end a renewed lease early after its leader was paused: only a fence helps there; use \
-                 3.4.31, 3.5.13, 3.6 or later"
+                "{version:?} may expire a renewed lease early after a leader pause, which only a fence protects \
+                 against; use 3.4.31, 3.5.13, 3.6 or later"
             );
             Finding::warning("version", text)
         }
@@ -169,7 +172,7 @@ fn size_finding(status: &StatusResponse) -> Finding {
     match size / (quota / 100).max(1) >= NEARLY_FULL_PERCENT {
         true => {
             let text =
-                format!("{text}: writes are refused when it is full; compact and defragment it, or raise the quota");
+                format!("{text}: writes fail when the database is full; compact and defragment it, or raise the quota");
             Finding::warning("database-size", text)
         }
         false => Finding::info("database-size", text),
@@ -179,19 +182,18 @@ fn size_finding(status: &StatusResponse) -> Finding {
 fn quorum_finding(voters: &Result<usize>) -> Finding {
     match voters {
         Ok(voters) => Finding::quorum(*voters),
-        Err(error) => Finding::error("quorum", format!("the members cannot be listed: {error}")),
+        Err(error) => Finding::error("quorum", format!("cannot list the members: {error}")),
     }
 }
 
 fn alarms_finding(alarms: &Result<Vec<String>>) -> Finding {
     match alarms {
-        Ok(alarms) if alarms.is_empty() => Finding::info("alarms", "none is raised"),
+        Ok(alarms) if alarms.is_empty() => Finding::info("alarms", "no active alarms"),
         Ok(alarms) => {
-            let text =
-                format!("{}: writes are refused until the cause is gone and the alarm disarmed", alarms.join(", "));
+            let text = format!("{}: writes fail until the cause is fixed and the alarm is disarmed", alarms.join(", "));
             Finding::error("alarms", text)
         }
-        Err(error) => Finding::warning("alarms", format!("they cannot be read: {error}")),
+        Err(error) => Finding::warning("alarms", format!("cannot read the alarms: {error}")),
     }
 }
 

@@ -117,7 +117,11 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> At
         (None, _) => (ErrorKind::Unavailable, Effect::Unknown, true),
     };
     let reached = kind != ErrorKind::Denied && (from_server || !never_sent(&all));
-    let text = format!("{action} failed at the etcd member {member}: {}", refusal.unwrap_or_else(|| message(causes)));
+    let hint = match contains("user name is empty") {
+        true => "; etcd requires a login, use etcd://USER:PASSWORD@HOST",
+        false => "",
+    };
+    let text = format!("{action} failed at etcd member {member}: {}{hint}", refusal.unwrap_or_else(|| message(causes)));
     AttemptError {
         error: Error::new(kind, effect, text),
         fail_over,
@@ -165,9 +169,9 @@ fn causes(message: &str, error: &(dyn std::error::Error + 'static)) -> Vec<Strin
 fn message(causes: &[String]) -> String {
     // The client repeats the innermost cause first, so that its own empty words may be left as the last.
     let telling = causes.iter().rfind(|cause| *cause != "transport error");
-    let Some(last) = telling.or(causes.last()) else { return "it says nothing".to_owned() };
+    let Some(last) = telling.or(causes.last()) else { return "no reason given".to_owned() };
     match causes.iter().any(|cause| cause.contains("dns error")) {
-        true => format!("its name cannot be resolved: {last}"),
+        true => format!("cannot resolve the host name: {last}"),
         false => last.clone(),
     }
 }
@@ -205,6 +209,13 @@ mod tests {
                 assert_eq!(judged.error.may_have_taken_effect(), effect == Effect::Unknown, "{text} under {code}");
             }
         }
+    }
+
+    #[test]
+    fn a_missing_login_says_how_to_give_one() {
+        let error = classified(UNKNOWN, "etcdserver: user name is empty").error;
+        assert_eq!(error.kind(), ErrorKind::Denied);
+        assert!(error.to_string().ends_with("etcd requires a login, use etcd://USER:PASSWORD@HOST"), "{error}");
     }
 
     #[test]

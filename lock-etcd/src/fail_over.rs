@@ -155,7 +155,7 @@ impl<'a, T> FailOver<'a, T> {
     }
 
     fn record(&mut self, index: usize, failure: AttemptError) {
-        tracing::debug!(error = %failure.error, "moving on to the next member of etcd");
+        tracing::debug!(error = %failure.error, "trying the next etcd member");
         self.in_doubt |= failure.error.may_have_taken_effect();
         self.reached |= failure.reached;
         self.denied[index] |= failure.error.kind() == ErrorKind::Denied;

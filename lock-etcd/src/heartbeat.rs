@@ -84,7 +84,7 @@ impl Heartbeat {
             return Ok(HeartbeatOutcome::Gone);
         }
         if kept.term < read_term {
-            let text = format!("a stale leader of etcd (term {}, now {read_term}) answered a renewal", kept.term);
+            let text = format!("a stale etcd leader (term {}, now {read_term}) responded to a renewal", kept.term);
             return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));
         }
         Ok(HeartbeatOutcome::Alive { since, ttl: Duration::from_secs(kept.ttl.unsigned_abs()) })
@@ -100,7 +100,7 @@ impl Heartbeat {
         reply
             .header()
             .map(|header| header.raft_term())
-            .ok_or_else(|| Error::unexpected_reply("a reading has no header"))
+            .ok_or_else(|| Error::unexpected_reply("an etcd read response has no header"))
     }
 
     async fn keep_alive(&self, lease_id: i64, slot: &Mutex<Option<KeepAliveStream>>) -> Result<Option<KeepAlive>> {
@@ -146,6 +146,6 @@ impl KeepAliveStream {
     async fn keep_alive(&mut self) -> Result<LeaseKeepAliveResponse, etcd_client::Error> {
         self.keeper.keep_alive().await?;
         let reply = self.replies.message().await?;
-        reply.ok_or_else(|| etcd_client::Error::Internal("a stream of keepalives has ended".into()))
+        reply.ok_or_else(|| etcd_client::Error::Internal("the keepalive stream ended".into()))
     }
 }

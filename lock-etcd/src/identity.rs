@@ -61,7 +61,7 @@ impl ClusterIdentity {
     pub(crate) fn check<T: Reply>(&self, member: &str, reply: &T, known_revision: i64) -> Result<()> {
         match reply.header() {
             Some(header) => self.check_header(member, header, if T::LINEARIZABLE { known_revision } else { 0 }),
-            None if T::LINEARIZABLE => Err(Error::unexpected_reply("an answer of etcd has no header")),
+            None if T::LINEARIZABLE => Err(Error::unexpected_reply("an etcd response has no header")),
             None => self.check_not_refused(),
         }
     }
@@ -84,10 +84,10 @@ impl ClusterIdentity {
 
     /// Ends all sessions and claims of this handle, and refuses every later call.
     pub(crate) fn refuse(&self, reason: &str) -> Error {
-        let text = format!("{reason}; all locks of this handle are lost, and the store must be opened anew");
+        let text = format!("{reason}; all locks of this handle are lost; reconnect to the store");
         let refused = Error::new(ErrorKind::Protocol, Effect::None, text);
         let refusal = self.refusal.get_or_init(|| {
-            tracing::error!(error = %refused, "another cluster of etcd answers");
+            tracing::error!(error = %refused, "the etcd cluster or its data was replaced");
             refused
         });
         let dependents = std::mem::take(&mut *locked(&self.dependents));

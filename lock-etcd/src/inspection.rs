@@ -110,7 +110,7 @@ impl Backend {
     /// rounded down, so that the true time is up to a second longer.
     pub(crate) async fn read_remaining(&self, lease_id: i64) -> Result<Option<Duration>> {
         let read = |client: Arc<Client>| async move { client.lease_client().time_to_live(lease_id, None).await };
-        let reply = self.members.call(CallKind::Request, "reading how long a lease lasts", read).await?.value;
+        let reply = self.members.call(CallKind::Request, "reading a lease's remaining time", read).await?.value;
         let at_most = |ttl: i64, granted: i64| Duration::from_secs(ttl.saturating_add(1).min(granted).unsigned_abs());
         Ok((reply.ttl() >= 0).then(|| at_most(reply.ttl(), reply.granted_ttl())))
     }

@@ -75,7 +75,7 @@ impl Backend {
                 Some(current) => known = current.mod_revision,
             }
         }
-        let text = "earlier calls, whose replies were lost, still change this lease";
+        let text = "earlier calls whose responses were lost may still be changing this lease";
         Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
     }
 }

@@ -37,15 +37,15 @@ impl LogSyncs {
     /// The finding `sync`, by the counters before and after a few writes.
     pub(crate) fn finding(before: Option<LogSyncs>, after: Option<LogSyncs>) -> Finding {
         let (Some(before), Some(after)) = (before, after) else {
-            return Finding::info(CODE, "not known: it does not tell its metrics without TLS");
+            return Finding::info(CODE, "unknown: metrics are read only without TLS");
         };
         if after.syncs != before.syncs {
-            return Finding::info(CODE, "it syncs its log");
+            return Finding::info(CODE, "the log is synced to disk");
         }
         if after.applied.saturating_sub(before.applied) < MIN_WRITES {
-            return Finding::info(CODE, "not known: it wrote nothing meanwhile");
+            return Finding::info(CODE, "unknown: no writes occurred during the check");
         }
-        let text = "it does not sync its log, so that a power loss can lose locks and tokens: remove --unsafe-no-fsync";
+        let text = "the log is not synced to disk, so a power loss can lose locks and tokens; remove --unsafe-no-fsync";
         Finding::error(CODE, text)
     }
 }

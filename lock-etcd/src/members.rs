@@ -102,9 +102,9 @@ impl Members {
         let credentials = provider.credentials(self.timeout).await.map_err(permanent)?;
         match credentials.user() {
             Some(user) => Ok(Some((user.to_owned(), credentials.password().to_owned()))),
-            None => {
-                Err(permanent(Error::invalid_config("the provider of credentials names no user, and etcd needs one")))
-            }
+            None => Err(permanent(Error::invalid_config(
+                "the credentials provider returned no user name, which etcd requires",
+            ))),
         }
     }
 
@@ -182,8 +182,8 @@ impl Members {
             Some(permit) => Ok(CallPermit::new(connections.clone(), kind, since, Some(permit))),
             None => {
                 let text = format!(
-                    "{action} was not sent to etcd within {permit_timeout:?}: {MAX_IN_FLIGHT} calls of this process \
-                     are under way, and others came before"
+                    "{action} was not sent to etcd within {permit_timeout:?}: this process has {MAX_IN_FLIGHT} \
+                     calls in flight and others queued"
                 );
                 Err(Error::refused(ErrorKind::Unavailable, text))
             }
@@ -284,8 +284,10 @@ impl Members {
         match futures_util::future::try_join_all(others).await {
             Ok(_) => Ok(()),
             Err(other) => {
-                let text =
-                    format!("{} and {other} are of two clusters of etcd: name members of one", self.endpoint(first));
+                let text = format!(
+                    "{} and {other} belong to different etcd clusters; list members of one cluster only",
+                    self.endpoint(first)
+                );
                 Err(Error::invalid_config(text))
             }
         }
@@ -352,7 +354,7 @@ impl Members {
                 return Err(failure);
             }
             if logins == MAX_LOGINS {
-                let text = format!("{action} failed at the etcd member {endpoint}: it finds every login old");
+                let text = format!("{action} failed at etcd member {endpoint}: each new login was rejected as expired");
                 let error = Error::refused(ErrorKind::Unavailable, text);
                 return Err(AttemptError { error, fail_over: true, ..failure });
             }

@@ -59,7 +59,7 @@ impl Backend {
         // The key has changed, maybe by this very call before its reply was lost: only a new
         // inspection shows it.
         if reply.in_doubt {
-            let text = format!("an answer to the breaking of \"{name}\" was lost; inspect it again");
+            let text = format!("the response to breaking \"{name}\" was lost; inspect the lock again");
             return Err(Error::unexpected_reply(text));
         }
         Ok(None)

@@ -11,7 +11,7 @@ use crate::members::Members;
 use crate::store::EtcdStore;
 
 /// The name in error texts of the members to which the client leads.
-const OWN_CLIENT: &str = "the program's client";
+const OWN_CLIENT: &str = "the application's client";
 
 impl EtcdStore {
     /// The store over a client that your program has, and no other connection.

@@ -37,7 +37,7 @@ impl Backend {
         entry: &QueueEntry,
         older: Option<&[u8]>,
     ) -> Result<QueueView, CallError> {
-        let reply = self.execute_in_realm(permit, "looking at a lock", transactions::read_place(entry, older)).await?;
+        let reply = self.execute_in_realm(permit, "inspecting a lock", transactions::read_place(entry, older)).await?;
         QueueView::parse_place(entry, &reply).map_err(CallError::of)
     }
 
@@ -45,7 +45,7 @@ impl Backend {
     /// came goes on showing what it knew then.
     async fn read_holder_ahead(&self, permit: &CallPermit, entry: &mut QueueEntry) -> Result<(), CallError> {
         let txn = || transactions::read_line_ahead(entry);
-        let reply = self.members.transact(permit, "looking at a lock", txn).await?;
+        let reply = self.members.transact(permit, "inspecting a lock", txn).await?;
         if let Some((head, ahead)) = QueueView::parse_line_ahead(&reply.value) {
             entry.known_holder = self.held_by(&head);
             entry.known_holder.ahead = Some(ahead);

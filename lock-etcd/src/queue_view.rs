@@ -177,5 +177,5 @@ fn first_at(get: &GetResponse, create_revision: i64) -> Option<LockKey> {
 }
 
 fn unexpected() -> Error {
-    Error::unexpected_reply("a transaction of etcd has other answers than questions")
+    Error::unexpected_reply("an etcd transaction returned unexpected results")
 }

@@ -39,17 +39,20 @@ impl RealmMark {
         }
         let (key, mark) = (names.realm_key(), random_mark());
         let absent = Compare::create_revision(key.clone(), CompareOp::Equal, 0);
-        let found = put_mark(members, "beginning a realm", &key, &mark, absent).await?;
+        let found = put_mark(members, "creating the realm", &key, &mark, absent).await?;
         RealmMark::parse(members, key, found)
     }
 
     fn parse(members: &Members, key: Vec<u8>, mark: Vec<u8>) -> Result<RealmMark> {
         let Some(cluster_id) = members.identity().id() else {
-            return Err(Error::unexpected_reply("etcd does not say which cluster it is"));
+            return Err(Error::unexpected_reply("etcd did not report its cluster ID"));
         };
         let text = std::str::from_utf8(&mark).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_alphanumeric()));
         let text = text.ok_or_else(|| {
-            Error::unexpected_reply(format!("the key {} of etcd is no mark of a realm", String::from_utf8_lossy(&key)))
+            Error::unexpected_reply(format!(
+                "the etcd key {} does not contain a valid realm",
+                String::from_utf8_lossy(&key)
+            ))
         })?;
         Ok(RealmMark { realm: Realm::new(format!("etcd:{cluster_id:x}-{text}")), key, mark })
     }
@@ -57,10 +60,11 @@ impl RealmMark {
     /// Begins a new realm of the same data, with a new mark.
     pub(crate) async fn begin_realm(&self, members: &Members) -> Result<RealmMark> {
         let mark = random_mark();
-        let action = "beginning a new realm";
+        let action = "starting a new realm";
         let found = put_mark(members, action, &self.key, &mark, self.is_unchanged()).await?;
         if found != mark {
-            let text = format!("{action} failed: it is no longer {}, since somebody has begun another", self.realm);
+            let text =
+                format!("{action} failed: the realm is no longer {}; another client started a new one", self.realm);
             return Err(Error::invalid_config(text));
         }
         RealmMark::parse(members, self.key.clone(), mark)
@@ -100,6 +104,6 @@ async fn put_mark(members: &Members, action: &str, key: &[u8], mark: &[u8], cond
     match put.op_responses().first() {
         Some(TxnOpResponse::Put(_)) => Ok(mark.to_vec()),
         Some(TxnOpResponse::Get(read)) => Ok(read.kvs().first().map(|kv| kv.value().to_vec()).unwrap_or_default()),
-        _ => Err(Error::unexpected_reply("a transaction of etcd has other answers than questions")),
+        _ => Err(Error::unexpected_reply("an etcd transaction returned unexpected results")),
     }
 }

@@ -25,7 +25,7 @@ impl Backend {
             let with_keys = LeaseTimeToLiveOptions::new().with_keys();
             client.lease_client().time_to_live(lease_id, Some(with_keys)).await
         };
-        let reply = self.members.call(CallKind::Heartbeat, "reading what a session has", read).await?.value;
+        let reply = self.members.call(CallKind::Heartbeat, "listing a session's keys", read).await?.value;
         Ok((reply.ttl() > 0).then(|| reply.keys().to_vec()))
     }
 
@@ -116,7 +116,7 @@ impl SessionBackend for Backend {
         let delete = |key: LockKey| async move {
             let unchanged = Compare::create_revision(&key.key[..], CompareOp::Equal, key.create_revision);
             let delete = Txn::new().when([unchanged]).and_then([TxnOp::delete(key.key, None)]);
-            self.transact(CallKind::Release, "deleting what nobody claims", delete).await.map(drop)
+            self.transact(CallKind::Release, "deleting an orphaned key", delete).await.map(drop)
         };
         try_join_all(found.into_iter().flatten().filter(is_orphan).map(delete)).await?;
         Ok(())

@@ -46,7 +46,7 @@ impl Backend {
                 Err(failed) => return Err(failed.error),
             }
         }
-        Err(Error::refused(ErrorKind::Unavailable, "etcd ended two sessions in a row at once"))
+        Err(Error::refused(ErrorKind::Unavailable, "etcd ended two consecutive sessions immediately"))
     }
 
     /// Waits until the lock may have become free for this claim.
@@ -133,8 +133,7 @@ impl Backend {
         }
         // The permit comes first: the right transaction depends on the queue at the time when it is
         // sent.
-        let permit =
-            self.members.acquire_permit(CallKind::Request, "asking for a lock").await.map_err(CallError::of)?;
+        let permit = self.members.acquire_permit(CallKind::Request, "acquiring a lock").await.map_err(CallError::of)?;
         if entry.create_revision != 0 {
             let view = match entry.is_sharer() {
                 true => Box::pin(self.read_line_ahead(&permit, entry)).await?.into(),
@@ -220,7 +219,7 @@ impl Backend {
         entry: &QueueEntry,
         txn: Txn,
     ) -> Result<TxnReply, CallError> {
-        let result = self.transact_together("asking for a lock", entry, Some(self.realm_mark()), txn).await;
+        let result = self.transact_together("acquiring a lock", entry, Some(self.realm_mark()), txn).await;
         match &result {
             Ok(reply) => state.note_in_doubt(reply.in_doubt),
             Err(failed) => state.note_in_doubt(failed.error.may_have_taken_effect()),

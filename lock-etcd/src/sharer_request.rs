@@ -55,7 +55,7 @@ impl Backend {
         permit: &CallPermit,
         entry: &QueueEntry,
     ) -> Result<SharerView, CallError> {
-        let reply = self.execute_in_realm(permit, "looking at a lock", sharer_transactions::read(entry)).await?;
+        let reply = self.execute_in_realm(permit, "inspecting a lock", sharer_transactions::read(entry)).await?;
         SharerView::parse(entry, &reply).map_err(CallError::of)
     }
 }

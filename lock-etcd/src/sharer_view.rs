@@ -122,5 +122,5 @@ fn count_ahead(keys: &GetResponse) -> Option<u32> {
 }
 
 fn unexpected() -> Error {
-    Error::unexpected_reply("a transaction of etcd has other answers than questions")
+    Error::unexpected_reply("an etcd transaction returned unexpected results")
 }

@@ -39,5 +39,5 @@ impl TxnReply {
 }
 
 fn unexpected() -> CallError {
-    CallError::of(Error::unexpected_reply("a transaction of etcd has other answers than questions"))
+    CallError::of(Error::unexpected_reply("an etcd transaction returned unexpected results"))
 }

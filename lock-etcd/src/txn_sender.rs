@@ -91,7 +91,7 @@ impl TxnSender {
         let txn = || Txn::new().when(conditions()).and_then(batch.iter().map(nested).collect::<Vec<_>>());
         // One member fails all: its realm is another, its lease is gone, or its key may not be written.
         // Sent by themselves, only such members fail.
-        let in_doubt = match self.call("asking for locks and releasing them", txn).await {
+        let in_doubt = match self.call("acquiring and releasing locks", txn).await {
             Ok(reply) if reply.response.succeeded() => {
                 return batch
                     .into_iter()
@@ -105,7 +105,7 @@ impl TxnSender {
             Err(failed) => failed.error.may_have_taken_effect(),
         };
         let send_alone = async |PendingTxn { op, reply, .. }| {
-            let outcome = self.send_alone("asking for a lock, or releasing it", op.mark.as_deref(), &op.txn).await;
+            let outcome = self.send_alone("acquiring or releasing a lock", op.mark.as_deref(), &op.txn).await;
             reply.send(Ok(match outcome {
                 Ok(reply) => Ok(TxnReply { in_doubt: reply.in_doubt || in_doubt, ..reply }),
                 Err(failed) if in_doubt => Err(failed.in_doubt()),

@@ -131,7 +131,7 @@ impl FencedObjects {
                 Err(error) => return Err(failed(object, error, Effect::Unknown)),
             }
         }
-        let text = format!("{object} was not written: others did, {MAX_ATTEMPTS} times while this write was under way");
+        let text = format!("{object} was not written: concurrent writes changed it {MAX_ATTEMPTS} times");
         Err(Error::new(ErrorKind::Unavailable, effect, text))
     }
 
@@ -165,15 +165,15 @@ impl Seen {
 fn failed(object: &Path, error: StoreError, effect: Effect) -> Error {
     let (kind, effect, why) = match &error {
         StoreError::NotImplemented { .. } | StoreError::NotSupported { .. } => {
-            let why = "this store cannot write on a condition, or keeps no metadata: let a Fence stand before it";
+            let why = "this object store lacks conditional writes or metadata; put a Fence in front of it instead";
             (ErrorKind::InvalidConfig, Effect::None, why)
         }
         StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. } => {
-            (ErrorKind::Denied, effect, "the store refuses this user")
+            (ErrorKind::Denied, effect, "permission denied")
         }
-        _ => (ErrorKind::Unavailable, effect, "the store did not do it"),
+        _ => (ErrorKind::Unavailable, effect, "the object store request failed"),
     };
-    Error::new(kind, effect, format!("{object} cannot be written: {why}")).with_source(error)
+    Error::new(kind, effect, format!("cannot write {object}: {why}")).with_source(error)
 }
 
 impl fmt::Debug for FencedObjects {

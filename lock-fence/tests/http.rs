@@ -69,9 +69,9 @@ async fn a_request_that_proves_nothing_is_refused_in_one_line_that_says_what_is_
     let nameless = request(Method::PUT, "/", None);
     for (request, status, says) in [
         (put(None), StatusCode::PRECONDITION_REQUIRED, "\"ledger\""),
-        (malformed, StatusCode::BAD_REQUEST, "\"42\" is no sequencer"),
-        (doubled, StatusCode::BAD_REQUEST, "there are two"),
-        (put(Some(&sequencer("other", "x.9.r"))), StatusCode::BAD_REQUEST, "a lease of \"other\""),
+        (malformed, StatusCode::BAD_REQUEST, "\"42\" is not a sequencer"),
+        (doubled, StatusCode::BAD_REQUEST, "more than once"),
+        (put(Some(&sequencer("other", "x.9.r"))), StatusCode::BAD_REQUEST, "for the lock \"other\""),
         (nameless, StatusCode::BAD_REQUEST, "is empty"),
     ] {
         let (refused, text) = answer(&fence, request).await;

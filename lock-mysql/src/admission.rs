@@ -48,7 +48,7 @@ impl FenceCondition {
                 return Ok(());
             }
         }
-        let text = format!("\"{name}\": the holder with token {number} has it no more: roll the transaction back");
+        let text = format!("\"{name}\" is no longer held with token {number}; roll back the transaction");
         Err(Error::new(ErrorKind::Fenced, Effect::None, text))
     }
 }

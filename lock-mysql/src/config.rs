@@ -284,7 +284,7 @@ mod tests {
     fn what_is_not_accepted_is_refused_with_what_would_be() {
         for (url, says) in [
             ("mysql://a/d?tpyo=1", "table, mode, failover"),
-            ("mysql://a", "a database is missing"),
+            ("mysql://a", "no database is given"),
             ("mysql:///d", "a host is missing"),
             ("mysql://a/d?table=x;drop", "letters"),
             ("mysql://a/d?failover=maybe", "synchronous"),

@@ -36,9 +36,10 @@ impl MySqlStore {
     pub async fn connect(config: MySqlConfig) -> Result<MySqlStore> {
         config.check()?;
         if config.mode != Mode::Rows {
-            let text = "mode=advisory is another store: connect to it with AdvisoryStore, or through the driver";
+            let text = "mode=advisory requires AdvisoryStore; use it, or connect by URL";
             return Err(Error::invalid_config(text));
         }
+        config.tls_mode.check_files(&config.tls)?;
         MySqlStore::over(Database::new(PrimaryConnector::new(&config))).await
     }
 

@@ -18,13 +18,13 @@ pub(crate) async fn findings(database: &Database, promised: &Guarantees, known: 
     let mut findings = server.findings();
     match tables::read(database).await {
         Ok(realm) => {
-            findings.push(Finding::info("table", "its tables are there, and transactional"));
+            findings.push(Finding::info("table", "the tables exist and are transactional"));
             findings.push(realm_finding(&realm, known));
         }
         Err(error) if error.is_retryable() => return Err(error),
         Err(error) => {
             findings.push(Finding::error("table", error.to_string()));
-            findings.push(Finding::error("realm", format!("not known, and this process knows {known}")));
+            findings.push(Finding::error("realm", format!("unknown; this process expects {known}")));
         }
     }
     findings.push(connections_finding(database.config().connections, database.is_borrowed()));
@@ -38,8 +38,8 @@ fn realm_finding(now: &Realm, known: &Realm) -> Finding {
         return Finding::info("realm", now.to_string());
     }
     let text = format!(
-        "the data is of realm {now}, and this process knows {known}: it was replaced, or a new realm was begun; its \
-         tokens do not compare with earlier ones"
+        "the store has realm {now}, but this process expects {known}: the data was replaced, or a new realm was \
+         started; new tokens are not comparable with earlier ones"
     );
     Finding::error("realm", text)
 }
@@ -71,10 +71,12 @@ impl ServerStatus {
         let release = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
         match version.contains("MariaDB") {
             true if release >= (10, 6) => Finding::info("version", version),
-            true => Finding::warning("version", format!("{version} is older than 10.6, which the store needs")),
+            true => Finding::warning("version", format!("{version} is older than the required 10.6")),
             false => Finding::warning(
                 "version",
-                format!("{version}: the store is tested on MariaDB, and keeps to what MySQL 8 documents as well"),
+                format!(
+                    "{version}: the store is tested on MariaDB, and uses only features that MySQL 8 also documents"
+                ),
             ),
         }
     }
@@ -87,9 +89,9 @@ impl ServerStatus {
             lost if lost.is_empty() => Finding::info("durability", seen),
             lost => {
                 let text = format!(
-                    "{seen}: who holds a lock, and tokens with it, can be lost by: {lost}; set \
-                     innodb_flush_log_at_trx_commit to 1, innodb_flush_method to one that syncs, innodb_doublewrite on \
-                     and, if there is a log, sync_binlog to 1"
+                    "{seen}: locks and tokens do not survive: {lost}; set innodb_flush_log_at_trx_commit to 1, \
+                     innodb_flush_method to a method that syncs, innodb_doublewrite on and, with a binary log, \
+                     sync_binlog to 1"
                 );
                 Finding::warning("durability", text)
             }
@@ -97,11 +99,11 @@ impl ServerStatus {
     }
 
     fn replica_finding(&self) -> Finding {
-        let declared = if self.declared.is_some() { ", as failover= declares" } else { "" };
+        let declared = if self.declared.is_some() { ", as declared by failover=" } else { "" };
         match self.failover() {
             FailOver::None => Finding::info("replica", format!("none that could take over{declared}")),
             FailOver::Synchronous => {
-                Finding::info("replica", format!("whichever takes over has every commit{declared}"))
+                Finding::info("replica", format!("any server that takes over has every commit{declared}"))
             }
             FailOver::Asynchronous => {
                 let signs = match self.replica_signs.is_empty() {
@@ -109,8 +111,8 @@ impl ServerStatus {
                     false => format!(" ({})", self.replica_signs.join(", ")),
                 };
                 let text = format!(
-                    "another server could take over that lacks the last commits, or it is unknown whether one \
-                     could{signs}: two holders, and a token given twice; say what is so with failover="
+                    "a lagging server may be able to take over{signs}, which could cause two holders and duplicate \
+                     tokens; declare your setup with failover="
                 );
                 Finding::warning("replica", text)
             }
@@ -120,7 +122,7 @@ impl ServerStatus {
     fn quorum_finding(&self) -> Finding {
         match self.galera_servers {
             Some(servers) => Finding::quorum(servers),
-            None => Finding::info("quorum", "the server is in no Galera cluster, and decides alone"),
+            None => Finding::info("quorum", "a single server, not in a Galera cluster"),
         }
     }
 
@@ -128,8 +130,8 @@ impl ServerStatus {
         match self.is_split {
             false => Finding::info("proxy", "all statements go to one server"),
             true => {
-                let text = "something on the way sends what only reads to another server: who holds a lock may be \
-                            shown late, and waiters learn late that one is free; send all of it to the primary";
+                let text = "a proxy sends reads to another server, so lock status may be stale and waiters may wake late; \
+                     route all statements to the primary";
                 Finding::warning("proxy", text)
             }
         }

@@ -1,5 +1,6 @@
 //! Errors: how those of the client are classified.
 
+use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 use sqlx::mysql::MySqlDatabaseError;
 
@@ -41,23 +42,25 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
     };
     let (kind, what) = match number {
         1044 | 1142 | 1143 | 1227 | 1370 => {
-            (ErrorKind::Denied, "this user may not: it needs the rights that docs/stores/mysql.md lists")
+            (ErrorKind::Denied, "permission denied; grant the privileges listed in docs/stores/mysql.md")
         }
-        1049 | 1054 | 1146 => {
-            (ErrorKind::InvalidConfig, "the tables are not there, or are others: `leasehold init URL` makes them")
-        }
-        1205 => (ErrorKind::Unavailable, "another transaction has locked the row for too long; nothing was changed"),
-        1020 | 1213 => (ErrorKind::Unavailable, "it met other transactions again and again, and was undone"),
-        1317 | 1969 | 3024 => (ErrorKind::Unavailable, "it was stopped, and undone"),
-        1290 | 1792 | 1836 => (ErrorKind::Unavailable, "it is a replica, or read only, and may not write"),
-        1021 | 1026 | 1114 => (ErrorKind::Unavailable, "it has no room left"),
-        1047 => (ErrorKind::Unavailable, "it is no member of its cluster now"),
-        1153 => (ErrorKind::InvalidConfig, "the message is longer than its max_allowed_packet"),
+        1049 | 1054 | 1146 => (
+            ErrorKind::InvalidConfig,
+            "the lock tables are missing or have a different schema; run `leasehold init URL`",
+        ),
+        1205 => (ErrorKind::Unavailable, "another transaction locked the row for too long; nothing was changed"),
+        1020 | 1213 => (ErrorKind::Unavailable, "rolled back after repeated conflicts with other transactions"),
+        1317 | 1969 | 3024 => (ErrorKind::Unavailable, "the statement was interrupted and rolled back"),
+        1290 | 1792 | 1836 => (ErrorKind::Unavailable, "the server is a replica or read-only"),
+        1021 | 1026 | 1114 => (ErrorKind::Unavailable, "the server is out of space"),
+        1047 => (ErrorKind::Unavailable, "the server is disconnected from its cluster"),
+        1153 => (ErrorKind::InvalidConfig, "the request exceeds the server's max_allowed_packet"),
         1053 | 1077 | 1079 | 1180 | 1927 | 4031 => {
-            let text = format!("{server}: it ended the connection while {action} ({number}); the outcome is unknown");
+            let text =
+                format!("{server}: the server closed the connection while {action} ({number}); the outcome is unknown");
             return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(error));
         }
-        _ => (ErrorKind::Protocol, "it answered what it should not"),
+        _ => (ErrorKind::Protocol, "unexpected response"),
     };
     Error::refused(kind, format!("{server}: {action}: {what} ({number})")).with_source(message(error))
 }
@@ -66,19 +69,20 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
     let (kind, what) = match number(error) {
         Some(1044 | 1045 | 1130 | 1142 | 1227 | 1698 | 1820 | 1862 | 3118 | 3159 | 4151) => {
-            (ErrorKind::Denied, "it refuses this user, password, host or certificate")
+            (ErrorKind::Denied, "the server rejected the user, password, host or certificate")
         }
-        Some(1049) => (ErrorKind::InvalidConfig, "it has no such database"),
-        Some(1040 | 1203 | 1226) => (ErrorKind::Unavailable, "it has no connection left"),
-        Some(1047 | 1053) => (ErrorKind::Unavailable, "it is not ready"),
-        Some(_) => (ErrorKind::Unavailable, "it refuses the connection"),
-        None if is_tls_error(error) => (ErrorKind::Denied, "its TLS, or ours, is not accepted by the other side"),
+        Some(1049) => (ErrorKind::InvalidConfig, "the database does not exist"),
+        Some(1040 | 1203 | 1226) => (ErrorKind::Unavailable, "the server's connection limit is reached"),
+        Some(1047 | 1053) => (ErrorKind::Unavailable, "the server is not ready"),
+        Some(_) => (ErrorKind::Unavailable, "the server refused the connection"),
+        None if is_tls_error(error) => (ErrorKind::Denied, "the TLS handshake failed"),
         None if matches!(error, sqlx::Error::Configuration(_)) => {
-            (ErrorKind::InvalidConfig, "these settings cannot be used")
+            (ErrorKind::InvalidConfig, "invalid connection settings")
         }
-        None => (ErrorKind::Unavailable, "it cannot be reached"),
+        None => (ErrorKind::Unavailable, "cannot connect"),
     };
-    Error::refused(kind, format!("{server}: {what}: {}", message(error)))
+    let message = message(error);
+    Error::refused(kind, format!("{server}: {what}: {}", certificate_refusal(&message).unwrap_or(message)))
 }
 
 /// True if TLS failed between the two sides. Failures of the handshake itself are reported as
@@ -103,11 +107,11 @@ fn message(error: &sqlx::Error) -> String {
 
 /// The error of a step whose runtime has ended.
 pub(crate) fn runtime_ended() -> Error {
-    let text = "mysql: the runtime that asks for this has ended; nothing was sent";
+    let text = "mysql: the calling runtime shut down; nothing was sent";
     Error::new(ErrorKind::Unavailable, Effect::None, text)
 }
 
 /// The error of a reply that none of our statements produces.
 pub(crate) fn unexpected_reply(server: &str, action: &str) -> Error {
-    Error::unexpected_reply(format!("{server}: {action} brought an answer that makes no sense"))
+    Error::unexpected_reply(format!("{server}: {action}: unexpected response"))
 }

@@ -48,7 +48,7 @@ impl Lender {
             open_session(client, self.server.to_string(), config).await
         };
         let late = |_| {
-            let what = format_args!("{}: the pool that the program lent", self.server);
+            let what = format_args!("{}: getting a connection from the application's pool", self.server);
             Err(Error::no_answer(what, limit, Effect::None))
         };
         timeout(limit, lending).await.unwrap_or_else(late)

@@ -62,7 +62,7 @@ pub(crate) async fn connect(config: &MySqlConfig) -> Result<Connection> {
             Err(error) => drop(refusal.get_or_insert(error)),
         }
     }
-    Err(refusal.unwrap_or_else(|| Error::invalid_config("there is no host")))
+    Err(refusal.unwrap_or_else(|| Error::invalid_config("no host is configured")))
 }
 
 async fn connect_to(config: &MySqlConfig, address: Address<'_>) -> Result<Connection> {
@@ -85,7 +85,7 @@ pub(crate) async fn open_session(mut client: Client, server: String, config: &My
     let check = format!("select @leasehold as mark; show session variables {}", named(&CHECKED));
     let mut results = Vec::new();
     run(&mut client, check, &mut results).await.map_err(failure)?;
-    let unexpected = || error::unexpected_reply(&server, "looking at the server");
+    let unexpected = || error::unexpected_reply(&server, "inspecting the server");
     let [marked, shown] = &results[..] else { return Err(unexpected()) };
     let seen = marked.rows.first().and_then(|row| text(row, "mark")).ok_or_else(unexpected)?;
     let variables = Variables::read(&shown.rows);
@@ -102,7 +102,7 @@ pub(crate) async fn open_session(mut client: Client, server: String, config: &My
 /// and its settings.
 fn check_session(server: &str, keeps_mark: bool, variables: &Variables) -> Result<()> {
     if ["read_only", "super_read_only", "innodb_read_only"].iter().any(|name| !is_off(variables.get(name))) {
-        let text = format!("{server}: it is a replica, or read only, and may not write");
+        let text = format!("{server}: the server is a replica or read-only");
         return Err(Error::refused(ErrorKind::Unavailable, text));
     }
     let isolation = [variables.get("transaction_isolation"), variables.get("tx_isolation")].concat();
@@ -113,8 +113,8 @@ fn check_session(server: &str, keeps_mark: bool, variables: &Variables) -> Resul
         && variables.get("sql_mode").contains("STRICT_ALL_TABLES");
     if !keeps_settings {
         let text = format!(
-            "{server}: settings do not stay with the connection, as behind a pooler that shares sessions; connect to \
-             the server itself"
+            "{server}: session settings are not preserved, as happens behind a pooler that shares sessions; connect \
+             directly to the server"
         );
         return Err(Error::invalid_config(text));
     }

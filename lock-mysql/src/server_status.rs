@@ -55,7 +55,7 @@ const COUNTERS: [&str; 5] =
     ["com_register_slave", "com_register_replica", "slaves_connected", "slaves_running", "wsrep_cluster_size"];
 
 /// The sign of a replica that is there now.
-const IS_FED: &str = "one fetches the log";
+const IS_FED: &str = "a replica is reading the binary log";
 
 /// The server that a statement reaches, and its clock.
 const WHICH_SERVER: &str = "select concat_ws(' ', @@hostname, @@port, @@server_id) as which,
@@ -146,7 +146,7 @@ impl ServerStatus {
 }
 
 async fn run(database: &Database, sql: &str) -> Result<Reply> {
-    let statement = Statement::new("looking at the server", database.config().table.with_names(sql));
+    let statement = Statement::new("inspecting the server", database.config().table.with_names(sql));
     database.run(statement.with(&[])).await
 }
 
@@ -155,13 +155,16 @@ fn replica_signs(database: &Database, variables: &Variables, replicas: &Reply, w
     let counts = |name: &str| variables.number(name) > Some(0);
     let signs = [
         (count(replicas, "dumps") > 0 || counts("slaves_connected"), IS_FED),
-        (was_seen, "one was seen before"),
-        (count(replicas, "users") > 0, "there is a user for replication"),
-        (counts("com_register_slave") || counts("com_register_replica"), "one has come since the server was started"),
-        (counts("slaves_running"), "the server is fed itself by another"),
-        (!variables.get("gtid_slave_pos").is_empty(), "the server was fed itself by another"),
-        (variables.is_on("wsrep_on"), "the server is one of a Galera cluster, of which each may write"),
-        (!variables.get("group_replication_group_name").is_empty(), "the server is one of a replication group"),
+        (was_seen, "a replica was seen before"),
+        (count(replicas, "users") > 0, "a replication user exists"),
+        (
+            counts("com_register_slave") || counts("com_register_replica"),
+            "a replica has connected since the server started",
+        ),
+        (counts("slaves_running"), "the server replicates from another"),
+        (!variables.get("gtid_slave_pos").is_empty(), "the server used to replicate from another"),
+        (variables.is_on("wsrep_on"), "the server is in a multi-primary Galera cluster"),
+        (!variables.get("group_replication_group_name").is_empty(), "the server is in a replication group"),
         (database.config().hosts.len() > 1, "the URL has several hosts"),
     ];
     signs.into_iter().filter(|(is_there, _)| *is_there).map(|(_, sign)| sign).collect()
@@ -172,9 +175,9 @@ fn count(reply: &Reply, column: &str) -> u64 {
 }
 
 async fn record_replica(database: &Database) {
-    let statement = Statement::new("noting a replica", database.config().table.with_names(RECORD_REPLICA));
+    let statement = Statement::new("recording a replica", database.config().table.with_names(RECORD_REPLICA));
     if let Err(error) = database.run(statement.with(&[])).await {
-        tracing::debug!(target: "leasehold", store = "mysql", %error, "that there is a replica was not noted");
+        tracing::debug!(target: "leasehold", store = "mysql", %error, "could not record that a replica exists");
     }
 }
 

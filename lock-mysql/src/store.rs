@@ -111,7 +111,7 @@ impl LockStore for MySqlStore {
 impl TokenRaiser for MySqlStore {
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
         if number >= i64::MAX as u64 {
-            let text = format!("no token can follow {number} in a table of leases");
+            let text = format!("token {number} is too large for the lease table");
             return Err(Error::refused(ErrorKind::Protocol, text));
         }
         let values = [row_name_of(claim), claim.holder().into(), Value::Number(number)];

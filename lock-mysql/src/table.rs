@@ -31,23 +31,24 @@ impl Table {
             None => (database.unwrap_or_default(), text),
         };
         if name.contains('.') {
-            let text = format!("table={text} is not accepted: it takes name or database.name");
+            let text = format!("table={text} is invalid: expected name or database.name");
             return Err(Error::invalid_config(text));
         }
         if database.is_empty() {
-            let text = "a database is missing: give it in the URL, as in mysql://host/database";
+            let text = "no database is given; add it to the URL, as in mysql://host/database";
             return Err(Error::invalid_config(text));
         }
         let is_word = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         if name.is_empty() || name.len() > Self::MAX_NAME_BYTES || !is_word(name) {
             return Err(Error::invalid_config(format!(
-                "table={text} is not accepted: a name has 1 to {} ASCII letters, digits and _",
+                "table={text} is invalid: a name must be 1 to {} ASCII letters, digits and _",
                 Self::MAX_NAME_BYTES
             )));
         }
         // A database that exists may have any name. A quote is the only character with a meaning.
         if database.len() > 64 || database.contains(['`', '\0']) {
-            let text = format!("the database {database:?} is not accepted: a name has at most 64 characters, and no `");
+            let text =
+                format!("the database name {database:?} is invalid: it must be at most 64 characters, without `");
             return Err(Error::invalid_config(text));
         }
         Ok(Table { database: database.to_owned(), name: name.to_owned() })
@@ -101,10 +102,10 @@ mod tests {
             "`my-orders`.`lease` `my-orders`.`lease_shares` `my-orders`.`lease_meta`"
         );
         for (name, database, says) in [
-            ("lease", None, "a database is missing"),
+            ("lease", None, "no database is given"),
             ("a.b.c", None, "database.name"),
             ("x`; drop", Some("d"), "letters"),
-            ("x", Some("d`d"), "no `"),
+            ("x", Some("d`d"), "without `"),
         ] {
             let error = Table::parse(name, database).unwrap_err().to_string();
             assert!(error.contains(says), "{error}");

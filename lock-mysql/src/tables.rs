@@ -28,20 +28,21 @@ const META: &str = "select version, realm, (
 /// Checks that the tables exist, and are those that this program needs; returns the realm.
 pub(crate) async fn read(database: &Database) -> Result<Realm> {
     let table = &database.config().table;
-    let statement = Statement::new("looking at the tables", table.with_names(META));
+    let statement = Statement::new("inspecting the tables", table.with_names(META));
     let values: Vec<_> = std::iter::once(Value::text(table.database())).chain(table.names().map(Value::text)).collect();
     let reply = database.run(statement.with(&values)).await?;
     let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
     let Some(row) = reply.rows().next() else {
-        return Err(refuse(format!("the table {table} was not finished: `leasehold init URL` makes it")));
+        return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));
     };
     let unexpected = || error::unexpected_reply(&reply.server, statement.action);
     schema::check_version(table, number(row, "version").ok_or_else(unexpected)?)?;
     let transactional: usize = number(row, "transactional").ok_or_else(unexpected)?;
     if transactional < table.names().len() {
         return Err(refuse(format!(
-            "of the tables {table}, _shares, _fence, _shares_fence and _meta some are missing, are not of InnoDB, or \
-             this user has no right on them: `leasehold init URL` makes them, and docs/stores/mysql.md lists the rights"
+            "some of the tables {table}, _shares, _fence, _shares_fence and _meta are missing, not InnoDB, or not \
+             accessible to this user; run `leasehold init URL`, and grant the privileges listed in \
+             docs/stores/mysql.md"
         )));
     }
     Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
@@ -61,8 +62,9 @@ pub(crate) async fn read(database: &Database) -> Result<Realm> {
 ///
 /// Some of the tables may be created. Another call creates the rest.
 pub async fn init(config: MySqlConfig) -> Result<()> {
-    const ACTION: &str = "making the tables";
+    const ACTION: &str = "creating the tables";
     config.check()?;
+    config.tls_mode.check_files(&config.tls)?;
     let mut connection = connect(&config).await?;
     // The time limit of a session is for steps.
     let script = format!("set @init = 1 /*M! , session max_statement_time = 0 */;{}", schema::script(&config.table));

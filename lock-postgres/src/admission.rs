@@ -49,8 +49,7 @@ impl FenceCondition {
             }
             Ok(None) | Err(_) => {
                 let (name, token) = (holder.name(), holder.token().number());
-                let text =
-                    format!("\"{name}\": the holder with token {token} has it no more: roll the transaction back");
+                let text = format!("\"{name}\" is no longer held with token {token}; roll back the transaction");
                 Err(Error::new(ErrorKind::Fenced, Effect::None, text))
             }
         }

@@ -37,7 +37,7 @@ impl PostgresStore {
     pub async fn connect(config: PostgresConfig) -> Result<PostgresStore> {
         config.check()?;
         if config.mode != Mode::Rows {
-            let text = "mode=advisory is another store: connect to it with AdvisoryStore, or through the driver";
+            let text = "mode=advisory requires AdvisoryStore; use it, or connect by URL";
             return Err(Error::invalid_config(text));
         }
         PostgresStore::over(Database::open(&config).await?).await

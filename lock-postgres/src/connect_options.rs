@@ -130,6 +130,6 @@ fn ensure_tls_provider() -> Result<()> {
     }
     match rustls::crypto::CryptoProvider::get_default() {
         Some(_) => Ok(()),
-        None => Err(Error::invalid_config("sslmode=verify-ca needs a TLS provider, and there is none")),
+        None => Err(Error::invalid_config("sslmode=verify-ca needs a rustls crypto provider, and none is installed")),
     }
 }

@@ -36,6 +36,9 @@ impl Database {
     /// Opens a first connection, and detects a pooler unless the configuration says whether there
     /// is one.
     pub(crate) async fn open(config: &PostgresConfig) -> Result<Database> {
+        if let Some(mode) = config.tls_mode {
+            mode.check_files(&config.tls)?;
+        }
         let (kind, first) = match config.pooler {
             Some(true) => (ConnectionKind::Pooled, None),
             Some(false) => (ConnectionKind::Direct, None),

@@ -45,7 +45,7 @@ pub(crate) async fn findings(database: &Database, promised: &Guarantees, known: 
         Err(error) => {
             findings.retain(|finding| finding.code != "table");
             findings.push(Finding::error("table", error.to_string()));
-            findings.push(Finding::error("realm", format!("not known, and this process knows {known}")));
+            findings.push(Finding::error("realm", format!("unknown; this process expects {known}")));
         }
     }
     findings.push(Finding::guarantees(promised, &server.guarantees(database.config().mode)));
@@ -59,13 +59,13 @@ async fn commit_finding(database: &Database) -> Finding {
     const CODE: &str = "synchronous-commit";
     match database.default_setting("synchronous_commit").await {
         Ok(value) if value == "off" => {
-            let text = "off for transactions that do not set it: a crash can lose what your program wrote under a \
-                        lock, though the server had confirmed it. Set it on for your user or the database; locks \
-                        and tokens are not concerned, as their transactions set it";
+            let text = "off by default: a crash can lose writes that your application committed under a lock; turn it on \
+                 for your user or database (locks and tokens are not affected, because their transactions turn it \
+                 on)";
             Finding::warning(CODE, text)
         }
         Ok(value) => Finding::info(CODE, value),
-        Err(error) => Finding::info(CODE, format!("not known: {error}")),
+        Err(error) => Finding::info(CODE, format!("unknown: {error}")),
     }
 }
 
@@ -74,8 +74,8 @@ fn realm_finding(now: &Realm, known: &Realm) -> Finding {
         return Finding::info("realm", now.to_string());
     }
     let text = format!(
-        "the data is of realm {now}, and this process knows {known}: it was replaced, or a new realm was begun; its \
-         tokens do not compare with earlier ones"
+        "the store has realm {now}, but this process expects {known}: the data was replaced, or a new realm was \
+         started; new tokens are not comparable with earlier ones"
     );
     Finding::error("realm", text)
 }
@@ -104,9 +104,7 @@ impl ServerStatus {
     fn version_finding(&self) -> Finding {
         let version = format!("{}.{}", self.version / 10_000, self.version % 10_000);
         match self.version < OLDEST_VERSION {
-            true => {
-                Finding::warning("version", format!("{version} is older than 13, on which the store was not tried"))
-            }
+            true => Finding::warning("version", format!("{version} is older than 13 and has not been tested")),
             false => Finding::info("version", version),
         }
     }
@@ -117,7 +115,7 @@ impl ServerStatus {
         match self.has_fsync && self.has_full_page_writes {
             true => Finding::info("fsync", seen),
             false => {
-                let text = "a power loss can lose who holds a lock, and tokens with it; set both on";
+                let text = "a power loss can lose locks and tokens; turn both on";
                 Finding::warning("fsync", format!("{seen}: {text}"))
             }
         }
@@ -125,35 +123,38 @@ impl ServerStatus {
 
     fn table_finding(&self) -> Finding {
         let text = match (self.is_logged, self.shares) {
-            (true, SharesTable::Ready) => return Finding::info("table", "its writes are in the server's log"),
-            (false, _) => "it is unlogged: a crash empties it, and tokens begin again; alter table … set logged",
+            (true, SharesTable::Ready) => return Finding::info("table", "the table is WAL-logged"),
+            (false, _) => {
+                "the table is unlogged, so a crash empties it and tokens restart; run alter table … set logged"
+            }
             (true, SharesTable::Missing) => {
-                "it is of an earlier version, without readers and permits: `leasehold init URL` adds them"
+                "the table is from an earlier version, without read locks and semaphores; run `leasehold init URL` \
+                 to add them"
             }
             (true, SharesTable::Denied) => {
-                "readers and permits are not offered: this user needs the rights on the table of shares that \
-                 docs/stores/postgres.md lists"
+                "read locks and semaphores are unavailable; grant this user the privileges on the shares table \
+                 listed in docs/stores/postgres.md"
             }
         };
         Finding::warning("table", text)
     }
 
     fn standby_finding(&self) -> Finding {
-        let declared = if self.declared.is_some() { ", as failover= declares" } else { "" };
+        let declared = if self.declared.is_some() { ", as declared by failover=" } else { "" };
         match self.failover() {
             FailOver::None => Finding::info("standby", format!("none that could take over{declared}")),
             FailOver::Synchronous => {
-                let text = format!("{} are connected, and each has every commit{declared}", self.standbys);
+                let text = format!("{} connected, each with every commit{declared}", self.standbys);
                 Finding::info("standby", text)
             }
             FailOver::Asynchronous => {
                 let signs = match self.standby_signs.is_empty() {
                     true => String::new(),
-                    false => format!(" (none is there now, but {})", self.standby_signs.join(", ")),
+                    false => format!(" (none is connected now, but {})", self.standby_signs.join(", ")),
                 };
                 let text = format!(
-                    "a standby could take over that lags, or it is unknown whether one could{signs}: two holders, and \
-                     a token given twice; wait for it (synchronous_standby_names), or say what is so with failover="
+                    "a lagging standby may be able to take over{signs}, which could cause two holders and duplicate \
+                     tokens; set synchronous_standby_names, or declare your setup with failover="
                 );
                 Finding::warning("standby", text)
             }
@@ -163,16 +164,16 @@ impl ServerStatus {
     fn clock_finding(&self) -> Finding {
         match self.clock {
             Some(clock) => clock.finding(),
-            None => Finding::info("clock", "advisory locks end with their connection, and by no clock"),
+            None => Finding::info("clock", "not relevant: advisory locks end with their connection"),
         }
     }
 
     fn pooler_finding(&self) -> Finding {
         match self.connection {
-            ConnectionKind::Direct => Finding::info("pooler", "none that shares connections is in the way"),
+            ConnectionKind::Direct => Finding::info("pooler", "no pooler that shares connections was detected"),
             ConnectionKind::Pooled => {
-                let text = "one that shares connections is in the way: waiters are not told of releases, and look \
-                            again and again; connect to the server itself, or with session pooling";
+                let text = "a pooler shares connections, so waiters poll instead of being notified of releases; connect \
+                     directly to the server, or use session pooling";
                 Finding::warning("pooler", text)
             }
         }

@@ -1,5 +1,6 @@
 //! Errors: how those of the client are classified.
 
+use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 use sqlx::error::DatabaseError;
 
@@ -76,26 +77,29 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
         return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(&error));
     };
     let (kind, what) = match sqlstate.as_str() {
-        "42501" => (ErrorKind::Denied, "this user may not: it needs the rights that docs/stores/postgres.md lists"),
-        "42P01" | "3F000" | "42703" => {
-            (ErrorKind::InvalidConfig, "the tables are not there, or are others: `leasehold init URL` makes them")
-        }
-        "55P03" => (ErrorKind::Unavailable, "another transaction has locked the row for too long"),
-        "57014" => (ErrorKind::Unavailable, "it took too long, and was undone"),
-        "25006" => (ErrorKind::Unavailable, "it is a standby, or read only, and may not write"),
-        "40001" | "40P01" => (ErrorKind::Unavailable, "it met other transactions again and again, and was undone"),
-        "53100" => (ErrorKind::Unavailable, "its disk is full"),
+        "42501" => (ErrorKind::Denied, "permission denied; grant the privileges listed in docs/stores/postgres.md"),
+        "42P01" | "3F000" | "42703" => (
+            ErrorKind::InvalidConfig,
+            "the lock tables are missing or have a different schema; run `leasehold init URL`",
+        ),
+        "55P03" => (ErrorKind::Unavailable, "another transaction locked the row for too long"),
+        "57014" => (ErrorKind::Unavailable, "the statement timed out and was rolled back"),
+        "25006" => (ErrorKind::Unavailable, "the server is a standby or read-only"),
+        "40001" | "40P01" => (ErrorKind::Unavailable, "rolled back after repeated conflicts with other transactions"),
+        "53100" => (ErrorKind::Unavailable, "the server's disk is full"),
         "53200" => (
             ErrorKind::Unavailable,
-            "its table of locks is full (see max_locks_per_transaction), or it has no memory left",
+            "the server's lock table is full (see max_locks_per_transaction), or it is out of memory",
         ),
-        "26000" | "0A000" | "42P05" => (ErrorKind::Unavailable, "it has forgotten what was prepared"),
+        "26000" | "0A000" | "42P05" => (ErrorKind::Unavailable, "a prepared statement is no longer valid"),
         sqlstate if ["57P", "08", "XX", "58"].iter().any(|class| sqlstate.starts_with(class)) => {
-            let text = format!("{server}: it ended the connection while {action} ({sqlstate}); the outcome is unknown");
+            let text = format!(
+                "{server}: the server closed the connection while {action} ({sqlstate}); the outcome is unknown"
+            );
             return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(&error));
         }
-        sqlstate if sqlstate.starts_with("53") => (ErrorKind::Unavailable, "it has no room left"),
-        _ => (ErrorKind::Protocol, "it answered what it should not"),
+        sqlstate if sqlstate.starts_with("53") => (ErrorKind::Unavailable, "the server is out of resources"),
+        _ => (ErrorKind::Protocol, "unexpected response"),
     };
     Error::refused(kind, format!("{server}: {action}: {what} ({sqlstate})")).with_source(message(&error))
 }
@@ -104,20 +108,21 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
     let (kind, what) = match sqlstate(error).as_deref() {
         Some(sqlstate) if sqlstate.starts_with("28") => {
-            (ErrorKind::Denied, "it refuses this user, password or certificate")
+            (ErrorKind::Denied, "the server rejected the user, password or certificate")
         }
-        Some("3D000") => (ErrorKind::InvalidConfig, "it has no such database"),
-        Some("42501") => (ErrorKind::Denied, "this user may not connect to it"),
-        Some("53300") => (ErrorKind::Unavailable, "it has no connection left"),
-        Some(sqlstate) if sqlstate.starts_with("57P") => (ErrorKind::Unavailable, "it is not ready"),
-        Some(_) => (ErrorKind::Unavailable, "it refuses the connection"),
-        None if is_tls_error(error) => (ErrorKind::Denied, "its TLS, or ours, is not accepted by the other side"),
+        Some("3D000") => (ErrorKind::InvalidConfig, "the database does not exist"),
+        Some("42501") => (ErrorKind::Denied, "this user may not connect to the database"),
+        Some("53300") => (ErrorKind::Unavailable, "the server's connection limit is reached"),
+        Some(sqlstate) if sqlstate.starts_with("57P") => (ErrorKind::Unavailable, "the server is not ready"),
+        Some(_) => (ErrorKind::Unavailable, "the server refused the connection"),
+        None if is_tls_error(error) => (ErrorKind::Denied, "the TLS handshake failed"),
         None if matches!(error, sqlx::Error::Configuration(_)) => {
-            (ErrorKind::InvalidConfig, "these settings cannot be used")
+            (ErrorKind::InvalidConfig, "invalid connection settings")
         }
-        None => (ErrorKind::Unavailable, "it cannot be reached"),
+        None => (ErrorKind::Unavailable, "cannot connect"),
     };
-    Error::refused(kind, format!("{server}: {what}: {}", message(error)))
+    let message = message(error);
+    Error::refused(kind, format!("{server}: {what}: {}", certificate_refusal(&message).unwrap_or(message)))
 }
 
 /// True if TLS failed between the two sides. Failures of the handshake itself are reported as
@@ -147,18 +152,18 @@ pub(crate) fn row_locked(server: &str, action: &str) -> Error {
 
 /// The error of a step whose runtime has ended.
 pub(crate) fn runtime_ended() -> Error {
-    let text = "postgres: the runtime that asks for this has ended; the outcome is unknown";
+    let text = "postgres: the calling runtime shut down; the outcome is unknown";
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
 }
 
 /// The error of a step that was sent twice and found nothing: the first time may have had its
 /// effect.
 pub(crate) fn in_doubt(server: &str, action: &str) -> Error {
-    let text = format!("{server}: it ended the connection while {action}; the outcome is unknown");
+    let text = format!("{server}: the server closed the connection while {action}; the outcome is unknown");
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
 }
 
 /// The error of a reply that none of our statements produces.
 pub(crate) fn unexpected_reply(server: &str, action: &str) -> Error {
-    Error::unexpected_reply(format!("{server}: {action} brought an answer that makes no sense"))
+    Error::unexpected_reply(format!("{server}: {action}: unexpected response"))
 }

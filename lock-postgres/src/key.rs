@@ -44,7 +44,7 @@ impl KeyForm {
             "with_advisory_lock" => Ok(KeyForm::WithAdvisoryLock),
             "madelson" => Ok(KeyForm::Madelson),
             other => Err(Error::invalid_config(format!(
-                "key_form={other} is not accepted: it takes raw, sqlx, with_advisory_lock or madelson"
+                "key_form={other} is invalid: expected raw, sqlx, with_advisory_lock or madelson"
             ))),
         }
     }
@@ -54,7 +54,8 @@ impl KeyForm {
         match self {
             KeyForm::Raw => raw(text).ok_or_else(|| {
                 Error::invalid_config(format!(
-                    "\"{name}\" is no key of an advisory lock: with key_form=raw a name is a bigint, or two ints with a comma"
+                    "\"{name}\" is not an advisory lock key: with key_form=raw, a name must be a bigint or two \
+                     comma-separated ints"
                 ))
             }),
             KeyForm::Sqlx => Ok(sqlx_key(text)),

@@ -59,7 +59,7 @@ impl Lender {
             check_server(client, self.options(), &self.server, kind, &mark).await
         };
         let late = |_| {
-            let what = format_args!("{}: the pool that the program lent", self.server);
+            let what = format_args!("{}: getting a connection from the application's pool", self.server);
             Err(Error::no_answer(what, limit, Effect::None))
         };
         timeout(limit, lending).await.unwrap_or_else(late)

@@ -42,7 +42,7 @@ mod tests {
     fn a_setting_by_both_of_its_names_is_refused() {
         for (libpq, key) in SYNONYMS {
             let error = own(&format!("postgres://h/db?{key}=/a.pem&{libpq}=/a.pem")).unwrap_err().to_string();
-            assert!(error.contains(&format!("{key}= and {libpq}= are one setting")), "{error}");
+            assert!(error.contains(&format!("{key}= and {libpq}= are the same setting")), "{error}");
         }
     }
 

@@ -33,7 +33,7 @@ pub(crate) async fn connect(config: &PostgresConfig, kind: ConnectionKind) -> Re
             Err(error) => drop(refusal.get_or_insert(error)),
         }
     }
-    Err(refusal.unwrap_or_else(|| Error::invalid_config("there is no host")))
+    Err(refusal.unwrap_or_else(|| Error::invalid_config("no host is configured")))
 }
 
 /// Detects whether a pooler that shares connections is in the way. If none is, the connection that
@@ -165,7 +165,7 @@ pub(crate) async fn check_server(
     mark: &str,
 ) -> Result<Connection> {
     let failure = |failure: sqlx::Error| error::classify_connect(server, &failure);
-    let unexpected = |_: sqlx::Error| error::unexpected_reply(server, "looking at the server");
+    let unexpected = |_: sqlx::Error| error::unexpected_reply(server, "inspecting the server");
     let sql = format!("{}; {SERVER_CHECK}", set_local(SEARCH_PATH));
     let row = sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).fetch_one(&mut *client).await.map_err(failure)?;
     let seen: Option<String> = row.try_get("mark").map_err(unexpected)?;
@@ -174,12 +174,12 @@ pub(crate) async fn check_server(
         return Err(pooler_error(server));
     }
     if row.try_get::<bool, _>("standby").map_err(unexpected)? {
-        let text = format!("{server}: it is a standby, and may not write");
+        let text = format!("{server}: the server is a read-only standby");
         return Err(Error::refused(ErrorKind::Unavailable, text));
     }
     let encoding: String = row.try_get("encoding").map_err(unexpected)?;
     if encoding != "UTF8" {
-        let text = format!("{server}: the database has the encoding {encoding}, and names need UTF8");
+        let text = format!("{server}: the database encoding is {encoding}, but lock names need UTF8");
         return Err(Error::invalid_config(text));
     }
     let system = match row.try_get::<bool, _>("may_ask").map_err(unexpected)? {
@@ -195,7 +195,7 @@ pub(crate) async fn check_server(
 
 /// The error if settings did not reach the server. [`detect_pooler`] knows it by its kind.
 fn pooler_error(server: &str) -> Error {
-    Error::refused(ErrorKind::TooWeak, format!("{server}: a pooler that shares connections is in the way"))
+    Error::refused(ErrorKind::TooWeak, format!("{server}: connected through a pooler that shares connections"))
 }
 
 #[cfg(test)]

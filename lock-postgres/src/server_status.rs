@@ -72,11 +72,11 @@ const READ_STATUS: &str = "select current_setting('fsync') = 'on' as syncs,
 
 /// Signs of a standby that is away: the column, and the text for people.
 const STANDBY_SIGNS: [(&str, &str); 5] = [
-    ("was_seen", "one was seen before"),
-    ("took_over", "its data has a timeline of a server that took over"),
-    ("was_fed", "primary_conninfo says by whom it was fed itself"),
-    ("has_role", "there is a role for replication"),
-    ("keeps_log", "wal_keep_size keeps the log for one"),
+    ("was_seen", "a standby was seen before"),
+    ("took_over", "the timeline shows an earlier failover"),
+    ("was_fed", "primary_conninfo is set"),
+    ("has_role", "a replication role exists"),
+    ("keeps_log", "wal_keep_size is set"),
 ];
 
 /// Reads the signs; some managed services do not allow it to every user.
@@ -95,7 +95,7 @@ const RECORD_STANDBY: &str = "update {m} set standby_seen = clock_timestamp()
 impl ServerStatus {
     /// Reads the status; `is_logged`: writes to the tables go to the server's log (WAL).
     pub(crate) async fn read(database: &Database, is_logged: bool, shares: SharesTable) -> Result<ServerStatus> {
-        let (statement, asked) = (Statement::new("looking at the server", READ_STATUS), SystemTime::now());
+        let (statement, asked) = (Statement::new("inspecting the server", READ_STATUS), SystemTime::now());
         let reply = database.run(&statement, &[]).await?;
         let unexpected = || error::unexpected_reply(&reply.server, statement.action);
         let row = reply.rows.first().ok_or_else(unexpected)?;
@@ -178,12 +178,12 @@ impl ServerStatus {
 
 /// The signs of earlier standbys; none where they may not be read.
 async fn standby_signs(database: &Database) -> Vec<&'static str> {
-    let statement = Statement::new("looking at the server", database.config().table.with_names(READ_STANDBY_SIGNS));
+    let statement = Statement::new("inspecting the server", database.config().table.with_names(READ_STANDBY_SIGNS));
     let reply = match database.run(&statement, &[]).await {
         Ok(reply) => reply,
         Err(failed) => {
             let error = failed.error;
-            tracing::debug!(target: "leasehold", store = "postgres", %error, "whether it had standbys is not known");
+            tracing::debug!(target: "leasehold", store = "postgres", %error, "could not check for earlier standbys");
             return Vec::new();
         }
     };
@@ -193,10 +193,10 @@ async fn standby_signs(database: &Database) -> Vec<&'static str> {
 }
 
 async fn record_standby(database: &Database) {
-    let statement = Statement::new("noting a standby", database.config().table.with_names(RECORD_STANDBY));
+    let statement = Statement::new("recording a standby", database.config().table.with_names(RECORD_STANDBY));
     if let Err(failed) = database.run(&statement, &[]).await {
         let error = failed.error;
-        tracing::debug!(target: "leasehold", store = "postgres", %error, "that there is a standby was not noted");
+        tracing::debug!(target: "leasehold", store = "postgres", %error, "could not record that a standby exists");
     }
 }
 
@@ -250,7 +250,7 @@ mod tests {
             ServerStatus { standbys: 2, synchronous_standbys: 1, synchronous_names: "a".to_owned(), ..server() };
         let away = ServerStatus { replication_slots: 1, ..server() };
         let hosts = ServerStatus { has_several_hosts: true, ..server() };
-        let before = ServerStatus { standby_signs: vec!["one was seen before"], ..server() };
+        let before = ServerStatus { standby_signs: vec!["a standby was seen before"], ..server() };
         for server in [lags, one_lags, away, hosts, before] {
             assert!(!tokens(&server).contains(Fault::FailOver.into()), "{server:?}");
             assert_eq!(warnings(&server), ["standby"]);

@@ -297,10 +297,10 @@ impl Statements {
             make("removing old rows", &sql.replace("{if_needed}", if_needed))
         };
         Statements {
-            meta: make("looking at the tables", META),
-            request: of_claims("asking for a lock", REQUEST),
-            insert: of_claims("asking for a lock", INSERT),
-            hand_over: make("handing a lock over", HAND_OVER),
+            meta: make("inspecting the tables", META),
+            request: of_claims("acquiring a lock", REQUEST),
+            insert: of_claims("acquiring a lock", INSERT),
+            hand_over: make("handing over a lock", HAND_OVER),
             register_waiter: make("waiting for a lock", REGISTER_WAITER),
             renew: make("renewing", RENEW),
             release: make("releasing a lock", RELEASE),
@@ -309,11 +309,11 @@ impl Statements {
             publish: make("publishing a value", PUBLISH),
             announce: make("publishing a value", ANNOUNCE),
             raise: make("raising a token", RAISE),
-            inspect: make("looking at a lock", INSPECT),
+            inspect: make("inspecting a lock", INSPECT),
             list: make("listing locks", LIST),
             revoke: make("breaking a lock", REVOKE),
             free: make("breaking a lock", FREE),
-            new_realm: make("beginning a new realm", NEW_REALM),
+            new_realm: make("starting a new realm", NEW_REALM),
             prune: prune("$3", "m.pruned_to", "exists (select from c)"),
             prune_next: prune("(select pruned_to from {m} where id = 1)", "s.last", "true"),
             shares: ShareStatements::new(table),

@@ -140,7 +140,7 @@ impl LockStore for PostgresStore {
 impl TokenRaiser for PostgresStore {
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
         let number = i64::try_from(number).ok().filter(|number| *number < i64::MAX).ok_or_else(|| {
-            Error::refused(ErrorKind::Protocol, format!("no token can follow {number} in a table of leases"))
+            Error::refused(ErrorKind::Protocol, format!("token {number} is too large for the lease table"))
         })?;
         let values = [Value::Text(row_name_of(claim)), Value::text(claim.holder()), Value::Number(number)];
         for home in Home::of(claim) {

@@ -31,7 +31,7 @@ impl Table {
     pub fn parse(text: &str) -> Result<Table> {
         let (schema, name) = text.split_once('.').unwrap_or(("public", text));
         if name.contains('.') {
-            return Err(Error::invalid_config(format!("table={text} is not accepted: it takes name or schema.name")));
+            return Err(Error::invalid_config(format!("table={text} is invalid: expected name or schema.name")));
         }
         let is_name = |name: &str| {
             !name.is_empty()
@@ -40,7 +40,7 @@ impl Table {
         };
         if !is_name(schema) || !is_name(name) {
             return Err(Error::invalid_config(format!(
-                "table={text} is not accepted: a name has 1 to {} ASCII letters, digits and _",
+                "table={text} is invalid: a name must be 1 to {} ASCII letters, digits and _",
                 Self::MAX_NAME_BYTES
             )));
         }

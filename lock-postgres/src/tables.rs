@@ -38,7 +38,7 @@ pub(crate) async fn read(database: &Database) -> Result<TableInfo> {
     let unexpected = || error::unexpected_reply(&reply.server, statement.action);
     let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
     let Some(row) = reply.rows.first() else {
-        return Err(refuse(format!("the table {table} was not finished: `leasehold init URL` makes it")));
+        return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));
     };
     let text = |column: &str| row.try_get::<String, _>(column).map_err(|_| unexpected());
     let version: i32 = row.try_get("version").map_err(|_| unexpected())?;
@@ -47,7 +47,7 @@ pub(crate) async fn read(database: &Database) -> Result<TableInfo> {
     }
     let persistence: Option<String> = row.try_get("persistence").map_err(|_| unexpected())?;
     let Some(persistence) = persistence else {
-        return Err(refuse(format!("the table {table} is missing: `leasehold init URL` makes it")));
+        return Err(refuse(format!("the table {table} is missing; run `leasehold init URL`")));
     };
     Ok(TableInfo {
         realm: Realm::new(realm_cache::realm_text(&reply.system, &text("realm")?)),
@@ -76,6 +76,6 @@ pub(crate) async fn read(database: &Database) -> Result<TableInfo> {
 pub async fn init(config: PostgresConfig) -> Result<()> {
     config.check()?;
     let database = Database::open(&config).await?;
-    database.script("making the tables", schema::script(&config)).await?;
+    database.script("creating the tables", schema::script(&config)).await?;
     read(&database).await.map(|_| ())
 }

@@ -96,7 +96,7 @@ impl Cluster {
         }
         self.refresh().await?;
         self.owner(slot).ok_or_else(|| {
-            Error::refused(ErrorKind::Unavailable, format!("the cluster has nobody for slot {slot} of {SLOT_COUNT}"))
+            Error::refused(ErrorKind::Unavailable, format!("no cluster node serves slot {slot} of {SLOT_COUNT}"))
         })
     }
 
@@ -171,7 +171,7 @@ impl Cluster {
     /// Reads the slot map. Callers that arrive before a poll begins share its outcome.
     async fn refresh(self: &Arc<Self>) -> Result<()> {
         let (cluster, called) = (self.clone(), Instant::now());
-        run_detached("asking who has which slot", StartFlag::already_set(), async move {
+        run_detached("reading the slot map", StartFlag::already_set(), async move {
             let mut last = cluster.refreshing.lock().await;
             if let Some((_, outcome)) = last.as_ref().filter(|(started, _)| *started > called) {
                 return outcome.clone();
@@ -204,7 +204,7 @@ impl Cluster {
         for node in known {
             queries.spawn(async move { SlotMap::query(&node).await.map(|map| (map, node)) });
         }
-        let mut failure = Error::refused(ErrorKind::Unavailable, "no member of the cluster answers");
+        let mut failure = Error::refused(ErrorKind::Unavailable, "no cluster node is reachable");
         let mut best: Option<(SlotMap, Arc<Node>)> = None;
         let mut complete = 0;
         tokio::pin!(straggler_timeout);

@@ -246,7 +246,7 @@ mod tests {
             ("redis://a/x", "a number"),
             ("redis://me@a", "user:password"),
             ("redis://a?tpyo=1", "prefix, connect_timeout"),
-            ("redis://a?ca=x", "its keys are"),
+            ("redis://a?ca=x", "valid parameters:"),
             ("rediss://a?key=x", "both or neither"),
             ("redis+unix://h/x", "redis+unix:///"),
             ("redis-sentinel://a", "service"),

@@ -56,7 +56,7 @@ impl RedisStore {
         };
         let servers = store.query_servers().await?;
         if let Some(replica) = servers.iter().find(|server| server.is_replica) {
-            let text = format!("{} is a replica, and may not write: give the address of its master", replica.name);
+            let text = format!("{} is a read-only replica; use the address of its master", replica.name);
             return Err(Error::invalid_config(text));
         }
         store.guarantees = store.guarantees_of(&servers);

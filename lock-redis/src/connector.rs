@@ -52,7 +52,7 @@ impl Connector {
             }
             Topology::Cluster(hosts) => {
                 let Some((host, port)) = hosts.first() else {
-                    return Err(Error::invalid_config("a cluster needs one host at least"));
+                    return Err(Error::invalid_config("a cluster needs at least one host"));
                 };
                 Endpoint::Address(host.clone(), *port)
             }
@@ -131,9 +131,7 @@ impl Connector {
                     return self.connect_to_master(sentinels, service, login, subscriptions).await;
                 }
                 Endpoint::Own => {
-                    return Err(Error::invalid_config(
-                        "there is no connection: give it to RedisStore::from_connection",
-                    ));
+                    return Err(Error::invalid_config("no connection was provided; use RedisStore::from_connection"));
                 }
             };
             Ok((self.open(address, login, subscriptions).await?, self.endpoint.clone()))
@@ -202,7 +200,7 @@ impl Connector {
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
     ) -> Result<(MultiplexedConnection, Endpoint)> {
-        let text = format!("{}: no sentinel knows it", self.endpoint);
+        let text = format!("{}: no sentinel knows this service", self.endpoint);
         let mut last = Error::refused(ErrorKind::Unavailable, text);
         for master in self.nominated_masters(sentinels, service, &mut last).await {
             let Endpoint::Address(host, port) = &master.endpoint else { continue };
@@ -210,7 +208,7 @@ impl Connector {
             match opened {
                 Ok(mut connection) => match query_role(&mut connection).await {
                     Some(role) if role != "master" => {
-                        let text = format!("{}: {} says that it is no master now", self.endpoint, master.endpoint);
+                        let text = format!("{}: {} is no longer the master", self.endpoint, master.endpoint);
                         last = Error::refused(ErrorKind::Unavailable, text);
                     }
                     _ => return Ok((connection, master.endpoint)),
@@ -263,7 +261,7 @@ impl Connector {
     /// As [`connect`](Connector::connect).
     pub(crate) async fn ask_sentinel<T: FromRedisValue>(&self, query: &Cmd) -> Result<T> {
         let Endpoint::Address(host, port) = &self.endpoint else {
-            return Err(Error::invalid_config(format!("{} is no address of a sentinel", self.endpoint)));
+            return Err(Error::invalid_config(format!("{} is not a sentinel address", self.endpoint)));
         };
         let mut sentinel = self.open(self.address(host, *port), &self.sentinel_login, Arc::default()).await?;
         let answer = query.query_async(&mut sentinel).await;

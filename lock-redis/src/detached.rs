@@ -19,7 +19,7 @@ pub(crate) async fn run_detached<T: Send + 'static>(
 ) -> Result<T> {
     let mut task = AbortIfNotStarted { task: tokio::spawn(work), started };
     (&mut task.task).await.unwrap_or_else(|_| {
-        let text = format!("redis: the runtime ended while {action}; the outcome is unknown");
+        let text = format!("redis: the runtime shut down while {action}; the outcome is unknown");
         Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
     })
 }

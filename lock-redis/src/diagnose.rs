@@ -36,7 +36,7 @@ impl RedisStore {
         let nodes = self.connections()?.router.all().await?;
         let answers = join_all(nodes.iter().map(|node| async move {
             let info = node.server_info().await;
-            info.map_err(|failure| (node.name(), node.error("looking at the server", failure)))
+            info.map_err(|failure| (node.name(), node.error("inspecting the server", failure)))
         }));
         let (answers, realm, shares, sentinels) =
             join4(answers, self.realm_finding(), self.shares_finding(), sentinels_finding(&self.config)).await;
@@ -51,7 +51,7 @@ impl RedisStore {
             return Err(error.clone());
         }
         let unanswered = |(name, error): &(&str, Error)| {
-            let text = format!("it does not answer, so that the locks of its slots cannot be acquired: {error}");
+            let text = format!("unreachable, so locks in its slots cannot be acquired: {error}");
             Finding::error("server", text).about(*name)
         };
         let mut findings: Vec<_> = silent.iter().map(unanswered).collect();
@@ -67,12 +67,12 @@ impl RedisStore {
             Ok(now) if now == known => Finding::info("realm", known.to_string()),
             Ok(now) => {
                 let text = format!(
-                    "the data is of realm {now}, and this process knows {known}: it was lost or replaced, or a new \
-                     realm was begun; its tokens do not compare with earlier ones"
+                    "the store has realm {now}, but this process expects {known}: the data was lost or replaced, or \
+                     a new realm was started; new tokens are not comparable with earlier ones"
                 );
                 Finding::error("realm", text)
             }
-            Err(error) => Finding::error("realm", format!("it cannot be read: {error}")),
+            Err(error) => Finding::error("realm", format!("cannot read the realm: {error}")),
         }
     }
 }
@@ -89,19 +89,17 @@ impl RedisStore {
         };
         match missing.map(|(answer, _)| redis::from_redis_value::<Vec<String>>(answer)) {
             Ok(Ok(missing)) if missing.is_empty() => {
-                Finding::info(CODE, "this user may hold readers' locks and permits, and convert leases")
+                Finding::info(CODE, "this user may use read locks, semaphores and lease conversion")
             }
             Ok(Ok(missing)) => {
                 let text = format!(
-                    "this user may hold plain locks only: for readers and permits it needs {}",
+                    "this user may use exclusive locks only; read locks and semaphores need {}",
                     missing.join(" ")
                 );
                 Finding::info(CODE, text)
             }
-            Ok(Err(_)) => {
-                Finding::warning(CODE, "the answer to the question for the rights of this user makes no sense")
-            }
-            Err(error) => Finding::warning(CODE, format!("the rights of this user cannot be read: {error}")),
+            Ok(Err(_)) => Finding::warning(CODE, "unexpected response when checking this user's privileges"),
+            Err(error) => Finding::warning(CODE, format!("cannot check this user's privileges: {error}")),
         }
     }
 }
@@ -128,15 +126,15 @@ impl ServerInfo {
 
     fn server_finding(&self) -> Finding {
         let uptime = self.uptime.map_or_else(String::new, |uptime| format!(", up for {uptime:?}"));
-        let mode = self.mode.as_deref().map_or_else(String::new, |mode| format!(", in mode {mode}"));
-        Finding::info("server", format!("it answers{uptime}{mode}"))
+        let mode = self.mode.as_deref().map_or_else(String::new, |mode| format!(", in {mode} mode"));
+        Finding::info("server", format!("reachable{uptime}{mode}"))
     }
 
     fn version_finding(&self) -> Finding {
         match self.version.as_deref() {
-            None => Finding::info("version", "not known, since this user may not ask for INFO"),
+            None => Finding::info("version", "unknown: this user may not run INFO"),
             Some(version) if is_older_than(version, 7, 0) => {
-                Finding::warning("version", format!("{version} is older than 7.0, on which this store was tried"))
+                Finding::warning("version", format!("{version} is older than 7.0, the oldest tested version"))
             }
             Some(version) => Finding::info("version", version),
         }
@@ -144,9 +142,9 @@ impl ServerInfo {
 
     fn role_finding(&self) -> Finding {
         match self.replicas {
-            None => Finding::warning("role", "not known, since this user may not ask for INFO"),
+            None => Finding::warning("role", "unknown: this user may not run INFO"),
             Some(_) if self.is_replica => {
-                Finding::error("role", "it is a replica now, and may not write: give the address of its master")
+                Finding::error("role", "the server is now a read-only replica; use the address of its master")
             }
             Some(_) => Finding::info("role", "master"),
         }
@@ -155,10 +153,10 @@ impl ServerInfo {
     fn eviction_finding(&self) -> Finding {
         const CODE: &str = "maxmemory-policy";
         match self.setting(CODE) {
-            None => Finding::warning(CODE, not_known("taken to evict locks that are held")),
+            None => Finding::warning(CODE, not_known("assuming that held locks can be evicted")),
             Some("noeviction") => Finding::info(CODE, "noeviction"),
             Some(policy) => {
-                let text = format!("{policy} may throw away locks that are held; set it to noeviction");
+                let text = format!("{policy} may evict held locks; set it to noeviction");
                 Finding::warning(CODE, text)
             }
         }
@@ -167,7 +165,7 @@ impl ServerInfo {
     fn persistence_finding(&self) -> Finding {
         const CODE: &str = "persistence";
         let Some(appendonly) = self.setting("appendonly") else {
-            return Finding::warning(CODE, not_known("taken to keep nothing"));
+            return Finding::warning(CODE, not_known("assuming no persistence"));
         };
         let [fsync, rewrite] =
             ["appendfsync", "no-appendfsync-on-rewrite"].map(|name| self.setting(name).unwrap_or("unknown"));
@@ -178,8 +176,8 @@ impl ServerInfo {
         }
         let survives = if durable.is_empty() { "a crash or a power loss" } else { "a power loss" };
         let text = format!(
-            "{seen}: locks and tokens that were given may not survive {survives}; for that it needs appendonly yes, \
-             appendfsync always and no-appendfsync-on-rewrite no"
+            "{seen}: locks and tokens may not survive {survives}; set appendonly yes, appendfsync always and \
+             no-appendfsync-on-rewrite no"
         );
         Finding::warning(CODE, text)
     }
@@ -187,39 +185,39 @@ impl ServerInfo {
     fn clock_finding(&self) -> Finding {
         match self.clock {
             Some(clock) => clock.finding(),
-            None => Finding::info("clock", "not known, since this user may not ask for TIME"),
+            None => Finding::info("clock", "unknown: this user may not run TIME"),
         }
     }
 
     fn replicas_finding(&self, wait: u32) -> Finding {
         const CODE: &str = "replicas";
         match self.replicas {
-            None => Finding::warning(CODE, "not known, since this user may not ask for INFO: taken to have some"),
+            None => Finding::warning(CODE, "unknown: this user may not run INFO; assuming that there are replicas"),
             Some(replicas) if replicas < wait => {
                 let text =
-                    format!("{replicas} are connected, and wait={wait} must acknowledge: no lock can be acquired");
+                    format!("{replicas} connected, but wait={wait} must acknowledge, so locks cannot be acquired");
                 Finding::error(CODE, text)
             }
             Some(0) if self.has_had_replicas && !self.is_replica => {
-                let text = "there were some, which are away now: a fail-over to one that is behind forgets locks and \
-                            tokens; if there will be none, restart the server";
+                let text = "replicas were connected earlier, and a failover to a lagging one would lose locks and tokens; \
+                     if they are gone for good, restart the server";
                 Finding::warning(CODE, text)
             }
-            Some(0) => Finding::info(CODE, "none, so that none can take over"),
+            Some(0) => Finding::info(CODE, "none, so no failover is possible"),
             Some(replicas) if wait == 0 => {
                 let text = format!(
-                    "{replicas} are connected, and a fail-over to one that lags forgets locks and tokens; wait=N \
-                     makes that less likely and not impossible"
+                    "{replicas} connected; a failover to a lagging replica loses locks and tokens, and wait=N only \
+                     makes that less likely"
                 );
                 Finding::warning(CODE, text)
             }
-            Some(replicas) => Finding::info(CODE, format!("{replicas} are connected, and {wait} must acknowledge")),
+            Some(replicas) => Finding::info(CODE, format!("{replicas} connected, {wait} must acknowledge")),
         }
     }
 }
 
 fn not_known(taken: &str) -> String {
-    format!("not known, since this user may not ask for CONFIG GET: {taken}")
+    format!("unknown: this user may not run CONFIG GET; {taken}")
 }
 
 #[cfg(test)]

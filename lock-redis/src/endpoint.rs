@@ -25,7 +25,7 @@ impl Endpoint {
             Endpoint::Address(host, port) => host_and_port(host, *port),
             _ => "HOST:PORT".to_owned(),
         };
-        format!("{name} is a member of a cluster: give it as redis-cluster://{host}")
+        format!("{name} is a cluster node; use redis-cluster://{host}")
     }
 }
 
@@ -35,7 +35,7 @@ impl fmt::Display for Endpoint {
             Endpoint::Address(host, port) => write!(f, "redis at {}", host_and_port(host, *port)),
             Endpoint::Socket(path) => write!(f, "redis at {}", path.display()),
             Endpoint::Master { service, .. } => write!(f, "the redis master of {service}"),
-            Endpoint::Own => f.write_str("redis at the program's connection"),
+            Endpoint::Own => f.write_str("redis (the application's connection)"),
         }
     }
 }

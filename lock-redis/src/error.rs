@@ -3,6 +3,7 @@
 use std::error::Error as _;
 use std::sync::Arc;
 
+use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 use redis::{RedisError, ServerErrorKind};
 
@@ -108,8 +109,9 @@ fn redirection(error: &RedisError) -> Option<Redirection> {
     }
 }
 
-const NOT_NOW: &str = "it cannot do it now";
-const DENIED: &str = "this user may not: it needs the lock keys, their channels and the commands that are used";
+const NOT_NOW: &str = "the server is temporarily unavailable";
+const DENIED: &str =
+    "permission denied; the user needs access to the lock keys, channels and commands listed in docs/stores/redis.md";
 
 /// True if a script did what its user may not. Redis 7.0 has no error code for it, only a sentence.
 fn is_denied_in_script(error: &RedisError) -> bool {
@@ -128,21 +130,20 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
         "NOPERM" | "NOAUTH" | "WRONGPASS" => (ErrorKind::Denied, DENIED),
         "MOVED" | "ASK" => (ErrorKind::Unavailable, NOT_NOW),
         _ => match retryable_code(&error) {
-            Some("READONLY") => (ErrorKind::Unavailable, "it is a replica now, and may not write"),
-            Some("OOM") => (ErrorKind::Unavailable, "it has no memory left"),
-            Some("MISCONF") => (ErrorKind::Unavailable, "it cannot write to its disk"),
-            Some("NOREPLICAS") => (ErrorKind::Unavailable, "it has fewer replicas than it needs for writing"),
-            Some("TRYAGAIN") => (
-                ErrorKind::Unavailable,
-                "its slot is on its way to another member, which takes until all keys are there",
-            ),
+            Some("READONLY") => (ErrorKind::Unavailable, "the server is now a read-only replica"),
+            Some("OOM") => (ErrorKind::Unavailable, "the server is out of memory"),
+            Some("MISCONF") => (ErrorKind::Unavailable, "the server cannot write to its disk"),
+            Some("NOREPLICAS") => (ErrorKind::Unavailable, "the server has too few replicas to accept writes"),
+            Some("TRYAGAIN") => {
+                (ErrorKind::Unavailable, "the slot is migrating to another node; retry when the migration finishes")
+            }
             Some(_) => (ErrorKind::Unavailable, NOT_NOW),
             // A proxy may say this after the server has done it.
             None if is_overloaded(&error) => {
                 let text = format!("{server}: {action}: {NOT_NOW}; the outcome is unknown");
                 return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error);
             }
-            None => (ErrorKind::Protocol, "it answered what it should not"),
+            None => (ErrorKind::Protocol, "unexpected response"),
         },
     };
     Error::refused(kind, format!("{server}: {action}: {what}")).with_source(error)
@@ -154,40 +155,43 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
 /// An error is final only if it is known to need an operator. A plain `ERR` can be anything, such
 /// as no connection left.
 pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
-    const LOGIN: &str = "it refuses this user or password";
+    const LOGIN: &str = "invalid user name or password";
     let says = |words: &str| error.detail().is_some_and(|detail| detail.contains(words));
     let is_login = error.kind() == redis::ErrorKind::AuthenticationFailed;
     let (kind, what) = match code(error) {
-        "NOAUTH" => {
-            (ErrorKind::Denied, "it asks for a password: write it as redis://:PASSWORD@HOST, or with a user".to_owned())
-        }
+        "NOAUTH" => (
+            ErrorKind::Denied,
+            "the server requires a password; use redis://:PASSWORD@HOST or redis://USER:PASSWORD@HOST".to_owned(),
+        ),
         "WRONGPASS" | "NOPERM" => (ErrorKind::Denied, LOGIN.to_owned()),
         _ if is_login => (ErrorKind::Denied, LOGIN.to_owned()),
         "ERR" if says("AUTH") || says("invalid password") => (ErrorKind::Denied, LOGIN.to_owned()),
-        "ERR" if says("DB index") => (ErrorKind::InvalidConfig, "it has no such database".to_owned()),
+        "ERR" if says("DB index") => (ErrorKind::InvalidConfig, "the database does not exist".to_owned()),
         "NOPROTO" => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
         "ERR" if says("unknown command") => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
         "" if error.kind() == redis::ErrorKind::RESP3NotSupported => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
-        "ERR" if says("max number of clients") => (ErrorKind::Unavailable, "it has no connection left".to_owned()),
-        _ if retryable_code(error).is_some() => (ErrorKind::Unavailable, "it is not ready".to_owned()),
+        "ERR" if says("max number of clients") => {
+            (ErrorKind::Unavailable, "the server's connection limit is reached".to_owned())
+        }
+        _ if retryable_code(error).is_some() => (ErrorKind::Unavailable, "the server is not ready".to_owned()),
         "" => match tls_failure(error) {
             Some(what) => (ErrorKind::Denied, what),
-            None if error.kind() == redis::ErrorKind::InvalidClientConfig => {
-                (ErrorKind::InvalidConfig, "its certificates or address cannot be used".to_owned())
-            }
+            None if error.kind() == redis::ErrorKind::InvalidClientConfig => (
+                ErrorKind::InvalidConfig,
+                "invalid TLS settings or address; check the host name, ca, certificate and key".to_owned(),
+            ),
             None if error.is_connection_dropped() && !error.is_connection_refusal() => {
-                let text =
-                    format!("it ended the connection: {error}; is it a Redis without TLS? With TLS write rediss:");
+                let text = format!("the server closed the connection: {error}; if it requires TLS, use rediss:");
                 (ErrorKind::Unavailable, text)
             }
-            None => (ErrorKind::Unavailable, format!("it cannot be reached: {error}")),
+            None => (ErrorKind::Unavailable, format!("cannot connect: {error}")),
         },
-        other => (ErrorKind::Unavailable, format!("it answered {other}")),
+        other => (ErrorKind::Unavailable, format!("the server responded with {other}")),
     };
     Error::refused(kind, format!("{server}: {what}"))
 }
 
-const TOO_OLD: &str = "it is older than Redis 6";
+const TOO_OLD: &str = "Redis 6 or later is required";
 
 /// The reason for which a TLS handshake failed, and on which side; `None` for another failure.
 fn tls_failure(error: &RedisError) -> Option<String> {
@@ -196,16 +200,20 @@ fn tls_failure(error: &RedisError) -> Option<String> {
     let io_cause = cause.downcast_ref::<std::io::Error>().and_then(|error| error.get_ref());
     let tls = io_cause.and_then(|error| error.downcast_ref()).or_else(|| cause.downcast_ref::<rustls::Error>())?;
     Some(match tls {
-        rustls::Error::InvalidCertificate(why) => format!("its certificate is not accepted: {why}"),
-        rustls::Error::AlertReceived(why) => format!("it does not accept this side's certificate, or its TLS: {why:?}"),
-        rustls::Error::InvalidMessage(_) => "what it answers is no TLS".to_owned(),
-        other => format!("it came to no TLS: {other}"),
+        rustls::Error::InvalidCertificate(_) => {
+            certificate_refusal(&tls.to_string()).unwrap_or_else(|| tls.to_string())
+        }
+        rustls::Error::AlertReceived(why) => {
+            format!("the server rejected the client certificate or TLS settings: {why:?}")
+        }
+        rustls::Error::InvalidMessage(_) => "the server did not respond with TLS".to_owned(),
+        other => format!("the TLS handshake failed: {other}"),
     })
 }
 
 /// The error for a reply that no script gives.
 pub(crate) fn unexpected_reply(server: &str, action: &str) -> Error {
-    Error::unexpected_reply(format!("{server}: {action} brought an answer that makes no sense"))
+    Error::unexpected_reply(format!("{server}: {action}: unexpected response"))
 }
 
 #[cfg(test)]
@@ -270,8 +278,8 @@ mod tests {
     #[test]
     fn a_server_that_is_not_there_is_not_said_to_want_tls() {
         let text = |kind: std::io::ErrorKind| classify_connect("redis", &std::io::Error::from(kind).into()).to_string();
-        assert_eq!(text(std::io::ErrorKind::ConnectionRefused), "redis: it cannot be reached: connection refused");
-        assert!(text(std::io::ErrorKind::ConnectionReset).contains("is it a Redis without TLS?"));
+        assert_eq!(text(std::io::ErrorKind::ConnectionRefused), "redis: cannot connect: connection refused");
+        assert!(text(std::io::ErrorKind::ConnectionReset).contains("if it requires TLS, use rediss:"));
     }
 
     #[test]

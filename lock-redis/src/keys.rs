@@ -31,11 +31,11 @@ impl Keys {
         let open = prefix.find('{').is_some_and(|at| tag(&prefix[at..]).is_none());
         if cluster && open {
             let text =
-                format!("prefix={prefix} is not accepted: on a cluster a {{ needs its }} and a text between them");
+                format!("prefix={prefix} is invalid: on a cluster, a {{ needs a matching }} with text between them");
             return Err(Error::invalid_config(text));
         }
         if prefix.chars().any(char::is_control) {
-            let text = format!("prefix={prefix:?} is not accepted: it has a control character");
+            let text = format!("prefix={prefix:?} is invalid: it contains a control character");
             return Err(Error::invalid_config(text));
         }
         Ok(Keys { prefix: prefix.to_owned(), cluster })

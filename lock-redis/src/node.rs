@@ -135,7 +135,7 @@ impl Node {
 
     /// Reads the server's state and settings, and loads the scripts, in one round trip.
     async fn prepare(&self, connection: &Arc<Connection>) -> Result<()> {
-        const ACTION: &str = "looking at the server and loading scripts";
+        const ACTION: &str = "inspecting the server and loading scripts";
         let mut pipeline = ServerInfo::queries();
         let query_count = pipeline.len();
         for script in Script::AT_CONNECT {
@@ -292,7 +292,7 @@ impl Node {
     /// The server's state and settings, as far as this user may ask.
     pub(crate) async fn server_info(self: &Arc<Self>) -> Result<ServerInfo, CallError> {
         let asked = SystemTime::now();
-        let answers = self.commands("looking at the server", &ServerInfo::queries()).await?;
+        let answers = self.commands("inspecting the server", &ServerInfo::queries()).await?;
         Ok(ServerInfo::read(&self.name, asked, answers))
     }
 

@@ -21,7 +21,8 @@ impl RedisStore {
         let key = self.keys.of_name(space, name);
         let Some(holder) = seen.holder else {
             let text = format!(
-                "\"{name}\" is held by another program, whose lock cannot be broken from here: if nobody needs it, delete the key {key:?}"
+                "\"{name}\" is held by another program and cannot be broken from here; if it is no longer needed, \
+                 delete the key {key:?}"
             );
             return Err(Error::refused(ErrorKind::Denied, text));
         };
@@ -51,7 +52,8 @@ impl RedisStore {
             (Some("other"), _) => Ok(None),
             (Some("endless"), _) => {
                 let text = format!(
-                    "\"{name}\" has no expiry, which something else took from it: revoked, it would stay blocked for ever; break it with `--now` (`Break::Now`), and it is free"
+                    "\"{name}\" has no expiry (another client removed it), so revoking it would block it forever; \
+                     free it with `--now` (`BreakMode::Now`)"
                 );
                 Err(Error::refused(ErrorKind::Denied, text))
             }

@@ -20,7 +20,7 @@ const MAX_COUNTER: u64 = i64::MAX as u64;
 impl TokenRaiser for RedisStore {
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
         if number >= MAX_COUNTER {
-            let text = format!("the token {number} has none after it in Redis");
+            let text = format!("token {number} is too large for the Redis counter");
             return Err(Error::refused(ErrorKind::Protocol, text));
         }
         let (key, slot) = (self.keys.of_claim(claim), self.keys.lock_slot(claim.name()));
@@ -40,7 +40,7 @@ impl TokenRaiser for RedisStore {
             Some("raised") => {
                 let connections = self.connections()?;
                 let acknowledgement = connections.acknowledgement.as_ref();
-                self.acknowledge_change(acknowledgement, "the raising of a token", slot, &connection).await?;
+                self.acknowledge_change(acknowledgement, "a token increase", slot, &connection).await?;
                 self.tokens.record(&realm_id, slot, number);
                 Ok(RaiseOutcome::Raised)
             }
@@ -78,7 +78,7 @@ impl RedisStore {
                 Ok(StoredRecord { realm: realm_from_id(&realm), text: Some(text).filter(|text| !text.is_empty()) })
             }
             _ => {
-                let text = format!("{server}: what the keys {realm:?} and {record:?} hold is nothing of ours");
+                let text = format!("{server}: the keys {realm:?} and {record:?} do not contain a valid quorum record");
                 Err(Error::unexpected_reply(text))
             }
         }
@@ -90,7 +90,7 @@ impl RedisStore {
         let connections = self.connections()?;
         let (answer, connection) = connections.router.run(slot, call).await?;
         let acknowledgement = connections.acknowledgement.as_ref();
-        self.acknowledge_change(acknowledgement, "what is kept for a quorum", slot, &connection).await?;
+        self.acknowledge_change(acknowledgement, "the quorum record", slot, &connection).await?;
         Ok((answer, connection.endpoint.to_string()))
     }
 }

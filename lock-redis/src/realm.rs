@@ -22,7 +22,7 @@ impl RedisStore {
         let (answer, connection) = self.connections()?.router.run(self.keys.slot(&key), call).await?;
         let realm = redis::from_redis_value::<String>(answer).ok().filter(|realm| is_realm_id(realm));
         realm.ok_or_else(|| {
-            let text = format!("{}: what the key {key:?} holds is no realm of ours", connection.endpoint);
+            let text = format!("{}: the key {key:?} does not contain a valid realm", connection.endpoint);
             Error::refused(ErrorKind::Protocol, text)
         })
     }
@@ -36,7 +36,8 @@ impl RedisStore {
                 store = "redis",
                 before = %realm_from_id(id),
                 now = %realm_from_id(&now),
-                "the data is of another realm now: it was lost, or a new realm was begun; tokens before and after do not compare"
+                "the realm changed because the data was lost or a new realm was started; new tokens are not \
+                 comparable with earlier ones"
             );
         }
         Ok(now == id)
@@ -64,7 +65,7 @@ impl RedisStore {
             }
             new_in = Some(realm_id);
         }
-        let text = "the realm of the data changed again and again while a lock was asked for";
+        let text = "the realm changed repeatedly while acquiring a lock";
         Err(Error::refused(ErrorKind::Unavailable, text))
     }
 

@@ -71,7 +71,7 @@ impl RedisStore {
                 Answer::Int(0) => entry.answer(RenewalOutcome::NotHeld),
                 Answer::Int(1) => {}
                 _ => {
-                    let text = format!("{}: renewing: this user may not use that key", connection.endpoint);
+                    let text = format!("{}: renewing: permission denied for this key", connection.endpoint);
                     failure = Some(Error::refused(ErrorKind::Denied, text));
                 }
             }

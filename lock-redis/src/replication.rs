@@ -21,20 +21,20 @@ impl RedisStore {
         let text = match acknowledged {
             Ok(replicas) if replicas >= acknowledgement.required() => return Ok(()),
             Ok(replicas) => format!(
-                "\"{}\" was granted, and {replicas} of {} replicas acknowledged it within {:?}",
+                "\"{}\" was granted, but only {replicas} of {} replicas acknowledged it within {:?}",
                 claim.name(),
                 acknowledgement.required(),
                 acknowledgement.timeout()
             ),
             Err(error) => {
-                format!("\"{}\" was granted, and its replicas could not be asked: {error}", claim.name())
+                format!("\"{}\" was granted, but waiting for replicas failed: {error}", claim.name())
             }
         };
         // Without a tombstone: the same holder may request again.
         match self.release_claim(claim, Duration::ZERO, false).await {
-            Ok(_) => Err(Error::refused(ErrorKind::Unavailable, format!("{text}; it is given back"))),
+            Ok(_) => Err(Error::refused(ErrorKind::Unavailable, format!("{text}; it was released"))),
             Err(error) => {
-                let text = format!("{text}; giving it back failed");
+                let text = format!("{text}; releasing it failed");
                 Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error))
             }
         }

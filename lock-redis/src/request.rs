@@ -76,7 +76,7 @@ impl RedisStore {
                 Ok(Attempt::Held(Contention::new(by, retry_after).with_version(version)))
             }
             RequestReply::Withdrawn => {
-                let text = format!("\"{}\": this claim was withdrawn before the server came to it", claim.name());
+                let text = format!("\"{}\": the request was withdrawn before the server processed it", claim.name());
                 Err(Error::refused(ErrorKind::Closed, text))
             }
         }
@@ -134,7 +134,8 @@ impl RedisStore {
                 store = "redis",
                 %name,
                 token = number,
-                "the fencing counter was too low, and was raised above the highest token known here: the server has lost data, and other tokens may be given twice"
+                "the fencing counter was too low and was raised above the highest token seen by this process: the \
+                 server has lost data, and other tokens may be issued twice"
             );
         }
     }
@@ -148,7 +149,8 @@ impl RedisStore {
                 %name,
                 token,
                 counter,
-                "the lock has a token that its counter cannot have given: another program or a hand wrote it, or the counter was lost; no counter is raised by it"
+                "the lock's token is above its counter: another client wrote it, or the counter was lost; the \
+                 counter is not raised"
             );
         }
     }

@@ -70,7 +70,9 @@ impl Router {
     pub(crate) async fn run(&self, slot: u16, call: ScriptCall) -> Result<(Value, Arc<Connection>)> {
         match self.dispatch(slot, call, false).await? {
             Routed::Done(answer, connection) => Ok((answer, connection)),
-            Routed::SlotSplit => Err(Error::refused(ErrorKind::Unavailable, "the keys of a lock are in two places")),
+            Routed::SlotSplit => {
+                Err(Error::refused(ErrorKind::Unavailable, "the keys of a lock are split between two cluster nodes"))
+            }
         }
     }
 

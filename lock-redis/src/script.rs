@@ -93,22 +93,22 @@ impl Script {
     /// The action of the script, for error texts.
     pub(crate) fn action(self) -> &'static str {
         match self {
-            Script::Request | Script::RequestAll => "asking for a lock",
-            Script::Share => "asking for a share",
+            Script::Request | Script::RequestAll => "acquiring a lock",
+            Script::Share => "acquiring a shared lock",
             Script::Renew | Script::RenewShares => "renewing",
             Script::Release => "releasing a lock",
-            Script::ReleaseShare => "releasing a share",
-            Script::Batch => "asking for locks and releasing others",
-            Script::Inspect | Script::InspectShares => "looking at locks",
+            Script::ReleaseShare => "releasing a shared lock",
+            Script::Batch => "acquiring and releasing locks",
+            Script::Inspect | Script::InspectShares => "inspecting locks",
             Script::Break => "breaking a lock",
             Script::Raise | Script::RaiseShare => "raising a token",
             Script::Convert => "converting a lease",
-            Script::HandOver => "handing a lock over",
+            Script::HandOver => "handing over a lock",
             Script::Publish => "publishing a value",
             Script::Realm => "reading the realm",
-            Script::MoveCounter => "carrying on a counter",
-            Script::Record => "keeping who belongs to a quorum",
-            Script::MissingRights => "looking at the rights of this user",
+            Script::MoveCounter => "migrating a token counter",
+            Script::Record => "accessing the quorum record",
+            Script::MissingRights => "checking this user's privileges",
         }
     }
 }

@@ -21,11 +21,11 @@ struct Group {
 /// The finding `sentinels`, with the view of every sentinel of the URL.
 pub(crate) async fn sentinels_finding(config: &RedisConfig) -> Finding {
     let Topology::Sentinels { hosts, service } = &config.topology else {
-        return Finding::info(CODE, "none is asked for the master");
+        return Finding::info(CODE, "not using sentinels");
     };
     let connector = match Connector::new(config) {
         Ok(connector) => connector,
-        Err(error) => return Finding::warning(CODE, format!("they cannot be asked: {error}")),
+        Err(error) => return Finding::warning(CODE, format!("cannot query the sentinels: {error}")),
     };
     let groups = join_all(hosts.iter().map(|(host, port)| {
         let sentinel = connector.for_address(host, *port);
@@ -47,15 +47,19 @@ fn finding_of(groups: &[Option<Group>]) -> Finding {
     let answers = groups.iter().flatten().count();
     // One that has just come knows fewer than the others.
     let Some(group) = groups.iter().flatten().max_by_key(|group| group.sentinels) else {
-        return Finding::warning(CODE, "none says how many there are");
+        return Finding::warning(CODE, "no sentinel reported the number of sentinels");
     };
     let needed = (group.sentinels / 2 + 1).max(group.quorum);
-    let text = format!("{} watch the master, and {needed} must agree on a fail-over", group.sentinels);
+    let text = format!("{} monitor the master, and {needed} must agree on a failover", group.sentinels);
     let weakness = match group.sentinels {
-        count if count < needed => "there is none, whatever happens: lower the quorum of `sentinel monitor`",
-        count if count == needed => "there is none once one sentinel is lost: run three or more, with a quorum of 2",
-        _ if answers < groups.len() => "not all of the URL answer: start them, or correct the URL",
-        count if count.is_multiple_of(2) => "one less survives as many losses, and one more a further one",
+        count if count < needed => "failover is impossible: lower the quorum of `sentinel monitor`",
+        count if count == needed => {
+            "failover is impossible once one sentinel is lost: run three or more, with a quorum of 2"
+        }
+        _ if answers < groups.len() => "some sentinels in the URL are unreachable: start them, or correct the URL",
+        count if count.is_multiple_of(2) => {
+            "use an odd number, since an even one tolerates no more failures than one sentinel fewer"
+        }
         _ => return Finding::info(CODE, text),
     };
     Finding::warning(CODE, format!("{text}; {weakness}"))

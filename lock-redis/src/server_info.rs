@@ -108,7 +108,7 @@ impl ServerInfo {
         match self.mode.as_deref() {
             Some("cluster") if !connector.is_cluster() => Some(connector.endpoint().cluster_hint(&self.name)),
             Some("sentinel") => {
-                Some(format!("{} is a sentinel: give it as redis-sentinel://HOST,HOST,HOST/SERVICE", self.name))
+                Some(format!("{} is a sentinel; use redis-sentinel://HOST,HOST,HOST/SERVICE", self.name))
             }
             _ => None,
         }

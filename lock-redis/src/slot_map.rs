@@ -42,7 +42,7 @@ impl SlotMap {
     ///
     /// As for a call; invalid configuration if the server is no cluster node.
     pub(crate) async fn query(node: &Arc<Node>) -> Result<SlotMap> {
-        const ACTION: &str = "asking who has which slot";
+        const ACTION: &str = "reading the slot map";
         let mut queries = redis::pipe();
         queries.cmd("CLUSTER").arg("SLOTS").cmd("CLUSTER").arg("INFO");
         let answers = node.commands(ACTION, &queries).await.map_err(|failure| node.error(ACTION, failure))?;
@@ -50,7 +50,7 @@ impl SlotMap {
         let slots = answers.next().unwrap_or(Value::Nil).extract_error();
         let slots = slots.map_err(|failure| match error::is_cluster_disabled(&failure) {
             true => {
-                let text = format!("{} is no member of a cluster: give it as redis://", node.name());
+                let text = format!("{} is not a cluster node; use redis://", node.name());
                 Error::invalid_config(text)
             }
             false => node.error(ACTION, CallError::Redis(failure)),

@@ -5,6 +5,7 @@ use redis::{ClientTlsConfig, TlsCertificates};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 
 use crate::config::RedisConfig;
 
@@ -24,10 +25,13 @@ pub(crate) fn load_certificates(config: &RedisConfig) -> Result<Option<TlsCertif
     let files = tls.read()?;
     let root_cert = files.ca.as_ref().map(|ca| checked(ca, check_authorities)).transpose()?;
     let client_tls = match &files.identity {
-        Some((certificate, key)) => Some(ClientTlsConfig {
-            client_cert: checked(certificate, check_chain)?,
-            client_key: checked(key, check_key)?,
-        }),
+        Some((certificate, key)) => {
+            let (client_cert, client_key) = (checked(certificate, check_chain)?, checked(key, check_key)?);
+            if is_mismatch(&client_cert, &client_key) {
+                return Err(key.mismatch(certificate));
+            }
+            Some(ClientTlsConfig { client_cert, client_key })
+        }
         None => None,
     };
     Ok(Some(TlsCertificates { client_tls, root_cert }))
@@ -37,12 +41,12 @@ pub(crate) fn load_certificates(config: &RedisConfig) -> Result<Option<TlsCertif
 fn checked(file: &PemFile, check: fn(&[u8]) -> Result<(), &'static str>) -> Result<Vec<u8>> {
     match check(file.bytes()) {
         Ok(()) => Ok(file.bytes().to_vec()),
-        Err(missing) => Err(file.refuse(format_args!("it holds no {missing}"))),
+        Err(missing) => Err(file.refuse(format_args!("the file contains no {missing}"))),
     }
 }
 
 fn check_authorities(bytes: &[u8]) -> Result<(), &'static str> {
-    const EXPECTED: &str = "certificates of authorities in PEM";
+    const EXPECTED: &str = "PEM CA certificates";
     let mut authorities = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bytes) {
         authorities.add(certificate.map_err(|_| EXPECTED)?).map_err(|_| EXPECTED)?;
@@ -51,11 +55,20 @@ fn check_authorities(bytes: &[u8]) -> Result<(), &'static str> {
 }
 
 fn check_chain(bytes: &[u8]) -> Result<(), &'static str> {
-    const EXPECTED: &str = "certificate in PEM";
+    const EXPECTED: &str = "PEM certificate";
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
     chain.ok().filter(|chain| !chain.is_empty()).map(drop).ok_or(EXPECTED)
 }
 
+/// True if the key belongs to another certificate, which the client would report without naming a file.
+fn is_mismatch(chain: &[u8], key: &[u8]) -> bool {
+    let chain = CertificateDer::pem_slice_iter(chain).flatten().collect();
+    PrivateKeyDer::from_pem_slice(key).is_ok_and(|key| {
+        let paired = CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider());
+        matches!(paired, Err(rustls::Error::InconsistentKeys(_)))
+    })
+}
+
 fn check_key(bytes: &[u8]) -> Result<(), &'static str> {
-    PrivateKeyDer::from_pem_slice(bytes).map(drop).map_err(|_| "private key in PEM")
+    PrivateKeyDer::from_pem_slice(bytes).map(drop).map_err(|_| "PEM private key")
 }

@@ -40,9 +40,9 @@ impl Topology {
             "" => Ok(0),
             _ => text
                 .parse()
-                .map_err(|_| Error::invalid_config(format!("{url} is not accepted: a database is a number"))),
+                .map_err(|_| Error::invalid_config(format!("{url} is invalid: the database must be a number"))),
         };
-        let refuse = |form: &str| Err(Error::invalid_config(format!("{url} is not accepted: it takes {form}")));
+        let refuse = |form: &str| Err(Error::invalid_config(format!("{url} is invalid: expected {form}")));
         match url.scheme() {
             "redis" | "rediss" => match &url.endpoints(DEFAULT_PORT)[..] {
                 [(host, port)] => Ok((Topology::Server(host.clone(), *port), database(path)?)),
@@ -52,7 +52,7 @@ impl Topology {
                 ([], path) if path.starts_with('/') => {
                     Ok((Topology::Socket(path.into()), database(url.value("database").unwrap_or_default())?))
                 }
-                _ => refuse("the path of a socket, as in redis+unix:///run/redis.sock"),
+                _ => refuse("a socket path, as in redis+unix:///run/redis.sock"),
             },
             "redis-sentinel" => {
                 let hosts = url.endpoints(DEFAULT_SENTINEL_PORT);

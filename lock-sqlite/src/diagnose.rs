@@ -41,9 +41,9 @@ impl SqliteStore {
             findings => findings?,
         };
         findings.push(match self.submit(BeginWrite).await {
-            Ok(()) => Finding::info("writable", "a write transaction was begun"),
+            Ok(()) => Finding::info("writable", "a write transaction can be started"),
             Err(error) => {
-                let text = format!("{error}: a process that is stopped inside its transaction blocks all locks");
+                let text = format!("{error}: a process paused inside a transaction blocks all locks");
                 Finding::error("writable", text)
             }
         });
@@ -73,7 +73,7 @@ impl Op for Diagnose {
             journal_finding(&facts),
             synchronous_finding(&facts),
             users_finding(path),
-            Finding::info("locks", format!("{} are held, and the table has {} rows", facts.held, facts.rows)),
+            Finding::info("locks", format!("{} held, {} rows in the table", facts.held, facts.rows)),
             Finding::info("realm", facts.realm.to_string()),
         ])
     }
@@ -97,7 +97,7 @@ impl Op for BeginWrite {
 fn file_finding(path: &Path) -> Finding {
     match std::fs::metadata(path) {
         Ok(file) => Finding::info("file", format!("{} bytes", file.len())),
-        Err(error) => Finding::error("file", format!("it cannot be looked at: {error}")),
+        Err(error) => Finding::error("file", format!("cannot inspect the file: {error}")),
     }
 }
 
@@ -106,7 +106,7 @@ fn log_finding(path: &Path) -> Finding {
     let size = log_path(path).and_then(std::fs::metadata).map_or(0, |log| log.len());
     match size > MAX_LOG_BYTES {
         true => {
-            let text = format!("{size} bytes: something keeps it from being merged, such as a reader that never ends");
+            let text = format!("{size} bytes: checkpoints are blocked, for example by a long-running reader");
             Finding::warning("log", text)
         }
         false => Finding::info("log", format!("{size} bytes")),
@@ -116,32 +116,35 @@ fn log_finding(path: &Path) -> Finding {
 fn filesystem_finding(path: &Path) -> Finding {
     const CODE: &str = "filesystem";
     match Filesystem::of(path) {
-        Ok(Filesystem::Disk) => Finding::info(CODE, "a disk of this machine"),
+        Ok(Filesystem::Disk) => Finding::info(CODE, "local disk"),
         Ok(Filesystem::Memory) => {
-            let text = "it is memory, or may be: a power loss loses locks and tokens; put the file on a disk";
+            let text = "may be memory-backed, so a power loss loses locks and tokens; put the file on a disk";
             Finding::warning(CODE, text)
         }
         Ok(Filesystem::Shared(name)) => {
-            let text = format!("it is {name}, which other machines may write to: leases cannot be judged there");
+            let text = format!(
+                "{name} may be shared with other machines, whose clocks disagree on lease expiry; use a local file \
+                 system"
+            );
             Finding::error(CODE, text)
         }
-        Err(error) => Finding::warning(CODE, format!("not known: {error}")),
+        Err(error) => Finding::warning(CODE, format!("unknown: {error}")),
     }
 }
 
 fn space_finding(path: &Path) -> Finding {
     match rustix::fs::statvfs(path) {
         Ok(found) => space_finding_of(found.f_bavail.saturating_mul(found.f_frsize)),
-        Err(error) => Finding::warning("space", format!("not known: {error}")),
+        Err(error) => Finding::warning("space", format!("unknown: {error}")),
     }
 }
 
 fn space_finding_of(free: u64) -> Finding {
-    let text = format!("{free} bytes are free");
+    let text = format!("{free} bytes free");
     match free {
         free if free < MIN_USABLE_BYTES => Finding::error("space", format!("{text}: writes fail")),
         free if free < MIN_FREE_BYTES => {
-            Finding::warning("space", format!("{text}: when none is left, no lock can be acquired or renewed"))
+            Finding::warning("space", format!("{text}: when the disk is full, locks cannot be acquired or renewed"))
         }
         _ => Finding::info("space", text),
     }
@@ -166,12 +169,12 @@ fn users_finding(path: &Path) -> Finding {
     let users = std::fs::metadata(path).and_then(|file| users_of(Inode::from(&file)));
     match users {
         Ok(Users { stores, has_others: true }) => {
-            Finding::info("users", format!("{stores} stores of this process, and at least one other process"))
+            Finding::info("users", format!("{stores} open in this process, and at least one other process"))
         }
         Ok(Users { stores, has_others: false }) => {
-            Finding::info("users", format!("{stores} stores of this process, and no other process"))
+            Finding::info("users", format!("{stores} open in this process, and no other process"))
         }
-        Err(error) => Finding::warning("users", format!("not known: {error}")),
+        Err(error) => Finding::warning("users", format!("unknown: {error}")),
     }
 }
 

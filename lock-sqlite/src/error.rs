@@ -70,23 +70,23 @@ pub(crate) fn is_busy(error: &rusqlite::Error) -> bool {
 pub(crate) fn classify(path: &Path, error: rusqlite::Error) -> Error {
     let (kind, what) = match error.sqlite_error_code() {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
-            (ErrorKind::Unavailable, "another process kept it busy for the whole busy_timeout")
+            (ErrorKind::Unavailable, "another process kept the database locked for the whole busy_timeout")
         }
         Some(ErrorCode::DiskFull) => (ErrorKind::Unavailable, "the disk is full"),
         Some(ErrorCode::SystemIoFailure) => (ErrorKind::Unavailable, "the disk failed or is full"),
-        Some(ErrorCode::OutOfMemory) => (ErrorKind::Unavailable, "there is no memory"),
-        Some(ErrorCode::CannotOpen) => (ErrorKind::Unavailable, "it, or a file beside it, cannot be opened"),
-        Some(ErrorCode::ReadOnly) => (ErrorKind::Denied, "it cannot be written to"),
+        Some(ErrorCode::OutOfMemory) => (ErrorKind::Unavailable, "out of memory"),
+        Some(ErrorCode::CannotOpen) => (ErrorKind::Unavailable, "cannot open the database or its -wal or -shm file"),
+        Some(ErrorCode::ReadOnly) => (ErrorKind::Denied, "the database is read-only"),
         Some(ErrorCode::PermissionDenied | ErrorCode::AuthorizationForStatementDenied) => {
-            (ErrorKind::Denied, "this user may not use it")
+            (ErrorKind::Denied, "permission denied")
         }
-        Some(ErrorCode::NotADatabase) => (ErrorKind::Protocol, "it is no SQLite database"),
-        Some(ErrorCode::DatabaseCorrupt) => (ErrorKind::Protocol, "it is damaged"),
+        Some(ErrorCode::NotADatabase) => (ErrorKind::Protocol, "not an SQLite database"),
+        Some(ErrorCode::DatabaseCorrupt) => (ErrorKind::Protocol, "the database is damaged"),
         // Every statement was valid when the file was opened.
         Some(ErrorCode::Unknown) => {
-            (ErrorKind::Protocol, "its layout was changed, as by a newer program; restart this one")
+            (ErrorKind::Protocol, "the schema changed, possibly by a newer version; restart this program")
         }
-        _ => (ErrorKind::Protocol, "SQLite answered what it should not"),
+        _ => (ErrorKind::Protocol, "unexpected SQLite error"),
     };
     Error::refused(kind, format!("{}: {what}; nothing was changed", path.display())).with_source(error)
 }
@@ -110,16 +110,17 @@ pub(crate) fn classify_commit(path: &Path, error: rusqlite::Error) -> Error {
 pub(crate) fn classify_open(path: &Path, error: rusqlite::Error) -> Error {
     let what = match error.sqlite_error_code() {
         Some(ErrorCode::NotADatabase) => {
-            "is no SQLite database; give the path of a lock file, or of a file that does not exist yet"
+            "is not an SQLite database; give the path of a lock file, or of a file that does not exist yet"
         }
         Some(ErrorCode::DatabaseCorrupt) => {
-            "is damaged; restore it from a backup and begin a new realm, or remove it and its -wal and -shm files while nobody uses it"
+            "is damaged; restore it from a backup and start a new realm, or delete it and its -wal and -shm files \
+             while it is not in use"
         }
         _ => {
             let denied = std::fs::File::options().read(true).write(true).open(path).err();
             let denied = denied.filter(|denied| denied.kind() == io::ErrorKind::PermissionDenied);
             return denied
-                .map_or_else(|| classify(path, error), |denied| classify_path(path, &denied, "it cannot be opened"));
+                .map_or_else(|| classify(path, error), |denied| classify_path(path, &denied, "cannot open the file"));
         }
     };
     Error::invalid_config(format!("{} {what}", path.display())).with_source(error)
@@ -137,7 +138,9 @@ pub(crate) fn classify_path(path: &Path, error: &io::Error, what: &str) -> Error
 
 fn other_log(path: &Path) -> Error {
     let text = format!(
-        "{} is in use with another -wal or -shm file than those beside it: it has another path there, or one of the three was moved or removed; nothing was changed; end those who use it, and let all come by one path",
+        "{} is in use with a different -wal or -shm file: another process opened it by a different path, or one of \
+         the three files was moved or removed; nothing was changed; stop those processes and use the same path \
+         everywhere",
         path.display()
     );
     Error::invalid_config(text)
@@ -145,7 +148,7 @@ fn other_log(path: &Path) -> Error {
 
 /// The error for corrupt contents: no program of ours wrote them.
 pub(crate) fn corrupt(what: &str) -> Error {
-    Error::refused(ErrorKind::Protocol, format!("the lock file holds what it should not: {what}; nothing was changed"))
+    Error::refused(ErrorKind::Protocol, format!("the lock file contains invalid data: {what}; nothing was changed"))
 }
 
 /// The error for a file that cannot be a lock file.
@@ -155,6 +158,6 @@ pub(crate) fn invalid_file(path: &Path, what: impl std::fmt::Display) -> Error {
 
 /// The error of a call after the worker thread has ended.
 pub(crate) fn worker_ended(path: &Path, effect: Effect) -> Error {
-    let text = format!("{}: the thread that works on it has ended; connect again", path.display());
+    let text = format!("{}: the worker thread exited; reconnect", path.display());
     Error::new(ErrorKind::Unavailable, effect, text)
 }

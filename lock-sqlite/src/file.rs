@@ -38,17 +38,16 @@ impl LockFile {
     /// Invalid configuration, denied or unavailable, with the path.
     pub(crate) fn find(config: &SqliteConfig) -> Result<LockFile> {
         let path = std::path::absolute(&config.path)
-            .map_err(|e| error::classify_path(&config.path, &e, "it has no absolute path"))?;
+            .map_err(|e| error::classify_path(&config.path, &e, "cannot resolve the absolute path"))?;
         if !config.existing {
-            let what = "the lock file cannot be made; its folder must exist and be writable";
+            let what = "cannot create the lock file; its directory must exist and be writable";
             create_if_missing(&path).map_err(|failed| error::classify_path(&path, &failed, what))?;
         }
         let looking = |failed: io::Error| match failed.kind() {
-            io::ErrorKind::NotFound if config.existing => invalid_file(
-                &path,
-                "is not there, and a lock file cannot be made by looking: whoever acquires a lock makes one",
-            ),
-            _ => error::classify_path(&path, &failed, "the lock file cannot be looked at"),
+            io::ErrorKind::NotFound if config.existing => {
+                invalid_file(&path, "does not exist; check the path, or acquire a lock (`leasehold run`) to create it")
+            }
+            _ => error::classify_path(&path, &failed, "cannot access the lock file"),
         };
         let real = path.canonicalize().map_err(looking)?;
         let file = std::fs::metadata(&real).map_err(looking)?;
@@ -58,10 +57,11 @@ impl LockFile {
         }
         check_single_path(&real, &file)?;
         let filesystem = Filesystem::of(&real)
-            .map_err(|failed| error::classify_path(&path, &failed, "its file system cannot be looked at"))?;
+            .map_err(|failed| error::classify_path(&path, &failed, "cannot inspect the file system"))?;
         if let Filesystem::Shared(name) = filesystem {
             let what = format!(
-                "is on {name}, which other machines may write to; the store sqlite: needs a local file system, since its leases are judged by one machine's clock"
+                "is on {name}, which other machines may write to; the sqlite: store needs a local file system \
+                 because lease expiry uses one machine's clock"
             );
             return Err(invalid_file(&path, what));
         }
@@ -98,8 +98,7 @@ impl LockFile {
         };
         let (connection, read_only) = connect().map_err(|e| error::classify_open(&self.path, e))?;
         if read_only {
-            let text =
-                format!("{} cannot be written to by this user; a lock file must be writable", self.path.display());
+            let text = format!("{} is not writable by this user; a lock file must be writable", self.path.display());
             return Err(Error::refused(ErrorKind::Denied, text));
         }
         Ok(connection)
@@ -129,11 +128,11 @@ fn check_inode(path: &Path, inode: Inode, found: io::Result<Metadata>) -> Result
     if is_gone {
         return Err(OpenError::Gone(gone(path)));
     }
-    found.map(drop).map_err(|failed| OpenError::Refused(error::classify_path(path, &failed, "it cannot be looked at")))
+    found.map(drop).map_err(|failed| OpenError::Refused(error::classify_path(path, &failed, "cannot access the file")))
 }
 
 fn gone(path: &Path) -> Error {
-    invalid_file(path, "was removed or replaced while the lock file was in use; nothing was changed; connect again")
+    invalid_file(path, "was removed or replaced while the lock file was in use; nothing was changed; reconnect")
 }
 
 fn place(file: &Metadata) -> String {

@@ -26,7 +26,8 @@ impl From<&Metadata> for Inode {
 pub(crate) fn check_single_path(real: &Path, file: &Metadata) -> Result<()> {
     if file.nlink() > 1 {
         let what = format!(
-            "has {} names (hard links), and who uses another one would not see its leases; leave it one name, or use symbolic links",
+            "has {} hard links, and a process using another link would not see its leases; remove the extra links, \
+             or use symbolic links",
             file.nlink()
         );
         return Err(invalid_file(real, what));
@@ -35,8 +36,9 @@ pub(crate) fn check_single_path(real: &Path, file: &Metadata) -> Result<()> {
         Ok(false) => Ok(()),
         Ok(true) => Err(invalid_file(
             real,
-            "is mounted here as a single file, and who uses it in its own folder would not see its leases; mount the folder",
+            "is mounted as a single file, so a process using its original directory would not see its leases; mount \
+             the directory instead",
         )),
-        Err(failed) => Err(error::classify_path(real, &failed, "its mount cannot be looked at")),
+        Err(failed) => Err(error::classify_path(real, &failed, "cannot inspect the mount")),
     }
 }

@@ -29,11 +29,12 @@ impl Machine {
         let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
         if has_boottime_offset(&offsets) {
             return Err(Error::invalid_config(
-                "the store sqlite: is refused in a time namespace with a boottime offset: leases are judged by the machine's own boot-time clock",
+                "the sqlite: store cannot run in a time namespace with a boottime offset: lease expiry uses the \
+                 machine's boot-time clock",
             ));
         }
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map_err(|error| {
-            let text = "the store sqlite: needs /proc/sys/kernel/random/boot_id, by which it knows leases from before a reboot";
+            let text = "the sqlite: store needs /proc/sys/kernel/random/boot_id to detect leases from before a reboot";
             Error::invalid_config(text).with_source(error)
         })?;
         let id = ["/etc/machine-id", "/var/lib/dbus/machine-id"].iter().find_map(|path| {
@@ -47,7 +48,7 @@ impl Machine {
     #[cfg(not(target_os = "linux"))]
     pub(crate) fn current(_place: &str) -> Result<Machine> {
         Err(Error::invalid_config(
-            "the store sqlite: runs on Linux only: elsewhere there is no boot-time clock and boot id to judge leases by",
+            "the sqlite: store runs on Linux only: lease expiry needs its boot-time clock and boot ID",
         ))
     }
 

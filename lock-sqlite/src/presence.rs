@@ -54,7 +54,7 @@ impl Presence {
             file_use.stores += 1;
             return Ok(Presence { inode: file.inode, announced: false });
         }
-        let failed = |e: io::Error| error::classify_path(file.path(), &e, "the lock file cannot be opened");
+        let failed = |e: io::Error| error::classify_path(file.path(), &e, "cannot open the lock file");
         let open = File::open(file.real()).map_err(failed)?;
         let found = Inode::from(&open.metadata().map_err(failed)?);
         if found != file.inode {
@@ -197,5 +197,5 @@ fn range(kind: i32, start: i64, length: i64) -> libc::flock {
 }
 
 fn unknown_users(file: &LockFile, failed: &io::Error) -> lock_core::Error {
-    error::classify_path(file.path(), failed, "its file system does not tell who else uses the lock file")
+    error::classify_path(file.path(), failed, "the file system cannot report whether other processes use the lock file")
 }

@@ -164,7 +164,7 @@ impl LockStore for SqliteStore {
 impl TokenRaiser for SqliteStore {
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
         let number = i64::try_from(number).ok().filter(|number| *number < i64::MAX).ok_or_else(|| {
-            let text = format!("{}: no token can follow {number} in a lease file", self.path.display());
+            let text = format!("{}: token {number} is too large for a lock file", self.path.display());
             Error::refused(ErrorKind::Protocol, text)
         })?;
         self.submit(RaiseToken { key: Key::of(claim), holder: claim.holder(), number }).await

@@ -116,7 +116,7 @@ impl<'c> Tables<'c> {
         });
         let (realm, is_this_boot) = meta?;
         if !is_this_boot {
-            let text = "the lock file was taken over by another machine; nothing was changed; connect again";
+            let text = "the lock file was taken over by another machine; nothing was changed; reconnect";
             return Err(Error::invalid_config(text).into());
         }
         if let Some(realm) = realm {
@@ -143,7 +143,7 @@ impl<'c> Tables<'c> {
             return;
         }
         if let Err(error) = self.statements.rollback.execute([]) {
-            tracing::warn!(%error, "rolling back failed; the next transaction will begin with it");
+            tracing::warn!(%error, "rollback failed; it will be retried before the next transaction");
         }
     }
 
@@ -202,7 +202,7 @@ impl<'c> Tables<'c> {
         let mut found = Vec::new();
         while let Some(row) = rows.next()? {
             let name: String = row.get(0)?;
-            let name = LockName::new(name).map_err(|_| corrupt("a name that is none"))?;
+            let name = LockName::new(name).map_err(|_| corrupt("an invalid lock name"))?;
             found.push((Key { space, name }, Row::read(row, 1, space, self.now)??));
         }
         drop(rows);
@@ -263,7 +263,7 @@ impl<'c> Tables<'c> {
     fn count_row(&mut self) -> Result<i64, OpError> {
         let read = |row: &rusqlite::Row<'_>| Ok((row.get(0)?, row.get::<_, i64>(1)?, row.get(2)?));
         let counted = self.statements.count_row.query_row([], read).optional()?;
-        let (floor, rows, swept) = counted.ok_or_else(|| corrupt("a floor that no token can follow"))?;
+        let (floor, rows, swept) = counted.ok_or_else(|| corrupt("an invalid or exhausted token floor"))?;
         if rows > MAX_UNSWEPT_ROWS {
             self.sweep_from = Some(swept);
         }

@@ -56,10 +56,10 @@ pub(crate) fn log_path(path: &Path) -> io::Result<PathBuf> {
 fn read_inode(path: &Path) -> Result<Option<Inode>> {
     let found = match std::fs::symlink_metadata(path) {
         Err(failed) if failed.kind() == io::ErrorKind::NotFound => return Ok(None),
-        found => found.map_err(|failed| error::classify_path(path, &failed, "it cannot be looked at"))?,
+        found => found.map_err(|failed| error::classify_path(path, &failed, "cannot access the file"))?,
     };
     if !found.is_file() {
-        return Err(error::invalid_file(path, "is not a file, as SQLite's own beside a lock file has to be"));
+        return Err(error::invalid_file(path, "is not a regular file, which SQLite's -wal and -shm files must be"));
     }
     // It may be removed at any moment, when its last user closes it.
     match check_single_path(path, &found) {

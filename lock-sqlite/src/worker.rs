@@ -316,7 +316,7 @@ impl<'c> Worker<'c> {
         };
         self.busy = Some((since, pause));
         let text = format!(
-            "{}: another process kept it busy for {:?}; nothing was changed",
+            "{}: another process kept the database locked for {:?}; nothing was changed",
             self.open.path().display(),
             self.context.config.busy_timeout
         );

@@ -29,8 +29,8 @@ async fn a_file_as_it_should_be_has_a_finding_for_each_fact() {
     assert_eq!(codes(&findings), SqliteStore::FINDING_CODES);
     assert!(findings.iter().all(|finding| finding.severity < Severity::Error), "{findings:?}");
     let text = |code| findings.iter().find(|finding| finding.code == code).unwrap().text.clone();
-    assert_eq!(text("users"), "1 stores of this process, and no other process");
-    assert_eq!(text("locks"), "0 are held, and the table has 0 rows");
+    assert_eq!(text("users"), "1 open in this process, and no other process");
+    assert_eq!(text("locks"), "0 held, 0 rows in the table");
     assert_eq!(text("realm"), store.realm().to_string());
 }
 

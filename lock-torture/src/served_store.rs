@@ -165,7 +165,9 @@ mod tests {
         for (text, shown) in [("etcd", "etcd"), ("etcd:3", "etcd:3"), ("redlock", "redlock:5"), ("zk:1", "zk")] {
             assert_eq!(text.parse::<ServedStore>().expect(text).to_string(), shown);
         }
-        for (text, says) in [("etc", "etcd, mysql"), ("etcd:2", "1 or 3 or 5"), ("redis:x", "1 servers"), ("", "zk")] {
+        for (text, says) in
+            [("etc", "etcd, mysql"), ("etcd:2", "1 or 3 or 5"), ("redis:x", "redis supports 1"), ("", "zk")]
+        {
             let refusal = text.parse::<ServedStore>().expect_err(text).to_string();
             assert!(refusal.contains(says), "{refusal}");
         }

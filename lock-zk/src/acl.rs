@@ -16,16 +16,16 @@ pub(crate) async fn node_acls(client: &Client, has_login: bool, layout: &Layout)
         Err(failure) => return Err(classify("connecting", failure, false).into()),
     };
     if has_login && !is_authenticated {
-        return Err(Error::refused(ErrorKind::Denied, "ZooKeeper does not know this user"));
+        return Err(Error::refused(ErrorKind::Denied, "ZooKeeper did not authenticate this user"));
     }
     let path = layout.base();
     if !is_authenticated {
-        tracing::warn!(path, "nobody has logged in to ZooKeeper: whoever reaches it may delete these locks");
+        tracing::warn!(path, "not logged in to ZooKeeper: any client can delete these locks");
         return Ok(Acls::anyone_all());
     }
     match client.get_acl(path).await {
         Ok((acl, _)) if acl.iter().any(is_open) => {
-            tracing::warn!(path, "anybody may delete nodes below this path of ZooKeeper, whatever is made below it");
+            tracing::warn!(path, "any client can delete nodes under this ZooKeeper path, regardless of their own ACLs");
         }
         Ok(_) | Err(ZkError::NoNode | ZkError::NoAuth) => {}
         Err(failure) => return Err(classify("connecting", failure, false).into()),

@@ -52,7 +52,7 @@ impl ZkStore {
             Ok(found) => findings.extend(found),
             Err(error) if !answers => return Err(error),
             Err(error) => {
-                let text = format!("no lock can be acquired or renewed: {error}");
+                let text = format!("locks cannot be acquired or renewed: {error}");
                 findings.push(Finding::error("quorum", text));
             }
         }
@@ -68,31 +68,31 @@ impl ZkStore {
     /// The finding `sync` about one server.
     async fn sync_finding(&self, server: &str) -> Finding {
         const CODE: &str = "sync";
-        let unknown = |why: &str| Finding::info(CODE, format!("not known: {why}")).about(server);
+        let unknown = |why: &str| Finding::info(CODE, format!("unknown: {why}")).about(server);
         if self.opener.config().tls.is_some() {
-            return unknown("the four-letter word mntr is sent without TLS only");
+            return unknown("the four-letter command mntr is sent only without TLS");
         }
         for _ in 0..SYNC_QUESTIONS {
             let answer = tokio::time::timeout(self.question_timeout(), ask_plainly(server, "mntr")).await;
             match answer.ok().and_then(Result::ok).as_deref().and_then(count_syncs) {
-                None => return unknown("it does not answer the four-letter word mntr"),
+                None => return unknown("no response to the four-letter command mntr"),
                 Some(0) => tokio::time::sleep(RETRY_INTERVAL).await,
-                Some(_) => return Finding::info(CODE, "it syncs its log").about(server),
+                Some(_) => return Finding::info(CODE, "the log is synced to disk").about(server),
             }
         }
-        let text = "it does not sync its log, so that a power loss can lose locks and tokens: remove forceSync=no";
+        let text = "the log is not synced to disk, so a power loss can lose locks and tokens; remove forceSync=no";
         Finding::error(CODE, text).about(server)
     }
 
     /// The findings about one server; `Err` if it does not answer.
     async fn server_findings(&self, server: &str) -> Result<Vec<Finding>, Finding> {
         if self.opener.config().tls.is_some() {
-            let text = "not asked: the four-letter word srvr is sent without TLS only";
+            let text = "not checked: the four-letter command srvr is sent only without TLS";
             return Ok(["server", "version"].map(|code| Finding::info(code, text).about(server)).into());
         }
-        let unanswered = |why: String| Finding::warning("server", format!("it does not answer: {why}")).about(server);
+        let unanswered = |why: String| Finding::warning("server", format!("unreachable: {why}")).about(server);
         match tokio::time::timeout(self.question_timeout(), ask_plainly(server, "srvr")).await {
-            Err(_) => Err(unanswered(format!("nothing came within {:?}", self.question_timeout()))),
+            Err(_) => Err(unanswered(format!("timed out after {:?}", self.question_timeout()))),
             Ok(Err(error)) => Err(unanswered(error.to_string())),
             Ok(Ok(text)) => Ok(status_findings(&text).into_iter().map(|finding| finding.about(server)).collect()),
         }
@@ -115,7 +115,10 @@ impl ZkStore {
             Finding::quorum(voters),
             match longest {
                 Ok(ttl) => Finding::longest_ttl(ttl, "maxSessionTimeout"),
-                Err(error) => Finding::error("longest-ttl", format!("no session is opened, and so no lock: {error}")),
+                Err(error) => Finding::error(
+                    "longest-ttl",
+                    format!("cannot open a session, so locks cannot be acquired: {error}"),
+                ),
             },
             access?,
             Finding::guarantees(&Guarantees::of_consensus(self.voters), &Guarantees::of_consensus(voters)),
@@ -130,16 +133,13 @@ impl ZkStore {
             async move {
                 match client.get_acl(&base).await {
                     Err(ZkError::NoNode | ZkError::NoAuth) => Ok(Vec::new()),
-                    acl => {
-                        acl.map(|(acl, _)| acl).map_err(|failure| classify("reading who may do what", failure, false))
-                    }
+                    acl => acl.map(|(acl, _)| acl).map_err(|failure| classify("reading the ACL", failure, false)),
                 }
             }
         });
         Ok(match acl.await?.iter().any(is_open) {
             true => {
-                let text = "anybody who reaches the servers may delete the locks: log in, and close the nodes above \
-                            them to others";
+                let text = "any client can delete the locks; log in, and restrict the ACLs of their parent nodes";
                 Finding::warning("access", text)
             }
             false => Finding::info("access", "only this user may delete the locks"),
@@ -180,10 +180,10 @@ fn realm_finding(known: &Realm, now: Result<Option<Realm>>) -> Finding {
     match now {
         Ok(Some(now)) if now == *known => Finding::info("realm", known.to_string()),
         Ok(now) => {
-            let now = now.map_or_else(|| "of no realm".to_owned(), |now| format!("of realm {now}"));
-            Finding::error("realm", format!("the data is {now}, and this process knows {known}: connect again"))
+            let now = now.map_or_else(|| "no realm".to_owned(), |now| format!("realm {now}"));
+            Finding::error("realm", format!("the store has {now}, but this process expects {known}; reconnect"))
         }
-        Err(error) => Finding::error("realm", format!("it cannot be read: {error}")),
+        Err(error) => Finding::error("realm", format!("cannot read the realm: {error}")),
     }
 }
 
@@ -191,19 +191,19 @@ fn realm_finding(known: &Realm, now: Result<Option<Realm>>) -> Finding {
 fn status_findings(answer: &str) -> [Finding; 2] {
     let field = |key: &str| answer.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
     let Some(version) = field("Zookeeper version:") else {
-        let said = answer.lines().next().unwrap_or("an empty answer");
-        let unknown = Finding::info("version", "not known, since it does not answer the four-letter word srvr");
+        let said = answer.lines().next().unwrap_or("an empty response");
+        let unknown = Finding::info("version", "unknown: no response to the four-letter command srvr");
         // A server that has lost its quorum.
         let server = match said.contains("not currently serving") {
-            true => Finding::warning("server", format!("it serves nobody: {said}")),
-            false => Finding::info("server", format!("it answers, and does not tell its state: {said}")),
+            true => Finding::warning("server", format!("not serving clients: {said}")),
+            false => Finding::info("server", format!("reachable, but does not report its state: {said}")),
         };
         return [server, unknown];
     };
     let version = version.split([',', '-']).next().unwrap_or(version);
-    let mode = field("Mode:").unwrap_or("in an unknown mode");
+    let mode = field("Mode:").unwrap_or("unknown");
     let connections = field("Connections:").unwrap_or("an unknown number of");
-    let server = format!("it answers, as {mode}, with {connections} connections");
+    let server = format!("reachable, mode {mode}, with {connections} connections");
     [Finding::info("server", server), Finding::info("version", version)]
 }
 

@@ -105,7 +105,7 @@ impl ZkStore {
             let queue = self.without_ended_vacancies(entry.folder(), queue).await.map_err(with_unknown_effect)?;
             return self.settle_entry(claim, state, entry, new, &queue).await;
         }
-        let text = format!("the node of \"{}\" was deleted again and again", claim.name());
+        let text = format!("the node of \"{}\" was deleted repeatedly", claim.name());
         Err(Error::refused(ErrorKind::Unavailable, text).into())
     }
 
@@ -161,7 +161,7 @@ impl ZkStore {
             Ok(new) => new,
             Err(failure) => {
                 let lacks_lock_node = failure == ZkError::NoNode;
-                let failed = classify("asking for a lock", failure, true);
+                let failed = classify("acquiring a lock", failure, true);
                 if !failed.error.may_have_taken_effect() || lacks_lock_node {
                     state.update(session, QueueEntry::not_created);
                 }
@@ -169,7 +169,7 @@ impl ZkStore {
             }
         };
         if new.session != session.id {
-            return Err(Error::unexpected_reply("a node of ZooKeeper was made by another session").into());
+            return Err(Error::unexpected_reply("a ZooKeeper node was created by another session").into());
         }
         state.update(session, |entry| entry.created(new.node.clone()));
         Ok(Some(new))
@@ -225,7 +225,7 @@ impl ZkStore {
     ) -> Result<Attempt, CallError> {
         let session = entry.session();
         let Some(position) = queue.position_of(&new.node.name) else {
-            let text = "a node of ZooKeeper was deleted as soon as it was made";
+            let text = "a ZooKeeper node was deleted immediately after it was created";
             return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text).into());
         };
         if queue.is_single() {
@@ -235,7 +235,7 @@ impl ZkStore {
         if !queue.is_admitted(position) && !claim.queues() {
             // Another claim was faster: nothing of this one may stay.
             let path = entry.folder().node_path(&new.node.name);
-            Box::pin(session.client().call(|client| delete_node(client, path, "asking for a lock"))).await?;
+            Box::pin(session.client().call(|client| delete_node(client, path, "acquiring a lock"))).await?;
             state.update(session, |entry| {
                 entry.deleted();
                 session.last_entries.end(entry.folder().path(), entry.end(), false);

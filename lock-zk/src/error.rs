@@ -58,7 +58,7 @@ pub(crate) fn classify(doing: &str, failure: ZkError, writes: bool) -> CallError
         _ => (ErrorKind::Protocol, unknown, false),
     };
     let text = match failure {
-        ZkError::Unimplemented => format!("{doing} failed: this server cannot; ZooKeeper 3.6 or later is needed"),
+        ZkError::Unimplemented => format!("{doing} failed: not supported by this server; use ZooKeeper 3.6 or later"),
         failure => format!("{doing} failed: {failure}"),
     };
     CallError { error: Error::new(kind, effect, text), session_is_gone }
@@ -66,7 +66,7 @@ pub(crate) fn classify(doing: &str, failure: ZkError, writes: bool) -> CallError
 
 /// The error for a call on a session that has ended here.
 pub(crate) fn session_ended() -> CallError {
-    let error = Error::refused(ErrorKind::Unavailable, "the session of ZooKeeper is over");
+    let error = Error::refused(ErrorKind::Unavailable, "the ZooKeeper session has ended");
     CallError { error, session_is_gone: true }
 }
 

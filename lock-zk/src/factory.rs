@@ -90,7 +90,7 @@ impl SessionFactory {
 
     fn too_short(&self, granted: Duration) -> Error {
         let text = format!(
-            "ZooKeeper grants a session of {granted:?}, and a lease needs {:?}, four of its ticks: raise its \
+            "ZooKeeper granted a session timeout of {granted:?}, but a lease needs {:?} (four ticks); raise \
              maxSessionTimeout",
             self.min_ttl()
         );

@@ -75,7 +75,7 @@ impl Heartbeat {
             make_container(&client, parent, acls).await?;
             created = client.create(&self.node, b"", &mode).await;
         }
-        let (stat, _) = created.map_err(|failure| classify("opening a session of ZooKeeper", failure, false))?;
+        let (stat, _) = created.map_err(|failure| classify("opening a ZooKeeper session", failure, false))?;
         *self.last.lock().await = Some(AnsweredWrite { sent, answered: clock.now() });
         Ok(stat.czxid)
     }

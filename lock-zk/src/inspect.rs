@@ -68,7 +68,7 @@ impl ZkStore {
                 return Ok(holders);
             }
         }
-        let text = "who holds the lock changes faster than it can be read";
+        let text = "the lock's holder changed too quickly to be read; try again";
         Err(Error::refused(ErrorKind::Unavailable, text))
     }
 

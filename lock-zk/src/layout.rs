@@ -31,17 +31,17 @@ impl Layout {
         if base.is_empty() {
             return Ok(Layout { base: String::new() });
         }
-        let absolute = base.strip_prefix('/').ok_or_else(|| invalid_path(path, "it does not begin with a slash"))?;
+        let absolute = base.strip_prefix('/').ok_or_else(|| invalid_path(path, "it must start with a slash"))?;
         for part in absolute.split('/') {
             if part.is_empty() || part == "." || part == ".." {
-                return Err(invalid_path(path, "one place has one path: no empty part, no . and no .."));
+                return Err(invalid_path(path, "it must not contain empty, . or .. segments"));
             }
             if !part.chars().all(is_accepted) {
-                return Err(invalid_path(path, "ZooKeeper does not take all of its characters"));
+                return Err(invalid_path(path, "it contains characters that ZooKeeper does not allow"));
             }
         }
         if absolute.split('/').next() == Some(RESERVED_NODE) {
-            return Err(invalid_path(path, "/zookeeper is the server's own"));
+            return Err(invalid_path(path, "/zookeeper is reserved by the server"));
         }
         Ok(Layout { base: base.to_owned() })
     }
@@ -102,7 +102,7 @@ fn is_accepted(c: char) -> bool {
 }
 
 fn invalid_path(path: &str, why: &str) -> Error {
-    Error::invalid_config(format!("the path {path:?} is not accepted: {why}"))
+    Error::invalid_config(format!("the path {path:?} is invalid: {why}"))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use crate::error::{CallError, classify};
 /// been empty for a while.
 pub(crate) async fn make_container(client: &Client, path: &str, acls: Acls<'static>) -> Result<(), CallError> {
     let made = client.mkdir(path, &CreateMode::Container.with_acls(acls)).await;
-    made.map_err(|failure| classify("making a node of ZooKeeper", failure, false))
+    made.map_err(|failure| classify("creating a ZooKeeper node", failure, false))
 }
 
 /// Returns `true` if there is such a node.

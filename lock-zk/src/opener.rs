@@ -197,8 +197,8 @@ impl SessionOpener {
             Some((other, differs)) => {
                 let shown = |realm: Option<Realm>| realm.map_or("none".to_owned(), |realm| realm.to_string());
                 let text = format!(
-                    "{first} and {other} are not of one ZooKeeper: the realm is {} there and {} here; name the \
-                     servers of one",
+                    "{first} and {other} belong to different ZooKeeper ensembles (realms {} and {}); list servers \
+                     of one ensemble only",
                     shown(realm),
                     shown(differs)
                 );
@@ -231,7 +231,7 @@ impl Inner {
     ) -> Result<T, CallError> {
         match tokio::time::timeout(limit, work).await {
             Ok(result) => result,
-            Err(_) => Err(self.cannot_open("none of them answers", &[]).into()),
+            Err(_) => Err(self.cannot_open("no server responded", &[]).into()),
         }
     }
 
@@ -245,7 +245,7 @@ impl Inner {
         loop {
             let resolved = self.resolver.resolve_all(self.config.connect_timeout / ADDRESS_TIMEOUT_DIVISOR).await;
             if resolved.failures.len() == self.resolver.all().len() {
-                return Err(self.cannot_open("no host is known", &resolved.failures).into());
+                return Err(self.cannot_open("no host name could be resolved", &resolved.failures).into());
             }
             let (pending, began) = (Session::start(&self.clock), Instant::now());
             let failed = match self.connect(connector.clone(), ttl, &resolved).await {
@@ -257,8 +257,8 @@ impl Inner {
                     ErrorKind::Unavailable => {
                         // The client does not say why a handshake failed.
                         let why = match self.config.tls {
-                            None => "none of them can be reached, or they refuse this client",
-                            Some(_) => "none of them can be reached, or their certificate or ours is not accepted",
+                            None => "the servers are unreachable or refused this client",
+                            Some(_) => "the servers are unreachable, or a server or client certificate was rejected",
                         };
                         self.cannot_open(why, &resolved.failures).into()
                     }
@@ -275,13 +275,13 @@ impl Inner {
             None => connector.connect(&resolved.connect_string).await,
             Some(_) => connector.secure_connect(&resolved.connect_string).await,
         };
-        client.map_err(|failure| classify("opening a session of ZooKeeper", failure, false))
+        client.map_err(|failure| classify("opening a ZooKeeper session", failure, false))
     }
 
     fn cannot_open(&self, why: &str, failures: &[String]) -> Error {
         let servers = self.resolver.all().join(",");
         let failures: String = failures.iter().map(|failure| format!("; {failure}")).collect();
-        let text = format!("no session of ZooKeeper was opened at {servers}: {why}{failures}");
+        let text = format!("cannot open a ZooKeeper session at {servers}: {why}{failures}");
         Error::refused(ErrorKind::Unavailable, text)
     }
 }

@@ -54,7 +54,7 @@ impl ZkStore {
         // The server counts the TTL from the opening of the session; the write on it counts only
         // somewhat later.
         if self.clock.now().since(began) > slack {
-            let text = "the session that would block a lock was opened too slowly; try again";
+            let text = "opening the session that blocks the lock took too long; try again";
             return Err(Error::refused(ErrorKind::Unavailable, text));
         }
         let blocker = Holder::fresh();
@@ -66,7 +66,7 @@ impl ZkStore {
             Err(MultiWriteError::OperationFailed { source: ZkError::NoNode, .. }) => Ok(None),
             Err(failure) => {
                 let failed = classify("breaking a lock", failure.into(), true).error;
-                let text = format!("{failed}; inspect it again");
+                let text = format!("{failed}; inspect the lock again");
                 Err(match failed.may_have_taken_effect() {
                     true => Error::new(failed.kind(), Effect::Unknown, text),
                     false => failed,

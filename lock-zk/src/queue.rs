@@ -149,7 +149,7 @@ pub(crate) async fn read_existing_queue(
         Some(sync) => sync.await,
         None => Ok(()),
     };
-    let to_call_error = |failure| classify("looking at a lock", failure, false);
+    let to_call_error = |failure| classify("inspecting a lock", failure, false);
     synced.map_err(to_call_error)?;
     let (listed, vacancies) = join(list, OptionFuture::from(vacancies)).await;
     let mut nodes = match listed {

@@ -56,7 +56,7 @@ impl RealmNode {
                 return Ok(());
             }
         }
-        Err(Error::refused(ErrorKind::Unavailable, "the realm in ZooKeeper was deleted again and again"))
+        Err(Error::refused(ErrorKind::Unavailable, "the realm node in ZooKeeper was deleted repeatedly"))
     }
 
     /// Makes the node; `None` if somebody else makes it at the same time, or its empty parent was
@@ -82,7 +82,7 @@ impl RealmNode {
         match read.await {
             Ok((text, _)) => {
                 let text = String::from_utf8(text)
-                    .map_err(|_| Error::unexpected_reply("the realm in ZooKeeper is no text"))?;
+                    .map_err(|_| Error::unexpected_reply("the realm node in ZooKeeper is not valid UTF-8"))?;
                 Ok(Some(Realm::new(text)))
             }
             Err(ZkError::NoNode) => Ok(None),
@@ -108,13 +108,13 @@ impl RealmNode {
         let ours = known.current.as_ref().map(Realm::as_str).unwrap_or_default();
         let text = match found {
             None => format!(
-                "this ZooKeeper is another one, or was emptied: it has no realm at {}, and these locks are of \
-                 the realm {ours}; open them anew",
+                "this ZooKeeper was replaced or emptied: it has no realm at {}, but this handle expects {ours}; \
+                 reconnect",
                 self.path
             ),
             Some(other) => format!(
-                "this ZooKeeper is another one, or an operator has begun a new realm: its realm is {other}, and \
-                 these locks are of the realm {ours}; open them anew"
+                "this ZooKeeper was replaced, or a new realm was started: its realm is {other}, but this handle \
+                 expects {ours}; reconnect"
             ),
         };
         Err(Error::invalid_config(text).into())
@@ -128,7 +128,7 @@ impl RealmNode {
         let written = client.set_data(&self.path, fresh.as_str().as_bytes(), None).await;
         let mut known = locked(&self.known);
         known.pending = None;
-        written.map_err(|failure| classify("beginning a realm", failure, true))?;
+        written.map_err(|failure| classify("starting a realm", failure, true))?;
         known.current = Some(fresh.clone());
         Ok(fresh)
     }
@@ -136,7 +136,7 @@ impl RealmNode {
 
 /// The error for an ensemble whose data are older than those that this process has seen.
 pub(crate) fn stale_data() -> Error {
-    let text = "the data of this ZooKeeper are older than what these locks have seen there, as after a restore from a \
-                backup: begin a new realm (`leasehold realm --new`), and open the locks anew";
+    let text = "this ZooKeeper has older data than this handle has already seen, as after a restore from backup; start a \
+         new realm (`leasehold realm --new`) and reconnect";
     Error::invalid_config(text)
 }

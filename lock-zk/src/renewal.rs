@@ -97,7 +97,7 @@ impl SessionBackend for SessionFactory {
         let client = session.client();
         let deletions = nodes.iter().filter(is_orphan).map(|node| {
             let node = node.clone();
-            client.call(|client| delete_node(client, node, "deleting what nobody claims"))
+            client.call(|client| delete_node(client, node, "deleting an orphaned node"))
         });
         for deleted in join_all(deletions).await {
             deleted?;
@@ -140,7 +140,7 @@ async fn confirm_and_list(
     // than the session has seen: so this sees at least what the last heartbeat saw, without another
     // `sync`.
     let nodes = session.client().client()?.list_ephemerals(base).await;
-    let nodes = nodes.map_err(|failure| classify("reading what a session has", failure, false))?;
+    let nodes = nodes.map_err(|failure| classify("listing a session's nodes", failure, false))?;
     Ok(Some((since, Arc::new(nodes.into_iter().collect()))))
 }
 

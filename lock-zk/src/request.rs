@@ -154,7 +154,7 @@ impl ZkStore {
         if let Some(node) = known.filter(|_| entry.is_passed_on()) {
             // An operator may have deleted it.
             let path = entry.folder().node_path(&node.name);
-            let look = session.client().call(|client| node_exists(client, path, "looking at a lock"));
+            let look = session.client().call(|client| node_exists(client, path, "inspecting a lock"));
             return Ok(match Box::pin(look).await? {
                 true => Some(self.grant(claim, state, entry, node)),
                 false => {
@@ -200,7 +200,7 @@ impl ZkStore {
             // It is of an older session of this claim, with which it ends, and must not be taken
             // for a lease.
             Some(found) => {
-                client.call(|client| delete_node(client, found.path, "asking for a lock")).await?;
+                client.call(|client| delete_node(client, found.path, "acquiring a lock")).await?;
                 Ok(None)
             }
             None => Ok(None),

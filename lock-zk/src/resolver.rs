@@ -77,8 +77,8 @@ impl ServerResolver {
         }
         let addresses = match tokio::time::timeout(timeout * 2, self.look_up(host, port)).await {
             Ok(Ok(addresses)) => addresses,
-            Ok(Err(error)) => return unresolved(Some(format!("{host} is not known: {error}"))),
-            Err(_) => return unresolved(Some(format!("{host} is not known: nobody said it in time"))),
+            Ok(Err(error)) => return unresolved(Some(format!("cannot resolve {host}: {error}"))),
+            Err(_) => return unresolved(Some(format!("cannot resolve {host}: the lookup timed out"))),
         };
         // TLS needs the name, since the certificate is of the name; the first address must answer
         // then.

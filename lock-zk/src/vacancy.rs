@@ -119,7 +119,7 @@ impl ZkStore {
             async move {
                 // Another session has seen them, and the server of this one may be behind.
                 let synced = client.sync(folder.path()).await;
-                synced.map_err(|failure| classify("looking at a lock", failure, false))?;
+                synced.map_err(|failure| classify("inspecting a lock", failure, false))?;
                 read_entries(&client, &folder, &vacancies).await
             }
         };
@@ -130,7 +130,7 @@ impl ZkStore {
             let remaining = vacancy.vacant_for(now);
             if remaining.is_zero() {
                 let path = vacancy.path;
-                self.read(move |client| delete_node(client, path.clone(), "looking at a lock")).await?;
+                self.read(move |client| delete_node(client, path.clone(), "inspecting a lock")).await?;
                 continue;
             }
             if vacancy.stat.mtime - now > MIN_CLOCK_STEP_MILLIS {
@@ -148,6 +148,6 @@ impl ZkStore {
 async fn stamp_anew(client: Client, path: String, data: Vec<u8>) -> Result<(), CallError> {
     match client.set_data(&path, &data, None).await {
         Ok(_) | Err(ZkError::NoNode) => Ok(()),
-        Err(failure) => Err(classify("looking at a lock", failure, false)),
+        Err(failure) => Err(classify("inspecting a lock", failure, false)),
     }
 }

@@ -83,7 +83,7 @@ impl WriteSender {
 
     /// Makes the node of an entry, alone or with others.
     pub(crate) async fn create(self: &Arc<Self>, node: NodeSpec) -> Result<Result<NewNode, ZkError>, CallError> {
-        let no_node = || ZkError::UnexpectedError("a creation was answered as a deletion".to_owned());
+        let no_node = || ZkError::UnexpectedError("received a delete response to a create request".to_owned());
         Ok(self.send(Write::Create(node)).await?.and_then(|new| new.ok_or_else(no_node)))
     }
 
@@ -268,7 +268,7 @@ impl Write {
             let new = NewNode::new(path, number, zxid, session);
             return Ok(Some(NewNode { has_new_folder: node.lacks_folder, ..new }));
         }
-        Err(ZkError::UnexpectedError(format!("{result:?} is no reply to a creation")))
+        Err(ZkError::UnexpectedError(format!("unexpected response to a create request: {result:?}")))
     }
 }
 

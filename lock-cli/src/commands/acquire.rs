@@ -54,7 +54,7 @@ pub(super) fn grace(terms: &Terms, at_most: Option<Duration>) -> Result<Duration
     };
     match terms.grace {
         Some(grace) if grace > longest / 2 => Err(Failure::usage(format!(
-            "--grace {} is not accepted: it is half of {option} at most",
+            "--grace {} is too long: it must be at most half of {option}",
             output::format_duration(grace)
         ))),
         grace => Ok(grace.unwrap_or_else(|| (longest / 4).min(Duration::from_secs(5)))),
@@ -95,7 +95,7 @@ pub(super) async fn wait<T>(
 pub(super) async fn close(locks: &Locks, name: &LockName, ttl: Duration) {
     if tokio::time::timeout(CLOSE_TIMEOUT, locks.close()).await.is_err() {
         output::print_warning(&format!(
-            "\"{name}\" may stay held for up to {}: giving it back took too long",
+            "releasing \"{name}\" timed out; it may stay held for up to {}",
             output::format_duration(ttl)
         ));
     }

@@ -18,7 +18,7 @@ pub(crate) async fn run(args: Break, store_args: &StoreArgs) -> Result<ExitCode,
     let seen = choose(&name, holders::inspect(&locks, &name).await?, args.holder)?;
     if seen.vacant && !args.now {
         let free_in = seen.remaining.map(|time| format!(" and becomes free in {}", output::format_duration(time)));
-        let text = format!("\"{name}\" is vacant already{}: --now frees it", free_in.unwrap_or_default());
+        let text = format!("\"{name}\" is already vacant{}; use --now to free it", free_in.unwrap_or_default());
         return Err(Failure::new(status::NOTHING_DONE, text));
     }
     let how = if args.now { BreakMode::Now } else { BreakMode::Revoke };
@@ -46,10 +46,9 @@ fn choose(name: &LockName, mut held: Vec<HeldBy>, named: Option<Holder>) -> Resu
     if let Some(holder) = named {
         return match held.iter().position(|by| by.holder == Some(holder)) {
             Some(at) => Ok(held.swap_remove(at)),
-            None => nothing(format!(
-                "\"{name}\" {}, and not by the holder that was named: it was not broken",
-                output::held_by(&held)
-            )),
+            None => {
+                nothing(format!("\"{name}\" {}, not by the given holder; nothing was broken", output::held_by(&held)))
+            }
         };
     }
     if held.len() == 1 {
@@ -59,7 +58,7 @@ fn choose(name: &LockName, mut held: Vec<HeldBy>, named: Option<Holder>) -> Resu
         let holder = by.holder.map_or_else(|| "unknown".to_owned(), |holder| holder.to_string());
         output::print_warning(&format!("{holder} is {by}, for {}", by.share));
     }
-    nothing(format!("\"{name}\" has {} holders, and none was evicted: name one with --holder", held.len()))
+    nothing(format!("\"{name}\" has {} holders; choose the one to evict with --holder", held.len()))
 }
 
 /// The result as JSON.
@@ -78,25 +77,23 @@ fn as_json(name: &LockName, broken: &Eviction, after: &[HeldBy]) -> String {
 /// The result for people.
 fn as_text(name: &LockName, broken: &Eviction, after: &[HeldBy], is_now: bool) -> String {
     let mut lines = vec![if broken.evicted.vacant {
-        "nobody held it any more: there was no holder to evict".to_owned()
+        "the lock had no holder to evict".to_owned()
     } else {
         format!("evicted {}", output::escape(&broken.evicted.to_string()))
     }];
     lines.push(describe_after(name, broken.free_in, after));
     if let Some(token) = &broken.token {
         lines.push(format!(
-            "the token {} was used up: a fence raised to it refuses the evicted holder",
+            "the token {} was used up: raise the fence to it to reject the evicted holder",
             output::escape(&token.to_string())
         ));
     }
     if is_now {
         let until =
-            broken.evicted.remaining.map(|time| format!(", for {}", output::format_duration(time))).unwrap_or_default();
+            broken.evicted.remaining.map(|time| format!(" (in {})", output::format_duration(time))).unwrap_or_default();
         lines.push(match broken.evicted.vacant {
-            true => "if an operator had evicted a holder, nothing but a fence excludes it now".to_owned(),
-            false => format!(
-                "nothing excludes the evicted holder until its old lease would have ended{until}, except a fence"
-            ),
+            true => "if a holder was evicted earlier, only a fence can stop it now".to_owned(),
+            false => format!("only a fence can stop the evicted holder before its old lease would have ended{until}"),
         });
     }
     lines.join("\n")
@@ -105,14 +102,14 @@ fn as_text(name: &LockName, broken: &Eviction, after: &[HeldBy], is_now: bool) -
 /// Describes why nothing was broken.
 fn describe_refusal(name: &LockName, seen: &HeldBy, now: &[HeldBy]) -> String {
     if now.is_empty() {
-        return format!("\"{name}\" is free: {seen} had given it back before it could be broken");
+        return format!("\"{name}\" is free: {seen} released it before it could be broken");
     }
     match now.iter().find(|by| by.holder == seen.holder) {
         Some(by) => {
-            format!("\"{name}\" is held by {by}, and was not broken: the store lets only its holder end that lease")
+            format!("\"{name}\" is held by {by} and was not broken: this store lets only the holder end that lease")
         }
         None => {
-            format!("\"{name}\" was no longer held by {seen}: it {}, and was not broken", output::held_by(now))
+            format!("\"{name}\" is no longer held by {seen} and was not broken: it {}", output::held_by(now))
         }
     }
 }
@@ -121,12 +118,12 @@ fn describe_refusal(name: &LockName, seen: &HeldBy, now: &[HeldBy]) -> String {
 fn describe_after(name: &LockName, free_in: Duration, now: &[HeldBy]) -> String {
     let (vacant, held): (Vec<_>, Vec<_>) = now.iter().cloned().partition(|by| by.vacant);
     let held_by = output::escape(&output::held_by(&held));
-    let what = if held.is_empty() { format!("\"{name}\"") } else { "its part".to_owned() };
+    let what = if held.is_empty() { format!("\"{name}\"") } else { "the evicted share".to_owned() };
     let ends =
         |time| format!("{what} becomes free in {}, when the old lease would have ended", output::format_duration(time));
     let free = match vacant.first() {
         Some(HeldBy { remaining: Some(time), .. }) => ends(*time),
-        Some(_) => format!("{what} stays blocked, since the old lease has no end: `break --now` frees it"),
+        Some(_) => format!("{what} stays blocked because the old lease has no expiry; use `break --now` to free it"),
         None if !held.is_empty() => return format!("\"{name}\" {held_by} now"),
         None if free_in.is_zero() => format!("{what} is free now"),
         None => ends(free_in),
@@ -155,7 +152,7 @@ mod tests {
             (Duration::ZERO, vec![], "is free now"),
             (seconds(5), vec![revoked(Some(seconds(4)))], "becomes free in 4s"),
             (seconds(5), vec![], "becomes free in 5s"),
-            (Duration::ZERO, vec![revoked(None)], "stays blocked, since the old lease has no end"),
+            (Duration::ZERO, vec![revoked(None)], "stays blocked because the old lease has no expiry"),
             (Duration::ZERO, vec![held_by(2)], "is held by holder 00000000000000000000000000000002 now"),
             (
                 seconds(5),
@@ -177,11 +174,9 @@ mod tests {
         };
         assert_eq!(choose(&[1], None).unwrap(), 1);
         assert_eq!(choose(&[1, 2], Some(2)).unwrap(), 2);
-        for (held, named, says) in [
-            (&[][..], None, "is free"),
-            (&[1, 2], None, "has 2 holders"),
-            (&[1], Some(2), "not by the holder that was named"),
-        ] {
+        for (held, named, says) in
+            [(&[][..], None, "is free"), (&[1, 2], None, "has 2 holders"), (&[1], Some(2), "not by the given holder")]
+        {
             let failure = choose(held, named).unwrap_err();
             assert!(failure.message().contains(says), "{failure:?}");
         }
@@ -192,7 +187,7 @@ mod tests {
         let name = LockName::new("demo").unwrap();
         for (now, says) in [
             (vec![], "is free"),
-            (vec![held_by(1)], "the store lets only its holder end that lease"),
+            (vec![held_by(1)], "this store lets only the holder end that lease"),
             (vec![held_by(2)], "was no longer held by holder 00000000000000000000000000000001: it is held by holder"),
         ] {
             let text = describe_refusal(&name, &held_by(1), &now);

@@ -127,10 +127,10 @@ async fn round_trip(locks: &Locks, ttl: Duration) -> Result<Finding, Failure> {
     }
     let (trip, needed) = (format!("{shortest:.1?}"), shortest * MAX_PART_OF_TTL);
     Ok(match needed <= ttl {
-        true => Finding::info("round-trip", format!("{trip}, which leaves a TTL of {ttl:?} time to be renewed")),
+        true => Finding::info("round-trip", format!("{trip}, fast enough to renew a TTL of {ttl:?}")),
         false => {
             let text = format!(
-                "{trip}: a lease with a TTL of {ttl:?} is lost when a few replies are slow; {} and more is safe",
+                "{trip}: a few slow responses could expire a lease with a TTL of {ttl:?}; use a TTL of at least {}",
                 output::format_duration(needed)
             );
             Finding::warning("round-trip", text)

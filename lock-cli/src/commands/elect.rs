@@ -50,7 +50,7 @@ async fn lead(
         drop(line);
         match command.run(Holding::one(leader), signals).await {
             Outcome::Ended(ended) => return ended,
-            Outcome::Lost(failure) => output::print_warning(&format!("{}; it campaigns again", failure.message())),
+            Outcome::Lost(failure) => output::print_warning(&format!("{}; campaigning again", failure.message())),
         }
         if let Some(signal) = signals.end_request() {
             return Err(Failure::ended_by(signal));
@@ -66,7 +66,7 @@ async fn campaign(election: &leasehold::Election, value: &str) -> Result<Leader,
         match election.campaign(value).await {
             Err(error) if error.is_retryable() && error.kind() != ErrorKind::Contended => {
                 if !std::mem::replace(&mut is_told, true) {
-                    output::print_notice(&format!("the store is waited for: {}", failure::with_causes(&error)));
+                    output::print_notice(&format!("waiting for the store: {}", failure::with_causes(&error)));
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
             }

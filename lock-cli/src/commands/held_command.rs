@@ -61,7 +61,7 @@ impl HeldCommand<'_> {
             Ok(Ending::Stopped(StopReason::OuterEnds)) => Outcome::Ended(Ending::Stopped(StopReason::OuterEnds).code()),
             Ok(Ending::Stopped(StopReason::NotRenewed(_))) if is_over => {
                 let limit = output::format_duration(self.at_most.unwrap_or_default());
-                let text = format!("the command was stopped: it may run for {limit} at most");
+                let text = format!("the command was stopped after reaching the --at-most limit of {limit}");
                 Outcome::Ended(Err(Failure::new(status::LOST, text)))
             }
             Ok(Ending::Stopped(why)) => Outcome::Lost(lease.lost(why)),
@@ -93,7 +93,7 @@ impl Lease {
             (Some(loss), _) => describe_loss(loss, self.renewal),
             (None, why) => why.to_string(),
         };
-        let text = format!("the lease on \"{}\" is lost, and the command was stopped: {why}", self.name);
+        let text = format!("the lease on \"{}\" was lost, and the command was stopped: {why}", self.name);
         Failure::new(status::LOST, text)
     }
 
@@ -108,7 +108,7 @@ impl Lease {
             return Err(Failure::new(status::LOST, text));
         }
         output::print_warning(&format!(
-            "whether \"{name}\" was given back is unknown, it may stay held for up to {}: {error}",
+            "could not confirm the release of \"{name}\"; it may stay held for up to {}: {error}",
             output::format_duration(self.ttl)
         ));
         Ok(())

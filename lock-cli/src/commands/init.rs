@@ -18,7 +18,7 @@ pub(crate) async fn run(args: Init, store_args: &StoreArgs) -> Result<(), Failur
     let registry = leasehold::registry();
     let Some(script) = registry.init_script(&url)? else {
         // Nothing is printed: what is read as statements must be statements.
-        output::print_notice(&format!("{url} needs nothing: opening it is enough"));
+        output::print_notice(&format!("{url} needs no initialization"));
         return Ok(());
     };
     if args.print {

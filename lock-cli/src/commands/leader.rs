@@ -26,7 +26,7 @@ pub(crate) async fn run(args: Leader, store_args: &StoreArgs) -> Result<ExitCode
         let leader = seen.borrow_and_update().clone();
         print(leader.as_ref())?;
         if seen.changed().await.is_err() {
-            return Err(Failure::system("the election is no longer observed"));
+            return Err(Failure::system("stopped observing the election"));
         }
     }
 }

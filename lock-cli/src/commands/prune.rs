@@ -11,7 +11,7 @@ pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failu
     match leasehold::registry().prune(&url, args.idle).await? {
         Some(removed) => output::print(&format!("{removed} rows removed")),
         None => {
-            output::print_notice(&format!("{url} keeps nothing that needs to be removed"));
+            output::print_notice(&format!("{url} has nothing to prune"));
             Ok(())
         }
     }

@@ -23,7 +23,7 @@ pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCod
         && most < least
     {
         let [least, most] = [least, most].map(output::format_duration);
-        return Err(Failure::usage(format!("--at-most {most} is not accepted: it is --hold-at-least {least} or more")));
+        return Err(Failure::usage(format!("--at-most {most} must not be less than --hold-at-least {least}")));
     }
     let store = store::chosen(store_args)?;
     args.terms.complete(&store);
@@ -93,7 +93,8 @@ async fn is_held_around(locks: &Locks, name: &LockName, wanted: Share, signals: 
     }
     // Waiting would never end: the command around this one waits for it.
     Err(Failure::usage(format!(
-        "--reentrant is not accepted: the run around this one has \"{name}\" as \"{}\", which is less than \"{wanted}\"; ask for more there, or for less here",
+        "cannot use --reentrant: the enclosing run holds \"{name}\" as \"{}\", which is weaker than \"{wanted}\"; \
+         take a stronger lock there or a weaker one here",
         by.share
     )))
 }

@@ -46,7 +46,7 @@ async fn watch(locks: &Locks, name: &LockName, json: bool) -> Result<(), Failure
             }
             Err(error) if error.is_retryable() => {
                 if !std::mem::replace(&mut is_away, true) {
-                    output::print_notice(&format!("the store is waited for: {}", failure::with_causes(&error)));
+                    output::print_notice(&format!("waiting for the store: {}", failure::with_causes(&error)));
                 }
             }
             Err(error) => return Err(error.into()),

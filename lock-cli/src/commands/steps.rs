@@ -21,7 +21,7 @@ pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(),
     let mut signals = Signals::new()?;
     let locks = or_signal(async { connect.await }, &mut signals).await?;
     if locks.guarantees().expiry == Some(Expiry::Connection) {
-        return Err(Failure::config("the locks of this store end with this command: use `leasehold run`"));
+        return Err(Failure::config("this store releases locks when the process exits; use `leasehold run` instead"));
     }
     let mut line = WaitingLine::new(format!("\"{name}\""));
     let ahead = line.ahead();
@@ -64,7 +64,7 @@ pub(crate) async fn release(args: Release, store_args: &StoreArgs) -> Result<(),
         Some(_) => Ok(()),
         None => {
             let now = holders::inspect(&locks, &name).await?;
-            let text = format!("this holder no longer has \"{name}\", which {}", output::held_by(&now));
+            let text = format!("this holder no longer holds \"{name}\", which {}", output::held_by(&now));
             Err(Failure::new(status::LOST, text))
         }
     }

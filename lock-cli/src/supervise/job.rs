@@ -73,9 +73,9 @@ impl fmt::Display for StopReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             StopReason::NotRenewed(_) => "it could not be renewed in time",
-            StopReason::TooLate => "its validity ended before the command was started",
-            StopReason::OuterEnds => "the lease of the `leasehold run` around it has ended",
-            StopReason::Unwatched => "its watchdog has ended",
+            StopReason::TooLate => "it expired before the command started",
+            StopReason::OuterEnds => "the lease of the enclosing `leasehold run` ended",
+            StopReason::Unwatched => "the watchdog process exited",
         })
     }
 }
@@ -94,8 +94,9 @@ impl Ending {
                 };
                 // A whole line in quotes is taken for the name of a program.
                 let is_line = code == status::NOT_FOUND && command.to_string_lossy().contains(' ');
-                let hint = if is_line { "; write it without quotes, or after sh -c" } else { "" };
-                Err(Failure::new(code, format!("{} cannot be run: {error}{hint}", command.display())))
+                let hint =
+                    if is_line { "; pass the command and its arguments as separate words, or use sh -c" } else { "" };
+                Err(Failure::new(code, format!("cannot run {}: {error}{hint}", command.display())))
             }
             Ending::Stopped(why) => Err(Failure::new(status::LOST, format!("the command was stopped: {why}"))),
         }

@@ -31,7 +31,7 @@ impl Signals {
     /// blocked any more, also in the threads that begin after this.
     pub(crate) fn new() -> Result<Signals, Failure> {
         let inherited = InheritedMask::unblock()
-            .map_err(|error| Failure::system(format!("the signals that are blocked cannot be received: {error}")))?;
+            .map_err(|error| Failure::system(format!("cannot receive blocked signals: {error}")))?;
         let mut signals = Signals { inherited, streams: Vec::new(), end_request: None };
         let ignored = ignored();
         for signal in FORWARDED.map(Signal::as_raw) {
@@ -67,7 +67,7 @@ impl Signals {
             return Ok(());
         }
         let stream = signal(SignalKind::from_raw(number))
-            .map_err(|error| Failure::system(format!("the signal {number} cannot be received: {error}")))?;
+            .map_err(|error| Failure::system(format!("cannot handle signal {number}: {error}")))?;
         self.streams.push((number, stream));
         Ok(())
     }

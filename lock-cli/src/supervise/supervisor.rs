@@ -38,7 +38,7 @@ pub(crate) async fn supervise(
     signals: &mut Signals,
 ) -> Result<Ending, Failure> {
     signals.with_job_control()?;
-    let failed = |error| Failure::system(format!("the watchdog cannot be started: {error}"));
+    let failed = |error| Failure::system(format!("cannot start the watchdog: {error}"));
     let mut children = Signals::child_signals().map_err(failed)?;
     // The children of a killed watchdog become ours.
     descendants::adopt();
@@ -338,7 +338,7 @@ impl Supervisor {
         if self.group.is_some() || !descendants::children().iter().all(not_ours) {
             return Ok(Ending::Stopped(StopReason::Unwatched));
         }
-        Err(Failure::system("the watchdog ended before the command ran"))
+        Err(Failure::system("the watchdog exited before the command started"))
     }
 
     /// Lets the watchdog reap the command and exit, and reaps it; a watchdog that hangs is left to

@@ -20,7 +20,7 @@ use crate::failure::Failure;
 /// The main function of the watchdog: starts the command on the order of the supervisor, and stops
 /// it before its lease ends, or when the supervisor has ended.
 pub(crate) async fn watch(order: WatchdogOrder) -> Result<ExitCode, Failure> {
-    let failed = |error: io::Error| Failure::system(format!("the watchdog cannot run: {error}"));
+    let failed = |error: io::Error| Failure::system(format!("the watchdog failed: {error}"));
     // `pkill leasehold` must hit the supervisor and not the watchdog.
     let _ = rustix::thread::set_name(c"lock-watchdog");
     // Signals that would end it are received and ignored: it ends after the command.

@@ -124,7 +124,7 @@ fn an_inner_run_ends_with_the_outer_lease_although_nobody_is_left_to_stop_it() {
     kill_process(pid_in(&place, "watchdog"), Signal::KILL).unwrap();
     assert_eq!(place.line("status"), "76");
     let said = place.read("said");
-    assert!(said.contains("the lease of the `leasehold run` around it has ended"), "{said}");
+    assert!(said.contains("the lease of the enclosing `leasehold run` ended"), "{said}");
     assert_eq!(place.say(&["status", "inner"]).out, "free\n");
     assert_eq!(waiter.end().code, Some(0));
     let (last, new) = (place.last_number("inner"), place.last_number("new"));

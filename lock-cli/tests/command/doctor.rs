@@ -67,7 +67,7 @@ fn a_server_that_forgets_and_evicts_is_told_with_what_to_do() {
     let place = Place::at(redis.url());
     let said = place.say(&["doctor", &redis.url()]);
     assert_eq!(said.code, Some(1), "{said:?}");
-    for says in ["for efficiency only: ", "allkeys-lru may throw away locks", "set it to noeviction", "appendonly no"] {
+    for says in ["for efficiency only: ", "allkeys-lru may evict held locks", "set it to noeviction", "appendonly no"] {
         assert!(said.out.contains(says), "{says}: {said:?}");
     }
     assert!(said.out.lines().nth(3).unwrap().starts_with("warning  "), "the worst comes first: {said:?}");
@@ -131,7 +131,7 @@ fn a_server_that_could_take_over_and_lacks_the_last_locks_is_found() {
     assert_eq!(found(&patient(primary.url())), ["standby"]);
     assert!(found(&patient(PgBouncer::start(&primary).url())).contains(&"pooler".to_owned()));
     // Its own address gives no locks: the reason is told to people and programs.
-    for (url, says) in [(replica.url(), "give the address of its master"), (standby.url(), "standby")] {
+    for (url, says) in [(replica.url(), "use the address of its master"), (standby.url(), "standby")] {
         let said = Place::at(patient(url)).say(&["doctor", "--json"]);
         assert_eq!(said.err.lines().count(), 1, "{said:?}");
         assert!(said.err.contains(says) && said.code != Some(0), "{said:?}");

@@ -97,7 +97,7 @@ fn a_leader_that_was_evicted_campaigns_again_until_it_is_told_to_end() {
     let leader = leader.end();
     assert_eq!(leader.code, Some(143), "{leader:?}");
     assert!(
-        leader.err.contains("is lost, and the command was stopped") && leader.err.contains("campaigns again"),
+        leader.err.contains("was lost, and the command was stopped") && leader.err.contains("campaigning again"),
         "{leader:?}"
     );
     assert_eq!(place.say(&["status", "scheduler"]).out, "free\n", "it has resigned");
@@ -135,7 +135,7 @@ fn a_candidate_outlasts_a_store_that_does_not_answer() {
     blocker.busy_timeout(WAIT_TIMEOUT).unwrap();
     blocker.execute_batch("BEGIN IMMEDIATE").unwrap();
     holder.signal(Signal::KILL);
-    until("a word about the store", || place.read("said").contains("the store is waited for: ").then_some(()));
+    until("a word about the store", || place.read("said").contains("waiting for the store: ").then_some(()));
     blocker.execute_batch("ROLLBACK").unwrap();
     assert_eq!(candidate.end().out, "elected\n");
 }

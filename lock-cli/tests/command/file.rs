@@ -28,7 +28,7 @@ fn a_lease_whose_file_is_taken_away_is_lost_at_the_next_renewal_with_the_cause()
         let said = holder.end();
         assert_eq!(said.code, Some(76), "{said:?}");
         let says = format!("locks.db{ending} was removed or replaced");
-        assert!(said.err.contains("no longer has it") && said.err.contains(&says), "{said:?}");
+        assert!(said.err.contains("was broken or has expired") && said.err.contains(&says), "{said:?}");
     }
 }
 

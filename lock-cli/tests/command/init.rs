@@ -10,7 +10,7 @@ fn a_store_that_needs_nothing_is_told_so_and_prints_no_statement() {
     for args in [vec!["init"], vec!["init", "--print"], vec!["init", "memory:"]] {
         let said = place.say(&args);
         assert_eq!((said.code, said.out.as_str()), (Some(0), ""), "{said:?}");
-        assert!(said.err.contains("needs nothing"), "{said:?}");
+        assert!(said.err.contains("needs no initialization"), "{said:?}");
     }
     assert_eq!(place.say(&["init", "nowhere:"]).code, Some(78));
 }
@@ -62,6 +62,6 @@ fn a_store_that_keeps_nothing_of_old_names_has_nothing_removed() {
     let place = Place::new();
     let said = place.say(&["prune"]);
     assert_eq!((said.code, said.out.as_str()), (Some(0), ""), "{said:?}");
-    assert!(said.err.contains("keeps nothing"), "{said:?}");
+    assert!(said.err.contains("has nothing to prune"), "{said:?}");
     assert_eq!(place.say(&["prune", "nowhere:"]).code, Some(78));
 }

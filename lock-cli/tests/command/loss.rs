@@ -56,7 +56,7 @@ fn the_command_of_a_stopped_leasehold_ends_before_the_next_holder_begins() {
     holder.signal(Signal::CONT);
     let holder = holder.end();
     assert_eq!(holder.code, Some(76), "{holder:?}");
-    assert!(holder.err.contains("the lease on \"demo\" is lost"), "{holder:?}");
+    assert!(holder.err.contains("the lease on \"demo\" was lost"), "{holder:?}");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn a_full_disk_is_named_as_the_reason_of_the_loss() {
         .current_dir(full.path(""));
     let said = Running::begin(&mut command).end();
     assert_eq!(said.code, Some(76), "{said:?}");
-    assert!(said.err.contains("the lease on \"demo\" is lost") && said.err.contains("the disk is full"), "{said:?}");
+    assert!(said.err.contains("the lease on \"demo\" was lost") && said.err.contains("the disk is full"), "{said:?}");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_broken_lock_ends_its_command() {
     let waiter = place.run(&["--ttl", "3s", "demo"], NEXT);
     let holder = holder.end();
     assert_eq!(holder.code, Some(76), "{holder:?}");
-    assert!(holder.err.contains("the store no longer has it"), "{holder:?}");
+    assert!(holder.err.contains("the lock was broken or has expired"), "{holder:?}");
     assert_eq!(waiter.end().code, Some(0));
     nobody_wrote_late(&place, pids);
     assert!(place.last_number("new.token") > broken["used_up_token"].as_f64().unwrap());
@@ -138,7 +138,7 @@ fn a_lock_that_is_freed_at_once_is_free_at_once() {
     place.line("held");
     let said = place.say(&["break", "--now", "demo"]);
     assert_eq!(said.code, Some(0), "{said:?}");
-    assert!(said.out.contains("is free now") && said.out.contains("except a fence"), "{said:?}");
+    assert!(said.out.contains("is free now") && said.out.contains("only a fence can stop"), "{said:?}");
     assert_eq!(place.say(&["run", "--try", "demo", "--", "true"]).code, Some(0));
     holder.signal(Signal::TERM);
     assert_eq!(holder.end().code, Some(76), "it ended after the lock was taken away");

@@ -49,26 +49,30 @@ fn a_wrong_command_line() {
         &Place::new(),
         &[
             // A verb, and what it needs.
-            (&["lock", "demo"], 64, "unrecognized subcommand 'lock'…write: leasehold run NAME -- COMMAND"),
+            (&["lock", "demo"], 64, "unrecognized subcommand 'lock'…use: leasehold run NAME -- COMMAND"),
             (&["stauts", "demo"], 64, "unrecognized subcommand 'stauts'; tip: a similar subcommand exists: 'status'"),
             (&["run", "demo"], 64, "the following required arguments were not provided: <COMMAND>"),
             (&["run", "--", "true"], 64, "the NAME is missing before --: run NAME -- COMMAND"),
             (&["elect", "--", "ls", "-l"], 64, "the NAME is missing before --: elect NAME -- COMMAND"),
             (&["leader"], 64, "the following required arguments were not provided: <NAME>"),
             (&["acquire", "demo"], 64, "the following required arguments were not provided: --ttl <TIME>"),
-            (&["run", "demo", "echo hi"], 127, "echo hi cannot be run: …; write it without quotes, or after sh -c"),
-            (&["run", "demo", "ehco", "hi"], 127, "ehco cannot be run: No such file"),
+            (
+                &["run", "demo", "echo hi"],
+                127,
+                "cannot run echo hi: …; pass the command and its arguments as separate words, or use sh -c",
+            ),
+            (&["run", "demo", "ehco", "hi"], 127, "cannot run ehco: No such file"),
             // A name.
-            (&["run", "", "--", "true"], 64, "the lock name \"\" is not accepted: it is empty"),
+            (&["run", "", "--", "true"], 64, "invalid lock name \"\": it is empty"),
             (
                 &["run", &long, "--", "true"],
                 64,
-                "the lock name \"xxx…\" is not accepted: it has 513 bytes; a name has 1 to 512",
+                "invalid lock name \"xxx…\": it is 513 bytes long; a name must be 1 to 512",
             ),
-            (&["status", "demo\n"], 64, r#"the lock name "demo\n" is not accepted: it has the control character \n"#),
-            (&["run", "a\x1b[2J", "--", "true"], 64, r#"the lock name "a\u{1b}[2J" is not accepted"#),
-            (&["break", ""], 64, "the lock name \"\" is not accepted: it is empty"),
-            (&["run", "demo", "--also", "", "--", "true"], 64, "the lock name \"\" is not accepted"),
+            (&["status", "demo\n"], 64, r#"invalid lock name "demo\n": it contains the control character \n"#),
+            (&["run", "a\x1b[2J", "--", "true"], 64, r#"invalid lock name "a\u{1b}[2J""#),
+            (&["break", ""], 64, "invalid lock name \"\": it is empty"),
+            (&["run", "demo", "--also", "", "--", "true"], 64, "invalid lock name \"\""),
             // A time.
             (
                 &["run", "demo", "--ttl", "30", "--", "true"],
@@ -90,14 +94,18 @@ fn a_wrong_command_line() {
                 "invalid value '3' for '--wait <TIME>'…a duration such as 500ms, 30s",
             ),
             (&["run", "demo", "--wait", "99999999999999999999y", "--", "true"], 64, "invalid value…too large"),
-            (&["run", "demo", "--grace", "16s", "--", "true"], 64, "--grace 16s is not accepted: it is half of --ttl"),
+            (
+                &["run", "demo", "--grace", "16s", "--", "true"],
+                64,
+                "--grace 16s is too long: it must be at most half of --ttl",
+            ),
             (&["run", "demo", "--at-most", "0s", "--", "true"], 64, "invalid value '0s'…above 0"),
             (&["run", "demo", "--at-most", "8s", "--grace", "5s", "--", "true"], 64, "--grace 5s…half of --at-most"),
             (&["run", "demo", "--hold-at-least", "31days", "--", "true"], 64, "invalid value '31days'…up to 30days"),
             (
                 &["run", "demo", "--hold-at-least", "1h", "--at-most", "1m", "--", "true"],
                 64,
-                "--at-most 1m is not accepted: it is --hold-at-least 1h or more",
+                "--at-most 1m must not be less than --hold-at-least 1h",
             ),
             // An option, or two that are none together.
             (
@@ -124,7 +132,7 @@ fn a_wrong_command_line() {
                 "invalid value 'retry'…keep, free",
             ),
             (&["break", "demo", "--holder", "abc"], 64, "invalid value 'abc'…32 hexadecimal digits"),
-            (&["fence", "run", "--file", "f", "--sequencer", "42", "--", "true"], 64, "…no sequencer"),
+            (&["fence", "run", "--file", "f", "--sequencer", "42", "--", "true"], 64, "…not a sequencer"),
             (
                 &["fence", "run", "--file", "f", "--", "true"],
                 64,
@@ -133,7 +141,7 @@ fn a_wrong_command_line() {
             (
                 &["status", "--store", "sqlite:x.db", "demo"],
                 78,
-                "…x.db is not there, and a lock file cannot be made by looking",
+                "…x.db does not exist; check the path, or acquire a lock",
             ),
         ],
     );
@@ -149,49 +157,53 @@ fn a_wrong_url() {
         78,
         &[
             // No scheme, or another one.
-            ("", "the store URL has no scheme: …such as redis://10.0.0.1"),
-            ("hunter2", "the store URL has no scheme: …such as redis://10.0.0.1"),
-            ("localhost", "localhost does not say which kind of store is there: write it as redis://localhost"),
-            ("10.0.0.1", "10.0.0.1 does not say which kind of store is there: write it as redis://10.0.0.1"),
+            ("", "the store URL has no scheme; …such as redis://10.0.0.1"),
+            ("hunter2", "the store URL has no scheme; …such as redis://10.0.0.1"),
+            ("localhost", "localhost does not name a store type; add one, as in redis://localhost"),
+            ("10.0.0.1", "10.0.0.1 does not name a store type; add one, as in redis://10.0.0.1"),
             ("localhost:6379", "localhost:6379 does not say…write it as redis://localhost:6379"),
             ("127.0.0.1:6379", "127.0.0.1:6379 does not say…write it as redis://127.0.0.1:6379"),
-            ("/var/lib/locks.db", "/var/lib/locks.db is a path and no store URL: write it as sqlite:/var/lib/locks.db"),
-            ("locks.db", "locks.db is a path and no store URL: write it as sqlite:locks.db"),
-            ("Redis://h", "the scheme…lower-case letters…write redis: in place of Redis:"),
-            ("sqllite:x.db", "there is no store sqllite:; did you mean sqlite:?"),
-            ("http://localhost:2379", "there is no store http:; did you mean etcd: or consul:?"),
-            ("zookeeper://h", "there is no store zookeeper:; did you mean zk:?"),
-            ("mongodb://h", "there is no store mongodb:; there is memory:"),
-            ("nosuch://user:hunter2@host/", "there is no store nosuch:"),
+            ("/var/lib/locks.db", "/var/lib/locks.db is a path, not a store URL; use sqlite:/var/lib/locks.db"),
+            ("locks.db", "locks.db is a path, not a store URL; use sqlite:locks.db"),
+            ("Redis://h", "a store URL must start with…lowercase letters…use redis: instead of Redis:"),
+            ("sqllite:x.db", "unknown store sqllite:; did you mean sqlite:?"),
+            ("http://localhost:2379", "unknown store http:; did you mean etcd: or consul:?"),
+            ("zookeeper://h", "unknown store zookeeper:; did you mean zk:?"),
+            ("mongodb://h", "unknown store mongodb:; available stores: memory:"),
+            ("nosuch://user:hunter2@host/", "unknown store nosuch:"),
             // What a shell or a file of variables made of it.
-            ("\"redis://h\"", "the store URL has a quote or a space around it: write it without"),
-            ("redis://h\n", "the store URL has a quote or a space around it: write it without"),
+            ("\"redis://h\"", "the store URL has quotes or whitespace around it; remove them"),
+            ("redis://h\n", "the store URL has quotes or whitespace around it; remove them"),
             (
                 "redis://$REDIS_HOST",
-                "this redis: URL is not accepted: a host has a character…was a variable not replaced?",
+                "invalid redis: URL: a host contains an invalid character…check for an unexpanded variable",
             ),
             // The parts of a URL.
-            ("redis:localhost", "redis:localhost is not accepted: it takes one host, as in redis://host:6379/0"),
-            ("redis://h:99999", "this redis: URL is not accepted: a port is no number from 0 to 65535"),
-            ("redis://h/app", "redis://h/app is not accepted: a database is a number"),
-            ("redis://odd:1234/hunter2@h", "this redis: URL is not accepted: …%2F"),
-            ("postgres://app:5432?a=hunter2@h/db", "this postgres: URL is not accepted: …%2F"),
-            ("mysql://h", "a database is missing: give it in the URL, as in mysql://host/database"),
-            ("redis://h?db=1", "the key \"db\" is not accepted in a redis: URL; its keys are prefix"),
-            ("redis://h?timeout=3s", "the key \"timeout\" is not accepted in a redis: URL; write response_timeout"),
-            ("redis://h?connect_timeout=3", "connect_timeout=3 is not accepted: it takes a time such as 500ms, 2s"),
-            ("rediss://h?ca=ca.pem", "ca=ca.pem is not accepted: it cannot be read: No such file"),
-            ("rediss://h?certificate=c.pem", "certificate=c.pem is not accepted without key: give both or neither"),
+            ("redis:localhost", "redis:localhost is invalid: expected one host, as in redis://host:6379/0"),
+            ("http://a:1,http://b:1", "invalid http: URL: write the scheme only once, as in etcd://a:2379,b:2379"),
+            ("10.0.0.1:2181,10.0.0.2:2181/app", "a store URL must start with the store type, such as zk://"),
+            ("postgres://127.0.0.1:1/db?sslmode=verify-full&ca=no.pem", "ca=no.pem is invalid: cannot read the file"),
+            ("mysql://127.0.0.1:1/db?sslmode=verify-full&ca=no.pem", "ca=no.pem is invalid: cannot read the file"),
+            ("redis://h:99999", "invalid redis: URL: a port must be a number from 0 to 65535"),
+            ("redis://h/app", "redis://h/app is invalid: the database must be a number"),
+            ("redis://odd:1234/hunter2@h", "invalid redis: URL: …%2F"),
+            ("postgres://app:5432?a=hunter2@h/db", "invalid postgres: URL: …%2F"),
+            ("mysql://h", "no database is given; add it to the URL, as in mysql://host/database"),
+            ("redis://h?db=1", "unknown parameter \"db\" in a redis: URL; valid parameters: prefix"),
+            ("redis://h?timeout=3s", "unknown parameter \"timeout\" in a redis: URL; use response_timeout"),
+            ("redis://h?connect_timeout=3", "connect_timeout=3 is invalid: expected a duration such as 500ms, 2s"),
+            ("rediss://h?ca=ca.pem", "ca=ca.pem is invalid: cannot read the file: No such file"),
+            ("rediss://h?certificate=c.pem", "certificate=c.pem requires key; set both or neither"),
             // A file.
             ("memory:", "the store memory: ends with each command, so that it excludes nobody; use another"),
-            ("memory:?colour=red", "the key \"colour\" is not accepted in a memory: URL"),
+            ("memory:?colour=red", "unknown parameter \"colour\" in a memory: URL"),
             ("sqlite:", "…needs the path"),
             ("sqlite://locks.db", "sqlite://locks.db is not accepted: …write sqlite:locks.db"),
-            ("sqlite:x.db?colour=red", "the key \"colour\" is not accepted in a sqlite: URL"),
-            ("sqlite:junk.db", "…junk.db is no SQLite database; give the path of a lock file"),
+            ("sqlite:x.db?colour=red", "unknown parameter \"colour\" in a sqlite: URL"),
+            ("sqlite:junk.db", "…junk.db is not an SQLite database; give the path of a lock file"),
             ("sqlite:folder", "…folder is not a file"),
-            ("sqlite:no/such/folder/x.db", "…x.db: the lock file cannot be made; its folder must exist"),
-            ("sqlite:/proc/x.db", "/proc/x.db: the lock file cannot be made"),
+            ("sqlite:no/such/folder/x.db", "…x.db: cannot create the lock file; its directory must exist"),
+            ("sqlite:/proc/x.db", "/proc/x.db: cannot create the lock file"),
         ],
     );
 }
@@ -220,7 +232,7 @@ fn a_wrong_configuration() {
             (
                 &["--config", "two", "--profile", "raports", "list"],
                 78,
-                "the configuration two: there is no profile \"raports\" of locks; there are ledger, reports",
+                "the configuration two: unknown lock profile \"raports\"; available profiles: ledger, reports",
             ),
             (&["--profile", "reports", "list"], 64, "--profile needs the file that has it: name it with --config"),
             (
@@ -236,12 +248,13 @@ fn a_wrong_configuration() {
             (
                 &["--config", "time", "list"],
                 78,
-                "the configuration time: line 3: invalid type: integer `30`, expected a time with its unit, such as",
+                "the configuration time: line 3: invalid type: integer `30`, expected a duration with a unit, such as",
             ),
             (
                 &["--config", "unit", "list"],
                 78,
-                "the configuration unit: line 3: invalid value: string \"30\", expected a time with its unit, such as",
+                "the configuration unit: line 3: invalid value: string \"30\", expected a duration with a unit, \
+                 such as",
             ),
             (
                 &["--config", "section", "list"],
@@ -251,10 +264,14 @@ fn a_wrong_configuration() {
             (
                 &["--config", "flat", "list"],
                 78,
-                "the configuration flat: line 2: …expected the settings of a profile, below [locks.NAME]",
+                "the configuration flat: line 2: …expected a table of profile settings under [locks.NAME]",
             ),
-            (&["--config", "variable", "list"], 78, "the variable REPORTS_STORE, which `url-env` names, is not set"),
-            (&["--config", "secret", "list"], 78, "the password file missing cannot be read: No such file"),
+            (
+                &["--config", "variable", "list"],
+                78,
+                "the environment variable REPORTS_STORE, named by `url-env`, is not set",
+            ),
+            (&["--config", "secret", "list"], 78, "cannot read the password file missing: No such file"),
         ],
     );
 }
@@ -264,7 +281,7 @@ fn a_store_that_was_not_compiled_in() {
     let registry = Registry::new().without(&["redis"], "redis");
     let refused = registry.init_script(&"redis://h".parse().unwrap()).unwrap_err();
     assert!(
-        refused.to_string().starts_with("the store redis: was not compiled in: it needs the feature `redis`"),
+        refused.to_string().starts_with("the redis: store is not compiled in; enable the feature `redis`"),
         "{refused}"
     );
 }
@@ -303,11 +320,17 @@ mod at_a_server {
             &[
                 (
                     &format!("redis://{redis}"),
-                    &format!("redis at {redis}: it asks for a password: write it as redis://:PASSWORD@HOST"),
+                    &format!("redis at {redis}: the server requires a password; use redis://:PASSWORD@HOST"),
                 ),
-                (&format!("redis://:hunter2@{redis}"), &format!("redis at {redis}: it refuses this user or password")),
-                (&format!("redis://hunter2@{redis}"), "redis://***@…a user needs a password, as in user:password@host"),
-                (&format!("mysql://app:hunter2@{mariadb}/test"), &format!("mysql {mariadb}…it refuses this user")),
+                (&format!("redis://:hunter2@{redis}"), &format!("redis at {redis}: invalid user name or password")),
+                (
+                    &format!("redis://hunter2@{redis}"),
+                    "redis://***@…has a user but no password; use user:password@host",
+                ),
+                (
+                    &format!("mysql://app:hunter2@{mariadb}/test"),
+                    &format!("mysql {mariadb}…the server rejected the user"),
+                ),
             ],
         );
     }
@@ -323,9 +346,11 @@ mod at_a_server {
             &[
                 (
                     &format!("rediss://{redis}"),
-                    &format!("redis at {redis}: connecting brought no answer within 1s; is a server for rediss: there"),
+                    &format!(
+                        "redis at {redis}: connecting timed out after 1s; check that a rediss: server is listening"
+                    ),
                 ),
-                (&format!("redis://{postgres}"), &format!("redis at {postgres}: …is it a Redis without TLS?")),
+                (&format!("redis://{postgres}"), &format!("redis at {postgres}: …if it requires TLS, use rediss:")),
                 (&format!("mysql://{redis}/locks"), &format!("mysql {redis}: …is a server for mysql: there")),
             ],
         );
@@ -336,9 +361,9 @@ mod at_a_server {
                 (&format!("postgres://postgres@{postgres}/postgres?sslmode=require"), &format!("postgres {postgres}")),
                 (
                     &format!("postgres://postgres@{postgres}/nowhere"),
-                    &format!("postgres {postgres}/nowhere: it has no such database"),
+                    &format!("postgres {postgres}/nowhere: the database does not exist"),
                 ),
-                (&format!("postgres://postgres@{postgres}/postgres"), "…`leasehold init URL` makes them"),
+                (&format!("postgres://postgres@{postgres}/postgres"), "…run `leasehold init URL`"),
             ],
         );
     }

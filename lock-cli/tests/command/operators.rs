@@ -75,7 +75,7 @@ fn break_evicts_the_holder_that_was_named_and_says_what_follows() {
     let running = holder(&place, "demo");
     let other = place.say(&["break", "demo", "--holder", "00000000000000000000000000000001"]);
     assert_eq!(other.code, Some(1));
-    assert!(other.err.contains("not by the holder that was named"), "{other:?}");
+    assert!(other.err.contains("not by the given holder"), "{other:?}");
     assert_eq!(place.say(&["status", "demo", "--json"]).json()["held"], true);
 
     let broken = place.say(&["break", "demo", "--holder", &place.line("held demo")]);
@@ -87,7 +87,7 @@ fn break_evicts_the_holder_that_was_named_and_says_what_follows() {
     assert_eq!((&revoked["held"], &revoked["vacant"]), (&false.into(), &true.into()));
     let again = place.say(&["break", "demo"]);
     assert_eq!(again.code, Some(1), "{again:?}");
-    assert!(again.err.contains("vacant already"), "{again:?}");
+    assert!(again.err.contains("already vacant"), "{again:?}");
     assert_eq!(place.say(&["run", "--try", "demo", "--", "true"]).code, Some(75), "it stays blocked");
     running.signal(Signal::TERM);
     running.end();

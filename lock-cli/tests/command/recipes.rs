@@ -210,7 +210,7 @@ fn a_reentrant_run_runs_under_the_lease_around_it() {
     // A reader waits for itself if it wants to write.
     let said = place.run(&["--read", "a"], &format!("{inner} --read a true && {inner} a true")).end();
     assert_eq!(said.code, Some(64), "{said:?}");
-    assert!(said.err.contains("has \"a\" as \"read\", which is less than \"lock\""), "{said:?}");
+    assert!(said.err.contains("holds \"a\" as \"read\", which is weaker than \"lock\""), "{said:?}");
 
     // Who was evicted holds it no more, whatever its variables say.
     let script = format!("trap '' TERM; \"$LEASEHOLD\" break --now a > broken; {inner} a echo again");
@@ -224,7 +224,7 @@ fn a_command_that_may_run_for_a_time_is_stopped_after_it() {
     let began = Instant::now();
     let said = place.run(&["--at-most", "4s", "demo"], "exec sleep 600").end();
     assert_eq!(said.code, Some(76), "{said:?}");
-    assert_eq!(said.err, "leasehold: the command was stopped: it may run for 4s at most\n");
+    assert_eq!(said.err, "leasehold: the command was stopped after reaching the --at-most limit of 4s\n");
     assert!(began.elapsed() >= Duration::from_secs(2), "it had no time");
     assert_eq!(place.say(&["status", "demo"]).out, "free\n");
 }

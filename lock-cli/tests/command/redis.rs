@@ -60,5 +60,5 @@ fn a_quorum_of_five_runs_a_command_with_two_dead_and_refuses_with_three() {
     }
     let said = run("5s");
     assert_eq!((said.code, said.out.as_str(), said.err.lines().count()), (Some(69), "", 1), "{said:?}");
-    assert!(said.err.contains("of 5 members answered, and 3 must"), "{said:?}");
+    assert!(said.err.contains("of 5 members responded, 3 required"), "{said:?}");
 }

@@ -22,7 +22,7 @@ fn a_command_that_cannot_be_run_is_told_apart_and_leaves_no_lock() {
     {
         let said = place.say(&["run", "demo", "--", command]);
         assert_eq!(said.code, Some(code), "{said:?}");
-        assert!(said.err.starts_with(&format!("leasehold: {command} cannot be run: ")), "{said:?}");
+        assert!(said.err.starts_with(&format!("leasehold: cannot run {command}: ")), "{said:?}");
         assert_eq!(said.err.lines().count(), 1, "{said:?}");
     }
     assert_eq!(place.say(&["status", "demo"]).out, "free\n");

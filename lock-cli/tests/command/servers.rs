@@ -101,7 +101,7 @@ pub(crate) fn dies(place: &Place, kill: impl FnOnce()) {
     kill();
     let (holding, waiting) = (holding.end(), waiting.end());
     assert_eq!(holding.code, Some(76), "{holding:?}");
-    assert!(holding.err.contains("the lease on \"demo\" is lost"), "{holding:?}");
+    assert!(holding.err.contains("the lease on \"demo\" was lost"), "{holding:?}");
     assert!(!runs(place.line("pid").parse().unwrap()), "its command runs on");
     assert_eq!(waiting.code, Some(69), "{waiting:?}");
     assert!(!place.path("bad").exists());

@@ -98,6 +98,18 @@ fn each(place: &Place, cases: &[(&str, String, Outcome)]) {
 }
 
 #[test]
+fn a_key_that_does_not_match_its_certificate_is_named() {
+    let (place, ours) = (Place::new(), Authority::new());
+    let (certificate, key) = (ours.file("client.pem"), ours.file("server.key"));
+    for scheme in ["rediss", "consuls"] {
+        let url = format!("{scheme}://127.0.0.1:{}?certificate={certificate}&key={key}{}", free_port(), ca(&ours));
+        let said = place.say(&["status", "--store", &url, "demo"]);
+        let expected = format!("key={key} is invalid: the key does not match the certificate {certificate}");
+        assert!(said.code == Some(78) && said.err.contains(&expected), "{said:?}");
+    }
+}
+
+#[test]
 fn every_mode_of_tls_of_postgresql_works_beside_the_other_stores() {
     let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
     let folder: std::fs::Permissions = std::os::unix::fs::PermissionsExt::from_mode(0o755);

@@ -78,7 +78,7 @@ fn what_cannot_be_tested_is_refused_in_one_line() {
     assert_eq!(nothing.status.code(), Some(64));
     assert!(String::from_utf8_lossy(&nothing.stderr).contains("--serve redis"), "{nothing:?}");
     for (words, says) in [
-        (&["torture", "--serve", "redis:2"][..], "1 servers"),
+        (&["torture", "--serve", "redis:2"][..], "redis supports 1"),
         (&["torture", "memory:"], "memory"),
         (&["torture", "--serve", "redis", "--report", "/missing/report.html"], "/missing/report.html"),
     ] {

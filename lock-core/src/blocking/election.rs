@@ -102,7 +102,7 @@ impl Iterator for Leaders {
     type Item = Option<HeldBy>;
 
     fn next(&mut self) -> Option<Option<HeldBy>> {
-        let ended = |_| Error::refused(ErrorKind::Closed, "the election is not observed any more");
+        let ended = |_| Error::refused(ErrorKind::Closed, "stopped observing the election");
         let changed = async { self.seen.changed().await.map_err(ended) };
         wait_for(self.cancellation.end(changed)).ok()?;
         Some(self.seen.borrow_and_update().clone())

@@ -19,7 +19,7 @@ use crate::words::{LossReason, Result};
 /// [`LockGuard`], [`FencedGuard`], [`ReadGuard`], [`Permit`], [`Leader`](super::Leader) and
 /// [`MultiGuard`](super::MultiGuard) are its names.
 #[derive(Debug)]
-#[must_use = "dropping the guard gives it back at once; `let _ = …` drops it too: bind it to a name"]
+#[must_use = "dropping the guard releases the lock immediately; bind it to a name (`let _ = …` drops it)"]
 pub struct BlockingGuard<T>(T);
 
 /// Holds a lock, as [`crate::LockGuard`].

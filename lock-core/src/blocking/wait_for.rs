@@ -49,7 +49,7 @@ fn in_place<T>(wait: impl FnOnce() -> T) -> Option<T> {
 
 fn refusal() -> Error {
     Error::invalid_config(
-        "a blocking call is not accepted here: this thread runs the tasks of an async runtime, which would stand still; \
-         await the method without `blocking`, or call this one in tokio::task::spawn_blocking",
+        "a blocking call would stall the async runtime on this thread; use the async API, or call it inside \
+         tokio::task::spawn_blocking",
     )
 }

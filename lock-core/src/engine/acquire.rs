@@ -285,7 +285,7 @@ impl<'e> WaitingAcquire<'e> {
         observe::contended(claim.observed());
         let waited = self.until.map(|until| until.since(self.started)).unwrap_or_default();
         let waited = match waited.is_zero() {
-            true => "it is not waited for".to_owned(),
+            true => "no wait was requested".to_owned(),
             false => format!("was not free within {waited:?}"),
         };
         let is = if by.vacant { "was" } else { "is" };

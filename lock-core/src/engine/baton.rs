@@ -102,7 +102,7 @@ impl Baton {
 /// Passes a lease on, and tells its holder.
 async fn pass(store: Arc<dyn LockStore>, from: Claim, to: Claim, outcome: Outcome) -> Result<Option<Lease>> {
     let passed = match store.hand_over() {
-        Some(hand_over) => catch_panic("a hand-over", hand_over.pass(&from, &to)).await,
+        Some(hand_over) => catch_panic("a handover", hand_over.pass(&from, &to)).await,
         None => Ok(None),
     };
     let released = match &passed {
@@ -116,6 +116,6 @@ async fn pass(store: Arc<dyn LockStore>, from: Claim, to: Claim, outcome: Outcom
 }
 
 fn cut_off() -> Error {
-    let text = "the call that handed a lock over was cut off: it is unknown whether that took effect";
+    let text = "the lock handover was interrupted; the outcome is unknown";
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
 }

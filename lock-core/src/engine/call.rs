@@ -38,7 +38,7 @@ pub(crate) async fn catch_panic<T>(doing: &str, call: impl Future<Output = Resul
     let mut call = pin!(call);
     poll_fn(|context| {
         catch_unwind(AssertUnwindSafe(|| call.as_mut().poll(context))).unwrap_or_else(|_| {
-            let text = format!("the store panicked during {doing}: it is unknown whether that took effect");
+            let text = format!("the store panicked during {doing}; the outcome is unknown");
             Poll::Ready(Err(Error::new(ErrorKind::Protocol, Effect::Unknown, text)))
         })
     })

@@ -87,7 +87,7 @@ impl<'e> Pending<'e> {
             }
             None => {
                 self.mark_in_doubt();
-                Err(self.engine.no_answer(&format!("asking for \"{}\"", self.claim.name())))
+                Err(self.engine.no_answer(&format!("acquiring \"{}\"", self.claim.name())))
             }
         }
     }
@@ -135,7 +135,7 @@ impl Drop for Pending<'_> {
 
 pub(super) fn too_late(claim: &Claim) -> Error {
     let text = format!(
-        "\"{}\" was granted, but the answer came after its validity of {:?} had ended; it is given back",
+        "\"{}\" was granted, but the response arrived after its validity of {:?} had ended; releasing it",
         claim.name(),
         claim.ttl()
     );

@@ -269,15 +269,13 @@ impl Engine {
 pub(crate) fn check_call_timeout(limit: Duration) -> Result<()> {
     match limit.is_zero() {
         false => Ok(()),
-        true => Err(Error::invalid_config(
-            "the call time-out 0s is not accepted: no call could be answered; give a time, such as 5s",
-        )),
+        true => Err(Error::invalid_config("the call timeout must be greater than 0s, such as 5s")),
     }
 }
 
 /// Error of an acquisition after closing.
 pub(super) fn closed() -> Error {
-    Error::refused(ErrorKind::Closed, "these locks were closed")
+    Error::refused(ErrorKind::Closed, "this lock handle is closed")
 }
 
 impl Drop for AcquireCount<'_> {

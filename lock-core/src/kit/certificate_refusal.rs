@@ -13,18 +13,22 @@ const ALERTS: [&str; 6] =
 /// It reads the text, since some clients keep nothing else of the error.
 pub fn certificate_refusal(failure: &str) -> Option<String> {
     if let Some((_, why)) = failure.split_once("invalid peer certificate: ") {
-        return Some(format!("its certificate is not accepted: {why}"));
+        let why = match why.contains("CaUsedAsEndEntity") {
+            true => "it is marked as a CA; reissue it with basicConstraints CA:FALSE",
+            false => why,
+        };
+        return Some(format!("invalid server certificate: {why}"));
     }
     let (_, alert) = failure.split_once("received fatal alert: ")?;
     let is_refusal = ALERTS.iter().any(|name| alert.starts_with(name));
-    is_refusal.then(|| format!("it does not accept this side's certificate: {alert}"))
+    is_refusal.then(|| format!("the server rejected the client certificate: {alert}"))
 }
 
 /// Adds a likely reason to a retryable failure of opening a store over TLS. In TLS 1.3 a server refuses a
 /// client after the client's handshake has ended, so that the client may see a broken connection only.
 pub fn suggest_certificate(error: Error) -> Error {
     match error.is_retryable() {
-        true => Error::refused(error.kind(), format!("{error}; if it is up, it may want another client certificate")),
+        true => Error::refused(error.kind(), format!("{error}; if the server is up, check the client certificate")),
         false => error,
     }
 }
@@ -36,9 +40,15 @@ mod tests {
     #[test]
     fn a_refusal_names_the_side_whose_certificate_it_is() {
         let theirs = certificate_refusal("connecting: invalid peer certificate: UnknownIssuer");
-        assert_eq!(theirs.unwrap(), "its certificate is not accepted: UnknownIssuer");
+        assert_eq!(theirs.unwrap(), "invalid server certificate: UnknownIssuer");
         let ours = certificate_refusal("received fatal alert: CertificateExpired");
-        assert_eq!(ours.unwrap(), "it does not accept this side's certificate: CertificateExpired");
+        assert_eq!(ours.unwrap(), "the server rejected the client certificate: CertificateExpired");
+    }
+
+    #[test]
+    fn a_server_certificate_marked_as_a_ca_gets_a_remedy() {
+        let text = certificate_refusal("invalid peer certificate: Other(OtherError(CaUsedAsEndEntity))").unwrap();
+        assert!(text.ends_with("marked as a CA; reissue it with basicConstraints CA:FALSE"), "{text}");
     }
 
     #[test]

@@ -40,8 +40,8 @@ impl ClockOffset {
         }
         let (distance, side) = (self.distance, if self.is_ahead { "ahead of" } else { "behind" });
         let text = format!(
-            "the server's wall clock is {distance:.1?} {side} this machine's: leases end early or late when it is set \
-             right; let a time service keep both, and set no clock by hand while locks are held"
+            "the server's wall clock is {distance:.1?} {side} this machine's, so leases will expire early or late \
+             when it is corrected; synchronize both with NTP, and do not set a clock manually while locks are held"
         );
         Finding::warning(CODE, text)
     }

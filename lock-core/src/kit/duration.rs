@@ -20,7 +20,7 @@ pub fn check_duration(key: &str, value: Duration, range: &RangeInclusive<Duratio
         return Ok(());
     }
     let (value, least, most) = (shown(value), shown(*range.start()), shown(*range.end()));
-    Err(Error::invalid_config(format!("{key}={value} is not accepted: it takes {least} to {most}")))
+    Err(Error::invalid_config(format!("{key}={value} is out of range: expected {least} to {most}")))
 }
 
 fn shown(time: Duration) -> String {
@@ -40,7 +40,7 @@ mod tests {
             [(Duration::ZERO, "0s"), (Duration::from_micros(999), "999µs"), (Duration::from_secs(61), "61s")]
         {
             let error = check_duration("response_timeout", time, &TIMEOUT_RANGE).unwrap_err();
-            let text = format!("response_timeout={value} is not accepted: it takes 1ms to 60s");
+            let text = format!("response_timeout={value} is out of range: expected 1ms to 60s");
             assert_eq!(error.to_string(), text);
         }
     }

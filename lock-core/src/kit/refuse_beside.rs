@@ -12,7 +12,7 @@ pub fn refuse_beside(own: &str, settings: &[(&str, bool)]) -> Result<()> {
     match settings.iter().find(|(_, is_set)| *is_set) {
         None => Ok(()),
         Some((name, _)) => {
-            let text = format!("{name} is not accepted beside {own}, which decides it: leave it at its default");
+            let text = format!("{name} cannot be set when using {own}; leave it at its default");
             Err(Error::invalid_config(text))
         }
     }

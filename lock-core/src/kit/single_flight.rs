@@ -46,7 +46,7 @@ impl<T: Clone + Send + Sync + 'static> SingleFlight<T> {
         let mut result = self.join(call)?;
         let delivered = result.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
         delivered.unwrap_or_else(|| {
-            let text = "a call in the background was cancelled; its outcome is unknown";
+            let text = "a background call was cancelled; the outcome is unknown";
             Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
         })
     }

@@ -77,7 +77,8 @@ impl Acquisition<'_> {
         let engine = self.owner.engine();
         if self.terms.holder.is_some() && !matches!(engine.store.guarantees().expiry, Some(Expiry::Ttl(_))) {
             return Err(Error::invalid_config(
-                "a known holder is not accepted: in this store a lease ends with the session of its process",
+                "this store does not support a caller-supplied holder: its leases end with the session of the \
+                 acquiring process",
             ));
         }
         let mut request = self.terms.request(name, self.share, patience, engine.clock.margin(self.terms.ttl))?;

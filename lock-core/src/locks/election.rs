@@ -160,7 +160,7 @@ impl<G: Guard> Election<G> {
 
 /// Leads until it resigns, is dropped or is lost. It derefs to its guard, and so to
 /// [`Validity`](crate::Validity).
-#[must_use = "dropping the leader resigns at once: bind it to a name"]
+#[must_use = "dropping the leader resigns immediately; bind it to a name"]
 pub struct Leader<G: Guard = LockGuard>(G);
 
 /// A leader with an [epoch](Leader::epoch).

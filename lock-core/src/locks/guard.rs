@@ -11,7 +11,7 @@ use crate::words::{FencingToken, Guarantees, Result, Share};
 macro_rules! guard {
     ($(#[$doc:meta])* $guard:ident) => {
         $(#[$doc])*
-        #[must_use = "dropping the guard gives it back at once; `let _ = …` drops it too: bind it to a name"]
+        #[must_use = "dropping the guard releases the lock immediately; bind it to a name (`let _ = …` drops it)"]
         pub struct $guard(pub(super) HeldLease);
 
         impl $guard {

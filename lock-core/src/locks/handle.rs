@@ -30,7 +30,7 @@ impl EngineHandle {
     pub(crate) fn require(&self, least: &Guarantees) -> Result<()> {
         let Err(missing) = self.engine.store.guarantees().require(least, "this store") else { return Ok(()) };
         let able = self.alternatives.as_ref().map(|Alternatives(able)| able(least));
-        let able = able.map(|able| format!("; stores that promise it: {able}")).unwrap_or_default();
+        let able = able.map(|able| format!("; suitable stores: {able}")).unwrap_or_default();
         Err(Error::refused(ErrorKind::TooWeak, format!("{missing}{able}")))
     }
 

@@ -60,7 +60,7 @@ impl HeldLease {
     /// The token that a store must have given which promises tokens.
     pub(crate) fn promised_token(&self) -> Result<FencingToken> {
         self.token.clone().ok_or_else(|| {
-            Error::refused(ErrorKind::Protocol, "the store promises fencing tokens, and granted a lease without one")
+            Error::refused(ErrorKind::Protocol, "the store guarantees fencing tokens but granted a lease without one")
         })
     }
 
@@ -124,7 +124,8 @@ impl HeldLease {
 
     async fn convert_here(&mut self, to: Share) -> Result<bool> {
         let (engine, claim) = (self.engine.clone(), self.claim().clone());
-        let refused = || Error::refused(ErrorKind::TooWeak, "this store converts no leases");
+        let refused =
+            || Error::refused(ErrorKind::TooWeak, "this store does not support upgrading or downgrading a lease");
         let converter = engine.store.converter().ok_or_else(refused)?;
         if to.is_exclusive() && self.may_be_downgraded {
             // Applied after the upgrade, that call would let readers in beside the writer.
@@ -155,7 +156,7 @@ impl HeldLease {
     /// Replaces the value that this lease publishes.
     pub(crate) async fn publish(&self, value: &[u8]) -> Result<()> {
         self.validity.check()?;
-        let refused = || Error::refused(ErrorKind::TooWeak, "this store publishes no values");
+        let refused = || Error::refused(ErrorKind::TooWeak, "this store does not support publishing values");
         let publisher = self.engine.store.publisher().ok_or_else(refused)?;
         self.claim().publishes(value);
         match self.engine.bounded(Verb::Publish, publisher.publish(self.claim(), value)).await? {

@@ -157,7 +157,7 @@ impl<G: Guard> Locks<G> {
     pub async fn check(&self, sequencer: &Sequencer) -> Result<bool> {
         let (realm, token) = (self.realm(), sequencer.token());
         if *token.realm() != realm {
-            let text = format!("the token {token} is not of this store, whose realm is {realm}");
+            let text = format!("token {token} does not belong to this store's realm, {realm}");
             return Err(Error::refused(ErrorKind::Fenced, text));
         }
         for space in [Space::Locks, Space::Permits] {

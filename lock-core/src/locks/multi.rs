@@ -154,7 +154,7 @@ impl<G: Guard> AnyOf<G> {
 
 fn some<G: Guard>(locks: &[Lock<G>]) -> Result<&[Lock<G>]> {
     match locks {
-        [] => Err(Error::invalid_config("an empty list of names is not accepted: it takes one name or more")),
+        [] => Err(Error::invalid_config("the list of lock names is empty; give at least one")),
         locks => Ok(locks),
     }
 }
@@ -164,7 +164,7 @@ fn some<G: Guard>(locks: &[Lock<G>]) -> Result<&[Lock<G>]> {
 /// [`Locks::all`](crate::Locks::all) gives one, and [`MultiGuard::join`] makes one of guards of
 /// *different* [`Locks`](crate::Locks). That is how a program moves from one store to another without
 /// ever having two holders: first every process holds both locks, then only the new one.
-#[must_use = "dropping the guard gives all of them back at once: bind it to a name"]
+#[must_use = "dropping the guard releases all locks immediately; bind it to a name"]
 #[derive(Debug)]
 pub struct MultiGuard<G: Held = LockGuard>(Vec<G>);
 

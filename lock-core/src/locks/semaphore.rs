@@ -39,7 +39,7 @@ impl<G: Guard> Semaphore<G> {
         match NonZeroU32::new(permits) {
             Some(permits) => Semaphore::describe(owner, LockName::new(name), Share::Permit(permits)),
             None => {
-                let refusal = Error::invalid_config("0 permits are not accepted: a semaphore has one or more");
+                let refusal = Error::invalid_config("a semaphore needs at least 1 permit, not 0");
                 Semaphore::describe(owner, Err(refusal), Share::Permit(NonZeroU32::MIN))
             }
         }

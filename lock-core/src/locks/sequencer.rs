@@ -63,7 +63,7 @@ impl FromStr for Sequencer {
     fn from_str(text: &str) -> Result<Sequencer> {
         parse(text).ok_or_else(|| {
             Error::invalid_config(format!(
-                "{text:?} is no sequencer: it is one word, such as {KIND}.x.42.REALM.NAME.HOLDER, as a guard gives it"
+                "{text:?} is not a sequencer: expected the form {KIND}.x.42.REALM.NAME.HOLDER, as returned by a guard"
             ))
         })
     }

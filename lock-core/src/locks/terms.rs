@@ -77,22 +77,22 @@ impl Terms {
     fn check(&self, margin: Duration) -> Result<()> {
         let refused = |text| Err(Error::invalid_config(text));
         if !(Self::MIN_TTL..=Self::MAX_TTL).contains(&self.ttl) {
-            return refused(format!("the TTL {:?} is not accepted: a TTL is 10 ms to 30 days", self.ttl));
+            return refused(format!("the TTL {:?} is out of range: expected 10 ms to 30 days", self.ttl));
         }
         if margin >= self.ttl {
             return refused(format!(
-                "the margin {margin:?} is not accepted: of the TTL {:?} it leaves nothing",
+                "the margin {margin:?} leaves no validity within the TTL {:?}; use a smaller margin",
                 self.ttl
             ));
         }
-        for (what, time) in [("lock-delay", Some(self.lock_delay)), ("time to hold it at least", self.hold_at_least)] {
+        for (what, time) in [("lock-delay", Some(self.lock_delay)), ("minimum hold time", self.hold_at_least)] {
             if let Some(time) = time.filter(|time| *time > Self::MAX_TTL) {
-                return refused(format!("the {what} {time:?} is not accepted: it is 30 days at most"));
+                return refused(format!("the {what} {time:?} is too long: the limit is 30 days"));
             }
         }
         if let Some(limit) = self.at_most.filter(|limit| limit.is_zero() || Some(*limit) < self.hold_at_least) {
-            let text = "it is more than zero, and not less than the time to hold it at least";
-            return refused(format!("the time to hold it at most {limit:?} is not accepted: {text}"));
+            let text = "it must be greater than zero and not less than the minimum hold time";
+            return refused(format!("the maximum hold time {limit:?} is invalid: {text}"));
         }
         Ok(())
     }

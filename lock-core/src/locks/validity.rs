@@ -112,7 +112,7 @@ impl Validity {
     /// of a loss; `None` if there is none.
     pub fn renewal_failure(&self) -> Option<Error> {
         let schedule = self.session.schedule();
-        let silent = || Error::new(ErrorKind::TimedOut, Effect::Unknown, "the store has not answered it");
+        let silent = || Error::new(ErrorKind::TimedOut, Effect::Unknown, "no response from the store");
         schedule.failure().or_else(|| schedule.is_in_flight().then(silent))
     }
 

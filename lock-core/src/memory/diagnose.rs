@@ -16,7 +16,7 @@ impl MemoryStore {
         let held = held.filter(|entry| state.until(entry.until) > now).count();
         let queued = state.lines.values().flat_map(Line::waiters).count();
         let retention = match state.forgot {
-            None => Finding::info("retention", "nothing was forgotten; all of it ends with the process"),
+            None => Finding::info("retention", "no state has been lost; all state ends with the process"),
             Some(forgot) => {
                 let text =
                     format!("all state was lost {:?} ago: earlier leases and tokens are forgotten", now.since(forgot));
@@ -24,10 +24,10 @@ impl MemoryStore {
             }
         };
         vec![
-            Finding::info("scope", "the locks are in this process's memory, and exclude no other process"),
+            Finding::info("scope", "the locks are in this process's memory and do not exclude other processes"),
             retention,
             Finding::info("realm", locked(&self.0.realm).to_string()),
-            Finding::info("locks", format!("{held} locks are held, and {queued} claims wait")),
+            Finding::info("locks", format!("locks held: {held}, waiters: {queued}")),
         ]
     }
 }

@@ -22,7 +22,7 @@ impl Driver for MemoryDriver {
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         url.only_keys(&[])?;
         if !url.path().is_empty() || !url.hosts().is_empty() {
-            let text = format!("{url} is not accepted: the store in memory is memory: and has no path or host");
+            let text = format!("{url} is invalid: the in-memory store takes no host or path; use memory:");
             return Err(Error::invalid_config(text));
         }
         Ok(Arc::new(MemoryStore::with_clock(clock.clone())))

@@ -246,7 +246,7 @@ impl LockStore for MemoryStore {
 impl TokenRaiser for MemoryStore {
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
         if number == u64::MAX {
-            return Err(Error::refused(ErrorKind::Protocol, "no token can follow the greatest number"));
+            return Err(Error::refused(ErrorKind::Protocol, "the fencing token counter is exhausted"));
         }
         Ok(self.change(&key(claim), |line, last_token| {
             // The lease's own token is compared, not the counter, which grants of other names raise

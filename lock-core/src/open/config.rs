@@ -36,7 +36,7 @@ use crate::words::{Error, Expiry, Faults, Guarantees, Offers, Result, WaitStyle}
 /// let registry = lock_core::Registry::new().with(lock_core::MemoryDriver);
 /// let connect = config.connect(&registry, "reports")?; // … .await?, where the store was compiled in
 /// let unknown = config.connect(&registry, "raports").unwrap_err();
-/// assert!(unknown.to_string().contains("there are ledger, reports"));
+/// assert!(unknown.to_string().contains("available profiles: ledger, reports"));
 /// # drop(connect); Ok(()) }
 /// ```
 ///
@@ -59,7 +59,7 @@ pub struct Config {
     deny_unknown_fields,
     rename_all = "kebab-case",
     default,
-    expecting = "the settings of a profile, below [locks.NAME]"
+    expecting = "a table of profile settings under [locks.NAME]"
 )]
 #[non_exhaustive]
 pub struct Profile {
@@ -162,7 +162,7 @@ impl Config {
     pub fn connect(&self, registry: &Registry, profile: &str) -> Result<Connect> {
         self.profile(profile)?
             .connect(registry)
-            .map_err(|error| Error::invalid_config(format!("the profile {profile:?} of locks: {error}")))
+            .map_err(|error| Error::invalid_config(format!("lock profile {profile:?}: {error}")))
     }
 
     /// The profile with this name. If the environment names another store for it, it has that one.
@@ -175,7 +175,7 @@ impl Config {
         let Some(found) = self.locks.get(name) else {
             let known: Vec<_> = self.locks.keys().map(String::as_str).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            return Err(Error::invalid_config(format!("there is no profile {name:?} of locks; there are {known}")));
+            return Err(Error::invalid_config(format!("unknown lock profile {name:?}; available profiles: {known}")));
         };
         Ok(match environment::override_of(name)? {
             Some(url) => Profile { url: Some(url), url_env: None, store: None, ..found.clone() },
@@ -202,10 +202,10 @@ impl Profile {
             (None, Some(variable), None) => environment::required(variable)?.parse()?,
             (None, None, Some(parts)) => parts.to_url()?,
             (None, None, None) => {
-                return Err(Error::invalid_config("it says no store: it takes `url`, `url-env` or `store`"));
+                return Err(Error::invalid_config("no store is configured: set `url`, `url-env` or `store`"));
             }
             _ => {
-                let text = "it says two stores: it takes one of `url`, `url-env` and `store`";
+                let text = "more than one store is configured: set only one of `url`, `url-env` and `store`";
                 return Err(Error::invalid_config(text));
             }
         };
@@ -262,16 +262,16 @@ impl StoreParts {
         // The scheme of a URL ends at its first colon, and the text after it would be taken for the
         // rest.
         if self.scheme.contains(':') {
-            return Err(Error::invalid_config("the scheme of a store has lower-case letters, digits, + and - only"));
+            return Err(Error::invalid_config("a store scheme may contain only lowercase letters, digits, + and -"));
         }
         let mut url: StoreUrl = format!("{}:", self.scheme).parse()?;
         for host in &self.hosts {
             let (host, port) =
-                parse_host(host).map_err(|why| Error::invalid_config(format!("the hosts are not accepted: {why}")))?;
+                parse_host(host).map_err(|why| Error::invalid_config(format!("invalid hosts: {why}")))?;
             url = url.with_host(host, port);
         }
         if !(self.hosts.is_empty() || self.path.is_empty() || self.path.starts_with('/')) {
-            return Err(Error::invalid_config("the path of a store with hosts begins with a slash"));
+            return Err(Error::invalid_config("the path must start with a slash when hosts are given"));
         }
         if self.user.is_some() || self.password.is_some() {
             // As in `redis://:password@host`, a password may stand alone.
@@ -306,7 +306,7 @@ impl<'de> Deserialize<'de> for KeyValue {
             type Value = KeyValue;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("text, a whole number, true or false")
+                f.write_str("a string, an integer or a boolean")
             }
 
             fn visit_str<E>(self, text: &str) -> Result<KeyValue, E> {
@@ -338,7 +338,7 @@ fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, 
         type Value = Duration;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a time with its unit, such as \"500ms\", \"2s\" or \"1m\"")
+            f.write_str("a duration with a unit, such as \"500ms\", \"2s\" or \"1m\"")
         }
 
         fn visit_str<E: de::Error>(self, text: &str) -> Result<Duration, E> {

@@ -37,7 +37,7 @@ use crate::words::{Effect, Error, ErrorKind, Guarantees, Result};
 /// # Cancel safety
 ///
 /// A store that is not yet open is left unchanged.
-#[must_use = "connecting begins when this is awaited"]
+#[must_use = "this does not connect until it is awaited"]
 pub struct Connect<G: Guard = LockGuard> {
     registry: Registry,
     url: Result<StoreUrl>,
@@ -118,7 +118,7 @@ impl Registry {
 fn ask_for_kind(error: Error, scheme: &str) -> Error {
     match error.kind() {
         ErrorKind::TimedOut => {
-            let text = format!("{error}; is a server for {scheme}: there, and at this port?");
+            let text = format!("{error}; check that a {scheme}: server is listening at this host and port");
             Error::refused(ErrorKind::TimedOut, text)
         }
         _ => error,

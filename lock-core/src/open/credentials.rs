@@ -95,10 +95,10 @@ impl CredentialsProvider {
         match timeout(limit, (self.0)()).await {
             Ok(Ok(credentials)) => Ok(credentials),
             Ok(Err(reason)) => {
-                let text = format!("the provider of credentials has none: {reason}");
+                let text = format!("the credentials provider failed: {reason}");
                 Err(Error::new(ErrorKind::Unavailable, Effect::None, text))
             }
-            Err(_) => Err(Error::no_answer("the provider of credentials", limit, Effect::None)),
+            Err(_) => Err(Error::no_answer("the credentials provider", limit, Effect::None)),
         }
     }
 }

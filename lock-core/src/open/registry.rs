@@ -59,7 +59,7 @@ pub trait Driver: Send + Sync + 'static {
     ///
     /// As [`open`](Driver::open).
     async fn init(&self, url: &StoreUrl) -> Result<()> {
-        Err(Error::invalid_config(format!("{url} needs no initialising: opening it is enough")))
+        Err(Error::invalid_config(format!("{url} needs no initialization")))
     }
 
     /// Removes what the store at `url` keeps of names that nobody has locked for `idle`, by default
@@ -208,7 +208,7 @@ impl Registry {
         }
         let text = match self.missing.iter().find(|missing| missing.schemes.contains(&scheme)) {
             Some(missing) => {
-                format!("the store {scheme}: was not compiled in: it needs the feature `{}`", missing.feature)
+                format!("the {scheme}: store is not compiled in; enable the feature `{}`", missing.feature)
             }
             None => {
                 if let Some(text) = url.as_host_and_port() {
@@ -217,10 +217,10 @@ impl Registry {
                 let known_as = OTHER_SCHEMES.iter().find(|(other, _)| *other == scheme).map(|(_, known)| *known);
                 let alike = known_as.or_else(|| self.similar_scheme(scheme));
                 let alike = alike.map(|alike| format!("; did you mean {alike}:?")).unwrap_or_default();
-                format!("there is no store {scheme}:{alike}")
+                format!("unknown store {scheme}:{alike}")
             }
         };
-        Err(Error::invalid_config(format!("{text}; there is {}", self.schemes())))
+        Err(Error::invalid_config(format!("{text}; available stores: {}", self.schemes())))
     }
 
     /// The scheme that is most similar, also of those that were not compiled in.
@@ -236,14 +236,17 @@ impl Registry {
 
     fn schemes(&self) -> String {
         let schemes: Vec<_> = self.kinds().flat_map(|kind| kind.schemes).map(|scheme| format!("{scheme}:")).collect();
-        if schemes.is_empty() { "no store at all".to_owned() } else { schemes.join(", ") }
+        if schemes.is_empty() { "none".to_owned() } else { schemes.join(", ") }
     }
 
     /// Checks that `store` promises at least `least`.
     pub(crate) fn require(&self, scheme: &str, store: &dyn LockStore, least: &Guarantees) -> Result<()> {
-        let Err(missing) = store.guarantees().require(least, &format!("the store {scheme}:")) else { return Ok(()) };
+        let Err(missing) = store.guarantees().require(least, &format!("the {scheme}: store")) else { return Ok(()) };
+        let is_fixable =
+            self.kinds().any(|kind| kind.schemes.contains(&scheme) && kind.at_best.shortfalls(least).is_empty());
+        let hint = if is_fixable { "; `leasehold doctor` shows which settings to change" } else { "" };
         let able = self.able(least);
-        Err(Error::refused(ErrorKind::TooWeak, format!("{missing}; stores that promise it: {able}")))
+        Err(Error::refused(ErrorKind::TooWeak, format!("{missing}{hint}; suitable stores: {able}")))
     }
 
     /// The available stores that promise this at best, for people.
@@ -251,23 +254,20 @@ impl Registry {
         let able: Vec<_> = self
             .kinds()
             .filter(|kind| kind.at_best.shortfalls(least).is_empty())
-            .map(|kind| match kind.provided {
-                "" => format!("{}:", kind.schemes[0]),
-                provided => format!("{}: ({provided})", kind.schemes[0]),
-            })
+            .map(|kind| format!("{}:", kind.schemes[0]))
             .collect();
-        if able.is_empty() { "none that was compiled in".to_owned() } else { able.join(", ") }
+        if able.is_empty() { "none in this build".to_owned() } else { able.join(", ") }
     }
 }
 
 /// Checks that a provider of credentials would be asked, and that there is no password beside it.
 fn check_credentials(url: &StoreUrl, driver: &dyn Driver) -> Result<()> {
     let why = match url.credentials() {
-        Some(_) if !driver.takes_credentials() => "this store asks none",
-        Some(_) if url.password().is_some() => "the URL has a password, and one of the two would not be used",
+        Some(_) if !driver.takes_credentials() => "this store does not support one",
+        Some(_) if url.password().is_some() => "the URL also has a password; remove one of them",
         _ => return Ok(()),
     };
-    Err(Error::invalid_config(format!("{url}: a provider of credentials is not accepted: {why}")))
+    Err(Error::invalid_config(format!("{url}: cannot use a credentials provider: {why}")))
 }
 
 /// Schemes of other programs, each with the one that is meant.
@@ -344,13 +344,13 @@ mod tests {
         let registry = Registry::new().with(MemoryDriver).with(Tables).without(&["postgres"], "postgres");
         let refusal = |text: &str| registry.init_script(&text.parse().unwrap()).unwrap_err().to_string();
         assert!(
-            refusal("table:x").contains("did you mean tables:?; there is memory:, tables:"),
+            refusal("table:x").contains("did you mean tables:?; available stores: memory:, tables:"),
             "{}",
             refusal("table:x")
         );
         assert!(refusal("postgress:x").contains("did you mean postgres:?"));
         let far = refusal("consul://h");
-        assert!(!far.contains("did you mean") && far.contains("there is memory:, tables:"), "{far}");
+        assert!(!far.contains("did you mean") && far.contains("available stores: memory:, tables:"), "{far}");
         assert!(refusal("localhost:6379").contains("redis://localhost:6379"));
         assert_eq!((distance("", "ab"), distance("kitten", "sitting"), distance("zk", "zk")), (2, 3, 0));
     }
@@ -361,7 +361,7 @@ mod tests {
         let registry = Registry::new().with(MemoryDriver);
         let refused = registry.connect("memory:").credentials(provider).await.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::InvalidConfig);
-        assert!(refused.to_string().contains("asks none"), "{refused}");
+        assert!(refused.to_string().contains("does not support one"), "{refused}");
     }
 
     #[tokio::test]
@@ -380,6 +380,6 @@ mod tests {
             assert_eq!(registry.init(&url(text)).await.unwrap_err().kind(), kind, "{text}");
         }
         let refused = MemoryDriver.init(&url("memory:")).await.unwrap_err();
-        assert!(refused.to_string().contains("needs no initialising"), "{refused}");
+        assert!(refused.to_string().contains("needs no initialization"), "{refused}");
     }
 }

@@ -77,7 +77,7 @@ impl Tls {
             (None, Some(path)) => ("key", path, "certificate"),
             _ => return Ok(()),
         };
-        let text = format!("{given}={} is not accepted without {missing}: give both or neither", path.display());
+        let text = format!("{given}={} requires {missing}; set both or neither", path.display());
         Err(Error::invalid_config(text))
     }
 
@@ -101,7 +101,7 @@ impl PemFile {
         let mut file = PemFile { setting, path: path.to_owned(), bytes: Vec::new() };
         match std::fs::read(path) {
             Ok(bytes) => file.bytes = bytes,
-            Err(error) => return Err(file.refuse(format_args!("it cannot be read: {error}")).with_source(error)),
+            Err(error) => return Err(file.refuse(format_args!("cannot read the file: {error}")).with_source(error)),
         }
         Ok(file)
     }
@@ -118,13 +118,18 @@ impl PemFile {
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for a file that is no UTF-8, and so no
     /// PEM.
     pub fn text(&self) -> Result<&str> {
-        std::str::from_utf8(&self.bytes).map_err(|_| self.refuse("it is no text, and so no PEM"))
+        std::str::from_utf8(&self.bytes).map_err(|_| self.refuse("not a PEM file (it is not text)"))
     }
 
     /// The error of a file that does not hold what it should: "`key`=`path` is not accepted:
     /// `why`".
     pub fn refuse(&self, why: impl fmt::Display) -> Error {
-        Error::invalid_config(format!("{}={} is not accepted: {why}", self.setting, self.path.display()))
+        Error::invalid_config(format!("{}={} is invalid: {why}", self.setting, self.path.display()))
+    }
+
+    /// Returns the error for this private key not belonging to `certificate`.
+    pub fn mismatch(&self, certificate: &PemFile) -> Error {
+        self.refuse(format_args!("the key does not match the certificate {}", certificate.path.display()))
     }
 }
 
@@ -152,26 +157,26 @@ mod tests {
     #[test]
     fn half_an_identity_is_refused_with_the_key_that_is_missing() {
         for (url, says) in [
-            ("x://h?certificate=c.pem", "certificate=c.pem is not accepted without key: give both or neither"),
-            ("x://h?key=k.pem", "key=k.pem is not accepted without certificate: give both or neither"),
+            ("x://h?certificate=c.pem", "certificate=c.pem requires key; set both or neither"),
+            ("x://h?key=k.pem", "key=k.pem requires certificate; set both or neither"),
         ] {
             assert_eq!(read(url).unwrap_err().to_string(), says);
         }
         let half = Tls { key: Some("k.pem".into()), ..Tls::default() };
-        assert!(half.read().unwrap_err().to_string().contains("give both or neither"));
+        assert!(half.read().unwrap_err().to_string().contains("set both or neither"));
     }
 
     #[test]
     fn a_file_that_cannot_be_used_is_named_with_its_key_and_shows_no_contents() {
         let missing = Tls::with_ca("/nowhere/ca.pem").read().unwrap_err().to_string();
-        assert!(missing.starts_with("ca=/nowhere/ca.pem is not accepted: it cannot be read: "), "{missing}");
+        assert!(missing.starts_with("ca=/nowhere/ca.pem is invalid: cannot read the file: "), "{missing}");
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("key.pem");
         std::fs::write(&path, b"S3CRET\xff").unwrap();
         let files = Tls::with_ca(&path).identity(&path, &path).read().unwrap();
         let (_, key) = files.identity.as_ref().unwrap();
         let error = key.text().unwrap_err();
-        assert_eq!(error.to_string(), format!("key={} is not accepted: it is no text, and so no PEM", path.display()));
+        assert_eq!(error.to_string(), format!("key={} is invalid: not a PEM file (it is not text)", path.display()));
         assert_eq!(key.bytes(), b"S3CRET\xff");
         assert!(!format!("{files:?} {error:?}").contains("S3CRET"));
     }

@@ -34,9 +34,9 @@ impl Ballot {
             Ok(Attempt::Granted(lease)) => match self.why_no_vote(&lease) {
                 None => self.granted.push((at, lease)),
                 Some(why) => {
-                    tracing::debug!(member = at + 1, why, "a member has no vote");
+                    tracing::debug!(member = at + 1, why, "a member cannot vote");
                     self.voteless.push(at);
-                    let text = format!("member {} has no vote: {why}", at + 1);
+                    let text = format!("member {} cannot vote: {why}", at + 1);
                     self.silent.push(Error::refused(ErrorKind::Unavailable, text));
                     return self.rules.stranger(&lease).cloned();
                 }
@@ -49,7 +49,7 @@ impl Ballot {
         match self.rules.vote_in(lease) {
             Err(why) => Some(why),
             Ok(Duration::ZERO) => self.is_twin(lease).then_some("it is the same store as another member"),
-            Ok(_) => Some("it was restarted less than the longest TTL ago, and may have forgotten leases"),
+            Ok(_) => Some("it restarted less than the longest TTL ago and may have lost leases"),
         }
     }
 

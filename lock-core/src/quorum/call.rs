@@ -27,12 +27,12 @@ pub(super) fn explained(called: &str, error: &Error) -> Error {
 
 /// Error of a call whose task was cancelled.
 pub(super) fn interrupted() -> Error {
-    Error::new(ErrorKind::Unavailable, Effect::Unknown, "a call to a member of the quorum was cut off")
+    Error::new(ErrorKind::Unavailable, Effect::Unknown, "a call to a quorum member was interrupted")
 }
 
 /// Error of a step that too few members answered.
 pub(super) fn too_few(there: usize, of: usize, failed: &[Error], effect: Effect) -> Error {
-    undecided(format!("{there} of {of} members answered, and {} must", majority(of)), failed, effect)
+    undecided(format!("{there} of {of} members responded, {} required", majority(of)), failed, effect)
 }
 
 /// Error of a step that the members without an answer would have decided.

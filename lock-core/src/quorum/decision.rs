@@ -134,7 +134,7 @@ async fn changed(
             Ok(true) => done.push(member.at),
             Ok(false) => {}
             Err(error) => {
-                tracing::debug!(target: "leasehold", store = "quorum", member = member.at + 1, %error, "no part in a decision");
+                tracing::debug!(target: "leasehold", store = "quorum", member = member.at + 1, %error, "a member did not take part in a decision");
             }
         }
         all.push(member);

@@ -38,18 +38,20 @@ impl Quorum {
     /// The finding about the vote of one member: `Err` if it has none.
     fn vote_finding(&self, at: usize, answer: &Result<Vec<Finding>>) -> Result<Finding, Finding> {
         match answer.as_ref().err().cloned().or_else(|| self.roster.trouble(at)) {
-            Some(error) => Err(Finding::warning("vote", format!("it has no vote: {error}"))),
-            None => Ok(Finding::info("vote", "it answers and has a vote")),
+            Some(error) => Err(Finding::warning("vote", format!("cannot vote: {error}"))),
+            None => Ok(Finding::info("vote", "reachable and voting")),
         }
     }
 
     fn majority_finding(&self, votes: usize) -> Finding {
-        let text = format!("{votes} of {} members answer and have a vote; {} must", self.len(), self.majority());
+        let text = format!("{votes} of {} members are reachable and voting, {} required", self.len(), self.majority());
         match votes {
             votes if votes < self.majority() => Finding::error("majority", text),
             votes if votes < self.len() => Finding::warning("majority", text),
             votes if votes.is_multiple_of(2) => {
-                let text = format!("{text}: one member less survives as many losses, and one more a further one");
+                let text = format!(
+                    "{text}; use an odd number, since an even one tolerates no more failures than one member fewer"
+                );
                 Finding::warning("majority", text)
             }
             _ => Finding::info("majority", text),
@@ -57,7 +59,7 @@ impl Quorum {
     }
 
     fn ttl_finding(&self) -> Finding {
-        Finding::longest_accepted_ttl(self.longest_ttl, "longest_ttl, the same for all programs")
+        Finding::longest_accepted_ttl(self.longest_ttl, "longest_ttl, which must be the same for all clients")
     }
 
     fn realm_finding(&self) -> Finding {

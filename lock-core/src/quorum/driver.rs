@@ -58,9 +58,9 @@ impl QuorumDriver {
     }
 
     fn members(&self, url: &StoreUrl) -> Result<Vec<StoreUrl>> {
-        let refused = |why: String| Err(Error::invalid_config(format!("{url} is not accepted: {why}")));
+        let refused = |why: String| Err(Error::invalid_config(format!("{url} is invalid: {why}")));
         if url.hosts().len() < FEWEST {
-            return refused(format!("a quorum needs {FEWEST} hosts or more, since one of fewer survives no failure"));
+            return refused(format!("a quorum needs at least {FEWEST} hosts to survive a failure"));
         }
         for (at, host) in url.hosts().iter().enumerate() {
             if url.hosts()[..at].contains(host) {

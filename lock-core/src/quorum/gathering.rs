@@ -41,7 +41,7 @@ impl Roster {
         let mut present: Vec<PresentMember> = Vec::new();
         let mut troubles: Vec<_> = (0..self.len())
             .map(|at| {
-                let text = format!("{} has not answered", self.describe(at));
+                let text = format!("{} has not responded", self.describe(at));
                 Some(Error::new(ErrorKind::TimedOut, Effect::None, text))
             })
             .collect();

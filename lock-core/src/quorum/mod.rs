@@ -290,8 +290,8 @@ impl LockStore for Quorum {
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
         if claim.ttl() > self.longest_ttl {
             let text = format!(
-                "a TTL of {:?} is longer than the longest of this quorum, {:?}: a member that was restarted longer ago \
-                 than that has a vote again",
+                "the TTL {:?} exceeds this quorum's longest_ttl of {:?}, after which a restarted member votes \
+                 again; use a shorter TTL, or raise longest_ttl for all clients",
                 claim.ttl(),
                 self.longest_ttl
             );

@@ -42,7 +42,9 @@ impl PresentMember {
     /// `self` has the stored record afterwards.
     pub(super) async fn change(&mut self, change: impl Fn(&mut Record) -> bool) -> Result<bool> {
         let store = self.store.clone();
-        let keeps = keeps(&*store).ok_or_else(|| Error::refused(ErrorKind::Protocol, "it keeps nothing any more"))?;
+        let keeps = keeps(&*store).ok_or_else(|| {
+            Error::refused(ErrorKind::Protocol, "the member no longer supports storing a quorum record")
+        })?;
         for _ in 0..MAX_CONFLICT_RETRIES {
             let mut record = self.record.clone();
             if !change(&mut record) {
@@ -59,7 +61,10 @@ impl PresentMember {
             }
             let now = bounded(keeps.read_record()).await?;
             if now.realm != self.kept.realm {
-                return Err(Error::refused(ErrorKind::Unavailable, "its data became others meanwhile"));
+                return Err(Error::refused(
+                    ErrorKind::Unavailable,
+                    "the member's data was replaced during the operation",
+                ));
             }
             self.record = Record::read(now.text.as_deref())?;
             self.kept = now;

@@ -51,7 +51,7 @@ pub(super) fn suffice(at: usize, member: &dyn LockStore, quorum: &Guarantees) ->
     if has_clock && keeps_records && keeps_tokens && promised.offers.contains(quorum.offers) {
         return Ok(());
     }
-    let text = "it has no vote here, since it promises less than those by which this quorum was opened";
+    let text = "it cannot vote because its guarantees are weaker than those the quorum was opened with";
     Err(Error::refused(ErrorKind::TooWeak, text))
 }
 
@@ -60,8 +60,8 @@ fn ends(at: usize, promised: &Guarantees) -> Result<ClockKind> {
     match promised.expiry {
         Some(Expiry::Ttl(clock)) => Ok(clock),
         _ => Err(Error::invalid_config(format!(
-            "member {} of the quorum cannot vote: its leases must each have a TTL of their own, and they end with a \
-                 session or a connection, which the quorum cannot count from its own request",
+            "member {} of the quorum cannot vote: a quorum needs leases with individual TTLs, but this store's \
+             leases end with a session or connection",
             at + 1
         ))),
     }

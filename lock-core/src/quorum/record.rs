@@ -41,7 +41,7 @@ impl Record {
     pub(super) fn read(text: Option<&str>) -> Result<Record> {
         let Some(text) = text else { return Ok(Record::default()) };
         serde_json::from_str(text).map_err(|error| {
-            let text = format!("what it keeps of its quorum cannot be read: {error}");
+            let text = format!("cannot parse the member's quorum record: {error}");
             Error::refused(ErrorKind::Protocol, text)
         })
     }

@@ -47,8 +47,7 @@ impl Quorum {
         if !forgotten {
             return Ok(ReleaseOutcome::Held);
         }
-        let text =
-            format!("{held} of the {answered} members that answered had the lease, and {} must", self.majority());
+        let text = format!("{held} of the {answered} responding members held the lease, {} required", self.majority());
         Err(undecided(text, &failed, Effect::Unknown))
     }
 

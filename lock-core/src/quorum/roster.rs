@@ -58,7 +58,7 @@ impl Roster {
     /// Opens at least a majority of these members.
     pub(super) async fn open(members: Vec<Member>) -> Result<Arc<Roster>> {
         if members.is_empty() {
-            return Err(Error::invalid_config("a quorum needs members"));
+            return Err(Error::invalid_config("a quorum needs at least one member"));
         }
         let slot = |member: Member| {
             let store = member.store().map_or_else(OnceLock::new, OnceLock::from);
@@ -104,7 +104,9 @@ impl Roster {
     pub(super) fn store(&self, at: usize) -> Result<Arc<dyn LockStore>> {
         self.members[at].store.get().cloned().ok_or_else(|| {
             let trouble = locked(&self.members[at].trouble).clone();
-            trouble.unwrap_or_else(|| Error::refused(ErrorKind::Unavailable, format!("{} is away", self.describe(at))))
+            trouble.unwrap_or_else(|| {
+                Error::refused(ErrorKind::Unavailable, format!("{} is unavailable", self.describe(at)))
+            })
         })
     }
 
@@ -147,7 +149,7 @@ impl Roster {
         let roster = self.clone();
         background.spawn(async move {
             if let Err(error) = roster.convene(false).await {
-                tracing::debug!(target: "leasehold", store = "quorum", %error, "the members were not brought together");
+                tracing::debug!(target: "leasehold", store = "quorum", %error, "could not establish quorum membership");
             }
             roster.retry_ended();
         });
@@ -292,8 +294,7 @@ impl Roster {
         if present.len() < self.len() {
             let missing: Vec<_> = troubles.iter().flatten().map(ToString::to_string).collect();
             let text = format!(
-                "all {} members must be there when this quorum is opened, since not all of them can keep who belongs to \
-                 it: {}",
+                "all {} members must be reachable to open this quorum, because some cannot store its membership: {}",
                 self.len(),
                 missing.join("; ")
             );
@@ -320,22 +321,22 @@ impl Roster {
             let missing = present.iter().filter(|member| !has_place(member)).map(|member| {
                 let joins = member.record.roll.is_none() && rolls(&present).any(|roll| roll.free() > 0);
                 let why = match joins {
-                    true => "joins when a majority of those who formed it answers",
-                    false => "has other data than those that have a place in it",
+                    true => "will join once a majority of the original members responds",
+                    false => "does not have the data of a registered member",
                 };
                 format!("{} {why}", self.describe(member.at))
             });
             let missing: Vec<_> = troubles.iter().flatten().map(ToString::to_string).chain(missing).collect();
             let other = rolls(&present).find(|roll| roll.of != self.len()).map(|roll| roll.of);
             let why = match other {
-                Some(of) => format!("the quorum was formed of {of} members, and is opened with {}", self.len()),
+                Some(of) => format!("the quorum was formed with {of} members but is being opened with {}", self.len()),
                 None => format!(
-                    "{placed} members of the quorum that was formed answered, and {} must: {}",
+                    "{placed} original members of the quorum responded, {} required: {}",
                     self.majority,
                     missing.join("; ")
                 ),
             };
-            let way = "if they will not come back as they were, an operator has to begin a new realm";
+            let way = "if they cannot be restored with their data, start a new realm (`leasehold realm --new`)";
             for member in &present {
                 troubles[member.at].get_or_insert_with(|| Error::refused(ErrorKind::Unavailable, why.clone()));
             }
@@ -345,12 +346,12 @@ impl Roster {
             let why = if member.record.generation() >= roll.generation {
                 "it belongs to another quorum"
             } else if roll.free() > 0 {
-                "it has no place yet: it joins when a majority of those who formed the quorum answers"
+                "it is not registered yet, and will join once a majority of the original members responds"
             } else {
-                "its data are not those that have a place in the quorum: they were lost, or it was exchanged, and an \
-                 operator has to begin a new realm before it has one"
+                "its data was lost or the server was replaced; start a new realm (`leasehold realm --new`) to \
+                 register it again"
             };
-            let text = format!("{} has no vote: {why}", self.describe(member.at));
+            let text = format!("{} cannot vote: {why}", self.describe(member.at));
             troubles[member.at] = Some(Error::refused(ErrorKind::Unavailable, text));
         }
         Membership::by(roll)
@@ -366,7 +367,7 @@ impl Roster {
                     tracing::warn!(target: "leasehold", store = "quorum", "{now}");
                 }
                 (Some(_), None) => {
-                    tracing::info!(target: "leasehold", store = "quorum", "{} takes part now", self.describe(at));
+                    tracing::info!(target: "leasehold", store = "quorum", "{} is now voting", self.describe(at));
                 }
                 _ => {}
             }

@@ -42,20 +42,20 @@ impl Rules {
         let wait = match lease.retention {
             Retention::Complete => Duration::ZERO,
             Retention::Since(Duration::ZERO) => {
-                return Err("it was restarted just now, or may forget leases at any time");
+                return Err("it has just restarted, or may lose leases at any time");
             }
             Retention::Since(time) => self.longest_ttl.saturating_sub(time),
         };
         if lease.session.is_some() {
-            return Err("its lease is carried by a session");
+            return Err("its lease depends on a session");
         }
         if self.membership.roll.is_some() && lease.token.is_none() {
-            return Err("it gave no token");
+            return Err("it returned no token");
         }
         // A place belongs to the data, which the realm of a token identifies: a member that lost its
         // data, or was exchanged, does not know the tokens that were issued before.
         if self.stranger(lease).is_some() {
-            return Err("its data are not those that have a place in the quorum");
+            return Err("it does not have the data of a registered member");
         }
         Ok(wait)
     }

@@ -128,7 +128,10 @@ impl Votes {
         let before = vote.may_hold.swap(true, Ordering::SeqCst);
         if !self.wanted.load(Ordering::SeqCst) {
             vote.may_hold.store(before, Ordering::Release);
-            return Err(Error::refused(ErrorKind::Unavailable, format!("member {} was not asked in time", at + 1)));
+            return Err(Error::refused(
+                ErrorKind::Unavailable,
+                format!("the request to member {} could not be sent in time", at + 1),
+            ));
         }
         *locked(&vote.known) = Known::Nothing;
         let answer = bounded(at, limit, store.request(&vote.claim)).await;
@@ -234,7 +237,7 @@ impl Vote {
     ) -> Result<RaiseOutcome> {
         let _turn = self.turn(patience(limit)).await;
         let raises = store.token_raiser().ok_or_else(|| {
-            Error::refused(ErrorKind::Protocol, format!("member {} raises no tokens any more", at + 1))
+            Error::refused(ErrorKind::Protocol, format!("member {} no longer supports raising tokens", at + 1))
         })?;
         bounded(at, limit, raises.raise(&self.claim, token)).await
     }
@@ -265,5 +268,5 @@ pub(super) fn patience(limit: Duration) -> Duration {
 
 /// Error of a member that cannot be asked now.
 fn silent(at: usize, why: &str) -> Error {
-    Error::new(ErrorKind::Unavailable, Effect::Unknown, format!("member {} has not answered {why}", at + 1))
+    Error::new(ErrorKind::Unavailable, Effect::Unknown, format!("member {} has not responded to {why}", at + 1))
 }

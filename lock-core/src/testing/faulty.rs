@@ -377,11 +377,11 @@ async fn delayed<T>(before: Option<Duration>, call: impl Future<Output = T>, aft
 }
 
 fn not_applied() -> Error {
-    Error::refused(ErrorKind::Unavailable, "the test kept this call from the store")
+    Error::refused(ErrorKind::Unavailable, "injected fault: the call did not reach the store")
 }
 
 fn lost_reply() -> Error {
-    Error::new(ErrorKind::Unavailable, Effect::Unknown, "the test lost the reply to this call")
+    Error::new(ErrorKind::Unavailable, Effect::Unknown, "injected fault: the response was lost")
 }
 
 impl fmt::Debug for Faulty {

@@ -61,7 +61,7 @@ impl TestStore {
     /// Ends the lease of this name now, as [`NotHeld`](LossReason::NotHeld) if an operator broke it, as
     /// [`Expired`](LossReason::Expired) if the store was not reached in time. Its holder knows it at
     /// once, and others can have the name. False if nobody held it, or the name is not accepted.
-    #[must_use = "false says that nobody held it"]
+    #[must_use = "false means that the lock was not held"]
     pub fn lose(&self, name: impl AsRef<str>, why: LossReason) -> bool {
         let Ok(name) = LockName::new(name) else { return false };
         // The store is in memory, and answers at once.

@@ -105,7 +105,7 @@ impl Error {
     /// brought no answer within `within`". `what` names the server and the call; `effect` is
     /// [`Effect::Unknown`] unless the call cannot have reached the server, or only reads.
     pub fn no_answer(what: impl fmt::Display, within: Duration, effect: Effect) -> Error {
-        Error::new(ErrorKind::TimedOut, effect, format!("{what} brought no answer within {within:?}"))
+        Error::new(ErrorKind::TimedOut, effect, format!("{what} timed out after {within:?}"))
     }
 
     /// The error of an answer that a server should never give ([`Protocol`](ErrorKind::Protocol)).
@@ -181,9 +181,9 @@ impl std::error::Error for Error {
 impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            LossReason::Expired => "its validity ended before a renewal was confirmed",
-            LossReason::NotHeld => "the store no longer has it as the holder's",
-            LossReason::SessionEnded => "the session that carried it has ended",
+            LossReason::Expired => "no renewal was confirmed before it expired",
+            LossReason::NotHeld => "the lock was broken or has expired",
+            LossReason::SessionEnded => "the store session ended",
             LossReason::Released => "it was released",
         })
     }
@@ -205,7 +205,7 @@ impl From<ParseTokenError> for Error {
 
 impl From<LossReason> for Error {
     fn from(reason: LossReason) -> Error {
-        Error::refused(ErrorKind::Lost, format!("the lease is lost: {reason}"))
+        Error::refused(ErrorKind::Lost, format!("the lease was lost: {reason}"))
             .change(|inner| inner.loss = Some(reason))
     }
 }
@@ -230,7 +230,7 @@ mod tests {
     fn a_missing_answer_names_the_call_and_the_limit_and_takes_the_effect_of_its_caller() {
         for effect in [Effect::None, Effect::Unknown] {
             let error = Error::no_answer("10.0.0.1: renewing", Duration::from_millis(1500), effect);
-            assert_eq!(error.to_string(), "10.0.0.1: renewing brought no answer within 1.5s");
+            assert_eq!(error.to_string(), "10.0.0.1: renewing timed out after 1.5s");
             assert_eq!(error.kind(), ErrorKind::TimedOut);
             assert_eq!(error.may_have_taken_effect(), effect == Effect::Unknown);
         }

@@ -199,7 +199,7 @@ impl Guarantees {
         let missing: Vec<_> = self.shortfalls(least).iter().map(ToString::to_string).collect();
         match missing.is_empty() {
             true => Ok(()),
-            false => Err(format!("{whom} is too weak for what was asked: {}", missing.join("; "))),
+            false => Err(format!("{whom} lacks required guarantees: {}", missing.join("; "))),
         }
     }
 }

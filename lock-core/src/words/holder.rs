@@ -92,7 +92,7 @@ pub struct ParseHolderError(String);
 
 impl fmt::Display for ParseHolderError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is no holder: a holder is 32 hexadecimal digits", self.0)
+        write!(f, "{:?} is not a holder ID: expected 32 hexadecimal digits", self.0)
     }
 }
 

@@ -34,9 +34,9 @@ impl LockName {
         let wrong = if name.is_empty() {
             "it is empty".to_owned()
         } else if name.len() > Self::MAX_BYTES {
-            format!("it has {} bytes", name.len())
+            format!("it is {} bytes long", name.len())
         } else if let Some((at, control)) = name.char_indices().find(|(_, c)| c.is_control()) {
-            format!("it has the control character {} at byte {at}", control.escape_debug())
+            format!("it contains the control character {} at byte {at}", control.escape_debug())
         } else {
             return Ok(LockName(name.into()));
         };
@@ -47,7 +47,8 @@ impl LockName {
         Err(Error::refused(
             ErrorKind::InvalidName,
             format!(
-                "the lock name \"{shown}\" is not accepted: {wrong}; a name has 1 to {} bytes of UTF-8 without control characters",
+                "invalid lock name \"{shown}\": {wrong}; a name must be 1 to {} bytes of UTF-8 without control \
+                 characters",
                 Self::MAX_BYTES
             ),
         ))

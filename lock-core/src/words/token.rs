@@ -185,7 +185,11 @@ pub struct ParseTokenError(String);
 
 impl fmt::Display for ParseTokenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is no fencing token: it is one word, such as x.42.sqlite:6f0c, as a guard gives it", self.0)
+        write!(
+            f,
+            "{:?} is not a fencing token: expected a form such as x.42.sqlite:6f0c, as returned by a guard",
+            self.0
+        )
     }
 }
 
@@ -271,7 +275,7 @@ mod tests {
         ];
         for text in wrong {
             let refusal = text.parse::<FencingToken>().expect_err(text).to_string();
-            assert!(refusal.starts_with(&format!("{text:?} is no")) && refusal.contains("x.42."), "{refusal}");
+            assert!(refusal.starts_with(&format!("{text:?} is not a")) && refusal.contains("x.42."), "{refusal}");
             assert!(!refusal.contains('\n'), "{refusal}");
         }
     }

@@ -70,14 +70,14 @@ async fn why_the_last_renewal_failed_is_known_until_one_is_confirmed() {
     store.script(Call::Renew, [Disturbance::Hang, Disturbance::Hang]);
     sleep(4 * SECOND).await;
     let silent = guard.renewal_failure().unwrap();
-    assert!(silent.to_string().contains("has not answered"), "{silent}");
+    assert!(silent.to_string().contains("no response from the store"), "{silent}");
     sleep(9 * SECOND).await;
     assert!(guard.renewal_failure().is_none() && guard.is_valid());
     store.always(Call::Renew, Disturbance::LoseReply);
     guard.lost().await;
     sleep(SECOND).await;
     let failure = guard.renewal_failure().unwrap();
-    assert!(!failure.to_string().contains("has not answered"), "{failure}");
+    assert!(!failure.to_string().contains("no response from the store"), "{failure}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -244,7 +244,7 @@ async fn settings_that_leave_nothing_to_believe_in_are_refused_before_anything_i
     let store = watched();
     let margin = store.builder().clock(Clock::system().with_margin(SECOND)).build();
     let no_time = store.builder().call_timeout(Duration::ZERO).build();
-    for (locks, named) in [(margin, "margin 1s"), (no_time, "time-out 0s")] {
+    for (locks, named) in [(margin, "margin 1s"), (no_time, "call timeout must be greater than 0s")] {
         let error = locks.lock("a").ttl(SECOND).acquire().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidConfig);
         assert!(error.to_string().contains(named), "{error}");
@@ -257,5 +257,5 @@ async fn who_does_not_wait_is_not_told_of_a_limit() {
     let locks = watched().locks();
     let _guard = locks.lock("a").acquire().await.unwrap();
     let error = locks.lock("a").wait(Duration::ZERO).acquire().await.unwrap_err();
-    assert!(error.to_string().ends_with("and it is not waited for"), "{error}");
+    assert!(error.to_string().ends_with("and no wait was requested"), "{error}");
 }

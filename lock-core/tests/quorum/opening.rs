@@ -7,9 +7,9 @@ async fn members_must_be_different_and_have_leases_of_their_own() {
     let memory = || Arc::new(MemoryStore::new()) as Arc<dyn LockStore>;
     let (one, two) = (memory(), memory());
     for (members, says) in [
-        (vec![], "needs members"),
+        (vec![], "needs at least one member"),
         (vec![one.clone(), two.clone(), one.clone()], "the same store"),
-        (vec![one, two, Arc::new(MemoryStore::with_sessions(Clock::system()))], "TTL of their own"),
+        (vec![one, two, Arc::new(MemoryStore::with_sessions(Clock::system()))], "individual TTLs"),
     ] {
         let error = refusal(members).await;
         assert_eq!(error.kind(), ErrorKind::InvalidConfig);
@@ -75,7 +75,7 @@ async fn a_url_opens_a_member_for_each_host() {
     let error = locks.lock("job").ttl(21 * SECOND).acquire().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     for (url, says) in [
-        ("quorum://me:hunter2@a,b/7?key=1", "3 hosts or more"),
+        ("quorum://me:hunter2@a,b/7?key=1", "at least 3 hosts"),
         ("quorum://me:hunter2@a,b,a/7?key=1", "given twice"),
         (
             "quorum://me:hunter2@a,down,down:7/7?key=1",

@@ -124,7 +124,7 @@ async fn a_quorum_that_was_formed_is_opened_by_any_majority_in_the_same_realm_an
             Err(error) => {
                 assert!(up.len() < 3 && error.kind() == ErrorKind::Unavailable, "{up:?}: {error}");
                 let text = error.to_string();
-                assert!(text.starts_with(&format!("{} of 5 members answered, and 3 must: ", up.len())), "{text}");
+                assert!(text.starts_with(&format!("{} of 5 members responded, 3 required: ", up.len())), "{text}");
                 for at in 0..5 {
                     let named = text.contains(&format!("member {} (m{}): it is down", at + 1, at + 1));
                     assert_eq!(named, !up.contains(&at), "{up:?}: {text}");
@@ -229,7 +229,7 @@ async fn a_member_that_lost_its_data_has_no_vote_until_a_new_realm_is_begun() {
         let error = next_token(&quorum).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable);
         let text = error.to_string();
-        assert!(text.contains("member 3 (m3) has other data") && text.contains("member 2 (m2)"), "{text}");
+        assert!(text.contains("member 3 (m3) does not have the data") && text.contains("member 2 (m2)"), "{text}");
         tokio::time::sleep(long).await;
     }
     // With the two that remember, it is.
@@ -306,7 +306,7 @@ async fn members_that_do_not_answer_are_waited_for_no_longer_than_they_may_be() 
     assert!(started.elapsed() < 5 * SECOND, "refused after {:?}", started.elapsed());
     assert_eq!(error.kind(), ErrorKind::TimedOut);
     let text = error.to_string();
-    assert!(text.contains("2 of 5 members answered") && text.contains("member 4 (m4) has not answered"), "{text}");
+    assert!(text.contains("2 of 5 members responded") && text.contains("member 4 (m4) has not responded"), "{text}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -344,7 +344,7 @@ async fn a_quorum_of_another_number_of_members_is_refused_until_a_new_realm_is_b
     place.members.extend((0..2).map(|_| Lasting::new(&clock)));
     let quorum = place.open().await.unwrap();
     let error = next_token(&quorum).await.unwrap_err();
-    assert!(error.to_string().contains("formed of 3 members, and is opened with 5"), "{error}");
+    assert!(error.to_string().contains("formed with 3 members but is being opened with 5"), "{error}");
     assert_ne!(quorum.new_realm().await.unwrap(), before);
     next_token(&quorum).await.unwrap();
 }
@@ -374,7 +374,10 @@ async fn members_that_keep_no_roll_must_all_be_there_and_their_realm_is_made_of_
     let token = next_token(&quorum).await.unwrap();
     *is_down.lock().unwrap() = Some(1);
     let error = Quorum::open(members()).await.unwrap_err();
-    assert!(error.to_string().contains("all 3 members must be there") && error.to_string().contains("m2"), "{error}");
+    assert!(
+        error.to_string().contains("all 3 members must be reachable") && error.to_string().contains("m2"),
+        "{error}"
+    );
     *is_down.lock().unwrap() = None;
     let other = Quorum::open(members()).await.unwrap();
     assert_eq!(other.realm(), *token.realm());

@@ -129,7 +129,7 @@ async fn a_release_is_in_doubt_if_one_member_lost_the_lease_and_another_is_away(
     fixture.always([0], ALL, Disturbance::Fail);
     let error = guard.release().await.unwrap_err();
     assert!(error.may_have_taken_effect());
-    assert!(error.to_string().contains("1 of the 2 members that answered had the lease, and 2 must"), "{error}");
+    assert!(error.to_string().contains("1 of the 2 responding members held the lease, 2 required"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -70,5 +70,5 @@ async fn no_permits_are_refused_in_plain_words() {
     let (locks, _) = pairs().remove(0);
     let refusal = locks.semaphore("a", 0).acquire().await.unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::InvalidConfig);
-    assert!(refusal.to_string().contains("one or more"), "{refusal}");
+    assert!(refusal.to_string().contains("at least 1 permit"), "{refusal}");
 }

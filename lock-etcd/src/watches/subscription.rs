@@ -100,6 +100,6 @@ async fn is_unchanged(members: &Members, key: &[u8], create_revision: i64) -> Re
         let key = key.to_vec();
         async move { client.kv_client().get(key, None).await }
     };
-    let reply = members.call(CallKind::Request, "looking at who is ahead", read).await?.value;
+    let reply = members.call(CallKind::Request, "reading the previous queue entry", read).await?.value;
     Ok(reply.kvs().first().is_some_and(|kv| kv.create_revision() == create_revision))
 }

@@ -70,7 +70,7 @@ impl<W: Watched> WatchTask<W> {
                     self.on_events(&response)?;
                 }
                 () = self.members.until_not_preferred(member) => {
-                    return Err(watch_ended("its member no longer answers"));
+                    return Err(watch_ended("the member stopped responding"));
                 }
                 _ = idle_check.tick() => if self.close_if_idle() { return Ok(()) },
             }
@@ -104,7 +104,7 @@ impl<W: Watched> Drop for WatchTask<W> {
     fn drop(&mut self) {
         // The runtime may have ended while the task ran.
         if !self.watch.is_over() {
-            self.watch.set_phase(Phase::Failed(watch_ended("its task has ended")));
+            self.watch.set_phase(Phase::Failed(watch_ended("the watch task ended")));
         }
     }
 }
@@ -130,5 +130,5 @@ async fn next(stream: &mut WatchStream) -> Result<WatchResponse, etcd_client::Er
 }
 
 fn watch_ended(reason: &str) -> Error {
-    Error::new(ErrorKind::Unavailable, Effect::None, format!("a watch of etcd has ended: {reason}"))
+    Error::new(ErrorKind::Unavailable, Effect::None, format!("an etcd watch ended: {reason}"))
 }

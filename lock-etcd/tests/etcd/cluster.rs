@@ -32,7 +32,7 @@ async fn check_noticed(mut etcd: Etcd, change: impl FnOnce(&mut Etcd) + Send + '
     };
     let text = refused.to_string();
     assert_eq!(refused.kind(), ErrorKind::Protocol, "{refused:?}");
-    assert!(text.contains("anew") && !text.contains('\n'), "{text}");
+    assert!(text.contains("reconnect") && !text.contains('\n'), "{text}");
     for guard in [&renewed, &fixed] {
         let loss = guard.check().expect_err("a guard of the old cluster is lost at once");
         assert_ne!(loss, LossReason::Expired);

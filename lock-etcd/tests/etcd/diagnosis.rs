@@ -32,16 +32,20 @@ async fn a_diagnosis_names_old_servers_members_and_the_shortest_ttl() {
     etcd.member_mut(2).kill();
     // Those that are left may elect another leader first.
     let findings = diagnosis(&Locks::builder_of(store).build(), |findings| {
-        let is_led = findings.iter().any(|finding| finding.text.contains("is the leader"));
+        let is_led = findings.iter().any(|finding| finding.text.contains("reachable, leader"));
         is_led && findings.iter().all(|finding| finding.severity < Severity::Error)
     })
     .await;
     let endpoints = with_code(&findings, "endpoint");
     assert_eq!(endpoints.len(), 3);
     // One of the two that are left leads.
-    assert_eq!(endpoints.iter().filter(|finding| finding.text.contains("is the leader")).count(), 1, "{findings:?}");
+    assert_eq!(
+        endpoints.iter().filter(|finding| finding.text.contains("reachable, leader")).count(),
+        1,
+        "{findings:?}"
+    );
     assert_eq!(endpoints[2].severity, Severity::Warning);
-    assert!(endpoints[2].text.contains("no status"), "{}", endpoints[2]);
+    assert!(endpoints[2].text.contains("cannot read the status"), "{}", endpoints[2]);
     let versions = with_code(&findings, "version");
     assert_eq!(versions.len(), 2);
     let is_old = versions[0].text.trim_start_matches('"').starts_with("3.4.");

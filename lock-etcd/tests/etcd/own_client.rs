@@ -40,5 +40,5 @@ async fn settings_of_the_client_are_refused() {
     let refused = EtcdStore::from_client(client, EtcdConfig::new(["10.0.0.1:2379"]), &Clock::system()).await;
     let refused = refused.err().unwrap();
     assert_eq!(refused.kind(), ErrorKind::InvalidConfig);
-    assert!(refused.to_string().contains("endpoints is not accepted"), "{refused}");
+    assert!(refused.to_string().contains("endpoints cannot be set"), "{refused}");
 }

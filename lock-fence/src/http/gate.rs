@@ -27,7 +27,7 @@ impl Gate {
         let sequencer = sequencer(&request.headers).map_err(Refusal::malformed)?;
         let sequencer = sequencer.ok_or_else(|| Refusal::missing(&name))?;
         if *sequencer.name() != name {
-            let why = format!("it proves a lease of {:?}, and a write here needs the lock {name:?}", sequencer.name());
+            let why = format!("it is for the lock {:?}, but this write requires the lock {name:?}", sequencer.name());
             return Err(Refusal::malformed(why));
         }
         let pass = self.fence.admit(&sequencer).await.map_err(|error| Refusal::of_fence(&error))?;

@@ -18,7 +18,7 @@ pub(super) fn sequencer(headers: &HeaderMap) -> Result<Option<Sequencer>> {
     let mut values = headers.get_all(SEQUENCER).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
-        return Err(lock_core::Error::invalid_config("there are two: a request is made under one lease"));
+        return Err(lock_core::Error::invalid_config("the header appears more than once"));
     }
     // What is no text is no sequencer either, and is refused as one.
     String::from_utf8_lossy(value.as_bytes()).parse().map(Some)

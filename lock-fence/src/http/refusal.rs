@@ -21,12 +21,12 @@ impl Refusal {
     }
 
     pub(super) fn missing(name: &LockName) -> Refusal {
-        let text = format!("a write here needs the lock {name:?}: send the sequencer of its lease as {SEQUENCER}");
+        let text = format!("this write requires the lock {name:?}; send its sequencer in the {SEQUENCER} header");
         Refusal { status: StatusCode::PRECONDITION_REQUIRED, text }
     }
 
     pub(super) fn malformed(why: impl fmt::Display) -> Refusal {
-        Refusal { status: StatusCode::BAD_REQUEST, text: format!("the header {SEQUENCER} is not accepted: {why}") }
+        Refusal { status: StatusCode::BAD_REQUEST, text: format!("invalid {SEQUENCER} header: {why}") }
     }
 
     /// The fence did not let the request in.
@@ -36,8 +36,8 @@ impl Refusal {
             ErrorKind::Fenced => Refusal { status: StatusCode::PRECONDITION_FAILED, text: error.to_string() },
             _ => {
                 // For whoever runs the service: the text has paths of its machine.
-                tracing::error!(%error, "a write was refused, since the fence cannot be asked");
-                let text = "the fence cannot be asked: nothing was written".to_owned();
+                tracing::error!(%error, "rejected a write because the fence is unavailable");
+                let text = "the fence is unavailable; nothing was written".to_owned();
                 Refusal { status: StatusCode::SERVICE_UNAVAILABLE, text }
             }
         }

@@ -17,7 +17,7 @@ async fn a_folder_is_refused_with_what_to_do_instead_and_that_is_sound() {
     let object = Path::from("report");
     let refusal = FencedObjects::new(store.clone()).put(&object, &token(7), "").await.unwrap_err();
     assert_eq!((refusal.kind(), refusal.may_have_taken_effect()), (ErrorKind::InvalidConfig, false));
-    assert!(refusal.to_string().contains("let a Fence stand before it"), "{refusal}");
+    assert!(refusal.to_string().contains("put a Fence in front of it"), "{refusal}");
     assert!(store.get(&object).await.is_err(), "it was written");
 
     let (fence, name) = (Fence::open(folder.path().join("report.fence")).unwrap(), LockName::new("report").unwrap());

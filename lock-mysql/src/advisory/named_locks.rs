@@ -106,7 +106,7 @@ impl NamedLocks {
                 return;
             }
             if let Err(error) = state.unlock_ended(&self.database).await {
-                tracing::debug!(target: "leasehold", store = "mysql", %error, "the locks could not be kept just now");
+                tracing::debug!(target: "leasehold", store = "mysql", %error, "could not maintain the named locks");
             }
         }
     }

@@ -61,7 +61,7 @@ impl AdvisoryStore {
     /// The connection that has the lock of this name, of whatever program.
     async fn connection_of(&self, name: &LockName) -> Result<Option<u64>> {
         let sql = format!("select is_used_lock({}) as connection", lock_name(name.as_str()));
-        let reply = self.ask("looking at a named lock", &sql).await?;
+        let reply = self.ask("inspecting a named lock", &sql).await?;
         Ok(reply.rows().next().and_then(|row| number(row, "connection")))
     }
 

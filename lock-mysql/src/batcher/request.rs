@@ -138,7 +138,7 @@ impl RequestSender {
         let names: BTreeSet<_> = missing.iter().map(|pending| sql::row_name_of(&pending.op).to_string()).collect();
         let values: Vec<_> = names.into_iter().map(Value::text).collect();
         let sql = self.database.config().table.with_names(&insert_free(values.len()));
-        run(connection, &Statement::new("asking for locks", sql).with(&values)).await.map(drop)
+        run(connection, &Statement::new("acquiring locks", sql).with(&values)).await.map(drop)
     }
 
     fn step<'c>(&self, claims: impl Iterator<Item = &'c Claim>) -> Step {
@@ -151,7 +151,7 @@ impl RequestSender {
             })
             .collect();
         let sql = self.sql.replace("{claims}", &rows.join(" union all ")).replace("{names}", &places(firsts()));
-        Statement::new("asking for locks", sql).with(&values)
+        Statement::new("acquiring locks", sql).with(&values)
     }
 
     /// The answer to this claim; `None` if it has to ask by itself.

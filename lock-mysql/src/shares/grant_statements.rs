@@ -129,9 +129,9 @@ impl GrantStatements {
             Statement::new(action, table.with_names(&sql.replace("{extend_own}", EXTEND_OWN)))
         };
         GrantStatements {
-            grant: make("asking for a share", GRANT),
-            take_over: make("asking for a lock", TAKE_OVER),
-            remove_ended: make("removing shares that have ended", REMOVE_ENDED),
+            grant: make("acquiring a shared lock", GRANT),
+            take_over: make("acquiring a lock", TAKE_OVER),
+            remove_ended: make("removing expired shared locks", REMOVE_ENDED),
             downgrade: make("converting a lease", DOWNGRADE),
             upgrade: make("converting a lease", UPGRADE),
         }

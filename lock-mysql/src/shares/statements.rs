@@ -70,9 +70,9 @@ impl ShareStatements {
         let make = |action, sql: &str| Statement::new(action, table.with_names(&sql.replace("{is_held}", IS_HELD)));
         let evict = |change: &str| make("breaking a lock", &EVICT.replace("{change}", change));
         ShareStatements {
-            release: make("releasing a share", RELEASE),
-            release_fenced: make("releasing a share", RELEASE_FENCED),
-            release_lingering: make("releasing a share", RELEASE_LINGERING),
+            release: make("releasing a shared lock", RELEASE),
+            release_fenced: make("releasing a shared lock", RELEASE_FENCED),
+            release_lingering: make("releasing a shared lock", RELEASE_LINGERING),
             remove_mark: make("releasing a lock", REMOVE_MARK),
             publish: make("publishing a value", PUBLISH),
             raise: make("raising a token", RAISE),

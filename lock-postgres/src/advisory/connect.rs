@@ -31,13 +31,14 @@ impl AdvisoryStore {
     pub async fn connect(config: PostgresConfig, clock: &Clock) -> Result<AdvisoryStore> {
         config.check()?;
         let Mode::Advisory(form) = config.mode else {
-            let text = "mode=rows is another store: connect to it with PostgresStore, or through the driver";
+            let text = "mode=rows requires PostgresStore; use it, or connect by URL";
             return Err(Error::invalid_config(text));
         };
         let database = Database::open(&config).await?;
         if database.kind() == ConnectionKind::Pooled {
             let text = format!(
-                "{}: a pooler that shares connections is in the way, and would leave advisory locks with strangers; connect to the server itself, or use lease rows",
+                "{}: advisory locks are unsafe behind a pooler that shares connections between clients; connect \
+                 directly to the server, or use mode=rows",
                 config.location()
             );
             return Err(Error::invalid_config(text));

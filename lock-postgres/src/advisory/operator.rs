@@ -90,7 +90,7 @@ impl AdvisoryStore {
                 tokio::time::sleep(READ_INTERVAL).await;
             }
         }
-        let text = format!("\"{name}\": the connection that has it is asked to end, and has not ended yet");
+        let text = format!("\"{name}\": the holder's connection was told to terminate, but has not ended yet");
         Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
     }
 }

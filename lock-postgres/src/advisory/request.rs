@@ -34,7 +34,7 @@ impl AdvisoryStore {
             }
         }
         let location = self.database.config().location();
-        let text = format!("{location}: each connection that was to have the lock ended at once");
+        let text = format!("{location}: every connection opened for the lock closed immediately");
         Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
     }
 

@@ -223,19 +223,19 @@ impl AdvisoryStatements {
     pub(crate) fn new(table: &Table) -> AdvisoryStatements {
         let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
         AdvisoryStatements {
-            acquire: make("asking for a lock", ACQUIRE),
-            insert: make("asking for a lock", INSERT),
-            hand_over: make("handing a lock over", HAND_OVER),
-            read_own_row: make("asking for a lock", READ_OWN_ROW),
+            acquire: make("acquiring a lock", ACQUIRE),
+            insert: make("acquiring a lock", INSERT),
+            hand_over: make("handing over a lock", HAND_OVER),
+            read_own_row: make("acquiring a lock", READ_OWN_ROW),
             heartbeat: make("renewing", HEARTBEAT),
             release: make("releasing a lock", RELEASE),
             unlock: make("releasing a lock", UNLOCK),
-            inspect: make("looking at a lock", INSPECT),
+            inspect: make("inspecting a lock", INSPECT),
             list: make("listing locks", LIST),
             revoke: make("breaking a lock", REVOKE),
             probe: make("breaking a lock", PROBE),
             evict: make("breaking a lock", EVICT),
-            new_realm: make("beginning a new realm", "update {m} set realm = $1 where id = 1 returning realm"),
+            new_realm: make("starting a new realm", "update {m} set realm = $1 where id = 1 returning realm"),
         }
     }
 }

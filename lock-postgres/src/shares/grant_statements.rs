@@ -232,9 +232,9 @@ impl GrantStatements {
     pub(crate) fn new(table: &Table) -> GrantStatements {
         let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
         GrantStatements {
-            grant: make("asking for a share", &GRANT.replace("{is_asking}", IS_ASKING)),
-            insert_free: make("asking for a share", INSERT_FREE),
-            take_over: make("asking for a lock", TAKE_OVER),
+            grant: make("acquiring a shared lock", &GRANT.replace("{is_asking}", IS_ASKING)),
+            insert_free: make("acquiring a shared lock", INSERT_FREE),
+            take_over: make("acquiring a lock", TAKE_OVER),
             mark: make("waiting for a lock", MARK),
             downgrade: make("converting a lease", DOWNGRADE),
             upgrade: make("converting a lease", UPGRADE),

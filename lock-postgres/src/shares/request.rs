@@ -65,7 +65,7 @@ impl PostgresStore {
         let values = [Value::text(claim.name()), Value::text(claim.holder()), channel];
         if let Err(failed) = self.database.run(&self.statements.announce, &values).await {
             let error = failed.error;
-            tracing::debug!(target: "leasehold", store = "postgres", %error, "observers were not told of a new holder");
+            tracing::debug!(target: "leasehold", store = "postgres", %error, "could not notify observers of a new holder");
         }
     }
 

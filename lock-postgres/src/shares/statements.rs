@@ -205,11 +205,11 @@ impl ShareStatements {
         let prune = |after: &str| make("removing old rows", &PRUNE.replace("{after}", after));
         ShareStatements {
             register_waiter: make("waiting for a lock", REGISTER_WAITER),
-            release: make("releasing a share", RELEASE),
+            release: make("releasing a shared lock", RELEASE),
             renew: make("renewing", RENEW),
             publish: make("publishing a value", PUBLISH),
             raise: make("raising a token", RAISE),
-            inspect: make("looking at a lock", INSPECT),
+            inspect: make("inspecting a lock", INSPECT),
             list_locks: list("l.name >= ' '"),
             list_permits: list("l.name < ' '"),
             revoke: make("breaking a lock", REVOKE),

@@ -105,7 +105,7 @@ async fn a_standby_that_is_away_just_now_is_not_forgotten() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_standby_leaves_behind_tells_of_it() {
     for (change, says) in [
-        ("create role feeds login replication", "a role for replication"),
+        ("create role feeds login replication", "a replication role exists"),
         ("alter system set wal_keep_size = '64MB'; select pg_reload_conf()", "wal_keep_size"),
         ("alter system set primary_conninfo = 'host=elsewhere'; select pg_reload_conf()", "primary_conninfo"),
     ] {

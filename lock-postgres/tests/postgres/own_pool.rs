@@ -142,12 +142,12 @@ async fn what_a_pool_cannot_do_is_refused_in_plain_words() {
     let good = pool(&table, 4).await;
     let mut with_user = config(&table);
     with_user.user = Some("app".to_owned());
-    assert!(refusal(good.clone(), with_user).await.contains("user is not accepted beside your own pool"));
+    assert!(refusal(good.clone(), with_user).await.contains("user cannot be set when using your own pool"));
     let locks = locks(&borrow(&table, &good).await);
     let guard = locks.lock("job").acquire().await.unwrap();
     good.close().await;
     let error = locks.lock("other").acquire().await.unwrap_err();
-    assert!(error.to_string().contains("has closed the pool"), "{error}");
+    assert!(error.to_string().contains("closed its connection pool"), "{error}");
     drop(guard);
 }
 

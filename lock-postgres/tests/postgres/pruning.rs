@@ -96,7 +96,7 @@ async fn that_old_rows_cannot_be_removed_is_said_once() {
     let mut guards = tokio::task::JoinSet::new();
     (0..2_000).for_each(|number| drop(guards.spawn(locks.lock(format!("job {number}")).acquire())));
     assert!(guards.join_all().await.iter().all(Result::is_ok), "nobody else notices");
-    let warnings = || String::from_utf8_lossy(&LOG.lock().unwrap()).matches("removing old rows failed").count();
+    let warnings = || String::from_utf8_lossy(&LOG.lock().unwrap()).matches("pruning old rows failed").count();
     until("a warning", || warnings() > 0).await;
     assert_eq!(warnings(), 1);
     assert_eq!(count_old_rows(&table), 10);

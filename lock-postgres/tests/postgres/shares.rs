@@ -81,7 +81,7 @@ async fn without_rights_on_the_table_of_shares_there_are_locks_and_nothing_else(
     ));
     let store = open(&table.url("").replace("postgres@", &format!("{role}@"))).await;
     let found = warnings(&*store).await;
-    assert!(codes(&found) == ["table"] && found[0].text.contains("rights"), "{found:?}");
+    assert!(codes(&found) == ["table"] && found[0].text.contains("privileges"), "{found:?}");
     assert!(!store.guarantees().offers.contains(Offer::Read.into()));
     let claim = claim_of(Share::Lock);
     grant(&*store, &claim).await;

@@ -60,7 +60,7 @@ async fn new_servers_form_a_quorum_although_two_of_five_are_down_and_those_join_
     let error = connect(&url).await.err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     let text = error.to_string();
-    assert!(text.starts_with("2 of 5 members answered, and 3 must: member 3 (redis://127.0.0.1:"), "{text}");
+    assert!(text.starts_with("2 of 5 members responded, 3 required: member 3 (redis://127.0.0.1:"), "{text}");
     assert!([2, 3, 4].iter().all(|at| text.contains(&servers[*at].port().to_string())), "{text}");
     assert!([0, 1].iter().all(|at| !text.contains(&servers[*at].port().to_string())), "{text}");
     assert!(!text.contains('\n'), "{text}");
@@ -79,7 +79,7 @@ async fn a_server_that_lost_its_data_has_no_vote_until_a_new_realm_is_begun() {
     let error = locks.lock("job").try_acquire().await.err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(error.to_string().contains("member 1 (redis://"), "{error}");
-    assert!(error.to_string().contains("has other data than those that have a place in it"), "{error}");
+    assert!(error.to_string().contains("does not have the data of a registered member"), "{error}");
     let realm = locks.new_realm().await.unwrap();
     let third = next_token(&locks).await;
     assert!(*third.realm() == realm && third.partial_cmp(&second).is_none(), "{third} after {second}");

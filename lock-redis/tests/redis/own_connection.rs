@@ -65,7 +65,7 @@ async fn a_managed_connection_is_made_again_and_a_plain_one_is_not() {
     }
     held.release().await.unwrap();
     let error = lost.renew().await.unwrap_err();
-    assert!(error.to_string().contains("the program's connection"), "{error}");
+    assert!(error.to_string().contains("the application's connection"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,8 +79,8 @@ async fn settings_of_the_connection_are_refused() {
         assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
         error.to_string()
     };
-    assert!(refusal(|config| config.wait = 1).await.contains("wait is not accepted"));
-    assert!(refusal(|config| config.database = 2).await.contains("database is not accepted"));
+    assert!(refusal(|config| config.wait = 1).await.contains("wait cannot be set"));
+    assert!(refusal(|config| config.database = 2).await.contains("database cannot be set"));
     let nothing = RedisStore::connect(RedisConfig::default()).await.err().unwrap();
     assert!(nothing.to_string().contains("from_connection"), "{nothing}");
 }

@@ -115,7 +115,7 @@ async fn a_server_whose_replica_is_away_is_not_for_correctness() {
     assert!(!store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
     let warnings = warnings(&store).await;
     assert_eq!(codes(&warnings), ["replicas"]);
-    assert!(warnings[0].text.contains("away now"), "{warnings:?}");
+    assert!(warnings[0].text.contains("connected earlier"), "{warnings:?}");
     // A restarted server that no replica has reached since has none.
     master.restart();
     assert_eq!(open(&master.url()).await.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS), []);
@@ -130,7 +130,7 @@ async fn a_server_with_a_replica_is_not_for_correctness() {
     assert!(!store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
     let warnings = warnings(&store).await;
     assert_eq!(codes(&warnings), ["replicas"]);
-    assert!(warnings[0].text.contains("1 are connected"), "{warnings:?}");
+    assert!(warnings[0].text.contains("1 connected"), "{warnings:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

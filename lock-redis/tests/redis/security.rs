@@ -78,7 +78,7 @@ async fn a_user_with_only_the_locks_rights_can_do_everything() {
     assert!(a.guarantees().records_survive.is_empty());
     let warnings = warnings(&a).await;
     assert_eq!(codes(&warnings), ["role", "maxmemory-policy", "persistence", "replicas"]);
-    assert!(warnings.iter().all(|finding| finding.text.contains("may not ask")), "{warnings:?}");
+    assert!(warnings.iter().all(|finding| finding.text.contains("may not run")), "{warnings:?}");
     let (_with, url) = with_user(&["+info", "+config|get", "+role"]);
     assert_eq!(open(&url).await.guarantees().shortfalls(&lock_core::Guarantees::FOR_CORRECTNESS), []);
 }
@@ -102,7 +102,7 @@ async fn waiting_for_replicas_needs_one_right_more() {
     add_user(&server, &[]);
     let store = open(&format!("{url}?wait=1&wait_timeout=20s")).await;
     let error = store.request(&Claim::new(name("job"), LONG)).await.err().unwrap();
-    assert!(!error.may_have_taken_effect() && error.to_string().contains("this user may not"), "{error}");
+    assert!(!error.may_have_taken_effect() && error.to_string().contains("permission denied"), "{error}");
     assert!(store.inspect(&name("job"), Space::Locks).await.unwrap().is_empty(), "it is given back");
 }
 

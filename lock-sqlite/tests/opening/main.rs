@@ -85,7 +85,7 @@ async fn a_missing_folder_is_refused_and_not_made() {
     let path = folder.path().with_file_name("missing").join("locks.db");
     let error = refusal(&path).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
-    assert!(error.to_string().contains("its folder must exist"), "{error}");
+    assert!(error.to_string().contains("its directory must exist"), "{error}");
     assert!(!path.parent().unwrap().exists());
 }
 
@@ -121,7 +121,7 @@ async fn a_file_that_is_no_database_is_refused_and_left_as_it_is() {
     std::fs::write(folder.path(), &text).unwrap();
     let error = refusal(&folder.path()).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
-    assert!(error.to_string().contains("no SQLite database"), "{error}");
+    assert!(error.to_string().contains("not an SQLite database"), "{error}");
     assert_eq!(std::fs::read_to_string(folder.path()).unwrap(), text);
 }
 
@@ -300,7 +300,7 @@ async fn who_only_looks_makes_no_file() {
     config.existing = true;
     let error = SqliteStore::open(config.clone()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
-    assert!(error.to_string().contains("is not there"), "{error}");
+    assert!(error.to_string().contains("does not exist; check the path"), "{error}");
     let (registry, url) = (Registry::new().with(SqliteDriver), format!("sqlite:{}", folder.path().display()));
     let error = registry.connect(&url).existing().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);

@@ -137,5 +137,5 @@ async fn a_store_whose_file_gets_a_newer_layout_meanwhile_says_so() {
     folder.write("alter table lease rename column flags to bits");
     let error = store.request(&claim("x")).await.unwrap_err();
     assert_eq!((error.kind(), error.may_have_taken_effect()), (ErrorKind::Protocol, false), "{error}");
-    assert!(error.to_string().contains("newer program"), "{error}");
+    assert!(error.to_string().contains("newer version"), "{error}");
 }

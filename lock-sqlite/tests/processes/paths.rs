@@ -50,7 +50,7 @@ pub(crate) async fn a_file_that_is_mounted_by_itself_is_refused() {
     std::fs::write(&inside, "").unwrap();
     let container = in_container(&format!("mount --bind {} {}", path_of(&folder), inside.display()));
     let output = Process::open_in(&container, &inside);
-    assert!(output.starts_with("refused InvalidConfig") && output.contains("mount the folder"), "{output}");
+    assert!(output.starts_with("refused InvalidConfig") && output.contains("mount the directory"), "{output}");
     assert!(!sidecar_path(&inside, "-wal").exists(), "it was looked at, and nothing was made");
 }
 
@@ -93,7 +93,7 @@ pub(crate) async fn whoever_comes_by_a_new_name_of_a_file_in_use_is_refused() {
     let moved = folder.path().with_file_name("moved.db");
     std::fs::rename(folder.path(), &moved).unwrap();
     let output = Process::open(&moved);
-    assert!(output.starts_with("refused InvalidConfig") && output.contains("is in use with another"), "{output}");
+    assert!(output.starts_with("refused InvalidConfig") && output.contains("is in use with a different"), "{output}");
     assert!(!sidecar_path(&moved, "-wal").exists(), "it was looked at, and nothing was made");
     let output = holder.run_step("renew");
     assert!(output.starts_with("Some(NotHeld)") && output.contains("removed or replaced"), "{output}");

@@ -208,8 +208,8 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
     async fn recv(&self, reply: ReplyReceiver<Reply>) -> Result<Reply> {
         let no_reply = |effect| {
             let what = match effect {
-                Effect::None => "the runtime that was to send this has ended; nothing was sent",
-                Effect::Unknown => "the call that carried this with others was cut off; the outcome is unknown",
+                Effect::None => "the runtime shut down; nothing was sent",
+                Effect::Unknown => "the batched call was interrupted; the outcome is unknown",
             };
             Error::new(ErrorKind::Unavailable, effect, format!("{}: {what}", self.store))
         };

@@ -24,14 +24,14 @@ pub fn check_pool_size(max_connections: u32) -> Result<()> {
         return Ok(());
     }
     Err(Error::invalid_config(format!(
-        "a pool with max_connections={max_connections} is not accepted: the store keeps 2 of its connections, so \
-         that it takes {MIN_POOL_CONNECTIONS} or more"
+        "a pool with max_connections={max_connections} is too small: the store reserves 2 connections and needs a \
+         pool of at least {MIN_POOL_CONNECTIONS}"
     )))
 }
 
 /// The error of a step over a pool that the program has closed: no later one succeeds.
 pub fn pool_closed(server: &str) -> Error {
-    Error::invalid_config(format!("{server}: the program has closed the pool that it lent"))
+    Error::invalid_config(format!("{server}: the application closed its connection pool"))
 }
 
 /// Gives the store's connections back when the program closes the pool, which waits for them. `closed`
@@ -56,10 +56,12 @@ pub async fn close_with_pool<T>(store: Weak<T>, closed: impl Future<Output = ()>
 /// The finding `connections`: whose they are, and what depends on that.
 pub fn connections_finding(max_per_runtime: usize, is_borrowed: bool) -> Finding {
     let text = match is_borrowed {
-        false => format!("up to {max_per_runtime} of each runtime, opened by the store"),
-        true => "those of the program's own pool: leases are renewed only while it is open, and while the runtime \
-                 runs that opened its connections"
-            .to_owned(),
+        false => format!("up to {max_per_runtime} per runtime, opened by the store"),
+        true => {
+            "taken from the application's pool: leases are renewed only while the pool is open and the runtime that \
+             opened its connections is running"
+                .to_owned()
+        }
     };
     Finding::info("connections", text)
 }

@@ -27,7 +27,7 @@ impl FailOver {
             Some("synchronous") => Ok(Some(FailOver::Synchronous)),
             Some("asynchronous") => Ok(Some(FailOver::Asynchronous)),
             Some(other) => {
-                let text = format!("failover={other} is not accepted: it takes none, synchronous or asynchronous");
+                let text = format!("failover={other} is invalid: expected none, synchronous or asynchronous");
                 Err(Error::invalid_config(text))
             }
         }

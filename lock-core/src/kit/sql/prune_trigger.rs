@@ -37,9 +37,10 @@ impl PruneTrigger {
             Ok(_) => self.is_failing.store(false, Ordering::Relaxed),
             Err(error) if !self.is_failing.swap(true, Ordering::Relaxed) => {
                 tracing::warn!(target: "leasehold", store, %error,
-                    "removing old rows failed, and is tried again with new names; until it succeeds the table grows");
+                    "pruning old rows failed and will be retried as new names are used; the table grows until it \
+                     succeeds");
             }
-            Err(error) => tracing::debug!(target: "leasehold", store, %error, "removing old rows failed again"),
+            Err(error) => tracing::debug!(target: "leasehold", store, %error, "pruning old rows failed again"),
         }
     }
 }

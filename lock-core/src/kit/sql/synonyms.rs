@@ -14,7 +14,7 @@ pub fn with_own_keys(url: &StoreUrl, synonyms: &[(&str, &str)]) -> Result<StoreU
     for (other, key) in synonyms {
         let Some(value) = url.value(other) else { continue };
         if url.value(key).is_some() {
-            return Err(Error::invalid_config(format!("{key}= and {other}= are one setting: give one of them")));
+            return Err(Error::invalid_config(format!("{key}= and {other}= are the same setting; use only one")));
         }
         own = own.without_key(other).with_key(*key, value);
     }
@@ -42,7 +42,7 @@ mod tests {
     fn a_setting_by_both_of_its_names_is_refused() {
         for (other, key) in SYNONYMS {
             let error = own(&format!("mysql://h/db?{key}=a&{other}=a")).unwrap_err().to_string();
-            assert!(error.contains(&format!("{key}= and {other}= are one setting")), "{error}");
+            assert!(error.contains(&format!("{key}= and {other}= are the same setting")), "{error}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! [`TlsMode`]: how far TLS is required.
 
-use crate::open::StoreUrl;
+use crate::open::{StoreUrl, Tls};
 use crate::words::{Error, Result};
 
 /// The level of TLS that is required.
@@ -23,6 +23,19 @@ pub enum TlsMode {
 }
 
 impl TlsMode {
+    /// Checks that the files of `tls` can be read if this mode verifies the server. `sqlx` reports a
+    /// missing file as a network error, without its path.
+    ///
+    /// # Errors
+    ///
+    /// Invalid configuration, naming the file.
+    pub fn check_files(self, tls: &Tls) -> Result<()> {
+        match self {
+            TlsMode::VerifyCa | TlsMode::VerifyFull => tls.read().map(drop),
+            _ => Ok(()),
+        }
+    }
+
     /// The mode that the URL asks for by `sslmode=`, in the words of PostgreSQL's clients or of
     /// MySQL's.
     ///
@@ -40,7 +53,7 @@ impl TlsMode {
             "verify-full" | "verify_identity" => TlsMode::VerifyFull,
             _ => {
                 let text = format!(
-                    "sslmode={text} is not accepted: it takes disable, allow, prefer, require, verify-ca or verify-full"
+                    "sslmode={text} is invalid: expected disable, allow, prefer, require, verify-ca or verify-full"
                 );
                 return Err(Error::invalid_config(text));
             }

@@ -28,21 +28,20 @@ pub(super) fn required(variable: &str) -> Result<String> {
     match env::var(variable) {
         Ok(value) if !value.is_empty() => Ok(value),
         Ok(_) | Err(VarError::NotPresent) => {
-            Err(Error::invalid_config(format!("the variable {variable}, which `url-env` names, is not set")))
+            Err(Error::invalid_config(format!("the environment variable {variable}, named by `url-env`, is not set")))
         }
         Err(VarError::NotUnicode(_)) => Err(no_text(variable)),
     }
 }
 
 fn no_text(variable: &str) -> Error {
-    Error::invalid_config(format!("the variable {variable} is not accepted: it is no UTF-8"))
+    Error::invalid_config(format!("the environment variable {variable} is not valid UTF-8"))
 }
 
 /// The text of a file, without the line end at its end.
 pub(super) fn secret(file: &Path) -> Result<String> {
-    let text = fs::read_to_string(file).map_err(|error| {
-        Error::invalid_config(format!("the password file {} cannot be read: {error}", file.display()))
-    })?;
+    let text = fs::read_to_string(file)
+        .map_err(|error| Error::invalid_config(format!("cannot read the password file {}: {error}", file.display())))?;
     let text = text.strip_suffix('\n').unwrap_or(&text);
     Ok(text.strip_suffix('\r').unwrap_or(text).to_owned())
 }

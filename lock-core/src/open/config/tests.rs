@@ -61,11 +61,11 @@ fn every_setting_is_read() {
 fn what_is_not_known_or_no_time_is_refused() {
     for (text, says) in [
         ("[locks.p]\nurl = 'memory:'\nttl_ = '1s'", "unknown field"),
-        ("[locks.p]\nurl = 'memory:'\nttl = '1 fortnight'", "a time with its unit, such as"),
+        ("[locks.p]\nurl = 'memory:'\nttl = '1 fortnight'", "a duration with a unit, such as"),
         ("[locks.p]\nurl = 'memory:'\npurpose = 'fun'", "unknown variant"),
         ("[locks.p]\nurl = 'memory:'\nrequire = { waiting_ = 'queued' }", "unknown field"),
         ("[locks.p]\nstore = { scheme = 'a', port = 1 }", "unknown field"),
-        ("[locks.p]\nstore = { scheme = 'a', keys = { k = [] } }", "true or false"),
+        ("[locks.p]\nstore = { scheme = 'a', keys = { k = [] } }", "or a boolean"),
     ] {
         let error = toml::from_str::<Config>(text).unwrap_err().to_string();
         assert!(error.contains(says), "{error}");
@@ -109,8 +109,8 @@ fn an_unknown_profile_is_refused_with_those_that_there_are() {
     let registry = Registry::new().with(MemoryDriver);
     let config: Config = toml::from_str("[locks.b]\nurl='memory:'\n[locks.a]\nurl='memory:'").unwrap();
     let error = config.connect(&registry, "c").unwrap_err();
-    assert_eq!(error.to_string(), "there is no profile \"c\" of locks; there are a, b");
-    assert!(Config::default().connect(&registry, "c").unwrap_err().to_string().ends_with("there are none"));
+    assert_eq!(error.to_string(), "unknown lock profile \"c\"; available profiles: a, b");
+    assert!(Config::default().connect(&registry, "c").unwrap_err().to_string().ends_with("available profiles: none"));
 }
 
 #[test]
@@ -118,11 +118,11 @@ fn a_profile_says_one_store_that_a_url_could_say() {
     let registry = Registry::new();
     for (text, says) in [
         ("ttl = '1s'", "no store"),
-        ("url = 'memory:'\nstore = { scheme = 'memory' }", "two stores"),
+        ("url = 'memory:'\nstore = { scheme = 'memory' }", "more than one store"),
         ("url = 'hunter2'", "no scheme"),
-        ("store = { scheme = 'redis://me:hunter2@h' }", "the scheme"),
-        ("store = { scheme = 'redis', hosts = ['h:hunter2'] }", "a port is no number"),
-        ("store = { scheme = 'redis', hosts = ['h'], path = 'hunter2' }", "begins with a slash"),
+        ("store = { scheme = 'redis://me:hunter2@h' }", "a store scheme"),
+        ("store = { scheme = 'redis', hosts = ['h:hunter2'] }", "a port must be a number"),
+        ("store = { scheme = 'redis', hosts = ['h'], path = 'hunter2' }", "must start with a slash"),
     ] {
         let config: Config = toml::from_str(&format!("[locks.ledger]\n{text}")).unwrap();
         let error = config.connect(&registry, "ledger").unwrap_err();

@@ -151,14 +151,14 @@ impl StoreUrl {
     pub fn only_keys(&self, accepted: &[&str]) -> Result<()> {
         let Some(key) = self.keys.keys().find(|key| !accepted.contains(&key.as_str())) else { return Ok(()) };
         let right = OTHER_SPELLINGS.iter().find(|(other, right)| other == key && accepted.contains(right));
-        let hint = right.map(|(_, right)| format!("write {right}; ")).unwrap_or_default();
+        let hint = right.map(|(_, right)| format!("use {right}; ")).unwrap_or_default();
         let keys = if accepted.is_empty() {
-            "it takes no keys".to_owned()
+            "it takes no parameters".to_owned()
         } else {
-            format!("its keys are {}", accepted.join(", "))
+            format!("valid parameters: {}", accepted.join(", "))
         };
         let scheme = &self.scheme;
-        Err(Error::invalid_config(format!("the key {key:?} is not accepted in a {scheme}: URL; {hint}{keys}")))
+        Err(Error::invalid_config(format!("unknown parameter {key:?} in a {scheme}: URL; {hint}{keys}")))
     }
 
     /// The URL of the member at the `at`-th host of a store over stores: of this scheme, without

@@ -15,7 +15,7 @@ impl FromStr for StoreUrl {
         // scheme.
         if text.starts_with(['"', '\'']) || text.trim() != text {
             return Err(Error::invalid_config(
-                "the store URL has a quote or a space around it: write it without, as in redis://10.0.0.1",
+                "the store URL has quotes or whitespace around it; remove them, as in redis://10.0.0.1",
             ));
         }
         let (scheme, rest) = text.split_once(':').ok_or_else(|| Error::invalid_config(without_colon(text)))?;
@@ -32,10 +32,13 @@ impl FromStr for StoreUrl {
             None => place,
             Some(place) => {
                 let (authority, path) = place.split_at(place.find('/').unwrap_or(place.len()));
+                if authority.ends_with(':') && authority.contains(',') && path.starts_with("//") {
+                    return Err(refuse("write the scheme only once, as in etcd://a:2379,b:2379"));
+                }
                 if !authority.is_empty() && (path.contains('@') || keys.contains('@')) {
                     return Err(refuse(
-                        "an @ stands after the hosts; percent-encode it there as %40, and in a user or password / as %2F, \
-                         ? as %3F and @ as %40",
+                        "unexpected @ after the hosts; percent-encode it as %40, and in a user name or password \
+                         encode / as %2F, ? as %3F and @ as %40",
                     ));
                 }
                 url = url.with_authority(authority)?;
@@ -44,11 +47,10 @@ impl FromStr for StoreUrl {
         };
         url.path = decode(path)?;
         for pair in keys.split('&').filter(|pair| !pair.is_empty()) {
-            let (key, value) =
-                pair.split_once('=').ok_or_else(|| refuse("a key without a value: keys are key=value"))?;
+            let (key, value) = pair.split_once('=').ok_or_else(|| refuse("a parameter has no value; use key=value"))?;
             let key = decode(key)?;
             if url.keys.contains_key(&key) {
-                return Err(refuse(&format!("the key {key:?} is given twice")));
+                return Err(refuse(&format!("the parameter {key:?} is given twice")));
             }
             url = url.with_key(key, decode(value)?);
         }
@@ -87,11 +89,13 @@ impl StoreUrl {
 
 /// The refusal of a URL, which may contain a password anywhere: it shows the scheme only.
 fn refuse(scheme: &str, why: &str) -> Error {
-    Error::invalid_config(format!("this {scheme}: URL is not accepted: {why}"))
+    Error::invalid_config(format!("invalid {scheme}: URL: {why}"))
 }
 
 fn decode(scheme: &str, text: &str) -> Result<String> {
-    let decoded = percent_decode_str(text).decode_utf8().map_err(|_| refuse(scheme, "it decodes to no UTF-8"))?;
+    let decoded = percent_decode_str(text)
+        .decode_utf8()
+        .map_err(|_| refuse(scheme, "a percent-encoded part is not valid UTF-8"))?;
     Ok(decoded.into_owned())
 }
 
@@ -102,21 +106,24 @@ fn check_scheme(scheme: &str) -> Result<()> {
     }
     let lower = scheme.to_ascii_lowercase();
     let hint = match !lower.is_empty() && lower.chars().all(named) {
-        true => format!(": write {lower}: in place of {scheme}:"),
+        true => format!(": use {lower}: instead of {scheme}:"),
         false => String::new(),
     };
-    Err(Error::invalid_config(format!("the scheme of a store URL has lower-case letters, digits, + and - only{hint}")))
+    Err(Error::invalid_config(format!(
+        "a store URL must start with the store type, such as zk:// or etcd://, in lowercase letters, digits, + and \
+         -{hint}"
+    )))
 }
 
 /// Refusal of a text that is no URL. It is shown only if it is a path or a host, and so no password.
 fn without_colon(text: &str) -> String {
     if text.starts_with(['/', '.']) || text.ends_with(".db") {
-        return format!("{text} is a path and no store URL: write it as sqlite:{text}");
+        return format!("{text} is a path, not a store URL; use sqlite:{text}");
     }
     if is_host(text) || text == "localhost" {
         return without_scheme(text);
     }
-    "the store URL has no scheme: it is scheme:path or scheme://host,host/path, such as redis://10.0.0.1".to_owned()
+    "the store URL has no scheme; expected scheme:path or scheme://host,host/path, such as redis://10.0.0.1".to_owned()
 }
 
 /// True if this can only be a host, and not a scheme.
@@ -130,16 +137,14 @@ fn is_port(text: &str) -> bool {
 
 /// Refusal of a host, or `host:port`, without a scheme.
 fn without_scheme(text: &str) -> String {
-    format!(
-        "{text} does not say which kind of store is there: write it as redis://{text} or etcd://{text}, for example"
-    )
+    format!("{text} does not name a store type; add one, as in redis://{text} or etcd://{text}")
 }
 
 /// Parses a host with its port, if it has one. The refusal shows nothing of the text.
 pub(crate) fn parse_host(text: &str) -> Result<(String, Option<u16>), &'static str> {
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
-            let (host, port) = rest.split_once(']').ok_or("an IPv6 address lacks its ]")?;
+            let (host, port) = rest.split_once(']').ok_or("an IPv6 address is missing its closing ]")?;
             (host, port.strip_prefix(':').or_else(|| (!port.is_empty()).then_some("?")))
         }
         None => text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port))),
@@ -148,8 +153,8 @@ pub(crate) fn parse_host(text: &str) -> Result<(String, Option<u16>), &'static s
         return Err("a host is empty");
     }
     if host.contains(|c: char| c.is_whitespace() || c.is_control() || "\"'$<>{}\\".contains(c)) {
-        return Err("a host has a character that no host has, such as a space or a $: was a variable not replaced?");
+        return Err("a host contains an invalid character, such as a space or $; check for an unexpanded variable");
     }
-    let port = port.map(|port| port.parse().map_err(|_| "a port is no number from 0 to 65535")).transpose()?;
+    let port = port.map(|port| port.parse().map_err(|_| "a port must be a number from 0 to 65535")).transpose()?;
     Ok((host.to_owned(), port))
 }

@@ -48,7 +48,7 @@ fn a_time_out_of_its_range_is_refused() {
     let range = Duration::from_millis(1)..=Duration::from_secs(60);
     assert_eq!(url("x:y?t=60s").duration_in("t", &range).unwrap(), Some(Duration::from_secs(60)));
     assert_eq!(url("x:y").duration_in("t", &range).unwrap(), None);
-    for (value, says) in [("0s", "t=0s is not accepted: it takes 1ms to 60s"), ("61s", "t=61s"), ("soon", "500ms")] {
+    for (value, says) in [("0s", "t=0s is out of range: expected 1ms to 60s"), ("61s", "t=61s"), ("soon", "500ms")] {
         let error = url(&format!("x:y?t={value}")).duration_in("t", &range).unwrap_err();
         assert!(error.to_string().contains(says), "{error}");
     }
@@ -65,7 +65,7 @@ fn another_programs_spelling_is_refused_with_the_right_one() {
         ("sslkey", "key"),
     ] {
         let error = url(&format!("etcds://h?{other}=1s")).only_keys(&keys).unwrap_err().to_string();
-        let text = format!("the key {other:?} is not accepted in a etcds: URL; write {right}; its keys are ");
+        let text = format!("unknown parameter {other:?} in a etcds: URL; use {right}; valid parameters: ");
         assert!(error.starts_with(&text), "{error}");
     }
     // Where the right key is not accepted either, it is no help.
@@ -137,9 +137,9 @@ fn a_refusal_says_what_would_be_accepted_and_shows_no_secret() {
         }
     }
     let error = url("sqlite:x?tpyo=1").only_keys(&["busy", "prefix"]).unwrap_err();
-    assert_eq!(error.to_string(), "the key \"tpyo\" is not accepted in a sqlite: URL; its keys are busy, prefix");
+    assert_eq!(error.to_string(), "unknown parameter \"tpyo\" in a sqlite: URL; valid parameters: busy, prefix");
     let error = url("sqlite:x?tpyo=1").only_keys(&[]).unwrap_err();
-    assert_eq!(error.to_string(), "the key \"tpyo\" is not accepted in a sqlite: URL; it takes no keys");
+    assert_eq!(error.to_string(), "unknown parameter \"tpyo\" in a sqlite: URL; it takes no parameters");
     let error = url("x:y?t=soon").duration("t").unwrap_err();
     assert!(error.to_string().contains("t=soon") && error.to_string().contains("500ms"), "{error}");
 }

@@ -25,9 +25,9 @@ impl StoreUrl {
             (Some(_), None) if self.credentials().is_some() => Ok(None),
             (Some(user), Some(password)) => Ok(Some((user.clone(), password.clone()))),
             (Some(user), None) if user.is_empty() => Ok(None),
-            (Some(_), None) => Err(Error::invalid_config(format!(
-                "{self} is not accepted: a user needs a password, as in user:password@host"
-            ))),
+            (Some(_), None) => {
+                Err(Error::invalid_config(format!("{self} has a user but no password; use user:password@host")))
+            }
         }
     }
 
@@ -37,7 +37,7 @@ impl StoreUrl {
     ///
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if it is not a time.
     pub fn duration(&self, key: &str) -> Result<Option<Duration>> {
-        self.parse_value(key, "a time such as 500ms, 2s or 1m", |text| humantime::parse_duration(text).ok())
+        self.parse_value(key, "a duration such as 500ms, 2s or 1m", |text| humantime::parse_duration(text).ok())
     }
 
     /// The value of a key as a number.
@@ -71,8 +71,6 @@ impl StoreUrl {
 
     fn parse_value<T>(&self, key: &str, what: &str, parse: impl FnOnce(&str) -> Option<T>) -> Result<Option<T>> {
         let Some(text) = self.value(key) else { return Ok(None) };
-        parse(text)
-            .map(Some)
-            .ok_or_else(|| Error::invalid_config(format!("{key}={text} is not accepted: it takes {what}")))
+        parse(text).map(Some).ok_or_else(|| Error::invalid_config(format!("{key}={text} is invalid: expected {what}")))
     }
 }
