@@ -7,8 +7,8 @@ use tokio::sync::watch;
 
 use crate::words::{Error, ErrorKind, Result};
 
-/// Ends the waits of other threads for a lock: what dropping the future is in async code. Cloning is
-/// cheap and gives the same cancellation. Once cancelled, it stays so.
+/// Cancels lock waits on other threads, like dropping a future does in async code. Clones share the same
+/// state, and cancellation is permanent.
 ///
 /// ```
 /// # fn main() -> lock_core::Result<()> {
@@ -30,18 +30,18 @@ use crate::words::{Error, ErrorKind, Result};
 pub struct Cancellation(Arc<watch::Sender<bool>>);
 
 impl Cancellation {
-    /// A cancellation that has not been cancelled.
+    /// Creates a handle that is not yet cancelled.
     pub fn new() -> Cancellation {
         Cancellation::default()
     }
 
-    /// Ends all waits that are [cancelled by](super::Description::cancelled_by) it, now and later,
-    /// with [`Cancelled`](ErrorKind::Cancelled). It returns at once.
+    /// Ends all current and future waits that are [cancelled by](super::Description::cancelled_by) this
+    /// handle with [`Cancelled`](ErrorKind::Cancelled). Returns immediately.
     pub fn cancel(&self) {
         self.0.send_replace(true);
     }
 
-    /// True if it was cancelled.
+    /// Returns true if [`cancel`](Cancellation::cancel) was called.
     pub fn is_cancelled(&self) -> bool {
         *self.0.borrow()
     }

@@ -7,11 +7,11 @@ use super::wait_for::wait_for;
 use crate::locks::terms::{HasTerms, Terms, terms_methods};
 use crate::words::Result;
 
-/// Description of what can be acquired, and how: that of async code, with methods that wait on the
-/// caller's thread. It holds nothing.
+/// A blocking wrapper around an async lock handle. Creating one acquires nothing.
 ///
-/// [`Lock`](super::Lock), [`RwLock`](super::RwLock), [`Semaphore`](super::Semaphore),
-/// [`Election`](super::Election), [`AllOf`](super::AllOf) and [`AnyOf`](super::AnyOf) are its names.
+/// Use it through the aliases [`Lock`](super::Lock), [`RwLock`](super::RwLock),
+/// [`Semaphore`](super::Semaphore), [`Election`](super::Election), [`AllOf`](super::AllOf) and
+/// [`AnyOf`](super::AnyOf).
 #[derive(Clone, Debug)]
 pub struct Description<D> {
     inner: D,
@@ -23,7 +23,7 @@ impl<D> Description<D> {
         Description { inner, cancellation: None }
     }
 
-    /// Lets other threads end its waits: see [`Cancellation`].
+    /// Lets other threads cancel its waits through a [`Cancellation`].
     #[must_use]
     pub fn cancelled_by(mut self, cancellation: &Cancellation) -> Self {
         self.cancellation = Some(cancellation.clone());

@@ -9,17 +9,17 @@ use super::wait_for::wait_for;
 use crate::locks::Guard;
 use crate::words::{Error, ErrorKind, HeldBy, Result};
 
-/// Description of an election, as [`crate::Election`].
+/// The blocking version of [`crate::Election`].
 pub type Election<G = crate::LockGuard> = Description<crate::Election<G>>;
 
-/// Leads until it resigns, is dropped or is lost, as [`crate::Leader`].
+/// The blocking version of [`crate::Leader`].
 pub type Leader<G = crate::LockGuard> = BlockingGuard<crate::Leader<G>>;
 
 /// A leader with an [epoch](crate::Leader::epoch).
 pub type FencedLeader = Leader<crate::FencedGuard>;
 
 impl<G: Guard> Description<crate::Election<G>> {
-    /// Waits until this caller is the leader, which shows `value` to everybody.
+    /// Waits until this caller is elected, and publishes `value` as the leader's value.
     ///
     /// # Errors
     ///
@@ -28,10 +28,10 @@ impl<G: Guard> Description<crate::Election<G>> {
         self.wait_for(self.inner().campaign(value)).map(BlockingGuard::new)
     }
 
-    /// Runs `work` as the leader, whenever this caller is elected, until it ends once while it is
-    /// the leader; then resigns, and returns its output. Work that ends after the leadership was
-    /// lost is done again by the next one that this caller wins. Nothing stops the work: it
-    /// [checks](crate::Validity::check) between its steps if it still leads.
+    /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
+    /// leader, resigns and returns its output. If leadership was lost first, `work` runs again after the
+    /// next election win. The work is not interrupted: it should [check](crate::Validity::check) its lease
+    /// between steps.
     ///
     /// # Errors
     ///
@@ -48,7 +48,7 @@ impl<G: Guard> Description<crate::Election<G>> {
         }
     }
 
-    /// The leader now, with the value that it shows; `None` if there is none.
+    /// Returns the current leader and its value, or `None` if there is no leader.
     ///
     /// # Errors
     ///
@@ -57,7 +57,7 @@ impl<G: Guard> Description<crate::Election<G>> {
         wait_for(self.inner().leader())
     }
 
-    /// Observes who leads, as [`crate::Election::observe`]: the leader now, and then each change.
+    /// Returns the current leader and then each change, like [`crate::Election::observe`].
     ///
     /// # Errors
     ///
@@ -70,7 +70,7 @@ impl<G: Guard> Description<crate::Election<G>> {
 }
 
 impl<G: Guard> Leader<G> {
-    /// Replaces the value that it shows.
+    /// Replaces the leader's published value.
     ///
     /// # Errors
     ///
@@ -79,7 +79,7 @@ impl<G: Guard> Leader<G> {
         wait_for((**self).proclaim(value))
     }
 
-    /// Ends its leadership, so that the next one leads at once.
+    /// Gives up leadership, so that the next candidate can be elected immediately.
     ///
     /// # Errors
     ///
@@ -89,8 +89,8 @@ impl<G: Guard> Leader<G> {
     }
 }
 
-/// The leaders of an election, one after the other; `None` stands for a time without one. Its `next`
-/// waits for the next change, and the iterator ends when it is
+/// An iterator over the successive leaders of an election, yielding `None` while there is no leader. `next`
+/// blocks until the next change, and the iterator ends when it is
 /// [cancelled](super::Description::cancelled_by).
 #[derive(Debug)]
 pub struct Leaders {

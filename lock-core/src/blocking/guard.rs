@@ -10,29 +10,29 @@ use crate::locks::guard::sealed::Held;
 use crate::observe;
 use crate::words::{LossReason, Result};
 
-/// A guard whose methods wait on the caller's thread. It derefs to the guard of async code, and so
-/// to [`Validity`]: `guard.check()`, `guard.remaining()`, `guard.token()` are the same.
+/// A guard with blocking methods. It dereferences to the async guard and to [`Validity`], so
+/// `guard.check()`, `guard.remaining()` and `guard.token()` work as usual.
 ///
-/// It is renewed in the background, whatever its thread does. Dropping it gives the lock back in the
-/// background, and never blocks; [`Locks::close`](super::Locks::close) waits for that.
+/// The lease is renewed in the background even while the thread is busy. Dropping the guard never blocks:
+/// the lock is released in the background, and [`Locks::close`](super::Locks::close) waits for that.
 ///
-/// [`LockGuard`], [`FencedGuard`], [`ReadGuard`], [`Permit`], [`Leader`](super::Leader) and
-/// [`MultiGuard`](super::MultiGuard) are its names.
+/// Use it through the aliases [`LockGuard`], [`FencedGuard`], [`ReadGuard`], [`Permit`],
+/// [`Leader`](super::Leader) and [`MultiGuard`](super::MultiGuard).
 #[derive(Debug)]
 #[must_use = "dropping the guard releases the lock immediately; bind it to a name (`let _ = …` drops it)"]
 pub struct BlockingGuard<T>(T);
 
-/// Holds a lock, as [`crate::LockGuard`].
+/// The blocking version of [`crate::LockGuard`].
 pub type LockGuard = BlockingGuard<crate::LockGuard>;
-/// Holds a lock whose token the store promises to keep in order, as [`crate::FencedGuard`].
+/// The blocking version of [`crate::FencedGuard`].
 pub type FencedGuard = BlockingGuard<crate::FencedGuard>;
-/// Holds a name together with other readers, as [`crate::ReadGuard`].
+/// The blocking version of [`crate::ReadGuard`].
 pub type ReadGuard = BlockingGuard<crate::ReadGuard>;
-/// Holds a name together with other readers, with a token, as [`crate::FencedReadGuard`].
+/// The blocking version of [`crate::FencedReadGuard`].
 pub type FencedReadGuard = BlockingGuard<crate::FencedReadGuard>;
-/// Holds one permit of a semaphore, as [`crate::Permit`].
+/// The blocking version of [`crate::Permit`].
 pub type Permit = BlockingGuard<crate::Permit>;
-/// Holds one permit of a semaphore, with a token, as [`crate::FencedPermit`].
+/// The blocking version of [`crate::FencedPermit`].
 pub type FencedPermit = BlockingGuard<crate::FencedPermit>;
 
 impl<T> BlockingGuard<T> {
@@ -40,19 +40,19 @@ impl<T> BlockingGuard<T> {
         BlockingGuard(guard)
     }
 
-    /// The guard of async code, which holds the same.
+    /// Converts this into the async guard for the same lease.
     pub fn into_async(self) -> T {
         self.0
     }
 }
 
 impl<T: Held> BlockingGuard<T> {
-    /// Runs `work` if the lease is valid, and gives it the [`Validity`] to ask. Nothing stops the
-    /// work when the lease is lost: it calls [`check`](Validity::check) between its steps, and
-    /// [`sleep_blocking`](Validity::sleep_blocking) for its pauses.
+    /// Runs `work` if the lease is valid, passing it the [`Validity`]. The work is not interrupted if the
+    /// lease is lost: it should call [`check`](Validity::check) between steps, and use
+    /// [`sleep_blocking`](Validity::sleep_blocking) to pause.
     ///
-    /// `Ok` means that the lease was valid from the beginning of `work` to its end. Work that ends
-    /// after the loss is reported as lost although it ended.
+    /// `Ok` means that the lease was valid for the whole of `work`. If the lease is lost first, the result
+    /// is an error even though the work completed.
     ///
     /// ```
     /// # fn main() -> lock_core::Result<()> {
@@ -73,29 +73,28 @@ impl<T: Held> BlockingGuard<T> {
     ///
     /// # Errors
     ///
-    /// The reason of the loss.
+    /// Returns the reason if the lease was lost.
     pub fn while_held<W>(&self, work: impl FnOnce(&Validity) -> W) -> Result<W, LossReason> {
         let validity = self.0.lease().validity();
         run_if_held(|| validity.check(), validity.work_span(), || work(validity))
     }
 
-    /// Renews the lease now, in addition to the renewals in the background.
+    /// Renews the lease now, in addition to the background renewals.
     ///
     /// # Errors
     ///
-    /// As [`crate::LockGuard::renew`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig)
-    /// [in async code](super#in-async-code) that must not wait.
+    /// As [`crate::LockGuard::renew`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async
+    /// code](super#in-async-code) that cannot block.
     pub fn renew(&self) -> Result<()> {
         wait_for(self.0.lease().renew())
     }
 
-    /// Gives it back: `Ok` if it was held until now.
+    /// Releases the lock. Returns `Ok` if it was held until now.
     ///
     /// # Errors
     ///
-    /// As [`crate::LockGuard::release`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig)
-    /// [in async code](super#in-async-code) that must not wait: then it is given back in the
-    /// background.
+    /// As [`crate::LockGuard::release`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async
+    /// code](super#in-async-code) that cannot block, in which case the lock is released in the background.
     pub fn release(self) -> Result<()> {
         wait_for(self.0.into_lease().release())
     }
@@ -115,7 +114,7 @@ pub(super) fn run_if_held<W>(
 }
 
 impl LockGuard {
-    /// Lets readers in, as [`crate::LockGuard::downgrade`].
+    /// Downgrades to a read lock, like [`crate::LockGuard::downgrade`].
     ///
     /// # Errors
     ///
@@ -126,7 +125,7 @@ impl LockGuard {
 }
 
 impl FencedGuard {
-    /// Lets readers in, as [`crate::LockGuard::downgrade`]. The number of the token stays.
+    /// Downgrades to a read lock, like [`crate::LockGuard::downgrade`]. The token number is unchanged.
     ///
     /// # Errors
     ///
@@ -137,7 +136,7 @@ impl FencedGuard {
 }
 
 impl ReadGuard {
-    /// Becomes the writer if there is no other reader, as [`crate::ReadGuard::try_upgrade`].
+    /// Upgrades to a write lock if there is no other reader, like [`crate::ReadGuard::try_upgrade`].
     ///
     /// # Errors
     ///
@@ -148,8 +147,8 @@ impl ReadGuard {
 }
 
 impl FencedReadGuard {
-    /// Becomes the writer if there is no other reader, as [`crate::ReadGuard::try_upgrade`]. The
-    /// writer has a new token.
+    /// Upgrades to a write lock with a new token if there is no other reader, like
+    /// [`crate::ReadGuard::try_upgrade`].
     ///
     /// # Errors
     ///

@@ -12,20 +12,19 @@ use crate::locks::{Guard, Sequencer};
 use crate::open::Connect;
 use crate::words::{Guarantees, HeldBy, LockName, Realm, Result, Space};
 
-/// The locks of one store, as [`crate::Locks`], for threads. Cloning is cheap and gives the same
-/// locks.
+/// The blocking version of [`crate::Locks`]. Clones are cheap and share the same store.
 ///
-/// [`Connect::blocking`] and [`crate::Locks::blocking`] make one. Its methods that ask the store
-/// refuse to wait [in async code](super#in-async-code) that must not, with
-/// [`InvalidConfig`](crate::ErrorKind::InvalidConfig).
+/// Created by [`Connect::blocking`] or [`crate::Locks::blocking`]. Methods that contact the store fail with
+/// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async code](super#in-async-code) that cannot
+/// block.
 #[derive(Debug)]
 pub struct Locks<G: Guard = crate::LockGuard>(crate::Locks<G>);
 
-/// The locks of a store that fences: every guard has a token.
+/// A [`Locks`] handle whose guards all carry a fencing token.
 pub type FencedLocks = Locks<crate::FencedGuard>;
 
 impl<G: Guard> Connect<G> {
-    /// Connects, waiting on this thread: the locks for threads.
+    /// Connects, blocking the current thread, and returns a blocking handle.
     ///
     /// ```
     /// # fn main() -> lock_core::Result<()> {
@@ -38,37 +37,37 @@ impl<G: Guard> Connect<G> {
     ///
     /// # Errors
     ///
-    /// As [`Connect`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig)
-    /// [in async code](crate::blocking#in-async-code) that must not wait.
+    /// As [`Connect`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async
+    /// code](crate::blocking#in-async-code) that cannot block.
     pub fn blocking(self) -> Result<Locks<G>> {
         wait_for(self.into_future()).map(Locks)
     }
 }
 
 impl<G: Guard> crate::Locks<G> {
-    /// The same locks for threads.
+    /// Returns a blocking handle to the same store.
     pub fn blocking(&self) -> Locks<G> {
         Locks(self.clone())
     }
 }
 
 impl<G: Guard> Locks<G> {
-    /// The same locks for async code.
+    /// Returns an async handle to the same store.
     pub fn to_async(&self) -> crate::Locks<G> {
         self.0.clone()
     }
 
-    /// The guarantees of the store as configured.
+    /// Returns the guarantees of the store as it is configured.
     pub fn guarantees(&self) -> Guarantees {
         self.0.guarantees()
     }
 
-    /// The realm of its tokens.
+    /// Returns the realm of the store's tokens.
     pub fn realm(&self) -> Realm {
         self.0.realm()
     }
 
-    /// Checks that the store promises at least this.
+    /// Checks that the store provides at least these guarantees.
     ///
     /// # Errors
     ///
@@ -77,37 +76,37 @@ impl<G: Guard> Locks<G> {
         self.0.require(least)
     }
 
-    /// A lock of this name. No request is made before it is acquired.
+    /// Returns the lock with this name. The store is not contacted until the lock is acquired.
     pub fn lock(&self, name: impl AsRef<str>) -> Lock<G> {
         Description::new(self.0.lock(name))
     }
 
-    /// A read-write lock of this name.
+    /// Returns the read-write lock with this name.
     pub fn rw_lock(&self, name: impl AsRef<str>) -> RwLock<G> {
         Description::new(self.0.rw_lock(name))
     }
 
-    /// A semaphore of this name, with this number of permits.
+    /// Returns the semaphore with this name and number of permits.
     pub fn semaphore(&self, name: impl AsRef<str>, permits: u32) -> Semaphore<G> {
         Description::new(self.0.semaphore(name, permits))
     }
 
-    /// An election of this name.
+    /// Returns the election with this name.
     pub fn election(&self, name: impl AsRef<str>) -> Election<G> {
         Description::new(self.0.election(name))
     }
 
-    /// The locks of all these names, held together.
+    /// Returns a handle that acquires all of these locks.
     pub fn all<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> AllOf<G> {
         Description::new(self.0.all(names))
     }
 
-    /// The locks of these names, of which one is enough.
+    /// Returns a handle that acquires any one of these locks.
     pub fn any_of<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> AnyOf<G> {
         Description::new(self.0.any_of(names))
     }
 
-    /// Asks the store if the lease of this sequencer is still held.
+    /// Asks the store whether the sequencer's lease is still held.
     ///
     /// # Errors
     ///
@@ -116,7 +115,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.check(sequencer))
     }
 
-    /// The holders of the lock of this name; empty if it is free.
+    /// Returns the holders of the named lock, or an empty list if it is free.
     ///
     /// # Errors
     ///
@@ -125,7 +124,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.inspect(name))
     }
 
-    /// As [`inspect`](Locks::inspect), in this space: semaphores have names of their own.
+    /// Like [`inspect`](Locks::inspect), in the given namespace. Semaphores have a separate namespace.
     ///
     /// # Errors
     ///
@@ -134,7 +133,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.inspect_in(space, name))
     }
 
-    /// Those who wait for this name in the store's queue, first come first.
+    /// Returns the waiters in the store's queue for this name, in queue order.
     ///
     /// # Errors
     ///
@@ -143,8 +142,8 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.waiters_in(space, name))
     }
 
-    /// Up to `limit` held locks whose names come after `after`, in the byte order of their names,
-    /// with their holders.
+    /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
+    /// `after`.
     ///
     /// # Errors
     ///
@@ -153,7 +152,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.list(after, limit))
     }
 
-    /// As [`list`](Locks::list), in this space.
+    /// Like [`list`](Locks::list), in the given namespace.
     ///
     /// # Errors
     ///
@@ -167,7 +166,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.list_in(space, after, limit))
     }
 
-    /// Ends the lease of the holder that was `seen`, and of no other, as [`crate::Locks::break_lock`].
+    /// Evicts the holder `seen` and no other, like [`crate::Locks::break_lock`].
     ///
     /// # Errors
     ///
@@ -185,7 +184,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.new_realm())
     }
 
-    /// Looks at the store's servers, settings and data, as [`crate::Locks::diagnose`].
+    /// Checks the store's servers, settings and data, like [`crate::Locks::diagnose`].
     ///
     /// # Errors
     ///
@@ -194,14 +193,14 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.diagnose())
     }
 
-    /// Refuses new acquisitions, ends those that wait on other threads with
-    /// [`Closed`](crate::ErrorKind::Closed), and waits until everything that was dropped is given
-    /// back, as [`crate::Locks::close`]. Call it before a process exits.
+    /// Rejects new acquisitions, ends waits on other threads with [`Closed`](crate::ErrorKind::Closed), and
+    /// waits until all dropped guards are released, like [`crate::Locks::close`]. Call it before the process
+    /// exits.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async code](super#in-async-code) that
-    /// must not wait: then nothing is closed. The store causes none.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async code](super#in-async-code) that cannot
+    /// block, in which case nothing is closed. Store failures are not reported.
     pub fn close(&self) -> Result<()> {
         wait_for(async {
             self.0.close().await;

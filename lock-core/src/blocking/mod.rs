@@ -1,5 +1,4 @@
-//! Locks for threads: the names of this crate without `async`, for programs and scripts that have
-//! no runtime.
+//! A blocking API for programs without an async runtime.
 //!
 //! ```
 //! # fn main() -> lock_core::Result<()> {
@@ -16,30 +15,29 @@
 //! # }
 //! ```
 //!
-//! It is a thin layer: settings, errors, tokens and [`Validity`](crate::Validity) are the same
-//! types, and the same background thread renews the leases. So a guard stays held while its thread
-//! computes for an hour. Everything that is said about the name of the same name holds here too.
+//! This is a thin layer over the async API. Settings, errors, tokens and [`Validity`](crate::Validity) are
+//! the same types, and the same background thread renews leases, so a guard stays valid while its thread is
+//! busy. The documentation of each async type also applies to its blocking version.
 //!
 //! # What differs
 //!
-//! - **Work is not stopped.** Nothing can end a thread that computes: `while_held` gives the work a
-//!   [`Validity`](crate::Validity), which it [checks](crate::Validity::check) between its steps.
-//! - **A wait ends** at the limit of [`wait`](Lock::wait), when another thread cancels it
+//! - **Work is not interrupted.** `while_held` passes the work a [`Validity`](crate::Validity), which it
+//!   should [check](crate::Validity::check) between steps.
+//! - **A wait ends** at the limit set by [`wait`](Lock::wait), when another thread cancels it
 //!   ([`Cancellation`]), or when another thread closes the [`Locks`].
-//! - All threads share the connections of the background thread, whatever their number.
+//! - All threads share the background thread's connections.
 //!
 //! # In async code
 //!
-//! On a thread that runs the tasks of a tokio runtime, a wait would stop these tasks, and with them
-//! perhaps the one that has the lock. A runtime with several threads moves them to another one
-//! first, and everything works. A `current_thread` runtime cannot: every call that waits is refused
-//! with [`InvalidConfig`](crate::ErrorKind::InvalidConfig), and nothing is asked. Await the async
-//! method there, or call this one in `tokio::task::spawn_blocking`, where it works with every
-//! runtime.
+//! Blocking a tokio worker thread would stall its tasks, possibly including the one that holds the lock. A
+//! multi-threaded runtime moves those tasks to another thread first, so blocking calls work there. On a
+//! `current_thread` runtime, every blocking call fails with
+//! [`InvalidConfig`](crate::ErrorKind::InvalidConfig) without contacting the store. Use the async API
+//! instead, or call the blocking one inside `tokio::task::spawn_blocking`, which works on any runtime.
 //!
-//! Tokio tells only by a panic that a thread must not wait. It is caught, and you see it on standard
-//! error; in a program with `panic = "abort"` it ends the program. Runtimes other than tokio's are
-//! not recognised: there a wait stops the thread.
+//! Tokio reports that a thread cannot block only by panicking. The panic is caught but still printed to
+//! standard error, and with `panic = "abort"` it ends the program. Other runtimes are not detected, so a
+//! call simply blocks their thread.
 
 mod cancellation;
 mod description;

@@ -7,23 +7,23 @@ use crate::locks::Guard;
 use crate::locks::guard::sealed::Held;
 use crate::words::{LossReason, Result};
 
-/// Description of several locks that are held together, as [`crate::AllOf`].
+/// The blocking version of [`crate::AllOf`].
 pub type AllOf<G = crate::LockGuard> = Description<crate::AllOf<G>>;
 
-/// Description of several locks of which one is enough, as [`crate::AnyOf`].
+/// The blocking version of [`crate::AnyOf`].
 pub type AnyOf<G = crate::LockGuard> = Description<crate::AnyOf<G>>;
 
-/// Holds several locks as one, as [`crate::MultiGuard`].
+/// The blocking version of [`crate::MultiGuard`].
 pub type MultiGuard<G = crate::LockGuard> = BlockingGuard<crate::MultiGuard<G>>;
 
 impl<G: Guard> Description<crate::AllOf<G>> {
-    /// With these settings for each of the locks, as [`crate::AllOf::each`].
+    /// Applies settings to each lock, like [`crate::AllOf::each`].
     #[must_use]
     pub fn each(self, set: impl FnMut(crate::Lock<G>) -> crate::Lock<G>) -> Self {
         self.map(|locks| locks.each(set))
     }
 
-    /// Acquires all of them. What was acquired is given back if one fails.
+    /// Acquires all the locks. If one fails, those already acquired are released.
     ///
     /// # Errors
     ///
@@ -32,7 +32,7 @@ impl<G: Guard> Description<crate::AllOf<G>> {
         self.wait_for(self.inner().acquire()).map(BlockingGuard::new)
     }
 
-    /// Acquires all of them if all are free now; `None` otherwise, and then it holds none.
+    /// Acquires all the locks if they are all free. Otherwise returns `None` and holds none of them.
     ///
     /// # Errors
     ///
@@ -43,13 +43,13 @@ impl<G: Guard> Description<crate::AllOf<G>> {
 }
 
 impl<G: Guard> Description<crate::AnyOf<G>> {
-    /// With these settings for each of the locks, as [`crate::AnyOf::each`].
+    /// Applies settings to each lock, like [`crate::AnyOf::each`].
     #[must_use]
     pub fn each(self, set: impl FnMut(crate::Lock<G>) -> crate::Lock<G>) -> Self {
         self.map(|locks| locks.each(set))
     }
 
-    /// Acquires one of them: a free one, or the first that becomes free.
+    /// Acquires a free lock, or else the first one that becomes free.
     ///
     /// # Errors
     ///
@@ -58,7 +58,7 @@ impl<G: Guard> Description<crate::AnyOf<G>> {
         self.wait_for(self.inner().acquire()).map(BlockingGuard::new)
     }
 
-    /// Acquires one that is free now; `None` if there is none.
+    /// Acquires one of the locks without waiting. Returns `None` if all are held.
     ///
     /// # Errors
     ///
@@ -69,21 +69,21 @@ impl<G: Guard> Description<crate::AnyOf<G>> {
 }
 
 impl<G: Held> MultiGuard<G> {
-    /// Runs `work` if all of them are valid, as [`LockGuard::while_held`](super::LockGuard::while_held):
-    /// the work [checks](crate::MultiGuard::check) between its steps if they still are.
+    /// Runs `work` if all leases are valid, like [`LockGuard::while_held`](super::LockGuard::while_held).
+    /// The work should [check](crate::MultiGuard::check) them between steps.
     ///
     /// # Errors
     ///
-    /// The reason of the first loss.
+    /// Returns the reason for the first lost lease.
     pub fn while_held<W>(&self, work: impl FnOnce(&crate::MultiGuard<G>) -> W) -> Result<W, LossReason> {
         run_if_held(|| self.check(), self.work_span(), || work(self))
     }
 
-    /// Gives all of them back: `Ok` if all were held until now.
+    /// Releases all the locks. Returns `Ok` if all were held until now.
     ///
     /// # Errors
     ///
-    /// The first of the errors, as [`LockGuard::release`](super::LockGuard::release).
+    /// Returns the first error, as for [`LockGuard::release`](super::LockGuard::release).
     pub fn release(self) -> Result<()> {
         wait_for(self.into_async().release())
     }

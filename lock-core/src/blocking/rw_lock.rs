@@ -5,11 +5,11 @@ use super::guard::BlockingGuard;
 use crate::locks::Guard;
 use crate::words::Result;
 
-/// Description of a read-write lock, as [`crate::RwLock`].
+/// The blocking version of [`crate::RwLock`].
 pub type RwLock<G = crate::LockGuard> = Description<crate::RwLock<G>>;
 
 impl<G: Guard> Description<crate::RwLock<G>> {
-    /// Acquires it for reading, together with other readers; it waits while a writer has it.
+    /// Acquires a shared read lock, waiting while a writer holds the lock.
     ///
     /// # Errors
     ///
@@ -18,7 +18,7 @@ impl<G: Guard> Description<crate::RwLock<G>> {
         self.wait_for(self.inner().read()).map(BlockingGuard::new)
     }
 
-    /// Acquires it for reading if no writer has it or waits for it; `None` otherwise.
+    /// Acquires a read lock without waiting. Returns `None` if a writer holds the lock or is waiting for it.
     ///
     /// # Errors
     ///
@@ -27,7 +27,7 @@ impl<G: Guard> Description<crate::RwLock<G>> {
         Ok(self.wait_for(self.inner().try_read())?.map(BlockingGuard::new))
     }
 
-    /// Acquires it for writing, alone; it waits while others have it.
+    /// Acquires the exclusive write lock, waiting while others hold the lock.
     ///
     /// # Errors
     ///
@@ -36,7 +36,7 @@ impl<G: Guard> Description<crate::RwLock<G>> {
         self.wait_for(self.inner().write()).map(BlockingGuard::new)
     }
 
-    /// Acquires it for writing if it is free now; `None` otherwise.
+    /// Acquires the write lock without waiting. Returns `None` if the lock is held.
     ///
     /// # Errors
     ///

@@ -5,11 +5,11 @@ use super::guard::BlockingGuard;
 use crate::locks::Guard;
 use crate::words::Result;
 
-/// Description of a semaphore, as [`crate::Semaphore`].
+/// The blocking version of [`crate::Semaphore`].
 pub type Semaphore<G = crate::LockGuard> = Description<crate::Semaphore<G>>;
 
 impl<G: Guard> Description<crate::Semaphore<G>> {
-    /// Acquires a permit; it waits while all are taken.
+    /// Acquires a permit, waiting while all are taken.
     ///
     /// # Errors
     ///
@@ -18,7 +18,7 @@ impl<G: Guard> Description<crate::Semaphore<G>> {
         self.wait_for(self.inner().acquire()).map(BlockingGuard::new)
     }
 
-    /// Acquires a permit if one is free now; `None` otherwise.
+    /// Acquires a permit without waiting. Returns `None` if all are taken.
     ///
     /// # Errors
     ///

@@ -8,13 +8,12 @@ use crate::runtime;
 use crate::words::LossReason;
 
 impl Validity {
-    /// Sleeps on this thread for `time`, or until the lease is lost: for the pauses of blocking
-    /// work, and for a thread that has something to do when the lease is lost, such as to end a
-    /// process. Like [`std::thread::sleep`], it is not for async code.
+    /// Blocks the thread for `time`, or until the lease is lost. Use it to pause blocking work, or in a
+    /// thread that must react to the loss. Like [`std::thread::sleep`], it must not be used in async code.
     ///
     /// # Errors
     ///
-    /// The reason of the loss, at once when the lease is lost.
+    /// Returns the reason as soon as the lease is lost.
     pub fn sleep_blocking(&self, time: Duration) -> Result<(), LossReason> {
         let Ok(background) = runtime::background() else {
             std::thread::sleep(time);

@@ -20,13 +20,12 @@ use crate::runtime;
 use crate::words::{ErrorKind, FencingToken, HeldBy, LockName, Offer, Result, Share};
 
 description! {
-    /// Description of an election: of those who campaign for a name one is the leader, and shows a value
-    /// to everybody, such as its address. It holds nothing.
+    /// A leader election. One candidate for a name becomes the leader and publishes a value, such as its
+    /// address. Creating an `Election` acquires nothing.
     ///
-    /// A leader is the holder of a [`Lock`](crate::Lock) of the same name: the two exclude each other,
-    /// and everything that is said about leases holds for it. Above all, a leader that was paused can
-    /// believe in itself for a moment too long; what it writes should carry its
-    /// [epoch](Leader::epoch).
+    /// The leader holds the [`Lock`](crate::Lock) of the same name, so the two exclude each other and the
+    /// usual lease limits apply. In particular, a paused leader can briefly act after it has been replaced,
+    /// so its writes should carry its [epoch](Leader::epoch).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -42,7 +41,7 @@ description! {
     /// # }
     /// ```
     ///
-    /// The store must offer [`Publish`](crate::Offer::Publish).
+    /// The store must support [`Publish`](crate::Offer::Publish).
     Election
 }
 
@@ -55,7 +54,7 @@ impl<G: Guard> Election<G> {
         Election::describe(owner, LockName::new(name), Share::Lock).class("election")
     }
 
-    /// Waits until this caller is the leader, which shows `value` to everybody.
+    /// Waits until this caller is elected, and publishes `value` as the leader's value.
     ///
     /// # Errors
     ///
@@ -63,7 +62,7 @@ impl<G: Guard> Election<G> {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, it no longer campaigns.
+    /// Dropping the future withdraws the candidacy.
     pub async fn campaign(&self, value: impl AsRef<[u8]>) -> Result<Leader<G>> {
         let value = Some(value.as_ref().into());
         Acquisition { value, ..self.acquisition(self.share) }.acquire().await
@@ -81,10 +80,9 @@ impl<G: Guard> Election<G> {
         }
     }
 
-    /// Runs `work` as the leader, whenever this caller is elected, until it ends once while it is
-    /// the leader; then resigns, and returns its output. If the leadership is lost, `work` is dropped
-    /// at its current await point, and the caller campaigns again. A store that does not answer is
-    /// waited for.
+    /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
+    /// leader, resigns and returns its output. If leadership is lost, `work` is dropped at its current await
+    /// point and the caller campaigns again. Store outages are waited out.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -99,12 +97,12 @@ impl<G: Guard> Election<G> {
     ///
     /// # Errors
     ///
-    /// As [`campaign`](Election::campaign), if a retry cannot help, or the limit of
-    /// [`wait`](Election::wait) ends.
+    /// As [`campaign`](Election::campaign), if the error is not retryable or the [`wait`](Election::wait)
+    /// limit is reached.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, so is `work`, and the leader resigns in the background.
+    /// Dropping the future drops `work` and resigns in the background.
     pub async fn lead<W: Future>(
         &self,
         value: impl AsRef<[u8]>,
@@ -124,7 +122,7 @@ impl<G: Guard> Election<G> {
         }
     }
 
-    /// The leader now, with the value that it shows; `None` if there is none.
+    /// Returns the current leader and its value, or `None` if there is no leader.
     ///
     /// # Errors
     ///
@@ -132,14 +130,14 @@ impl<G: Guard> Election<G> {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn leader(&self) -> Result<Option<HeldBy>> {
         Observer::new(&self.owner, self.name.clone()?).leader().await
     }
 
-    /// Observes who leads: the receiver has the leader now, and is notified of each change of leader
-    /// or value. While the store does not answer it keeps the last answer. Leaders that follow each
-    /// other faster than they are looked at may be left out; the last is always there.
+    /// Watches the election. The receiver holds the current leader and is notified when the leader or its
+    /// value changes. While the store is unavailable, it keeps the last known state. Short-lived leaders may
+    /// be skipped, but the latest is always delivered.
     ///
     /// # Errors
     ///
@@ -147,7 +145,7 @@ impl<G: Guard> Election<G> {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing. It ends when the last receiver is dropped.
+    /// This method is read-only and cancel safe. Watching stops when the last receiver is dropped.
     pub async fn observe(&self) -> Result<watch::Receiver<Option<HeldBy>>> {
         self.owner.require_offers(Offer::Publish.into())?;
         let observer = Observer::new(&self.owner, self.name.clone()?);
@@ -158,8 +156,8 @@ impl<G: Guard> Election<G> {
     }
 }
 
-/// Leads until it resigns, is dropped or is lost. It derefs to its guard, and so to
-/// [`Validity`](crate::Validity).
+/// The guard of an elected leader. Leadership lasts until it resigns, is dropped or loses its lease. It
+/// dereferences to its lock guard and to [`Validity`](crate::Validity).
 #[must_use = "dropping the leader resigns immediately; bind it to a name"]
 pub struct Leader<G: Guard = LockGuard>(G);
 
@@ -167,12 +165,12 @@ pub struct Leader<G: Guard = LockGuard>(G);
 pub type FencedLeader = Leader<FencedGuard>;
 
 impl<G: Guard> Leader<G> {
-    /// Replaces the value that it shows.
+    /// Replaces the leader's published value.
     ///
     /// # Errors
     ///
-    /// [`Lost`](ErrorKind::Lost) if it no longer leads; otherwise, if no answer came, the store's
-    /// error: then it is unknown which value is shown.
+    /// [`Lost`](ErrorKind::Lost) if it is no longer the leader. If the store does not respond, returns the
+    /// store's error, and either value may be published.
     ///
     /// # Cancel safety
     ///
@@ -181,7 +179,7 @@ impl<G: Guard> Leader<G> {
         self.lease().publish(value.as_ref()).await
     }
 
-    /// Ends its leadership, so that the next one leads at once.
+    /// Gives up leadership, so that the next candidate can be elected immediately.
     ///
     /// # Errors
     ///
@@ -189,14 +187,14 @@ impl<G: Guard> Leader<G> {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, it resigns in the background.
+    /// If the future is dropped, the leader resigns in the background.
     pub async fn resign(self) -> Result<()> {
         self.into_lease().release().await
     }
 }
 
 impl FencedLeader {
-    /// The fencing token: greater than that of every earlier leader.
+    /// Returns the fencing token, which is greater than that of every earlier leader.
     pub fn epoch(&self) -> &FencingToken {
         self.0.token()
     }

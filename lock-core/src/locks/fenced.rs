@@ -9,11 +9,11 @@ use super::held_lease::HeldLease;
 use super::sequencer::Sequencer;
 use crate::words::{FencingToken, Guarantees, Result, Share};
 
-/// A guard whose [`token`](Fenced::token) the store promises to keep in order. It derefs to the
-/// guard without that promise.
+/// A guard with a [`token`](Fenced::token) whose order the store guarantees. It dereferences to the
+/// underlying unfenced guard.
 ///
-/// A function whose writes must be fenced takes a [`FencedGuard`]. An unfenced guard in its place
-/// does not compile, nor does that of a reader, whose token does not exclude other readers:
+/// A function whose writes must be fenced should take a [`FencedGuard`]. Passing an unfenced guard does not
+/// compile, and neither does passing a read guard, whose token does not exclude other readers:
 ///
 /// ```compile_fail,E0308
 /// # use lock_core::{FencedGuard, LockGuard};
@@ -36,34 +36,34 @@ pub struct Fenced<T> {
     token: FencingToken,
 }
 
-/// Holds a lock whose token the store promises to keep in order.
+/// An exclusive lock guard with a guaranteed fencing token.
 pub type FencedGuard = Fenced<LockGuard>;
 
-/// Holds a name with other readers; its token is greater than that of every earlier writer.
+/// A read guard whose token is greater than that of every earlier writer.
 pub type FencedReadGuard = Fenced<ReadGuard>;
 
-/// Holds one permit of several. A fence keeps it from writing after a later exclusive holder; it
-/// does not limit the number of permit holders that write. Where that matters, take
-/// [`Locks::any_of`](crate::Locks::any_of), with a fence for each name.
+/// A semaphore permit with a fencing token. A fence rejects its writes after a later exclusive holder, but
+/// does not limit how many permit holders write. If that matters, use
+/// [`Locks::any_of`](crate::Locks::any_of) with a fence for each name.
 ///
-/// A fence knows names only: a semaphore and a lock that meet at one fence need different ones.
+/// A fence tracks tokens by name only, so a semaphore and a lock that share a fence need different names.
 pub type FencedPermit = Fenced<Permit>;
 
 impl<T: Held> Fenced<T> {
-    /// The fencing token: greater than that of every earlier holder of this name whose lease
-    /// excluded this one. Send it with every write, and let a [`Fence`](crate::Fence) at the
-    /// resource refuse a smaller one.
+    /// Returns the fencing token, which is greater than that of every earlier conflicting holder of this
+    /// name. Send it with every write, so that a [`Fence`](crate::Fence) at the resource can reject smaller
+    /// ones.
     pub fn token(&self) -> &FencingToken {
         &self.token
     }
 
-    /// The proof of this lease as a value, to be sent to other programs.
+    /// Returns a [`Sequencer`] that identifies this lease to other programs.
     pub fn sequencer(&self) -> Sequencer {
         let claim = self.guard.lease().claim();
         Sequencer::new(claim.name().clone(), self.token.clone(), claim.holder())
     }
 
-    /// Gives it back, as [`LockGuard::release`].
+    /// Releases the lock, like [`LockGuard::release`].
     ///
     /// # Errors
     ///
@@ -76,7 +76,7 @@ impl<T: Held> Fenced<T> {
         self.guard.into_lease().release().await
     }
 
-    /// The guard without its promise, and the token.
+    /// Splits this into the unfenced guard and the token.
     pub fn into_parts(self) -> (T, FencingToken) {
         (self.guard, self.token)
     }
@@ -89,7 +89,7 @@ impl<T: Held> From<&Fenced<T>> for Sequencer {
 }
 
 impl FencedGuard {
-    /// Lets readers in, as [`LockGuard::downgrade`]. The number of the token stays.
+    /// Downgrades to a read lock, like [`LockGuard::downgrade`]. The token number is unchanged.
     ///
     /// # Errors
     ///
@@ -106,8 +106,8 @@ impl FencedGuard {
 }
 
 impl FencedReadGuard {
-    /// Becomes the writer if there is no other reader, as [`ReadGuard::try_upgrade`]. The writer has
-    /// a new token.
+    /// Upgrades to a write lock with a new token if there is no other reader, like
+    /// [`ReadGuard::try_upgrade`].
     ///
     /// # Errors
     ///

@@ -15,48 +15,46 @@ macro_rules! guard {
         pub struct $guard(pub(super) HeldLease);
 
         impl $guard {
-            /// The fencing token, where the store issues one. It is no promise: the store's
-            /// [`Guarantees`] say which faults the order of tokens survives. For writes that must be
-            /// fenced take a guard of [`FencedLocks`](crate::FencedLocks).
+            /// Returns the fencing token, if the store issues one. Its order survives only the faults listed
+            /// in the store's [`Guarantees`]. For writes that must be fenced, use a guard from
+            /// [`FencedLocks`](crate::FencedLocks).
             pub fn token_if_any(&self) -> Option<&FencingToken> {
                 self.0.token()
             }
 
-            /// Renews the lease now, in addition to the renewals in the background.
+            /// Renews the lease now, in addition to the background renewals.
             ///
             /// # Errors
             ///
-            /// [`Lost`](crate::ErrorKind::Lost) if the lease is lost;
-            /// [`TimedOut`](crate::ErrorKind::TimedOut),
-            /// [`Unavailable`](crate::ErrorKind::Unavailable) or
-            /// [`Denied`](crate::ErrorKind::Denied) if no answer came: then the lease is neither
-            /// extended nor lost, and stays valid for as long as before.
+            /// [`Lost`](crate::ErrorKind::Lost) if the lease is lost.
+            /// [`TimedOut`](crate::ErrorKind::TimedOut), [`Unavailable`](crate::ErrorKind::Unavailable) or
+            /// [`Denied`](crate::ErrorKind::Denied) if the renewal was not confirmed; the lease then keeps
+            /// its previous deadline.
             ///
             /// # Cancel safety
             ///
-            /// A dropped renewal counts as one without an answer.
+            /// If the future is dropped, the renewal counts as unconfirmed.
             pub async fn renew(&self) -> Result<()> {
                 self.0.renew().await
             }
 
-            /// Waives the time for which it was to be
-            /// [held at least](crate::Lock::hold_at_least): a release frees the name at once. For
-            /// work that failed, and that another holder may do now.
+            /// Cancels the [minimum hold time](crate::Lock::hold_at_least), so that a release frees the lock
+            /// immediately. Use it when the work failed and another holder may retry.
             pub fn waive_hold(&self) {
                 self.0.waive_hold();
             }
 
-            /// Gives it back: `Ok` if it was held until now.
+            /// Releases the lock. Returns `Ok` if it was held until now.
             ///
             /// # Errors
             ///
-            /// [`Lost`](crate::ErrorKind::Lost) if the lease was lost before; otherwise, if no
-            /// answer came, the store's error: then it is unknown if the name is free, and giving it
-            /// back continues in the background.
+            /// [`Lost`](crate::ErrorKind::Lost) if the lease was already lost. If the store does not
+            /// respond, returns the store's error: the lock may or may not be free, and the release
+            /// continues in the background.
             ///
             /// # Cancel safety
             ///
-            /// If the future is dropped, it is given back in the background.
+            /// If the future is dropped, the lock is released in the background.
             pub async fn release(self) -> Result<()> {
                 self.0.release().await
             }
@@ -94,44 +92,42 @@ macro_rules! guard {
 }
 
 guard! {
-    /// Holds a lock until it is released, dropped or lost.
+    /// A guard that holds a lock until it is released, dropped or lost.
     ///
-    /// It derefs to [`Validity`]: `guard.is_valid()`, `guard.lost().await`,
-    /// `guard.while_held(work).await`. Unless the lock was made [`fixed`](crate::Lock::fixed), it is
-    /// renewed in the background at a third of its TTL.
+    /// It dereferences to [`Validity`], which provides `guard.is_valid()`, `guard.lost().await` and
+    /// `guard.while_held(work).await`. Unless the lock is [`fixed`](crate::Lock::fixed), the lease is
+    /// renewed in the background every third of its TTL.
     ///
-    /// Dropping it gives the lock back in the background; that never blocks and never panics, with or
-    /// without a runtime. Dropping is not immediate: [`Locks::close`](crate::Locks::close) waits for
-    /// it, while [`release`](LockGuard::release) gives the lock back now and returns the result.
+    /// Dropping the guard releases the lock in the background. It never blocks or panics, with or without a
+    /// runtime. Use [`Locks::close`](crate::Locks::close) to wait for such releases, or
+    /// [`release`](LockGuard::release) to release now and get the result.
     LockGuard
 }
 
 guard! {
-    /// Holds a name together with other readers, and without a writer, until it is released, dropped
-    /// or lost; made by [`RwLock::read`](crate::RwLock::read). Everything else is as for a
-    /// [`LockGuard`].
+    /// A guard for a shared read lock, returned by [`RwLock::read`](crate::RwLock::read). It otherwise
+    /// behaves like a [`LockGuard`].
     ReadGuard
 }
 
 guard! {
-    /// Holds one permit of a [`Semaphore`](crate::Semaphore) until it is released, dropped or lost.
-    /// Everything else is as for a [`LockGuard`].
+    /// A guard for one permit of a [`Semaphore`](crate::Semaphore). It otherwise behaves like a
+    /// [`LockGuard`].
     Permit
 }
 
 impl LockGuard {
-    /// Lets readers in: the write lock becomes a read lock, in one step, and no writer gets in
-    /// between.
+    /// Atomically downgrades the write lock to a read lock. No other writer can acquire it in between.
     ///
     /// # Errors
     ///
-    /// [`Lost`](crate::ErrorKind::Lost) if the lease is lost, and
-    /// [`TooWeak`](crate::ErrorKind::TooWeak) for a store that does not offer it; then the lock is
-    /// given back. A store that does not answer is asked again until the lease is lost.
+    /// [`Lost`](crate::ErrorKind::Lost) if the lease is lost, or [`TooWeak`](crate::ErrorKind::TooWeak) if
+    /// the store does not support downgrades; the lock is then released. If the store does not respond, the
+    /// call is retried until the lease is lost.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the lock is given back in the background.
+    /// If the future is dropped, the lock is released in the background.
     pub async fn downgrade(self) -> Result<ReadGuard> {
         let mut lease = self.0;
         lease.downgrade().await?;
@@ -140,13 +136,12 @@ impl LockGuard {
 }
 
 impl ReadGuard {
-    /// Becomes the writer, in one step, if there is no other reader; otherwise the inner `Err` has
-    /// this guard, as it was. It never waits: two readers that waited for each other would wait for
-    /// ever. To wait, release it, and acquire the write lock.
+    /// Atomically upgrades to a write lock if there is no other reader. Otherwise returns this guard
+    /// unchanged in the inner `Err`. It never waits, because two upgrading readers would deadlock. To wait,
+    /// release the read lock and acquire the write lock.
     ///
-    /// A reader that was a writer stays one if the store did not answer at once when it was
-    /// [downgraded](LockGuard::downgrade): that call may still arrive, and would let readers in beside
-    /// the writer.
+    /// A guard cannot be upgraded again if its [downgrade](LockGuard::downgrade) had to be retried: the
+    /// earlier request could still arrive and admit readers alongside the writer.
     ///
     /// # Errors
     ///
@@ -154,23 +149,23 @@ impl ReadGuard {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, it is given back in the background.
+    /// If the future is dropped, the lock is released in the background.
     pub async fn try_upgrade(self) -> Result<Result<LockGuard, ReadGuard>> {
         let mut lease = self.0;
         Ok(if lease.convert(Share::Write).await? { Ok(LockGuard(lease)) } else { Err(ReadGuard(lease)) })
     }
 }
 
-/// The two kinds of guards of a lock: [`LockGuard`] for efficiency,
-/// [`FencedGuard`](crate::FencedGuard) for correctness; and of what kind the others then are. Sealed.
+/// Selects the guard types of a handle: [`LockGuard`] for efficiency, or [`FencedGuard`](crate::FencedGuard)
+/// for correctness. This trait is sealed.
 pub trait Guard: sealed::Held + Deref + fmt::Debug + Send + Sync + 'static {
-    /// The guard of a reader.
+    /// The read guard type.
     type Read: sealed::Held + fmt::Debug + Send + Sync + 'static;
-    /// The guard of a permit.
+    /// The permit type.
     type Permit: sealed::Held + fmt::Debug + Send + Sync + 'static;
 
     #[doc(hidden)]
-    /// Guarantees that a store must have for such guards.
+    /// The minimum guarantees that these guards require of a store.
     const LEAST: Guarantees;
 }
 

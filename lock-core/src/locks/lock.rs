@@ -12,8 +12,8 @@ use super::terms::Terms;
 use crate::words::{Holder, LockName, Result, Share};
 
 description! {
-    /// Description of a lock: its name, its TTL, how long to wait. It holds nothing; every acquisition
-    /// is a new holder.
+    /// A named lock and its settings, such as the TTL and wait limit. Creating it acquires nothing, and each
+    /// acquisition is a new holder.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -29,71 +29,71 @@ description! {
 }
 
 impl<G: Guard> Lock<G> {
-    /// TTL of a lock that sets none: 30 seconds, the value of Redisson's watchdog.
+    /// The default TTL: 30 seconds, the same as Redisson's watchdog.
     pub const DEFAULT_TTL: Duration = settings::DEFAULT_TTL;
-    /// Shortest TTL: 10 ms. Below, the margin and one round trip leave no validity.
+    /// The shortest TTL: 10 ms. With less, the margin and one round trip leave no validity.
     pub const MIN_TTL: Duration = Terms::MIN_TTL;
-    /// Longest TTL: 30 days. A lock that must last longer is renewed.
+    /// The longest TTL: 30 days. Renewal keeps a lock for longer.
     pub const MAX_TTL: Duration = Terms::MAX_TTL;
 
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str) -> Lock<G> {
         Lock::describe(owner, LockName::new(name), Share::Lock)
     }
 
-    /// Never renews the lease: it is given back when its TTL ends, and then its guard is lost.
+    /// Disables renewal. When the TTL ends, the lock is released and the guard reports it as lost.
     #[must_use]
     pub fn fixed(mut self) -> Self {
         self.terms.fixed = true;
         self
     }
 
-    /// Acquires as this holder: if its lease still lives, the answer is that same lease, with its
-    /// token. So a process that was restarted, and has written down its
-    /// [`holder`](crate::Validity::holder), continues where it was. Two processes with one holder
-    /// would both have the lock: that they never live at the same time is for the caller to know.
+    /// Acquires with this holder ID. If that holder's lease is still alive, the same lease and token are
+    /// returned, so a restarted process that saved its [`holder`](crate::Validity::holder) can resume. The
+    /// caller must ensure that two processes never use one holder ID at the same time, since both would hold
+    /// the lock.
     ///
-    /// The store's leases must have TTLs of their own.
+    /// Requires a store with a TTL per lease, rather than sessions.
     #[must_use]
     pub fn as_holder(mut self, holder: Holder) -> Self {
         self.terms.holder = Some(holder);
         self
     }
 
-    /// Acquires the lock, waiting for it up to the limit that [`wait`](Lock::wait) sets.
+    /// Acquires the lock, waiting up to the limit set by [`wait`](Lock::wait).
     ///
-    /// Where the store has a queue, waiters are served first come, first served. Elsewhere the
-    /// waiters of one `Locks` are served in order. After some of them the process holds back for a
-    /// moment, so that others have their turn, but no order is kept among processes. A
-    /// request without an answer is retried with the same holder: until the limit or, without a
-    /// limit, until the store has not answered for one TTL. A request that is in flight when the
-    /// limit ends is awaited for the call time-out of these `Locks`.
+    /// If the store has a queue, waiters are served in FIFO order. Otherwise only the waiters of one `Locks`
+    /// are ordered; the process backs off now and then to give other processes a turn.
+    ///
+    /// An unanswered request is retried with the same holder ID until the wait limit or, without a limit,
+    /// until the store has been unresponsive for one TTL. A request still in flight at the limit is awaited
+    /// for up to the call timeout.
     ///
     /// The future owns its data and can be spawned.
     ///
     /// # Errors
     ///
-    /// [`Contended`](crate::ErrorKind::Contended), with the holder, when the limit ends;
-    /// [`InvalidName`](crate::ErrorKind::InvalidName) and
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for a name or setting that is not
-    /// accepted; [`TooWeak`](crate::ErrorKind::TooWeak) for a setting that the store does not offer;
-    /// [`Closed`](crate::ErrorKind::Closed) after [`Locks::close`](crate::Locks::close);
-    /// [`Unavailable`](crate::ErrorKind::Unavailable), [`TimedOut`](crate::ErrorKind::TimedOut),
-    /// [`Denied`](crate::ErrorKind::Denied) and [`Protocol`](crate::ErrorKind::Protocol) from the
-    /// store. Whatever a failed acquire may have left in the store is given back in the background.
+    /// - [`Contended`](crate::ErrorKind::Contended), with the holder, when the wait limit is reached.
+    /// - [`InvalidName`](crate::ErrorKind::InvalidName) or
+    ///   [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an invalid name or setting.
+    /// - [`TooWeak`](crate::ErrorKind::TooWeak) for a setting that the store does not support.
+    /// - [`Closed`](crate::ErrorKind::Closed) after [`Locks::close`](crate::Locks::close).
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable), [`TimedOut`](crate::ErrorKind::TimedOut),
+    ///   [`Denied`](crate::ErrorKind::Denied) or [`Protocol`](crate::ErrorKind::Protocol) from the store.
+    ///
+    /// Anything that a failed acquire left in the store is released in the background.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, whatever it requested is given back in the background, including
-    /// what a request in flight still gets. If the store cannot be reached, nothing outlives one
-    /// TTL there.
+    /// If the future is dropped, the lock is released in the background, even if a request in flight is
+    /// granted later. If the store is unreachable, the lease expires within one TTL.
     pub fn acquire(&self) -> impl Future<Output = Result<G>> + Send + 'static + use<G> {
         self.acquisition(self.share).acquire()
     }
 
-    /// Acquires the lock if it is free now: one request, no waiting; `None` if it is held.
+    /// Tries to acquire the lock with a single request, without waiting. Returns `None` if it is held.
     ///
-    /// Bind the guard to a name that lives as long as the work. The first two lines here give the
-    /// lock back before the work begins, and the compiler does not warn:
+    /// Bind the guard to a variable that lives as long as the work. The first two lines below release the
+    /// lock before the work begins, without a compiler warning:
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -110,9 +110,9 @@ impl<G: Guard> Lock<G> {
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Lock::acquire), without [`Contended`](crate::ErrorKind::Contended). It does
-    /// not retry: after an error that may have taken effect, the lock may be held without a guard
-    /// until it has been given back in the background, for one TTL at most.
+    /// As [`acquire`](Lock::acquire), without [`Contended`](crate::ErrorKind::Contended). It does not retry.
+    /// After an error that may have taken effect, the lock may stay held until the background release
+    /// completes, for at most one TTL.
     ///
     /// # Cancel safety
     ///

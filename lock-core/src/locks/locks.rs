@@ -22,11 +22,11 @@ use crate::observe::Verb;
 use crate::words::{Error, ErrorKind, Guarantees, HeldBy, HolderInfo, LockName, Offer, Realm, Result, Space};
 use crate::{engine, observe, runtime};
 
-/// The locks of one store. Cloning is cheap and gives the same locks.
+/// A handle to one store, from which locks are created. Clones are cheap and share the same state.
 ///
-/// All locks of one `Locks` share one background task. It starts with the first acquire, and runs
-/// as long as a `Locks`, a lock or a held guard exists, even if the runtime that acquired ends. A
-/// program needs one `Locks` per store.
+/// All locks of one `Locks` share a background task. It starts with the first acquire and runs as long as a
+/// `Locks`, a lock or a held guard exists, even if the acquiring runtime shuts down. A program needs only
+/// one `Locks` per store.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -41,10 +41,10 @@ pub struct Locks<G: Guard = LockGuard> {
     guard: PhantomData<fn() -> G>,
 }
 
-/// The locks of a store that fences: every guard has a token.
+/// A [`Locks`] handle whose guards all carry a fencing token.
 pub type FencedLocks = Locks<FencedGuard>;
 
-/// Settings of a [`Locks`]; made by [`Locks::builder`].
+/// A builder for [`Locks`], created by [`Locks::builder`].
 #[derive(Debug)]
 #[must_use = "a builder does nothing until `build` is called"]
 pub struct LocksBuilder {
@@ -53,30 +53,30 @@ pub struct LocksBuilder {
 }
 
 impl Locks {
-    /// Default time-out of one call to the store: 5 seconds.
+    /// The default timeout for one call to the store: 5 seconds.
     pub const DEFAULT_CALL_TIMEOUT: Duration = settings::DEFAULT_CALL_TIMEOUT;
 
-    /// The locks of this store, with default settings. It needs no runtime.
+    /// Creates a handle to this store with default settings. No runtime is needed.
     pub fn new(store: impl LockStore) -> Locks {
         Locks::builder(store).build()
     }
 
-    /// The locks of this store, with settings.
+    /// Returns a builder for a handle to this store.
     pub fn builder(store: impl LockStore) -> LocksBuilder {
         Locks::builder_of(Arc::new(store))
     }
 
-    /// The locks of this shared store, with settings.
+    /// Returns a builder for a handle to this shared store.
     pub fn builder_of(store: Arc<dyn LockStore>) -> LocksBuilder {
         LocksBuilder { store, settings: Settings::default() }
     }
 
-    /// The same locks, with guards that carry a fencing token.
+    /// Returns a handle to the same store whose guards carry a fencing token.
     ///
     /// # Errors
     ///
-    /// [`TooWeak`](ErrorKind::TooWeak) if the store does not promise what
-    /// [`Guarantees::FOR_CORRECTNESS`] requires; the text says what is missing.
+    /// [`TooWeak`](ErrorKind::TooWeak) if the store does not meet [`Guarantees::FOR_CORRECTNESS`]. The
+    /// message lists what is missing.
     pub fn for_correctness(&self) -> Result<FencedLocks> {
         self.require(&Guarantees::FOR_CORRECTNESS)?;
         Ok(Locks { owner: self.owner.clone(), guard: PhantomData })
@@ -93,67 +93,66 @@ impl<G: Guard> Locks<G> {
         Locks { owner: Arc::new(owner), guard: PhantomData }
     }
 
-    /// The guarantees of the store as configured.
+    /// Returns the guarantees of the store as it is configured.
     pub fn guarantees(&self) -> Guarantees {
         self.engine().store.guarantees()
     }
 
-    /// The realm of its tokens.
+    /// Returns the realm of the store's tokens.
     pub fn realm(&self) -> Realm {
         self.engine().store.realm()
     }
 
-    /// Checks that the store promises at least this.
+    /// Checks that the store provides at least these guarantees.
     ///
     /// # Errors
     ///
-    /// [`TooWeak`](ErrorKind::TooWeak); the text says what is missing.
+    /// [`TooWeak`](ErrorKind::TooWeak), with a message that lists what is missing.
     pub fn require(&self, least: &Guarantees) -> Result<()> {
         self.owner.require(least)
     }
 
-    /// A lock of this name. No request is made before it is acquired; a name that is not accepted
-    /// is reported then.
+    /// Returns the lock with this name. The store is not contacted, and an invalid name is not reported,
+    /// until the lock is acquired.
     pub fn lock(&self, name: impl AsRef<str>) -> Lock<G> {
         Lock::new(&self.owner, name.as_ref())
     }
 
-    /// A read-write lock of this name.
+    /// Returns the read-write lock with this name.
     pub fn rw_lock(&self, name: impl AsRef<str>) -> RwLock<G> {
         RwLock::new(&self.owner, name.as_ref())
     }
 
-    /// A semaphore of this name, with this number of permits.
+    /// Returns the semaphore with this name and number of permits.
     pub fn semaphore(&self, name: impl AsRef<str>, permits: u32) -> Semaphore<G> {
         Semaphore::new(&self.owner, name.as_ref(), permits)
     }
 
-    /// An election of this name.
+    /// Returns the election with this name.
     pub fn election(&self, name: impl AsRef<str>) -> Election<G> {
         Election::new(&self.owner, name.as_ref())
     }
 
-    /// The locks of all these names, held together.
+    /// Returns a handle that acquires all of these locks.
     pub fn all<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> AllOf<G> {
         AllOf::new(names.into_iter().map(|name| self.lock(name)).collect())
     }
 
-    /// The locks of these names, of which one is enough.
+    /// Returns a handle that acquires any one of these locks.
     pub fn any_of<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> AnyOf<G> {
         AnyOf::new(names.into_iter().map(|name| self.lock(name)).collect())
     }
 
-    /// Asks the store if the lease of this sequencer is still held: true if it is. It was true when
-    /// the store read it; only a [`Fence`](crate::Fence) excludes a later holder for as long as a
-    /// write lasts.
+    /// Asks the store whether the sequencer's lease is still held. The answer can be stale by the time it
+    /// arrives; only a [`Fence`](crate::Fence) excludes later holders for the duration of a write.
     ///
     /// # Errors
     ///
-    /// As [`inspect`](Locks::inspect); [`Fenced`](ErrorKind::Fenced) for a token of another realm.
+    /// As [`inspect`](Locks::inspect); [`Fenced`](ErrorKind::Fenced) for a token from another realm.
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn check(&self, sequencer: &Sequencer) -> Result<bool> {
         let (realm, token) = (self.realm(), sequencer.token());
         if *token.realm() != realm {
@@ -169,7 +168,7 @@ impl<G: Guard> Locks<G> {
         Ok(false)
     }
 
-    /// The holders of the lock of this name; empty if it is free.
+    /// Returns the holders of the named lock, or an empty list if it is free.
     ///
     /// # Errors
     ///
@@ -179,13 +178,13 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn inspect(&self, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
         self.inspect_in(Space::Locks, name).await
     }
 
-    /// As [`inspect`](Locks::inspect), in this space: semaphores have names of their own. A store
-    /// without semaphores has none.
+    /// Like [`inspect`](Locks::inspect), in the given namespace. Semaphores have a separate namespace, which
+    /// is empty if the store does not support them.
     ///
     /// # Errors
     ///
@@ -193,7 +192,7 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn inspect_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
         let name = LockName::new(name)?;
         if !self.has(space) {
@@ -203,8 +202,8 @@ impl<G: Guard> Locks<G> {
         Ok(holders.into_iter().map(HeldBy::with_token_of_share).collect())
     }
 
-    /// Those who wait for this name in the store's queue, first come first. Empty in a store without
-    /// a queue, which does not know them.
+    /// Returns the waiters in the store's queue for this name, in queue order. Always empty for a store
+    /// without a queue.
     ///
     /// # Errors
     ///
@@ -212,7 +211,7 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn waiters_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
         let name = LockName::new(name)?;
         if !self.has(space) {
@@ -221,8 +220,8 @@ impl<G: Guard> Locks<G> {
         self.engine().bounded(Verb::Inspect, self.engine().store.waiters(&name, space)).await
     }
 
-    /// Up to `limit` held locks whose names come after `after`, in the byte order of their names,
-    /// with their holders.
+    /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
+    /// `after`.
     ///
     /// # Errors
     ///
@@ -230,12 +229,12 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         self.list_in(Space::Locks, after, limit).await
     }
 
-    /// As [`list`](Locks::list), in this space.
+    /// Like [`list`](Locks::list), in the given namespace.
     ///
     /// # Errors
     ///
@@ -243,7 +242,7 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn list_in(
         &self,
         space: Space,
@@ -263,9 +262,9 @@ impl<G: Guard> Locks<G> {
         space == Space::Locks || self.guarantees().offers.contains(Offer::Permits.into())
     }
 
-    /// Ends the lease of the holder that was `seen`, and of no other; `None` if that holder no
-    /// longer has it. The evicted guard is lost at its next renewal. For operators; see
-    /// [`BreakMode`] for the effect on others.
+    /// Evicts the holder `seen` and no other. Returns `None` if it no longer holds the lock. The evicted
+    /// guard learns of the loss at its next renewal. This is an operator action; see [`BreakMode`] for when
+    /// the lock becomes free.
     ///
     /// # Errors
     ///
@@ -273,20 +272,20 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, breaking may or may not have taken effect; a retry is safe.
+    /// If the future is dropped, the lock may or may not have been broken. Retrying is safe.
     pub async fn break_lock(&self, name: impl AsRef<str>, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         let (name, engine) = (LockName::new(name)?, self.engine());
         let broken = engine.bounded(Verb::Break, engine.store.break_lock(&name, seen, how)).await?;
         Ok(broken.inspect(|_| observe::broken(&engine.meter, &name, seen)))
     }
 
-    /// Starts a new realm, after the store's data was restored from a backup: fences then refuse
-    /// its tokens until an operator adopts the new realm. For operators.
+    /// Starts a new realm. Operators call this after restoring the store from a backup. Fences reject the
+    /// new tokens until they adopt the new realm.
     ///
     /// # Errors
     ///
-    /// As [`inspect`](Locks::inspect); [`InvalidConfig`](ErrorKind::InvalidConfig) where the server
-    /// decides the realm.
+    /// As [`inspect`](Locks::inspect); [`InvalidConfig`](ErrorKind::InvalidConfig) if the server determines
+    /// the realm.
     ///
     /// # Cancel safety
     ///
@@ -295,9 +294,9 @@ impl<G: Guard> Locks<G> {
         self.engine().bounded(Verb::NewRealm, self.engine().store.new_realm()).await
     }
 
-    /// Looks at the store's servers, settings and data as they are now: a [`Finding`] for each fact
-    /// that the store knows to look at, also if it is as it should be. A server that does not
-    /// answer is a finding. The codes are listed in the documentation of each store.
+    /// Checks the store's servers, settings and data, and returns a [`Finding`] for each check, including
+    /// those that pass. An unresponsive server is reported as a finding. Each store's documentation lists
+    /// its codes.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -311,24 +310,22 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Errors
     ///
-    /// As [`inspect`](Locks::inspect), if nothing answers at all, or not within the time-out of one
-    /// call.
+    /// As [`inspect`](Locks::inspect), if no server responds within the call timeout.
     ///
     /// # Cancel safety
     ///
-    /// It changes no lock. It leaves at most a session without a lease, which ends by itself.
+    /// No lock is changed. At most, an empty session is left to expire.
     pub async fn diagnose(&self) -> Result<Vec<Finding>> {
         self.engine().bounded(Verb::Diagnose, self.engine().store.diagnose()).await
     }
 
-    /// Refuses new acquisitions, ends those that wait with [`Closed`](ErrorKind::Closed), and waits
-    /// until their entries in the store's queue and everything that was dropped is given back. Call
-    /// it before a process exits. Guards that are held stay held, and are renewed as before. If the
-    /// store cannot be reached, it waits for one TTL at most.
+    /// Rejects new acquisitions, ends pending ones with [`Closed`](ErrorKind::Closed), and waits until their
+    /// queue entries and all dropped guards are released. Call it before the process exits. Live guards stay
+    /// held and are still renewed. If the store is unreachable, it waits for at most one TTL.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, acquisitions are still refused; only the waiting ends.
+    /// If the future is dropped, new acquisitions are still rejected.
     pub async fn close(&self) {
         runtime::on_any_runtime(self.engine().close()).await;
     }
@@ -341,7 +338,7 @@ impl<G: Guard> Locks<G> {
 impl LocksBuilder {
     settings_methods!();
 
-    /// Makes the locks. It needs no runtime.
+    /// Builds the handle. No runtime is needed.
     pub fn build(self) -> Locks {
         Locks::of(self.store, self.settings)
     }

@@ -15,20 +15,20 @@ use crate::runtime;
 use crate::words::random::bits128;
 use crate::words::{Error, LossReason, Result};
 
-/// Description of several locks that are held together; made by
-/// [`Locks::all`](crate::Locks::all). It holds nothing.
+/// A set of locks that are acquired together, created by [`Locks::all`](crate::Locks::all). Creating it
+/// acquires nothing.
 ///
-/// They are acquired one after the other, in the byte order of their names, so that two callers that
-/// ask for some of the same names never wait for each other. That holds if everybody who needs
-/// several of them asks in this way; a lock that is acquired while another is held is not in order.
+/// The locks are acquired one at a time in byte order of their names, so callers with overlapping sets
+/// cannot deadlock. This holds only if every caller that needs several of them uses `AllOf`, rather than
+/// acquiring one lock while holding another.
 #[derive(Clone, Debug)]
 pub struct AllOf<G: Guard = LockGuard>(Vec<Lock<G>>);
 
-/// Description of several locks of which one is enough, such as the names of equal machines; made by
-/// [`Locks::any_of`](crate::Locks::any_of). It holds nothing.
+/// A set of interchangeable locks, such as one per machine, of which one is acquired. Created by
+/// [`Locks::any_of`](crate::Locks::any_of); creating it acquires nothing.
 ///
-/// Unlike a [`Semaphore`](crate::Semaphore), it works on every store, and its guard is exclusive:
-/// its name says which one it is, and a fence for each name limits the number of those that write.
+/// Unlike a [`Semaphore`](crate::Semaphore), it works on every store and its guard is exclusive. The guard's
+/// name identifies the lock, and a fence per name limits the number of writers.
 #[derive(Clone, Debug)]
 pub struct AnyOf<G: Guard = LockGuard>(Vec<Lock<G>>);
 
@@ -39,19 +39,18 @@ impl<G: Guard> AllOf<G> {
         AllOf(locks)
     }
 
-    /// With these settings for each of the locks, as
-    /// `locks.all(["a", "b"]).each(|lock| lock.ttl(ttl))`. The limit of [`Lock::wait`] is that of
-    /// all together.
+    /// Applies settings to each lock, as in `locks.all(["a", "b"]).each(|lock| lock.ttl(ttl))`. The
+    /// [`Lock::wait`] limit applies to the whole set.
     #[must_use]
     pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AllOf<G> {
         AllOf(self.0.into_iter().map(set).collect())
     }
 
-    /// Acquires all of them. What was acquired is given back if one fails.
+    /// Acquires all the locks. If one fails, those already acquired are released.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for no names.
+    /// As [`Lock::acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the set is empty.
     ///
     /// # Cancel safety
     ///
@@ -69,11 +68,11 @@ impl<G: Guard> AllOf<G> {
         Ok(MultiGuard(guards))
     }
 
-    /// Acquires all of them if all are free now; `None` otherwise, and then it holds none.
+    /// Acquires all the locks if they are all free. Otherwise returns `None` and holds none of them.
     ///
     /// # Errors
     ///
-    /// As [`Lock::try_acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for no names.
+    /// As [`Lock::try_acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the set is empty.
     ///
     /// # Cancel safety
     ///
@@ -99,18 +98,17 @@ impl<G: Guard> AnyOf<G> {
         AnyOf(locks)
     }
 
-    /// With these settings for each of the locks, as
-    /// `locks.any_of(["gpu-0", "gpu-1"]).each(|lock| lock.ttl(ttl))`.
+    /// Applies settings to each lock, as in `locks.any_of(["gpu-0", "gpu-1"]).each(|lock| lock.ttl(ttl))`.
     #[must_use]
     pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AnyOf<G> {
         AnyOf(self.0.into_iter().map(set).collect())
     }
 
-    /// Acquires one of them: a free one, from a random one on, or the first that becomes free.
+    /// Acquires a free lock, starting the search at a random one, or else the first that becomes free.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for no names.
+    /// As [`Lock::acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the set is empty.
     ///
     /// # Cancel safety
     ///
@@ -131,11 +129,11 @@ impl<G: Guard> AnyOf<G> {
         }
     }
 
-    /// Acquires one that is free now; `None` if there is none.
+    /// Acquires one of the locks without waiting. Returns `None` if all are held.
     ///
     /// # Errors
     ///
-    /// As [`Lock::try_acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for no names.
+    /// As [`Lock::try_acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the set is empty.
     ///
     /// # Cancel safety
     ///
@@ -159,18 +157,18 @@ fn some<G: Guard>(locks: &[Lock<G>]) -> Result<&[Lock<G>]> {
     }
 }
 
-/// Holds several locks as one: it is lost as soon as one of them is.
+/// A guard for several locks. It is lost as soon as any of them is.
 ///
-/// [`Locks::all`](crate::Locks::all) gives one, and [`MultiGuard::join`] makes one of guards of
-/// *different* [`Locks`](crate::Locks). That is how a program moves from one store to another without
-/// ever having two holders: first every process holds both locks, then only the new one.
+/// It is returned by acquiring [`Locks::all`](crate::Locks::all). [`MultiGuard::join`] can also combine
+/// guards from *different* [`Locks`](crate::Locks), which allows a safe migration between stores: first
+/// every process holds both locks, then only the new one.
 #[must_use = "dropping the guard releases all locks immediately; bind it to a name"]
 #[derive(Debug)]
 pub struct MultiGuard<G: Held = LockGuard>(Vec<G>);
 
 impl<G: Held> MultiGuard<G> {
-    /// The leases of these guards as one: guards of locks, of readers, or of permits. To avoid that
-    /// two programs wait for each other, each must acquire them in the same order.
+    /// Combines lock guards, read guards or permits into one guard. To avoid deadlock, all programs must
+    /// acquire them in the same order.
     pub fn join(guards: impl IntoIterator<Item = G>) -> MultiGuard<G> {
         MultiGuard(guards.into_iter().collect())
     }
@@ -180,7 +178,7 @@ impl<G: Held> MultiGuard<G> {
         &self.0
     }
 
-    /// The guards, each by itself again.
+    /// Splits this into its individual guards.
     pub fn into_guards(self) -> Vec<G> {
         self.0
     }
@@ -189,21 +187,21 @@ impl<G: Held> MultiGuard<G> {
         self.0.iter().map(|guard| guard.lease().validity())
     }
 
-    /// Time until the first of them is lost if it is not renewed again; zero if one is lost.
+    /// Returns the time until the first lease expires unless renewed, or zero if one is lost.
     pub fn remaining(&self) -> Duration {
         self.validities().map(Validity::remaining).min().unwrap_or_default()
     }
 
-    /// True if all of them are valid now.
+    /// Returns true if all leases are valid.
     pub fn is_valid(&self) -> bool {
         self.loss().is_none()
     }
 
-    /// Checks that all of them are valid now.
+    /// Checks that all leases are valid.
     ///
     /// # Errors
     ///
-    /// The reason of the first loss.
+    /// Returns the reason for the first lost lease.
     pub fn check(&self) -> Result<(), LossReason> {
         self.loss().map_or(Ok(()), Err)
     }
@@ -212,11 +210,11 @@ impl<G: Held> MultiGuard<G> {
         self.validities().find_map(|validity| validity.check().err())
     }
 
-    /// Completes when one of them is lost, with the reason.
+    /// Waits until one of the leases is lost, and returns the reason.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost when the future is dropped.
+    /// This method is cancel safe.
     pub async fn lost(&self) -> LossReason {
         match self.0.is_empty() {
             true => std::future::pending().await,
@@ -224,11 +222,11 @@ impl<G: Held> MultiGuard<G> {
         }
     }
 
-    /// Runs `work` while all of them are valid, as [`Validity::while_held`].
+    /// Runs `work` while all leases are valid, like [`Validity::while_held`].
     ///
     /// # Errors
     ///
-    /// The reason of the first loss.
+    /// Returns the reason for the first lost lease.
     ///
     /// # Cancel safety
     ///
@@ -247,15 +245,15 @@ impl<G: Held> MultiGuard<G> {
         )
     }
 
-    /// Gives all of them back: `Ok` if all were held until now.
+    /// Releases all the locks. Returns `Ok` if all were held until now.
     ///
     /// # Errors
     ///
-    /// The first of the errors, as [`LockGuard::release`]. All of them are given back in any case.
+    /// Returns the first error, as for [`LockGuard::release`]. All locks are released regardless.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, they are given back in the background.
+    /// If the future is dropped, the locks are released in the background.
     pub async fn release(self) -> Result<()> {
         let released = join_all(self.0.into_iter().map(|guard| guard.into_lease().release()));
         runtime::on_any_runtime(released).await.into_iter().collect()

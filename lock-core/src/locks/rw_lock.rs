@@ -9,12 +9,11 @@ use super::handle::EngineHandle;
 use crate::words::{LockName, Result, Share};
 
 description! {
-    /// Description of a read-write lock: any number of readers hold it together, or one writer alone.
-    /// It holds nothing.
+    /// A read-write lock, held by any number of readers or by one writer. Creating it acquires nothing.
     ///
-    /// It excludes a [`Lock`](crate::Lock) of the same name. A writer that waits is not starved by
-    /// readers that come after it: where the store has a queue, all are served first come, first served;
-    /// elsewhere no new reader gets in while a writer waits.
+    /// It excludes a [`Lock`](crate::Lock) of the same name. Later readers cannot starve a waiting writer: a
+    /// store with a queue serves everyone in FIFO order, and other stores admit no new readers while a
+    /// writer waits.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -28,9 +27,8 @@ description! {
     /// # }
     /// ```
     ///
-    /// The store must offer [`Read`](crate::Offer::Read) for readers, and
-    /// [`Downgrade`](crate::Offer::Downgrade) and [`Upgrade`](crate::Offer::Upgrade) for what their
-    /// names say.
+    /// The store must support [`Read`](crate::Offer::Read) for read locks, and
+    /// [`Downgrade`](crate::Offer::Downgrade) or [`Upgrade`](crate::Offer::Upgrade) for conversions.
     RwLock
 }
 
@@ -39,7 +37,7 @@ impl<G: Guard> RwLock<G> {
         RwLock::describe(owner, LockName::new(name), Share::Write)
     }
 
-    /// Acquires it for reading, together with other readers; it waits while a writer has it.
+    /// Acquires a shared read lock, waiting while a writer holds the lock.
     ///
     /// # Errors
     ///
@@ -52,7 +50,7 @@ impl<G: Guard> RwLock<G> {
         self.acquisition(Share::Read).acquire()
     }
 
-    /// Acquires it for reading if no writer has it or waits for it; `None` otherwise.
+    /// Acquires a read lock without waiting. Returns `None` if a writer holds the lock or is waiting for it.
     ///
     /// # Errors
     ///
@@ -65,7 +63,7 @@ impl<G: Guard> RwLock<G> {
         self.acquisition(Share::Read).try_acquire()
     }
 
-    /// Acquires it for writing, alone; it waits while others have it.
+    /// Acquires the exclusive write lock, waiting while others hold the lock.
     ///
     /// # Errors
     ///
@@ -78,8 +76,8 @@ impl<G: Guard> RwLock<G> {
         self.acquisition(Share::Write).acquire()
     }
 
-    /// Acquires it for writing if it is free now; `None` otherwise. It keeps no reader out that
-    /// comes later.
+    /// Acquires the write lock without waiting. Returns `None` if the lock is held; a failed attempt does
+    /// not block later readers.
     ///
     /// # Errors
     ///

@@ -10,12 +10,11 @@ use super::handle::EngineHandle;
 use crate::words::{Error, LockName, Result, Share};
 
 description! {
-    /// Description of a semaphore: a name that a limited number of holders have at the same time. It
-    /// holds nothing.
+    /// A semaphore, which a limited number of holders can hold at once. Creating it acquires nothing.
     ///
-    /// The number is no state of the store: each holder says how many it accepts beside itself, and the
-    /// smallest number among the holders counts. So a program can be deployed with another number while
-    /// older ones still run.
+    /// The permit count is not configured in the store. Each holder states its own count, and the smallest
+    /// among the current holders applies. A new count can therefore be deployed while older processes still
+    /// run.
     ///
     /// A semaphore and a [`Lock`](crate::Lock) of the same name do not exclude each other.
     ///
@@ -30,7 +29,7 @@ description! {
     /// # }
     /// ```
     ///
-    /// The store must offer [`Permits`](crate::Offer::Permits).
+    /// The store must support [`Permits`](crate::Offer::Permits).
     Semaphore
 }
 
@@ -45,7 +44,7 @@ impl<G: Guard> Semaphore<G> {
         }
     }
 
-    /// Acquires a permit; it waits while all are taken.
+    /// Acquires a permit, waiting while all are taken.
     ///
     /// # Errors
     ///
@@ -58,7 +57,7 @@ impl<G: Guard> Semaphore<G> {
         self.acquisition(self.share).acquire()
     }
 
-    /// Acquires a permit if one is free now; `None` otherwise.
+    /// Acquires a permit without waiting. Returns `None` if all are taken.
     ///
     /// # Errors
     ///

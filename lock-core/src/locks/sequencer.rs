@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use crate::words::token::BETWEEN_DOTS;
 use crate::words::{Error, FencingToken, Holder, LockName, Result};
 
-/// The proof of a lease as a value: its name, token and holder. A holder sends it with its requests,
-/// and the receiver lets its [`Fence`](crate::Fence) [admit](crate::Fence::admit) it, or asks the
-/// store if the lease is still held ([`Locks::check`](crate::Locks::check)).
+/// Identifies a lease by its name, token and holder. A holder sends it with its requests. The receiver
+/// either has its [`Fence`](crate::Fence) [admit](crate::Fence::admit) it, or asks the store whether the
+/// lease is still held ([`Locks::check`](crate::Locks::check)).
 ///
-/// As text, also in JSON, it is one word of ASCII, such as `ls1.x.42.sqlite:6f0c….invoice%2F42.9d…`:
-/// the version of the form, the [token](FencingToken) as text, the name and the holder. It is no
-/// secret, and proves no identity.
+/// Its text and JSON form is one ASCII word, such as `ls1.x.42.sqlite:6f0c….invoice%2F42.9d…`: the format
+/// version, the [token](FencingToken), the name and the holder. It is not a secret and does not authenticate
+/// the sender.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Sequencer {
@@ -28,13 +28,13 @@ pub struct Sequencer {
 const KIND: &str = "ls1";
 
 impl Sequencer {
-    /// The proof of the lease that this holder has on this name with this token.
-    /// [`Fenced::sequencer`](crate::Fenced::sequencer) makes it of a guard whose token is promised.
+    /// Creates a sequencer from its parts. Use [`Fenced::sequencer`](crate::Fenced::sequencer) to get one
+    /// from a guard.
     pub fn new(name: LockName, token: FencingToken, holder: Holder) -> Sequencer {
         Sequencer { name, token, holder }
     }
 
-    /// The name that is held.
+    /// The lock name.
     pub fn name(&self) -> &LockName {
         &self.name
     }

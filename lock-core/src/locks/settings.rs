@@ -55,43 +55,41 @@ impl Default for Settings {
 /// Declares the methods that set the [`Settings`] of a builder, in its field `settings`.
 macro_rules! settings_methods {
     () => {
-        /// Sets the time-out of one call to the store, including connecting; by default 5 seconds,
-        /// or longer if the time-outs in the store's URL require it. No client library's own
-        /// time-out is trusted. A release that waits behind thousands of others has more time, as
-        /// long as the store answers those. With zero, every call is refused.
+        /// Sets the timeout for one call to the store, including connecting. The default is 5 seconds, or
+        /// longer if the timeouts in the store URL require it. It is enforced independently of the client
+        /// library's timeouts. A release queued behind many others gets more time as long as the store keeps
+        /// responding. Zero makes every call fail.
         pub fn call_timeout(mut self, limit: std::time::Duration) -> Self {
             self.settings.call_timeout = Some(limit);
             self
         }
 
-        /// Sets a free text about the holders of this process, for people. It is cut after 256
-        /// bytes.
+        /// Sets a human-readable description of this process's holders. It is truncated to 256 bytes.
         pub fn holder_info(mut self, text: impl Into<String>) -> Self {
             self.settings.holder_text = text.into();
             self
         }
 
-        /// Sets the clock of the leases, with its margin; by default
-        /// [`Clock::system`](crate::Clock::system).
+        /// Sets the lease clock and its margin. The default is [`Clock::system`](crate::Clock::system).
         pub fn clock(mut self, clock: crate::Clock) -> Self {
             self.settings.clock = clock;
             self
         }
 
-        /// Sets the margin: how much earlier than the store a holder stops believing; by default
-        /// 1 % of the TTL plus 2 ms.
+        /// Sets the safety margin: how long before its expiry in the store a lease is treated as lost. The
+        /// default is 1% of the TTL plus 2 ms.
         pub fn margin(mut self, margin: std::time::Duration) -> Self {
             self.settings.clock = self.settings.clock.with_margin(margin);
             self
         }
 
-        /// Sets the TTL of locks that set none; by default 30 seconds.
+        /// Sets the default TTL for locks, which is otherwise 30 seconds.
         pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
             self.settings.defaults.ttl = ttl;
             self
         }
 
-        /// Sets the longest wait of locks that set none; by default there is no limit.
+        /// Sets the default wait limit for locks, which is otherwise unlimited.
         pub fn wait(mut self, limit: std::time::Duration) -> Self {
             self.settings.defaults.wait = Some(limit);
             self

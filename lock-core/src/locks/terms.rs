@@ -121,58 +121,57 @@ pub trait HasTerms {
 /// Declares the methods that set the [`Terms`] of a description.
 macro_rules! terms_methods {
     () => {
-        /// Sets the time for which the store keeps the lease if it is not renewed, from 10 ms to 30
-        /// days; by default 30 seconds, or the TTL of these [`Locks`](crate::Locks). Others wait
-        /// this long after this process has died.
+        /// Sets how long the store keeps the lease without a renewal, from 10 ms to 30 days. Others wait up
+        /// to this long if this process dies. The default comes from [`Locks`](crate::Locks), and is
+        /// normally 30 seconds.
         #[must_use]
         pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
             crate::locks::terms::HasTerms::terms_mut(&mut self).ttl = ttl;
             self
         }
 
-        /// Limits the time for which an acquire waits; by default there is no limit. Zero makes one
-        /// request.
+        /// Sets the maximum time that an acquire waits. By default there is no limit. Zero makes a single
+        /// attempt.
         #[must_use]
         pub fn wait(mut self, limit: std::time::Duration) -> Self {
             crate::locks::terms::HasTerms::terms_mut(&mut self).wait = Some(limit);
             self
         }
 
-        /// Keeps the name blocked for this long from its grant on, even if the lease is released
-        /// before: nobody gets it until then. So a job that several hosts start at about the same
-        /// time runs once. The store keeps the name blocked; the process may end. If the holder dies
-        /// before it releases the lease, the name is free after the TTL.
+        /// Keeps the lock unavailable for at least this long after it is granted, even if it is released
+        /// sooner, so that a job started on several hosts at about the same time runs once. The store
+        /// enforces this, so the process may exit. If the holder dies without releasing, the lock is free
+        /// after the TTL.
         ///
-        /// The store must offer [`Linger`](crate::Offer::Linger).
+        /// The store must support [`Linger`](crate::Offer::Linger).
         #[must_use]
         pub fn hold_at_least(mut self, time: std::time::Duration) -> Self {
             crate::locks::terms::HasTerms::terms_mut(&mut self).hold_at_least = Some(time);
             self
         }
 
-        /// Gives the lease back this long after its grant at the latest, although it is renewed:
-        /// its guard is lost then.
+        /// Sets the maximum hold time. This long after the grant, the lock is released and the guard reports
+        /// it as lost.
         #[must_use]
         pub fn at_most(mut self, limit: std::time::Duration) -> Self {
             crate::locks::terms::HasTerms::terms_mut(&mut self).at_most = Some(limit);
             self
         }
 
-        /// Keeps the name blocked for this long after the end of a lease that was *not* released:
-        /// time for a holder that was paused or cut off to notice, and for its last writes to
-        /// arrive. A release frees the name at once. By default there is no delay.
+        /// Keeps the lock unavailable for this long after a lease ends *without* a release. This gives a
+        /// paused or partitioned holder time to notice, and its last writes time to arrive. A release frees
+        /// the lock immediately. By default there is no delay.
         ///
-        /// The store is asked for a lease that is longer by the delay, and the holder believes for
-        /// the TTL.
+        /// The lease in the store is extended by the delay, while the guard is valid only for the TTL.
         #[must_use]
         pub fn lock_delay(mut self, delay: std::time::Duration) -> Self {
             crate::locks::terms::HasTerms::terms_mut(&mut self).lock_delay = delay;
             self
         }
 
-        /// Sets the class in metrics and traces, such as `"invoice"` for the locks of all invoices; by
-        /// default `"default"`, or `"election"` for an [`Election`](crate::Election). It is a literal,
-        /// since each class has time series of its own: the name of a lock would make some per invoice.
+        /// Sets the class label for metrics and traces, such as `"invoice"` for all invoice locks. The
+        /// default is `"default"`, or `"election"` for an [`Election`](crate::Election). It must be a static
+        /// string because each class creates its own time series.
         ///
         /// ```
         /// # let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
@@ -185,9 +184,8 @@ macro_rules! terms_methods {
             self
         }
 
-        /// Sets a callback for waiting acquires: it gets the current holder, and the number of those
-        /// ahead where that is known, each time that the acquire learns them. It runs on the
-        /// acquiring task and must not block.
+        /// Sets a callback that a waiting acquire calls each time it learns the current holder and, if
+        /// known, the number of waiters ahead. It runs on the acquiring task and must not block.
         #[must_use]
         pub fn on_wait(mut self, callback: impl Fn(&crate::HeldBy) + Send + Sync + 'static) -> Self {
             crate::locks::terms::HasTerms::terms_mut(&mut self).on_wait = Some(std::sync::Arc::new(callback));

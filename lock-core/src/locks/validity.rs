@@ -13,13 +13,11 @@ use crate::contract::{Claim, Session};
 use crate::words::{Effect, Error, ErrorKind, Holder, LockName, LossReason, Moment};
 use crate::{observe, runtime};
 
-/// The validity of a lease: if the holder may still believe in it. Helpers and workers take one,
-/// blocking ones too.
+/// A view of whether a lease is still valid, which can be passed to async or blocking workers.
 ///
-/// It has the same state as its guard, and holds nothing: when the guard is released or dropped, it
-/// is lost. Each helper takes one of its own with [`validity`](Validity::validity), which is cheap.
-/// It is not `Clone`, so that `guard.clone()`, which could only clone the target of the guard's
-/// deref, does not compile:
+/// It shares its guard's state but does not keep the lock held: once the guard is released or dropped, it
+/// reports the lease as lost. Create more with [`validity`](Validity::validity), which is cheap. It is
+/// deliberately not `Clone`, so that `guard.clone()` fails to compile instead of cloning the deref target:
 ///
 /// ```compile_fail,E0599
 /// # async fn f(lock: lock_core::Lock) -> lock_core::Result<()> {
@@ -28,12 +26,12 @@ use crate::{observe, runtime};
 /// # drop(second_guard); Ok(()) }
 /// ```
 ///
-/// It depends on time alone: `valid until = sending of the last confirmed request + TTL − margin`,
-/// on a clock that never steps and counts suspended time. After that moment the answer is "lost",
-/// even if the store, the network or this program's renewals hang.
+/// Validity depends only on time: `valid until = send time of the last confirmed request + TTL − margin`,
+/// measured on a clock that never steps and that counts suspended time. After that the lease is lost, even
+/// if the store, the network or the renewal task hangs.
 ///
-/// It cannot stop a process that was paused between the check and the write. For that, send the
-/// fencing token along with the write.
+/// It cannot stop a process that is paused between a check and a write. For that, send the fencing token
+/// with the write.
 pub struct Validity {
     claim: Claim,
     session: Session,
@@ -52,7 +50,7 @@ impl Validity {
         &self.session
     }
 
-    /// Another validity of the same lease, for a helper or worker.
+    /// Returns another view of the same lease, for example to pass to a worker.
     pub fn validity(&self) -> Validity {
         Validity { claim: self.claim.clone(), session: self.session.clone() }
     }
@@ -67,13 +65,13 @@ impl Validity {
         self.claim.holder()
     }
 
-    /// The TTL that the store granted, without the lock-delay. It may be longer than the requested
-    /// one, where a store counts in whole seconds.
+    /// Returns the TTL that the store granted, excluding the lock delay. It can exceed the requested TTL if
+    /// the store rounds to whole seconds.
     pub fn ttl(&self) -> Duration {
         self.session.validity_ttl()
     }
 
-    /// Time until the validity ends if the lease is not renewed again; zero if it is lost.
+    /// Returns the time until the lease expires unless renewed, or zero if it is lost.
     pub fn remaining(&self) -> Duration {
         let now = self.session.now();
         if self.loss_at(now).is_some() { Duration::ZERO } else { self.remaining_at(now) }
@@ -89,12 +87,12 @@ impl Validity {
         self.loss().is_none()
     }
 
-    /// Checks that the lease is valid now; for use between the steps of blocking work.
+    /// Checks that the lease is valid. Call it between the steps of blocking work.
     ///
     /// # Errors
     ///
-    /// The reason of the loss. It converts into an [`Error`] of kind
-    /// [`Lost`](crate::ErrorKind::Lost), so that `validity.check()?` is enough.
+    /// Returns the reason if the lease was lost. It converts into an [`Error`] of kind
+    /// [`Lost`](crate::ErrorKind::Lost), so `validity.check()?` works.
     pub fn check(&self) -> Result<(), LossReason> {
         self.loss().map_or(Ok(()), Err)
     }
@@ -108,20 +106,19 @@ impl Validity {
         self.claim.loss_at(now).or_else(|| self.session.loss_at(now))
     }
 
-    /// Failure of the renewals since the last confirmed one, for people, in addition to the reason
-    /// of a loss; `None` if there is none.
+    /// Returns the renewal error since the last confirmed renewal, if any. It helps to explain a loss.
     pub fn renewal_failure(&self) -> Option<Error> {
         let schedule = self.session.schedule();
         let silent = || Error::new(ErrorKind::TimedOut, Effect::Unknown, "no response from the store");
         schedule.failure().or_else(|| schedule.is_in_flight().then(silent))
     }
 
-    /// Completes when the lease is lost, with the reason: at its deadline at the latest, whatever
-    /// hangs.
+    /// Waits until the lease is lost, and returns the reason. It completes by the lease's deadline even if
+    /// the store hangs.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost when the future is dropped.
+    /// This method is cancel safe.
     pub async fn lost(&self) -> LossReason {
         runtime::on_any_runtime(self.until_lost()).await
     }
@@ -141,16 +138,16 @@ impl Validity {
         }
     }
 
-    /// Completes when the deadline is later than it is at this call (not at the first poll); for a
-    /// caller that passes the deadline on to others.
+    /// Waits until the deadline is extended beyond its value at the time of this call (not of the first
+    /// poll). Useful for forwarding the deadline to another process.
     ///
     /// # Errors
     ///
-    /// The reason of the loss, if the lease is lost first.
+    /// Returns the reason if the lease is lost first.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost when the future is dropped.
+    /// This method is cancel safe.
     pub fn renewed(&self) -> impl Future<Output = Result<(), LossReason>> + Send + '_ {
         let known = self.session.deadline().moment();
         async move {
@@ -171,12 +168,12 @@ impl Validity {
     /// Runs `work` while the lease is valid. When the lease is lost, `work` is dropped at its
     /// current await point.
     ///
-    /// `Ok` means that the lease was valid from the first poll of `work` to its last. Work that
-    /// ends after the loss is reported as lost although it ended.
+    /// `Ok` means that the lease was valid from the first poll of `work` to the last. If the lease is lost
+    /// first, the result is an error even if the work completed.
     ///
     /// # Errors
     ///
-    /// The reason of the loss.
+    /// Returns the reason if the lease was lost.
     ///
     /// # Cancel safety
     ///

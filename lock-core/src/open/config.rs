@@ -14,8 +14,8 @@ use super::registry::Registry;
 use super::url::{StoreUrl, parse_host};
 use crate::words::{Error, Expiry, Faults, Guarantees, Offers, Result, WaitStyle};
 
-/// Named profiles of stores: the section `locks` of a program's own configuration file, in any format
-/// that serde reads. Other sections of the file are left to the program.
+/// Named store profiles, read from the `locks` section of your configuration file in any serde format. Other
+/// sections are ignored.
 ///
 /// ```
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -40,11 +40,11 @@ use crate::words::{Error, Expiry, Faults, Guarantees, Offers, Result, WaitStyle}
 /// # drop(connect); Ok(()) }
 /// ```
 ///
-/// The variable `LEASEHOLD_LOCKS_LEDGER_URL` replaces the store of the profile `ledger`, and so on: its
-/// name in capitals, with `_` for whatever is neither letter nor digit.
+/// An environment variable such as `LEASEHOLD_LOCKS_LEDGER_URL` overrides the store of the profile `ledger`.
+/// The profile name is uppercased, and characters other than letters and digits become `_`.
 ///
-/// An unknown key of a profile is an error of the format. `Debug` shows no password; an error of the
-/// format may show the line that it is about.
+/// An unknown key in a profile is a deserialization error. `Debug` hides passwords, but a deserialization
+/// error may quote the offending line.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[non_exhaustive]
 pub struct Config {
@@ -53,7 +53,7 @@ pub struct Config {
     pub locks: BTreeMap<String, Profile>,
 }
 
-/// One store, with the settings of its locks.
+/// A store and its default lock settings.
 #[derive(Clone, Default, Deserialize)]
 #[serde(
     deny_unknown_fields,
@@ -63,37 +63,36 @@ pub struct Config {
 )]
 #[non_exhaustive]
 pub struct Profile {
-    /// The store's URL, in one line. A profile has this, or [`url_env`](Profile::url_env), or
-    /// [`store`](Profile::store).
+    /// The store URL. Set exactly one of this, [`url_env`](Profile::url_env) and [`store`](Profile::store).
     pub url: Option<String>,
-    /// Name of the environment variable that has the store's URL.
+    /// The name of an environment variable that contains the store URL.
     pub url_env: Option<String>,
     /// The store's URL, in parts.
     pub store: Option<StoreParts>,
-    /// File with the password for the store, if the URL has none, such as a mounted secret. A line end
-    /// at its end is not part of the password. It is read when the store is opened.
+    /// A file that contains the password, such as a mounted secret, used if the URL has none. It is read
+    /// when the store is opened, and a trailing newline is ignored.
     pub password_file: Option<PathBuf>,
     /// Purpose of the locks; by default efficiency.
     pub purpose: Purpose,
-    /// TTL of locks that set none, such as `30s`.
+    /// The default TTL, such as `30s`.
     #[serde(deserialize_with = "time")]
     pub ttl: Option<Duration>,
-    /// Longest wait of locks that set none, such as `1m 30s`; without it, there is no limit.
+    /// The default wait limit, such as `1m 30s`. Unlimited if unset.
     #[serde(deserialize_with = "time")]
     pub wait: Option<Duration>,
-    /// Time-out of one call to the store, such as `500ms`.
+    /// The timeout for one call to the store, such as `500ms`.
     #[serde(deserialize_with = "time")]
     pub call_timeout: Option<Duration>,
-    /// Margin: how much earlier than the store a holder stops believing.
+    /// The safety margin: how long before its expiry in the store a lease is treated as lost.
     #[serde(deserialize_with = "time")]
     pub margin: Option<Duration>,
-    /// Free text about the holders, for people.
+    /// A human-readable description of the holders.
     pub holder_info: Option<String>,
     /// Further requirements on the store.
     pub require: Option<Require>,
 }
 
-/// A [`StoreUrl`] in parts, with the same meaning.
+/// A [`StoreUrl`] as separate fields.
 #[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -110,24 +109,24 @@ pub struct StoreParts {
     pub user: Option<String>,
     /// The password.
     pub password: Option<String>,
-    /// The keys of the store with their values: text, numbers, `true` and `false`.
+    /// The URL parameters. Values may be strings, integers or booleans.
     #[serde(default)]
     pub keys: BTreeMap<String, KeyValue>,
 }
 
-/// Value of a key, as the text that stands in a URL.
+/// The value of a URL parameter, as text.
 #[derive(Clone, PartialEq, Eq)]
 pub struct KeyValue(String);
 
-/// Purpose of locks.
+/// What the locks are used for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Purpose {
-    /// A double run costs money.
+    /// Duplicate work is wasteful but harmless.
     #[default]
     Efficiency,
-    /// A double run is a bug: a store that cannot keep the order of its tokens is refused.
+    /// Duplicate work is a bug. A store that cannot keep its tokens in order is rejected.
     Correctness,
 }
 
@@ -145,32 +144,31 @@ pub struct Require {
     pub expiry: Option<Expiry>,
     /// How waiters must learn that a lock may be free, such as `"queued"`.
     pub waiting: Option<WaitStyle>,
-    /// What the store must be able to do beside granting a name to one holder, such as `["read",
-    /// "permits"]`.
+    /// Features that the store must support beyond exclusive locks, such as `["read", "permits"]`.
     pub offers: Offers,
 }
 
 impl Config {
-    /// Connects to the store of this profile, with its settings; await it. With the purpose
-    /// `correctness`, a store that is too weak is refused then. For guards that carry tokens, call
-    /// [`for_correctness`](Connect::for_correctness) as well.
+    /// Returns a future that connects to the named profile's store. If the profile's purpose is
+    /// `correctness`, it fails for a store that lacks the required guarantees. To get guards with tokens,
+    /// also call [`for_correctness`](Connect::for_correctness).
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if there is no such profile (the text
-    /// names the existing ones), or if it does not name a store.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the profile does not exist (the message lists
+    /// those that do) or has no store.
     pub fn connect(&self, registry: &Registry, profile: &str) -> Result<Connect> {
         self.profile(profile)?
             .connect(registry)
             .map_err(|error| Error::invalid_config(format!("lock profile {profile:?}: {error}")))
     }
 
-    /// The profile with this name. If the environment names another store for it, it has that one.
+    /// Returns the named profile, with any store override from the environment applied.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if there is no such profile; the text names
-    /// the existing ones.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the profile does not exist. The message lists
+    /// those that do.
     pub fn profile(&self, name: &str) -> Result<Profile> {
         let Some(found) = self.locks.get(name) else {
             let known: Vec<_> = self.locks.keys().map(String::as_str).collect();
@@ -185,17 +183,17 @@ impl Config {
 }
 
 impl Profile {
-    /// The profile of the store at this URL. Its fields are public: set what else it has.
+    /// Creates a profile for this URL. Set other options through its public fields.
     pub fn at(url: impl Into<String>) -> Profile {
         Profile { url: Some(url.into()), ..Profile::default() }
     }
 
-    /// The store's URL, with the password of [`password_file`](Profile::password_file).
+    /// Returns the store URL, including the password from [`password_file`](Profile::password_file).
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if it is missing, given twice, or not
-    /// accepted, or if a variable or a file is not there.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the URL is missing, duplicated or invalid, or
+    /// if a variable or file that it needs is missing.
     pub fn store_url(&self) -> Result<StoreUrl> {
         let url: StoreUrl = match (&self.url, &self.url_env, &self.store) {
             (Some(url), None, None) => url.parse()?,
@@ -218,9 +216,9 @@ impl Profile {
         }
     }
 
-    /// Connects to the store, with these settings; await it. With the purpose `correctness`, a store
-    /// that is too weak is refused then. For guards that carry tokens, call
-    /// [`for_correctness`](Connect::for_correctness) as well.
+    /// Returns a future that connects to the store with these settings. If the purpose is `correctness`, it
+    /// fails for a store that lacks the required guarantees. To get guards with tokens, also call
+    /// [`for_correctness`](Connect::for_correctness).
     ///
     /// # Errors
     ///
@@ -253,7 +251,7 @@ impl Profile {
 }
 
 impl StoreParts {
-    /// The URL with the same meaning.
+    /// Converts the parts to a URL.
     ///
     /// # Errors
     ///

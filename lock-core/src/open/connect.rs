@@ -16,7 +16,7 @@ use crate::locks::{FencedGuard, Guard, LockGuard, Locks, settings};
 use crate::runtime;
 use crate::words::{Effect, Error, ErrorKind, Guarantees, Result};
 
-/// A connection to a store that is being set up: first settings, then `.await`.
+/// A builder for a store connection. Configure it, then `.await` it.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -29,10 +29,10 @@ use crate::words::{Effect, Error, ErrorKind, Guarantees, Result};
 ///
 /// # Errors
 ///
-/// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for a URL that is not accepted or a store
-/// that does not exist; [`TooWeak`](crate::ErrorKind::TooWeak) where the store does not promise
-/// what is required; [`Unavailable`](crate::ErrorKind::Unavailable),
-/// [`TimedOut`](crate::ErrorKind::TimedOut) or [`Denied`](crate::ErrorKind::Denied) from the store.
+/// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an invalid URL or a store that does not exist;
+/// [`TooWeak`](crate::ErrorKind::TooWeak) if the store lacks a required guarantee;
+/// [`Unavailable`](crate::ErrorKind::Unavailable), [`TimedOut`](crate::ErrorKind::TimedOut) or
+/// [`Denied`](crate::ErrorKind::Denied) from the store.
 ///
 /// # Cancel safety
 ///
@@ -52,8 +52,8 @@ impl Connect {
         Connect { registry, url, settings: Settings::default(), least: Vec::new(), existing: false, guard: PhantomData }
     }
 
-    /// For locks that must never have two holders: the guards carry fencing tokens, and a store
-    /// that cannot keep their order is refused with the reason.
+    /// Makes the guards carry fencing tokens, and rejects a store that cannot keep them in order. Use it
+    /// when two concurrent holders would be a bug.
     pub fn for_correctness(self) -> Connect<FencedGuard> {
         let Connect { registry, url, settings, least, existing, .. } = self;
         Connect { registry, url, settings, least, existing, guard: PhantomData }
@@ -61,21 +61,21 @@ impl Connect {
 }
 
 impl<G: Guard> Connect<G> {
-    /// Refuses a store that promises less than this.
+    /// Rejects a store that lacks any of these guarantees.
     pub fn require(mut self, least: Guarantees) -> Self {
         self.least.push(least);
         self
     }
 
-    /// Asks this provider for the login at each new connection, in place of a password in the URL: for
-    /// passwords that change, and for tokens of a cloud.
+    /// Gets credentials from this provider for each new connection, instead of from the URL. Use it for
+    /// rotating passwords and cloud tokens.
     pub fn credentials(mut self, provider: CredentialsProvider) -> Self {
         self.url = self.url.map(|url| url.with_credentials(provider));
         self
     }
 
-    /// Refuses a store that does not exist, and creates nothing; for commands that only read. A
-    /// mistyped path of a file would otherwise show free locks.
+    /// Fails if the store does not exist, instead of creating it. Use it in read-only tools, where a
+    /// mistyped file path would otherwise show all locks as free.
     pub fn existing(mut self) -> Self {
         self.existing = true;
         self
@@ -107,7 +107,7 @@ impl<G: Guard> Connect<G> {
 }
 
 impl Registry {
-    /// Connects to the store at this URL; await it.
+    /// Returns a future that connects to the store at this URL.
     pub fn connect(&self, url: impl AsRef<str>) -> Connect {
         Connect::new(self.clone(), url.as_ref().parse())
     }

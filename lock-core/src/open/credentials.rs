@@ -10,21 +10,21 @@ use tokio::time::timeout;
 
 use crate::words::{Effect, Error, ErrorKind, Result};
 
-/// A login at a store: a password, or a token in its place, and the user that it belongs to.
+/// A password or token for a store, with an optional user name.
 ///
-/// `Debug` shows no password.
+/// `Debug` hides the password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     user: Option<String>,
     password: String,
 }
 
-/// An async function that is asked for the login at each new connection: for passwords that are
-/// rotated, and for tokens that a cloud signs for a quarter of an hour.
+/// An async function that supplies credentials for each new connection, for rotating passwords and
+/// short-lived cloud tokens.
 ///
-/// Connections that are open stay logged in, so that a change of the password costs no lock. The
-/// function must answer within the connect time-out of the store; it runs on the runtime that opens
-/// the connection, which may be the library's own background thread, and must not block it.
+/// Open connections stay authenticated, so a password change does not affect held locks. The function must
+/// complete within the store's connect timeout and must not block: it runs on the runtime that opens the
+/// connection, which may be the library's background thread.
 ///
 /// ```
 /// use lock_core::{Credentials, CredentialsProvider};
@@ -45,30 +45,30 @@ pub struct CredentialsProvider(Arc<dyn Fn() -> Answer + Send + Sync>);
 type Answer = Pin<Box<dyn Future<Output = Result<Credentials, String>> + Send>>;
 
 impl Credentials {
-    /// This user with this password, or with a token in its place.
+    /// Creates credentials from a user name and a password or token.
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Credentials {
         Credentials { user: Some(user.into()), password: password.into() }
     }
 
-    /// This password or token, for the user that the URL or the configuration names, if any.
+    /// Creates credentials from a password or token. The user, if any, comes from the URL or configuration.
     pub fn from_password(password: impl Into<String>) -> Credentials {
         Credentials { user: None, password: password.into() }
     }
 
-    /// The user, if it is not that of the configuration.
+    /// The user name, if it overrides the configured one.
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
     }
 
-    /// The password or token. Keep it out of every text.
+    /// The password or token. Do not log it.
     pub fn password(&self) -> &str {
         &self.password
     }
 }
 
 impl CredentialsProvider {
-    /// A provider that calls `ask` for each new connection. The text of its error is part of the
-    /// library's error and of its logs: it must show no secret.
+    /// Creates a provider that calls `ask` for each new connection. Its error message appears in errors and
+    /// logs, so it must not contain secrets.
     pub fn new<F, A, E>(ask: F) -> CredentialsProvider
     where
         F: Fn() -> A + Send + Sync + 'static,
@@ -81,12 +81,12 @@ impl CredentialsProvider {
         }))
     }
 
-    /// Asks for the login, for a connection that is about to be opened.
+    /// Fetches the credentials for a new connection.
     ///
     /// # Errors
     ///
-    /// [`Unavailable`](ErrorKind::Unavailable) if the function fails, and
-    /// [`TimedOut`](ErrorKind::TimedOut) if it takes longer than `limit`. Both are asked again.
+    /// [`Unavailable`](ErrorKind::Unavailable) if the function fails, or [`TimedOut`](ErrorKind::TimedOut)
+    /// if it takes longer than `limit`. Both are retryable.
     ///
     /// # Cancel safety
     ///

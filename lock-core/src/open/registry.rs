@@ -10,19 +10,20 @@ use super::url::StoreUrl;
 use crate::contract::LockStore;
 use crate::words::{Clock, Error, ErrorKind, Guarantees, Result};
 
-/// Opens the stores of some URL schemes. Each store crate has one.
+/// Opens stores for a set of URL schemes. Each store crate provides one.
 #[async_trait]
 pub trait Driver: Send + Sync + 'static {
     /// The kind of store that it opens.
     fn kind(&self) -> StoreKind;
 
-    /// True if it asks the [provider of credentials](StoreUrl::credentials) of a URL at each new
-    /// connection. Otherwise a URL with one is refused.
+    /// Returns true if the driver calls the URL's [credentials provider](StoreUrl::credentials) for each new
+    /// connection. If false, a URL with a provider is rejected.
     fn takes_credentials(&self) -> bool {
         false
     }
 
-    /// Opens the store at `url`. `all` is for stores over stores; `clock` stamps the sessions.
+    /// Opens the store at `url`. Composite stores open their members through `all`; `clock` timestamps the
+    /// sessions.
     ///
     /// # Errors
     ///
@@ -31,8 +32,8 @@ pub trait Driver: Send + Sync + 'static {
     /// [`Denied`](ErrorKind::Denied).
     async fn open(&self, url: &StoreUrl, all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>>;
 
-    /// As [`open`](Driver::open), for callers that only read: a store that does not exist is
-    /// refused, and not created. A driver whose `open` creates nothing needs only this default.
+    /// Like [`open`](Driver::open), but fails if the store does not exist instead of creating it. The
+    /// default suits a driver whose `open` creates nothing.
     ///
     /// # Errors
     ///
@@ -42,8 +43,8 @@ pub trait Driver: Send + Sync + 'static {
         self.open(url, all, clock).await
     }
 
-    /// The statements that initialise the store at `url`, to be run by hand; `None` for a store
-    /// that needs none before it is opened. It contacts no server.
+    /// Returns the statements that initialize the store at `url`, without contacting a server. Returns
+    /// `None` if the store needs no initialization.
     ///
     /// # Errors
     ///
@@ -52,8 +53,8 @@ pub trait Driver: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Initialises the store at `url`, so that it can be opened. It is idempotent, and called only
-    /// where there is an [`init_script`](Driver::init_script).
+    /// Initializes the store at `url`. It must be idempotent, and is called only if there is an
+    /// [`init_script`](Driver::init_script).
     ///
     /// # Errors
     ///
@@ -62,8 +63,8 @@ pub trait Driver: Send + Sync + 'static {
         Err(Error::invalid_config(format!("{url} needs no initialization")))
     }
 
-    /// Removes what the store at `url` keeps of names that nobody has locked for `idle`, by default
-    /// for the time that the URL says; returns how many. `None` for a store that keeps nothing.
+    /// Deletes the records of names that have been unused for `idle` (by default, the time set in the URL),
+    /// and returns their number. Returns `None` if the store keeps no such records.
     ///
     /// # Errors
     ///
@@ -73,21 +74,21 @@ pub trait Driver: Send + Sync + 'static {
     }
 }
 
-/// A kind of store, as tables and refusals show it.
+/// Describes a kind of store, for tables and error messages.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreKind {
     /// The schemes of its URLs, the usual one first.
     pub schemes: &'static [&'static str],
     /// An example of a URL.
     pub example: &'static str,
-    /// Its guarantees at best. An open store has the guarantees of its actual configuration.
+    /// Its best-case guarantees. An open store reports those of its actual configuration.
     pub at_best: Guarantees,
     /// Condition for `at_best`, in a few words; empty if there is none.
     pub provided: &'static str,
 }
 
-/// The available stores, and the names of those that were not compiled in. It is a value: nothing
-/// is global.
+/// The available store drivers, and the schemes of those that were not compiled in. There is no global
+/// registry.
 #[derive(Clone, Default)]
 pub struct Registry {
     drivers: Vec<Arc<dyn Driver>>,
@@ -104,20 +105,20 @@ pub struct MissingDriver {
 }
 
 impl Registry {
-    /// No stores.
+    /// Creates an empty registry.
     pub fn new() -> Registry {
         Registry::default()
     }
 
-    /// With this driver.
+    /// Adds a driver.
     #[must_use]
     pub fn with(mut self, driver: impl Driver) -> Registry {
         self.drivers.push(Arc::new(driver));
         self
     }
 
-    /// With the names of a store that was not compiled in, so that a refusal of it names the
-    /// missing feature.
+    /// Records a store that was not compiled in, so that the error for its schemes names the missing
+    /// feature.
     #[must_use]
     pub fn without(mut self, schemes: &'static [&'static str], feature: &'static str) -> Registry {
         self.missing.push(MissingDriver { schemes, feature });
@@ -134,19 +135,18 @@ impl Registry {
         &self.missing
     }
 
-    /// Opens the store at this URL. [`connect`](Registry::connect) starts with it, and a store over
-    /// stores calls it for each member.
+    /// Opens the store at this URL. Used by [`connect`](Registry::connect), and by composite stores for each
+    /// member.
     ///
     /// # Errors
     ///
-    /// As [`Driver::open`]; [`InvalidConfig`](ErrorKind::InvalidConfig) if no store has this
-    /// scheme; the text names the known ones.
+    /// As [`Driver::open`]; [`InvalidConfig`](ErrorKind::InvalidConfig) for an unknown scheme, with a
+    /// message that lists the known ones.
     pub async fn open(&self, url: &StoreUrl, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         self.driver(url)?.open(url, self, clock).await
     }
 
-    /// As [`open`](Registry::open), for callers that only read: a store that does not exist is
-    /// refused, and not created.
+    /// Like [`open`](Registry::open), but fails if the store does not exist instead of creating it.
     ///
     /// # Errors
     ///
@@ -155,8 +155,7 @@ impl Registry {
         self.driver(url)?.open_existing(url, self, clock).await
     }
 
-    /// The statements that initialise the store at this URL by hand; `None` for a store that needs
-    /// none.
+    /// Returns the statements that initialize the store at this URL, or `None` if it needs none.
     ///
     /// # Errors
     ///
@@ -176,7 +175,7 @@ impl Registry {
     ///
     /// # Cancel safety
     ///
-    /// As that of the store; a statement that was started may or may not take effect.
+    /// Depends on the store. A statement that was started may or may not take effect.
     pub async fn init(&self, url: &StoreUrl) -> Result<bool> {
         let driver = self.driver(url)?;
         if driver.init_script(url)?.is_none() {
@@ -185,9 +184,8 @@ impl Registry {
         driver.init(url).await.map(|()| true)
     }
 
-    /// Removes what the store at this URL keeps of names that nobody has locked for `idle`, by
-    /// default for the time that the URL says; returns how many. `None` for a store that keeps
-    /// nothing.
+    /// Deletes the records of names that have been unused for `idle` (by default, the time set in the URL),
+    /// and returns their number. Returns `None` if the store keeps no such records.
     ///
     /// # Errors
     ///
@@ -196,7 +194,7 @@ impl Registry {
     ///
     /// # Cancel safety
     ///
-    /// What was removed until then stays removed.
+    /// Records that were already deleted stay deleted.
     pub async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
         self.driver(url)?.prune(url, idle).await
     }

@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use super::url::StoreUrl;
 use crate::words::{Error, Result};
 
-/// The files by which this program trusts a server, and a server this program; all in PEM. In a
-/// URL: the keys `ca`, `certificate` and `key`.
+/// PEM files for verifying the server and authenticating the client. In a URL, these are the parameters
+/// `ca`, `certificate` and `key`.
 ///
-/// They are read when the store is opened. Where `ca` is `None`, each store says whom it trusts.
+/// The files are read when the store is opened. If `ca` is `None`, the trusted CAs depend on the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tls {
-    /// The file with the certificates of the trusted authorities.
+    /// The file of trusted CA certificates.
     pub ca: Option<PathBuf>,
-    /// The file with this program's certificate, if the server asks for one.
+    /// The client certificate file, if the server requires one.
     pub certificate: Option<PathBuf>,
-    /// The file with the key of that certificate.
+    /// The private key file for the client certificate.
     pub key: Option<PathBuf>,
 }
 
@@ -25,13 +25,13 @@ pub struct Tls {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct TlsFiles {
-    /// The certificates of the trusted authorities.
+    /// The trusted CA certificates.
     pub ca: Option<PemFile>,
-    /// This program's certificate, and the key of it.
+    /// The client certificate and its private key.
     pub identity: Option<(PemFile, PemFile)>,
 }
 
-/// One file of [`Tls`] with its contents. `Debug` shows its name only.
+/// A [`Tls`] file and its contents. `Debug` shows only the path.
 pub struct PemFile {
     setting: &'static str,
     path: PathBuf,
@@ -39,22 +39,22 @@ pub struct PemFile {
 }
 
 impl Tls {
-    /// The keys of a URL that name the files.
+    /// The URL parameters that name the files.
     pub const KEYS: [&'static str; 3] = ["ca", "certificate", "key"];
 
-    /// TLS with the authorities in this file.
+    /// Creates settings that trust the CAs in this file.
     pub fn with_ca(ca: impl Into<PathBuf>) -> Tls {
         Tls { ca: Some(ca.into()), ..Tls::default() }
     }
 
-    /// With this program's certificate and its key.
+    /// Sets the client certificate and its private key.
     #[must_use]
     pub fn identity(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Tls {
         (self.certificate, self.key) = (Some(certificate.into()), Some(key.into()));
         self
     }
 
-    /// The files that a URL names. For authors of stores.
+    /// Reads the file paths from a URL. For store implementations.
     ///
     /// # Errors
     ///
@@ -66,7 +66,7 @@ impl Tls {
         Ok(tls)
     }
 
-    /// Checks that certificate and key come together. For authors of stores.
+    /// Checks that the certificate and key are both set or both unset. For store implementations.
     ///
     /// # Errors
     ///
@@ -81,12 +81,12 @@ impl Tls {
         Err(Error::invalid_config(text))
     }
 
-    /// Reads the files. For authors of stores.
+    /// Reads the files. For store implementations.
     ///
     /// # Errors
     ///
-    /// As [`check`](Tls::check), and [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for a file
-    /// that cannot be read; the text names the key and the file.
+    /// As [`check`](Tls::check), and [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an unreadable
+    /// file. The message names the parameter and the file.
     pub fn read(&self) -> Result<TlsFiles> {
         self.check()?;
         let read =
@@ -115,14 +115,12 @@ impl PemFile {
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for a file that is no UTF-8, and so no
-    /// PEM.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the file is not UTF-8, and therefore not PEM.
     pub fn text(&self) -> Result<&str> {
         std::str::from_utf8(&self.bytes).map_err(|_| self.refuse("not a PEM file (it is not text)"))
     }
 
-    /// The error of a file that does not hold what it should: "`key`=`path` is not accepted:
-    /// `why`".
+    /// Returns the error for a file with invalid contents: "`key`=`path` is invalid: `why`".
     pub fn refuse(&self, why: impl fmt::Display) -> Error {
         Error::invalid_config(format!("{}={} is invalid: {why}", self.setting, self.path.display()))
     }

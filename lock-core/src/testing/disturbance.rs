@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::random::Random;
 
-/// A kind of call to a store that can be disturbed. Calls of operators are never disturbed, except
-/// for the diagnosis.
+/// A kind of store call into which faults can be injected. Operator calls other than diagnosis are never
+/// affected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Call {
@@ -28,11 +28,11 @@ pub enum Call {
     Diagnose,
 }
 
-/// A fault of one call.
+/// A fault injected into one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Disturbance {
-    /// No fault: it is applied and answered.
+    /// No fault: the call is applied and answered.
     Pass,
     /// It reaches the store late.
     Delay(Duration),

@@ -18,12 +18,11 @@ use crate::contract::{
 use crate::sync::locked;
 use crate::words::{Effect, Error, ErrorKind, Guarantees, HeldBy, LockName, LossReason, Realm, Result, Share, Space};
 
-/// A store whose calls arrive late, twice or never, and whose replies get lost: by a script, or by
-/// a seeded schedule.
+/// A store wrapper that delays, duplicates or drops calls and loses replies, following a script or a seeded
+/// random schedule.
 ///
-/// A call owns itself: a late call is applied even if its caller has gone. A renewal of a *session*
-/// cannot be applied without its answer counting, so for sessions a lost reply is a call that never
-/// arrived.
+/// A delayed call is applied even if its caller was dropped. A *session* renewal cannot be applied without
+/// also being confirmed, so for sessions a lost reply behaves like a call that never arrived.
 pub struct Faulty {
     store: Arc<dyn LockStore>,
     plan: Mutex<Plan>,
@@ -32,12 +31,12 @@ pub struct Faulty {
 }
 
 impl Faulty {
-    /// Wraps this store, without faults so far.
+    /// Wraps a store, initially without faults.
     pub fn new(store: Arc<dyn LockStore>) -> Arc<Faulty> {
         Faulty::with(store, Plan::default())
     }
 
-    /// Wraps this store, with faults that the seed decides.
+    /// Wraps a store, with random faults determined by the seed.
     pub fn random(store: Arc<dyn LockStore>, seed: u64, mix: Mix) -> Arc<Faulty> {
         Faulty::with(store, Plan::random(seed, mix))
     }
@@ -56,17 +55,17 @@ impl Faulty {
         self.plan().always(call, disturbance);
     }
 
-    /// Stops all faults from now on; calls in flight stay as they are.
+    /// Stops injecting faults. Calls already in flight are unaffected.
     pub fn heal(&self) {
         self.plan().clear();
     }
 
-    /// Ends every lease of this name now, and lets its holder know the reason at once, not only at
-    /// its next renewal. Returns their number.
+    /// Ends every lease on this name and notifies each holder immediately, rather than at its next renewal.
+    /// Returns the number of leases.
     ///
     /// # Errors
     ///
-    /// Those of the store.
+    /// Any error from the wrapped store.
     ///
     /// # Cancel safety
     ///
@@ -90,11 +89,11 @@ impl Faulty {
         self.plan().count(call)
     }
 
-    /// Waits until every call that is applied late, or once more, has ended.
+    /// Waits until all delayed and duplicated calls have completed.
     ///
     /// # Cancel safety
     ///
-    /// The future has no effect of its own.
+    /// This method is cancel safe.
     pub async fn late_calls_end(&self) {
         self.late_calls.end().await;
     }

@@ -1,4 +1,4 @@
-//! For tests: a store for the tests of your own code, and faults between a program and any store.
+//! Test utilities: an in-memory test store, and fault injection for any store.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {

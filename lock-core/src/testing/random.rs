@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-/// A seeded generator of numbers (SplitMix64): a run can be repeated from its seed. Not for
-/// secrets.
+/// A seeded random number generator (SplitMix64) for repeatable runs. It is not cryptographically secure.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -37,7 +36,7 @@ impl Random {
         Duration::from_micros(self.below(end.as_micros() as u64))
     }
 
-    /// One of these choices, of which there must be one.
+    /// Picks one of the choices, which must not be empty.
     pub fn one_of<T: Copy>(&mut self, choices: &[T]) -> T {
         match choices {
             [only] => *only,

@@ -9,10 +9,10 @@ use crate::locks::{FencedLocks, Locks, LocksBuilder};
 use crate::memory::MemoryStore;
 use crate::words::{Faults, LockName, LossReason};
 
-/// A store for the tests of your own code. It is in this process's memory, gives guards with fencing
-/// tokens, and fails when the test says so. Cloning is cheap and gives the same store.
+/// An in-memory store for testing your code. It issues fencing tokens and fails on demand. Clones are cheap
+/// and share the same state.
 ///
-/// It derefs to [`Faulty`], whose methods disturb what the program asks of the store:
+/// It dereferences to [`Faulty`], whose methods inject faults into store calls:
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -33,34 +33,33 @@ use crate::words::{Faults, LockName, LossReason};
 /// # Ok(()) }
 /// ```
 ///
-/// If tokio's clock is paused, leases last by that clock.
+/// Leases follow tokio's clock, so they work with paused time.
 ///
-/// It says that it keeps tokens in order through every fault, so that
-/// [`for_correctness`](Locks::for_correctness) accepts it. That is true for as long as the test
-/// lives, and no longer: never use it in production.
+/// It claims that its tokens survive every fault, so that [`for_correctness`](Locks::for_correctness)
+/// accepts it. This holds only within one test; never use it in production.
 #[derive(Clone, Debug)]
 pub struct TestStore(Arc<Faulty>);
 
 impl TestStore {
-    /// An empty store, without faults so far.
+    /// Creates an empty store without faults.
     pub fn new() -> TestStore {
         TestStore(Faulty::new(Arc::new(MemoryStore::new().surviving(Faults::ALL))))
     }
 
-    /// The locks of this store, with default settings. Each call gives those of another program.
+    /// Returns a handle with default settings. Each handle behaves like a separate process.
     pub fn locks(&self) -> FencedLocks {
         self.builder().build().for_correctness().expect("BUG: a store for tests promises everything")
     }
 
-    /// The locks of this store, with settings. `build()` gives locks whose guards have no token, and
-    /// `build().for_correctness()?` those with one.
+    /// Returns a builder for a handle. `build()` gives unfenced guards, and `build().for_correctness()?`
+    /// gives fenced ones.
     pub fn builder(&self) -> LocksBuilder {
         Locks::builder_of(self.0.clone())
     }
 
-    /// Ends the lease of this name now, as [`NotHeld`](LossReason::NotHeld) if an operator broke it, as
-    /// [`Expired`](LossReason::Expired) if the store was not reached in time. Its holder knows it at
-    /// once, and others can have the name. False if nobody held it, or the name is not accepted.
+    /// Ends the lease on this name. Use [`NotHeld`](LossReason::NotHeld) to simulate an operator breaking
+    /// it, or [`Expired`](LossReason::Expired) to simulate an unreachable store. The holder is notified
+    /// immediately and the lock becomes free. Returns false if the lock was not held or the name is invalid.
     #[must_use = "false means that the lock was not held"]
     pub fn lose(&self, name: impl AsRef<str>, why: LossReason) -> bool {
         let Ok(name) = LockName::new(name) else { return false };

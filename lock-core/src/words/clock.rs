@@ -5,17 +5,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The clock by which a holder believes in its lease: it never steps, and counts while the machine
-/// is suspended.
+/// The clock that measures lease validity. It never steps, and keeps counting while the machine is
+/// suspended.
 ///
-/// It is tokio's clock, so that tests can pause and advance it, plus the time that this machine has
-/// spent suspended, on Linux, Android and Apple's systems; elsewhere suspended time counts only where
-/// the system's monotonic clock counts it. A lease that expired while a laptop slept is lost when the
-/// laptop wakes.
+/// It is tokio's clock, which tests can pause and advance, plus the time spent suspended on Linux, Android
+/// and Apple systems. Elsewhere, suspended time counts only if the system's monotonic clock includes it. A
+/// lease that expired while a laptop slept is lost when it wakes.
 ///
-/// The clock also has the **margin**: the time by which a holder stops believing in a lease before
-/// the store stops keeping it. The default is 1 % of the TTL plus 2 ms, which the specification of
-/// Redlock proposes for clocks that drift apart.
+/// The clock also carries the **margin**: how long before its expiry in the store a lease is treated as
+/// lost. The default is 1% of the TTL plus 2 ms, the allowance for clock drift that Redlock proposes.
 #[derive(Clone)]
 pub struct Clock {
     suspended: Suspended,
@@ -28,11 +26,11 @@ enum Suspended {
     Test(Arc<AtomicU64>),
 }
 
-/// A moment of a [`Clock`]. All clocks of one process count from the same origin.
+/// An instant on a [`Clock`]. All clocks in a process share the same origin.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Moment(u64);
 
-/// Suspends the machine of a [`Clock::for_tests`]; for tests.
+/// Simulates machine suspension for a [`Clock::for_tests`].
 #[derive(Clone, Debug)]
 pub struct Suspender(Arc<AtomicU64>);
 
@@ -48,19 +46,18 @@ impl Suspender {
 const SUSPEND_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Clock {
-    /// This machine's clock, with the margin of 1 % of the TTL plus 2 ms.
+    /// Returns the system clock, with a margin of 1% of the TTL plus 2 ms.
     pub fn system() -> Clock {
         Clock { suspended: Suspended::Machine, margin: None }
     }
 
-    /// A clock whose suspended time is set by a test. Otherwise it is tokio's clock, which can be
-    /// paused.
+    /// Returns a clock based on tokio's pausable clock, whose suspended time a test controls.
     pub fn for_tests() -> (Clock, Suspender) {
         let suspended = Arc::new(AtomicU64::new(0));
         (Clock { suspended: Suspended::Test(suspended.clone()), margin: None }, Suspender(suspended))
     }
 
-    /// This clock with a margin that is the same for every TTL.
+    /// Sets a fixed margin for all TTLs.
     #[must_use]
     pub fn with_margin(mut self, margin: Duration) -> Clock {
         self.margin = Some(margin);
@@ -77,13 +74,12 @@ impl Clock {
         Moment(awake.saturating_add(suspended))
     }
 
-    /// The margin for this TTL: how much earlier than the store the holder stops believing in the
-    /// lease.
+    /// Returns the margin for this TTL: how long before its expiry in the store a lease is treated as lost.
     pub fn margin(&self, ttl: Duration) -> Duration {
         self.margin.unwrap_or(ttl / 100 + Duration::from_millis(2))
     }
 
-    /// End of the validity of a lease with this TTL whose request was sent at `sent`.
+    /// Returns when a lease with this TTL stops being valid, if its request was sent at `sent`.
     pub fn valid_until(&self, sent: Moment, ttl: Duration) -> Moment {
         sent.after(ttl.saturating_sub(self.margin(ttl)))
     }
@@ -93,11 +89,11 @@ impl Clock {
         moment.since(self.now())
     }
 
-    /// Waits until `moment`. Time for which the machine is suspended counts.
+    /// Waits until `moment`, counting time during which the machine is suspended.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost when the future is dropped.
+    /// This method is cancel safe.
     pub async fn sleep_until(&self, moment: Moment) {
         loop {
             let left = self.until(moment);

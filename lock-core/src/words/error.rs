@@ -11,12 +11,12 @@ use super::token::ParseTokenError;
 /// The result of a lock operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Error of a lock operation. It answers three questions: of which [`kind`](Error::kind) it is, if
-/// a retry may succeed ([`is_retryable`](Error::is_retryable)), and if the operation may have taken
-/// effect ([`may_have_taken_effect`](Error::may_have_taken_effect)).
+/// The error of a lock operation. It reports its [`kind`](Error::kind), whether a retry may succeed
+/// ([`is_retryable`](Error::is_retryable)), and whether the operation may have taken effect
+/// ([`may_have_taken_effect`](Error::may_have_taken_effect)).
 ///
-/// It is opaque, one pointer wide and cheap to clone (one failed batch answers many callers). The
-/// cause stays in [`source`](std::error::Error::source). Its text never holds a password.
+/// It is opaque, one pointer wide and cheap to clone, since one failed batch is reported to many callers.
+/// The cause is available from [`source`](std::error::Error::source). Its message never contains a password.
 #[derive(Clone)]
 pub struct Error(Arc<Inner>);
 
@@ -33,29 +33,29 @@ struct Inner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The lock's name is not accepted.
+    /// The lock name is invalid.
     InvalidName,
-    /// A URL, a setting or a duration is not accepted, or the store cannot be used in this way.
+    /// A URL, setting or duration is invalid, or the store cannot be used in this way.
     InvalidConfig,
-    /// The store does not promise what the caller requires.
+    /// The store lacks a guarantee that the caller requires.
     TooWeak,
-    /// Another holder has the lock, and kept it for as long as the caller was willing to wait.
+    /// Another holder kept the lock until the wait limit was reached.
     Contended,
-    /// The lease is lost: the holder may no longer believe in it.
+    /// The lease is lost, and the holder must stop relying on it.
     Lost,
-    /// A fence refused the token: it has seen a later holder, or the token is of another realm.
+    /// A fence rejected the token because it has seen a later holder, or the token is from another realm.
     Fenced,
-    /// The store cannot be reached, or cannot answer now.
+    /// The store is unreachable or temporarily unavailable.
     Unavailable,
-    /// The store did not answer in time.
+    /// The store did not respond in time.
     TimedOut,
-    /// The store refuses this user, certificate or key space.
+    /// The store rejected the user or certificate, or denied access to the keys.
     Denied,
-    /// The `Locks` were closed.
+    /// The `Locks` handle was closed.
     Closed,
-    /// The caller ended the wait from another thread.
+    /// The wait was cancelled from another thread.
     Cancelled,
-    /// The store's answer is not one that it should ever give.
+    /// The store sent an unexpected response.
     Protocol,
 }
 
@@ -68,48 +68,46 @@ pub enum Effect {
     Unknown,
 }
 
-/// Reason of a loss. A lost lease stays lost.
+/// Why a lease was lost. A loss is permanent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum LossReason {
-    /// Its validity ended before a renewal was confirmed.
+    /// The lease expired before a renewal was confirmed.
     Expired,
-    /// The store answered that this holder does not hold it: it expired there, or an operator broke
-    /// it.
+    /// The store reported that the lease is not held: it expired there, or an operator broke it.
     NotHeld,
-    /// The session that carried it has ended.
+    /// The store session that owned the lease ended.
     SessionEnded,
     /// Its guard was released or dropped.
     Released,
 }
 
 impl Error {
-    /// An error of this kind. `message` is one line: what failed, and why.
+    /// Creates an error. `message` should be one line that says what failed and why.
     pub fn new(kind: ErrorKind, effect: Effect, message: impl Into<String>) -> Error {
         Error(Arc::new(Inner { kind, effect, message: message.into(), held_by: None, loss: None, source: None }))
     }
 
-    /// An error of this kind whose operation certainly changed nothing.
+    /// Creates an error for an operation that certainly had no effect.
     pub fn refused(kind: ErrorKind, message: impl Into<String>) -> Error {
         Error::new(kind, Effect::None, message)
     }
 
-    /// The error of a URL, a setting or a use that is not accepted
-    /// ([`InvalidConfig`](ErrorKind::InvalidConfig)). `message` is one line: it names the value,
-    /// and says what would be accepted.
+    /// Creates an [`InvalidConfig`](ErrorKind::InvalidConfig) error. `message` should be one line that names
+    /// the value and says what is expected.
     pub fn invalid_config(message: impl Into<String>) -> Error {
         Error::refused(ErrorKind::InvalidConfig, message)
     }
 
-    /// The error of a call without an answer in time ([`TimedOut`](ErrorKind::TimedOut)): "`what`
-    /// brought no answer within `within`". `what` names the server and the call; `effect` is
-    /// [`Effect::Unknown`] unless the call cannot have reached the server, or only reads.
+    /// Creates a [`TimedOut`](ErrorKind::TimedOut) error: "`what` timed out after `within`". `what` names
+    /// the server and the call. `effect` should be [`Effect::Unknown`] unless the call is read-only or
+    /// cannot have reached the server.
     pub fn no_answer(what: impl fmt::Display, within: Duration, effect: Effect) -> Error {
         Error::new(ErrorKind::TimedOut, effect, format!("{what} timed out after {within:?}"))
     }
 
-    /// The error of an answer that a server should never give ([`Protocol`](ErrorKind::Protocol)).
-    /// What was asked may have taken effect.
+    /// Creates a [`Protocol`](ErrorKind::Protocol) error for an unexpected response. The request may have
+    /// taken effect.
     pub fn unexpected_reply(message: impl Into<String>) -> Error {
         Error::new(ErrorKind::Protocol, Effect::Unknown, message)
     }
@@ -134,12 +132,12 @@ impl Error {
         self.0.kind
     }
 
-    /// True if a retry may succeed although nobody changes anything first.
+    /// Returns true if a retry may succeed without any intervention.
     pub fn is_retryable(&self) -> bool {
         matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::TimedOut | ErrorKind::Contended)
     }
 
-    /// True if the operation may have taken effect in spite of the error, or still may.
+    /// Returns true if the operation may have taken effect despite the error, or may still do so.
     pub fn may_have_taken_effect(&self) -> bool {
         self.0.effect == Effect::Unknown
     }

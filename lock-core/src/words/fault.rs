@@ -16,9 +16,9 @@ pub enum Fault {
     Crash,
     /// The machine loses power: data that was not synced to disk is gone.
     PowerLoss,
-    /// Another server takes over from the one that decided.
+    /// Another server takes over as the primary.
     FailOver,
-    /// Less than half of the store's members are lost permanently.
+    /// A minority of the store's members is permanently lost.
     MinorityLoss,
     /// The server's wall clock is set forward or back.
     ClockStep,

@@ -13,11 +13,11 @@ use super::offer::Offers;
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Expiry {
-    /// Each lease has a TTL of its own.
+    /// Each lease has its own TTL.
     Ttl(ClockKind),
-    /// A session carries the leases; they end with it.
+    /// Leases belong to a session and end with it.
     Session(ClockKind),
-    /// A connection carries the lease; it ends when the store sees the connection end.
+    /// A lease belongs to a connection, and ends when the store sees that connection close.
     Connection,
 }
 
@@ -60,7 +60,7 @@ impl fmt::Display for ClockKind {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum WaitStyle {
-    /// They ask again and again. Waiters of one process are served in order.
+    /// Waiters poll the store. Waiters of one process are served in order.
     Polled,
     /// The store notifies them. Waiters of one process are served in order.
     Notified,
@@ -78,10 +78,11 @@ impl fmt::Display for WaitStyle {
     }
 }
 
-/// The promises of a store as configured.
+/// The guarantees of a store as it is configured.
 ///
-/// On every store, belief in a lease rests on time. Stores differ in the faults that their records
-/// and tokens survive. "At least" means "contains": see [`shortfalls`](Guarantees::shortfalls).
+/// On every store, lease validity depends on time. Stores differ in the faults that their lock records and
+/// tokens survive. One set of guarantees is "at least" another if it contains it; see
+/// [`shortfalls`](Guarantees::shortfalls).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Guarantees {
@@ -95,13 +96,13 @@ pub struct Guarantees {
     pub expiry: Option<Expiry>,
     /// How waiters learn that a lock may be free.
     pub waiting: WaitStyle,
-    /// What the store can do beside granting a name to one holder.
+    /// Features that the store supports beyond exclusive locks.
     #[serde(default)]
     pub offers: Offers,
 }
 
 impl Guarantees {
-    /// No promise but exclusion while there is no fault.
+    /// Only mutual exclusion in the absence of faults.
     pub const NONE: Guarantees = Guarantees {
         records_survive: Faults::NONE,
         tokens_survive: None,
@@ -110,15 +111,14 @@ impl Guarantees {
         offers: Offers::NONE,
     };
 
-    /// The requirement of a lock for correctness: tokens that survive a crash, a power loss and a
-    /// fail-over. A store without fail-over survives it trivially; one whose fail-over is
-    /// asynchronous, or unknown, does not.
+    /// What a correctness lock requires: tokens that survive a crash, a power loss and a failover. A store
+    /// without failover meets the last condition trivially; one with asynchronous or unknown failover does
+    /// not.
     pub const FOR_CORRECTNESS: Guarantees =
         Guarantees::NONE.tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]));
 
-    /// The guarantees of a store in which this number of voting servers agree on every write, whose
-    /// sessions end leases and whose waiters queue, as in etcd and ZooKeeper. With three voters it
-    /// survives the loss of a minority.
+    /// Returns the guarantees of a consensus store with this many voters, session-based leases and a wait
+    /// queue, such as etcd or ZooKeeper. With three or more voters it survives the loss of a minority.
     pub fn of_consensus(voters: usize) -> Guarantees {
         let mut records = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]);
         if voters >= 3 {
@@ -132,42 +132,42 @@ impl Guarantees {
             .waiting(WaitStyle::Queued)
     }
 
-    /// These guarantees with records that survive `faults`.
+    /// Sets the faults that lock records survive.
     #[must_use]
     pub const fn records_survive(mut self, faults: Faults) -> Self {
         self.records_survive = faults;
         self
     }
 
-    /// These guarantees with fencing tokens whose order survives `faults`.
+    /// Sets the faults that the order of fencing tokens survives.
     #[must_use]
     pub const fn tokens_survive(mut self, faults: Faults) -> Self {
         self.tokens_survive = Some(faults);
         self
     }
 
-    /// These guarantees with this way to end a lease.
+    /// Sets how leases end.
     #[must_use]
     pub const fn expiry(mut self, expiry: Expiry) -> Self {
         self.expiry = Some(expiry);
         self
     }
 
-    /// These guarantees with this way to wait.
+    /// Sets how waiters are woken.
     #[must_use]
     pub const fn waiting(mut self, waiting: WaitStyle) -> Self {
         self.waiting = waiting;
         self
     }
 
-    /// These guarantees with these offers.
+    /// Sets the supported features.
     #[must_use]
     pub const fn offers(mut self, offers: Offers) -> Self {
         self.offers = offers;
         self
     }
 
-    /// The shortfalls against `least`; empty if these guarantees are at least those.
+    /// Returns the requirements in `least` that these guarantees do not meet.
     pub fn shortfalls(&self, least: &Guarantees) -> Vec<Shortfall> {
         let mut missing = Vec::new();
         let records = least.records_survive - self.records_survive;
@@ -218,7 +218,7 @@ pub enum Shortfall {
     Expiry(Expiry),
     /// Waiters are not served in this way.
     Waiting(WaitStyle),
-    /// It does not offer these.
+    /// The store does not support these features.
     Offers(Offers),
 }
 

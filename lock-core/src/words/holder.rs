@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::random;
 
-/// Identity of a holder: 128 random bits, fresh for every acquisition.
+/// A holder ID: 128 random bits, generated for each acquisition.
 ///
 /// It is never a host name or a process id: two acquisitions by one process are two holders, so
 /// that a late reply to the first can never affect the lease of the second. It is shown as 32
@@ -17,11 +17,11 @@ use super::random;
 pub struct Holder(u128);
 
 impl Holder {
-    /// A new holder from the operating system's random source, different from every holder before.
+    /// Generates a unique holder ID from the operating system's random source.
     ///
     /// # Panics
     ///
-    /// If the operating system has no random source, in which case no secure program can run on it.
+    /// If the operating system has no random source.
     pub fn fresh() -> Holder {
         Holder(random::bits128())
     }
@@ -98,9 +98,9 @@ impl fmt::Display for ParseHolderError {
 
 impl std::error::Error for ParseHolderError {}
 
-/// Description of a holder for people: host, process and a free text.
+/// A human-readable description of a holder: host, process ID and free text.
 ///
-/// It is stored with the lease and decides nothing.
+/// It is stored with the lease for information only.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HolderInfo {
@@ -117,7 +117,7 @@ impl HolderInfo {
     /// Maximum length of the free text in bytes. A longer text is cut at a character boundary.
     pub const MAX_TEXT_BYTES: usize = 256;
 
-    /// This process, with a free text.
+    /// Describes this process, with a free text.
     pub fn of_this_process(text: &str) -> HolderInfo {
         HolderInfo::new(host(), std::process::id(), text)
     }

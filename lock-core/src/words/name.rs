@@ -10,9 +10,9 @@ use super::error::{Error, ErrorKind, Result};
 
 /// The name of a lock: 1 to 512 bytes of UTF-8 without control characters.
 ///
-/// Names are compared byte for byte: `é` as one character and `e` with a combining accent are two
-/// names, and so are `a` and `A`. A store gives a name no meaning: `a/b`, `..`, `%` and quotes are
-/// ordinary characters, and every store keeps names apart by an injective encoding.
+/// Names are compared byte for byte: `é` as one character differs from `e` with a combining accent, and `a`
+/// differs from `A`. Stores do not interpret names: `/`, `..`, `%` and quotes are ordinary characters, and
+/// distinct names never collide.
 ///
 /// Cloning is cheap: clones share the text.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ impl LockName {
     /// Maximum length of a name in bytes.
     pub const MAX_BYTES: usize = 512;
 
-    /// Makes a lock's name of `name`, if it is valid.
+    /// Validates `name` and creates a lock name.
     ///
     /// # Errors
     ///

@@ -6,23 +6,23 @@ use serde::{Deserialize, Serialize};
 
 use super::set::set_of;
 
-/// One ability of a store beside granting a name to one holder.
+/// A store feature beyond exclusive locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 #[repr(u8)]
 pub enum Offer {
-    /// Readers hold a name together: [`Share::Read`](crate::Share::Read).
+    /// Shared read locks: [`Share::Read`](crate::Share::Read).
     Read,
-    /// A limited number of holders hold a name together: [`Share::Permit`](crate::Share::Permit).
+    /// Semaphores: [`Share::Permit`](crate::Share::Permit).
     Permits,
-    /// A writer becomes a reader in one step.
+    /// Atomic downgrade from a write lock to a read lock.
     Downgrade,
-    /// A reader that is alone becomes a writer in one step.
+    /// Atomic upgrade from the only read lock to a write lock.
     Upgrade,
-    /// A holder shows a value to everybody, for as long as it holds.
+    /// A holder can publish a value for as long as it holds the lock.
     Publish,
-    /// A released name stays blocked for a while, also after the holder's process has ended.
+    /// A lock can stay unavailable for a time after its release, even if the holder's process exits.
     Linger,
 }
 

@@ -2,11 +2,11 @@
 
 use std::cell::RefCell;
 
-/// 128 bits from the operating system's random source: an identity that is never given twice.
+/// Returns 128 bits from the operating system's random source, for use as a unique ID.
 ///
 /// # Panics
 ///
-/// If the operating system has no random source, in which case no secure program can run on it.
+/// If the operating system has no random source.
 pub fn bits128() -> u128 {
     POOL.with(|pool| u128::from_be_bytes(pool.borrow_mut().take()))
 }

@@ -7,28 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use super::offer::{Offer, Offers};
 
-/// The part of a name that a claim asks for.
+/// The mode in which a lock is requested or held.
 ///
-/// Each share has a [limit](Share::limit): the number of holders that it admits, itself counted. A
-/// name never has more holders than the smallest limit among them. So a reader and a writer exclude
-/// each other, readers do not, and nobody holds beside more others than it was told.
+/// Each mode has a [limit](Share::limit): the number of holders that it allows, including itself. A name
+/// never has more holders than the smallest limit among them. So readers and writers exclude each other,
+/// readers do not exclude readers, and a semaphore never exceeds any holder's permit count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Share {
-    /// All of it: a mutex.
+    /// Exclusive, as a mutex.
     #[default]
     Lock,
-    /// All of it, as the writer of a read-write lock. It excludes as [`Lock`](Share::Lock) does; the
-    /// two differ only in layouts that other clients use too.
+    /// Exclusive, as the writer of a read-write lock. It differs from [`Lock`](Share::Lock) only in storage
+    /// layouts that are shared with other clients.
     Write,
-    /// Together with all who only read.
+    /// Shared with other readers.
     Read,
-    /// One of this number of permits.
+    /// One permit of a semaphore with this many permits.
     Permit(NonZeroU32),
 }
 
-/// A space of names: in different spaces, equal names are different names.
+/// A namespace. The same name in different namespaces refers to unrelated locks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Space {
@@ -42,8 +42,8 @@ pub enum Space {
 const PERMIT_BIT: u64 = 1 << 32;
 
 impl Share {
-    /// The number of holders that it admits, itself counted: 1, the number of permits, or
-    /// [`u32::MAX`] for readers.
+    /// Returns the number of holders allowed, including this one: 1, the number of permits, or [`u32::MAX`]
+    /// for readers.
     pub const fn limit(self) -> u32 {
         match self {
             Share::Lock | Share::Write => 1,
@@ -77,7 +77,7 @@ impl Share {
         }
     }
 
-    /// The space of its names.
+    /// Returns the namespace that this mode uses.
     pub const fn space(self) -> Space {
         match self {
             Share::Lock | Share::Write | Share::Read => Space::Locks,
@@ -85,7 +85,7 @@ impl Share {
         }
     }
 
-    /// The offers that a store needs for it. Every store grants [`Lock`](Share::Lock) and
+    /// Returns the store features that this mode needs. Every store supports [`Lock`](Share::Lock) and
     /// [`Write`](Share::Write).
     pub const fn needs(self) -> Offers {
         match self {

@@ -13,8 +13,8 @@ use super::share::Share;
 
 /// The identity of a store's data; tokens compare only within one realm.
 ///
-/// A store that is swapped, or restored from a backup, begins a new realm: the new numbers do not
-/// compare with the old ones. A realm is text such as `sqlite:6f0c…`; it is no secret.
+/// Replacing a store, or restoring it from a backup, calls for a new realm, whose token numbers are not
+/// comparable with the old ones. A realm is a string such as `sqlite:6f0c…`, and is not a secret.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub struct Realm(Arc<str>);
@@ -60,23 +60,22 @@ impl fmt::Debug for Realm {
     }
 }
 
-/// A number that is greater for every later acquisition of the same name, within one realm.
+/// A number that increases with each acquisition of a name, within one realm.
 ///
-/// Send it with every write to the protected resource, and let a [`Fence`](crate::Fence) there
-/// refuse a smaller one: so a holder that was paused past the end of its lease can do no harm. A
-/// token is no secret and proves no identity.
+/// Send it with every write to the protected resource, where a [`Fence`](crate::Fence) rejects smaller ones.
+/// A holder that was paused beyond the end of its lease then cannot overwrite a later holder's work. A token
+/// is not a secret and does not authenticate the sender.
 ///
-/// Of two leases that exclude each other, the later one has the greater number. Leases that can be
-/// held together, such as those of two readers, may have equal ones. So a token says if its lease
-/// was [shared](FencingToken::is_shared), and a fence compares it only with those that it excludes.
+/// Of two conflicting leases, the later has the greater number. Compatible leases, such as two read locks,
+/// may have equal numbers. A token therefore records whether its lease was
+/// [shared](FencingToken::is_shared), and a fence compares it only with conflicting tokens.
 ///
-/// Tokens of two realms do not compare: [`partial_cmp`](PartialOrd::partial_cmp) gives `None`, and
-/// `<`, `>` are false. Equality is that of realm and number.
+/// Tokens from different realms are not comparable: [`partial_cmp`](PartialOrd::partial_cmp) returns `None`,
+/// and `<` and `>` are false. Equality compares the realm and the number.
 ///
-/// As text it is one word of ASCII, such as `x.42.sqlite:6f0c…`: `x` for a holder that is alone and
-/// `s` for one that shares the name, the number in decimal digits, and the realm. Bytes of the realm
-/// other than letters, digits, `-`, `_` and `:` are percent-encoded. A token has one text, and this
-/// form will not change: it may be stored, and compared as text.
+/// Its text form is one ASCII word, such as `x.42.sqlite:6f0c…`: `x` for exclusive or `s` for shared, the
+/// decimal number, and the realm. Realm bytes other than letters, digits, `-`, `_` and `:` are
+/// percent-encoded. This form is canonical and stable, so it may be stored and compared as text.
 ///
 /// ```
 /// use lock_core::FencingToken;
@@ -99,20 +98,20 @@ fn is_false(shared: &bool) -> bool {
 }
 
 impl FencingToken {
-    /// The token with this number in this realm, of a lease that excludes every other.
+    /// Creates the token of an exclusive lease.
     pub fn new(realm: Realm, number: u64) -> FencingToken {
         FencingToken { realm, number, shared: false }
     }
 
-    /// This token as that of a lease of `share`.
+    /// Marks the token as belonging to a lease in this mode.
     #[must_use]
     pub fn of_share(mut self, share: Share) -> FencingToken {
         self.shared = !share.is_exclusive();
         self
     }
 
-    /// True if others can hold the name at the same time: the token of a reader, or of one permit of
-    /// several.
+    /// Returns true if others can hold the name at the same time, as with a read lock or one of several
+    /// permits.
     pub fn is_shared(&self) -> bool {
         self.shared
     }

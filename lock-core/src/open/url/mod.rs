@@ -11,15 +11,15 @@ pub(crate) use self::parse::parse_host;
 use super::credentials::CredentialsProvider;
 use crate::words::{Error, Result};
 
-/// Address of a store and its settings, in one line:
-/// `scheme://user:password@host:port,host/path?key=value`, or without hosts `scheme:path`.
+/// A store's address and settings: `scheme://user:password@host:port,host/path?key=value`, or `scheme:path`
+/// without hosts.
 ///
-/// Several hosts are separated by commas. User, password, path and values may be percent-encoded,
-/// and a `/` or `?` in a user or password must be. An `@` after the hosts must be, too: otherwise
-/// the rest of a password would be taken for a path.
+/// Hosts are separated by commas. The user, password, path and values may be percent-encoded. A `/` or `?`
+/// in a user or password must be encoded. So must an `@` after the hosts, so that part of a password is
+/// never mistaken for a path.
 ///
-/// `Display` and `Debug` show `***` in place of the password, of a user without a password (which
-/// may be one), and of the value of every key whose name ends in `password`, `secret` or `token`.
+/// `Display` and `Debug` print `***` for the password, for a user without a password (which may itself be a
+/// secret), and for every parameter whose name ends in `password`, `secret` or `token`.
 ///
 /// ```
 /// # fn main() -> lock_core::Result<()> {
@@ -51,7 +51,7 @@ const OTHER_SPELLINGS: [(&str, &str); 5] = [
 ];
 
 impl StoreUrl {
-    /// An empty URL of this scheme, to be completed by the `with_…` methods.
+    /// Creates an empty URL with this scheme. Complete it with the `with_…` methods.
     pub fn new(scheme: impl Into<String>) -> StoreUrl {
         StoreUrl {
             scheme: scheme.into(),
@@ -64,7 +64,7 @@ impl StoreUrl {
         }
     }
 
-    /// With this user, and a password if there is one.
+    /// Sets the user and, optionally, the password.
     #[must_use]
     pub fn with_user(mut self, user: impl Into<String>, password: Option<String>) -> StoreUrl {
         self.user = Some(user.into());
@@ -72,35 +72,35 @@ impl StoreUrl {
         self
     }
 
-    /// With this provider of the login, in place of a password. It is no part of the URL as text.
+    /// Sets a credentials provider to use instead of a password. It is not part of the URL's text.
     #[must_use]
     pub fn with_credentials(mut self, provider: CredentialsProvider) -> StoreUrl {
         self.credentials = Some(provider);
         self
     }
 
-    /// With one more host.
+    /// Adds a host.
     #[must_use]
     pub fn with_host(mut self, host: impl Into<String>, port: Option<u16>) -> StoreUrl {
         self.hosts.push((host.into(), port));
         self
     }
 
-    /// With this path.
+    /// Sets the path.
     #[must_use]
     pub fn with_path(mut self, path: impl Into<String>) -> StoreUrl {
         self.path = path.into();
         self
     }
 
-    /// With this key and value.
+    /// Sets a parameter.
     #[must_use]
     pub fn with_key(mut self, key: impl Into<String>, value: impl Into<String>) -> StoreUrl {
         self.keys.insert(key.into(), value.into());
         self
     }
 
-    /// Without this key.
+    /// Removes a parameter.
     #[must_use]
     pub fn without_key(mut self, key: &str) -> StoreUrl {
         self.keys.remove(key);
@@ -117,12 +117,12 @@ impl StoreUrl {
         self.user.as_deref()
     }
 
-    /// The password, if there is one. Keep it out of every text.
+    /// The password, if there is one. Do not log it.
     pub fn password(&self) -> Option<&str> {
         self.password.as_deref()
     }
 
-    /// The provider of the login, if there is one.
+    /// The credentials provider, if there is one.
     pub fn credentials(&self) -> Option<&CredentialsProvider> {
         self.credentials.as_ref()
     }
@@ -137,17 +137,17 @@ impl StoreUrl {
         &self.path
     }
 
-    /// The value of a key.
+    /// The value of a parameter.
     pub fn value(&self, key: &str) -> Option<&str> {
         self.keys.get(key).map(String::as_str)
     }
 
-    /// Checks that there are no keys but the accepted ones.
+    /// Checks that the URL has only the accepted parameters.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig); the text names the accepted keys, and the
-    /// right one for a known other spelling.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig), with a message that lists the accepted parameters
+    /// and corrects known alternative spellings.
     pub fn only_keys(&self, accepted: &[&str]) -> Result<()> {
         let Some(key) = self.keys.keys().find(|key| !accepted.contains(&key.as_str())) else { return Ok(()) };
         let right = OTHER_SPELLINGS.iter().find(|(other, right)| other == key && accepted.contains(right));

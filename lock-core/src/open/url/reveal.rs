@@ -10,8 +10,8 @@ use super::StoreUrl;
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 impl StoreUrl {
-    /// The whole URL as text, with its secrets: for another process, and for no log. It is parsed to an
-    /// equal URL, without a [provider of credentials](StoreUrl::with_credentials).
+    /// Returns the full URL including secrets, for passing to another process. Do not log it. It parses back
+    /// to an equal URL, except for any [credentials provider](StoreUrl::with_credentials).
     pub fn reveal(&self) -> String {
         let encoded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
         let mut text = format!("{}:", self.scheme);

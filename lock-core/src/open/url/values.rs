@@ -13,8 +13,8 @@ impl StoreUrl {
         self.hosts.iter().map(|(host, port)| (host.clone(), port.unwrap_or(default_port))).collect()
     }
 
-    /// User and password for a store that takes both or neither. The user may be empty, as in
-    /// `redis://:password@host`. `None` where a provider of credentials is asked instead.
+    /// Returns the user and password, for a store that needs both or neither. The user may be empty, as in
+    /// `redis://:password@host`. Returns `None` if a credentials provider is used.
     ///
     /// # Errors
     ///
@@ -31,16 +31,16 @@ impl StoreUrl {
         }
     }
 
-    /// The value of a key as a time, such as `500ms`, `2s` or `1m 30s`.
+    /// Parses a parameter as a duration, such as `500ms`, `2s` or `1m 30s`.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if it is not a time.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if it is not a duration.
     pub fn duration(&self, key: &str) -> Result<Option<Duration>> {
         self.parse_value(key, "a duration such as 500ms, 2s or 1m", |text| humantime::parse_duration(text).ok())
     }
 
-    /// The value of a key as a number.
+    /// Parses a parameter as a number.
     ///
     /// # Errors
     ///
@@ -49,7 +49,7 @@ impl StoreUrl {
         self.parse_value(key, "a whole number", |text| text.parse().ok())
     }
 
-    /// The value of a key as a flag: `true` or `false`.
+    /// Parses a parameter as `true` or `false`.
     ///
     /// # Errors
     ///
@@ -58,11 +58,11 @@ impl StoreUrl {
         self.parse_value(key, "true or false", |text| text.parse().ok())
     }
 
-    /// The value of a key as a time in this range.
+    /// Parses a parameter as a duration within this range.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if it is not a time, or out of the range.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if it is not a duration, or is out of range.
     pub fn duration_in(&self, key: &str, range: &RangeInclusive<Duration>) -> Result<Option<Duration>> {
         let value = self.duration(key)?;
         value.map_or(Ok(()), |value| check_duration(key, value, range))?;
