@@ -21,8 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const SYNC_QUESTIONS: usize = 5;
 
 impl ZkStore {
-    /// The codes of its findings. Every answer has each of them; the page of the store says what
-    /// they mean.
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = &[
         "server",
         "version",
@@ -223,7 +222,7 @@ mod tests {
         let answer = "Zookeeper version: 3.8.0-5a02, built on 2022\nConnections: 3\nMode: follower\n";
         let [server, version] = status_findings(answer);
         assert_eq!((&*version.text, server.severity), ("3.8.0", Severity::Info));
-        assert_eq!(server.text, "it answers, as follower, with 3 connections");
+        assert_eq!(server.text, "reachable, mode follower, with 3 connections");
     }
 
     #[test]

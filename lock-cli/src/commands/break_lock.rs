@@ -157,7 +157,7 @@ mod tests {
             (
                 seconds(5),
                 vec![held_by(2), revoked(Some(seconds(4)))],
-                "its part becomes free in 4s, when the old lease would have ended; \"demo\" is held by holder",
+                "the evicted share becomes free in 4s, when the old lease would have ended; \"demo\" is held by holder",
             ),
         ] {
             let text = describe_after(&name, free_in, &now);
@@ -188,7 +188,10 @@ mod tests {
         for (now, says) in [
             (vec![], "is free"),
             (vec![held_by(1)], "this store lets only the holder end that lease"),
-            (vec![held_by(2)], "was no longer held by holder 00000000000000000000000000000001: it is held by holder"),
+            (
+                vec![held_by(2)],
+                "is no longer held by holder 00000000000000000000000000000001 and was not broken: it is held by holder",
+            ),
         ] {
             let text = describe_refusal(&name, &held_by(1), &now);
             assert!(text.contains(says), "{text}");

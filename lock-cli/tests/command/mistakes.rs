@@ -161,8 +161,8 @@ fn a_wrong_url() {
             ("hunter2", "the store URL has no scheme; …such as redis://10.0.0.1"),
             ("localhost", "localhost does not name a store type; add one, as in redis://localhost"),
             ("10.0.0.1", "10.0.0.1 does not name a store type; add one, as in redis://10.0.0.1"),
-            ("localhost:6379", "localhost:6379 does not say…write it as redis://localhost:6379"),
-            ("127.0.0.1:6379", "127.0.0.1:6379 does not say…write it as redis://127.0.0.1:6379"),
+            ("localhost:6379", "localhost:6379 does not name a store type; add one, as in redis://localhost:6379"),
+            ("127.0.0.1:6379", "127.0.0.1:6379 does not name a store type; add one, as in redis://127.0.0.1:6379"),
             ("/var/lib/locks.db", "/var/lib/locks.db is a path, not a store URL; use sqlite:/var/lib/locks.db"),
             ("locks.db", "locks.db is a path, not a store URL; use sqlite:locks.db"),
             ("Redis://h", "a store URL must start with…lowercase letters…use redis: instead of Redis:"),
@@ -351,7 +351,10 @@ mod at_a_server {
                     ),
                 ),
                 (&format!("redis://{postgres}"), &format!("redis at {postgres}: …if it requires TLS, use rediss:")),
-                (&format!("mysql://{redis}/locks"), &format!("mysql {redis}: …is a server for mysql: there")),
+                (
+                    &format!("mysql://{redis}/locks"),
+                    &format!("mysql {redis}: …check that a mysql: server is listening"),
+                ),
             ],
         );
         urls_are_told(

@@ -127,7 +127,7 @@ fn an_operator_who_mistypes_a_path_is_told_so_and_makes_no_file() {
     for args in [&["status", "demo"][..], &["list"], &["break", "demo"], &["break", "--now", "demo"], &["realm"]] {
         let said = place.say(&[args, &["--store", &url]].concat());
         assert_eq!((said.code, said.out.as_str()), (Some(78), ""), "{said:?}");
-        assert!(said.err.contains("lokcs.db is not there") && said.err.lines().count() == 1, "{said:?}");
+        assert!(said.err.contains("lokcs.db does not exist") && said.err.lines().count() == 1, "{said:?}");
     }
     assert_eq!(std::fs::read_dir(place.path("")).unwrap().count(), 0);
     // Who names no store has mistyped nothing.

@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use crate::words::Guarantees;
 
-/// One fact that a store looked at for [`LockStore::diagnose`](crate::LockStore::diagnose), as of
-/// the moment of the question.
+/// The result of one check by [`LockStore::diagnose`](crate::LockStore::diagnose).
 ///
-/// The code names the fact and not a fault: a setting that is as it should be is found too, with
-/// [`Severity::Info`]. So an answer without a code means that the store does not look at it. In one
-/// answer, a code comes at most once for each subject.
+/// The code names the check, not a problem: a passing check is reported with [`Severity::Info`], and a
+/// missing code means that the store has no such check. A diagnosis contains each code at most once per
+/// subject.
 ///
 /// Its `Display` is one line: severity, code, subject, text.
 ///
@@ -28,13 +27,13 @@ use crate::words::Guarantees;
 pub struct Finding {
     /// How bad it is.
     pub severity: Severity,
-    /// The fact that was looked at: a short name in kebab case, which a script can compare. It
-    /// stays the same in later versions. The page of each store lists its codes.
+    /// The name of the check, in kebab case. Codes are stable, so scripts can match on them. Each store's
+    /// page lists its codes.
     pub code: &'static str,
-    /// The server, file or member that the fact is about; `None` if there is only one.
+    /// The server, file or member that was checked, or `None` if there is only one.
     pub subject: Option<String>,
-    /// One line for people: the value that was seen, what follows from it, and what would be
-    /// right. It holds no password.
+    /// A human-readable line with the observed value, its consequence and the remedy. It never contains a
+    /// password.
     pub text: String,
     /// What a finding about a limit on TTLs is judged by.
     ttl_limit: Option<Box<TtlLimit>>,
@@ -54,15 +53,13 @@ struct TtlLimit {
 /// Severity of a [`Finding`]. They are ordered: `Info < Warning < Error`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
-    /// As it should be, or a plain fact. Correctness: what the store promises holds. Operations:
-    /// nothing to do.
+    /// The check passed, or is purely informational. No action is needed.
     Info,
-    /// Correctness: what the store promises holds, but it promises less than it could with another
-    /// setting, or that is unknown. Operations: locks can be acquired, and one more fault may end
-    /// that. Look at it soon.
+    /// The store's guarantees hold, but a different setting would strengthen them or the setting is unknown;
+    /// or one more fault could make locks unavailable. Investigate soon.
     Warning,
-    /// Correctness: the store keeps less than it promised when it was opened. Or operations: locks
-    /// cannot be acquired or renewed. Act now.
+    /// The store no longer provides the guarantees that it had when opened, or locks cannot be acquired or
+    /// renewed. Act now.
     Error,
 }
 
@@ -72,41 +69,43 @@ impl Finding {
         Finding { severity, code, subject: None, text: text.into(), ttl_limit: None }
     }
 
-    /// A fact that is as it should be.
+    /// Creates a finding for a check that passed.
     pub fn info(code: &'static str, text: impl Into<String>) -> Finding {
         Finding::new(Severity::Info, code, text)
     }
 
-    /// A fact that weakens what the store can promise, or is about to stop it.
+    /// Creates a finding for something that weakens the store's guarantees or availability.
     pub fn warning(code: &'static str, text: impl Into<String>) -> Finding {
         Finding::new(Severity::Warning, code, text)
     }
 
-    /// A fact that breaks a promise, or stops the store.
+    /// Creates a finding for something that breaks a guarantee or makes the store unavailable.
     pub fn error(code: &'static str, text: impl Into<String>) -> Finding {
         Finding::new(Severity::Error, code, text)
     }
 
-    /// The finding `guarantees`: what the store promised when it was opened, compared with what its
-    /// servers keep now. It is an error if they keep less, since the belief in it is wrong.
+    /// Creates the `guarantees` finding, which compares the guarantees at opening with the current ones. It
+    /// is an error if they have weakened.
     pub fn guarantees(promised: &Guarantees, now: &Guarantees) -> Finding {
         let missing: Vec<_> = now.shortfalls(promised).iter().map(ToString::to_string).collect();
         if !missing.is_empty() {
-            let text = format!("less is kept than was promised when the store was opened: {}", missing.join("; "));
+            let text = format!("the store's guarantees have weakened since it was opened: {}", missing.join("; "));
             return Finding::error("guarantees", text);
         }
         match promised.shortfalls(now).is_empty() {
-            true => Finding::info("guarantees", "what was promised when the store was opened is kept"),
-            false => Finding::info("guarantees", "more is kept than was promised; a store that is opened anew has it"),
+            true => Finding::info("guarantees", "unchanged since the store was opened"),
+            false => Finding::info("guarantees", "the store's guarantees have improved; reconnect to use them"),
         }
     }
 
     /// The finding `quorum` of a store that decides by a majority of this number of voting servers.
     pub fn quorum(voters: usize) -> Finding {
-        let text = format!("{voters} servers vote, and {} must answer", voters / 2 + 1);
+        let text = format!("voting servers: {voters}, required: {}", voters / 2 + 1);
         match voters.is_multiple_of(2) {
             true => {
-                let text = format!("{text}: one server less survives as many losses, and one more a further one");
+                let text = format!(
+                    "{text}; use an odd number, since an even one tolerates no more failures than one server fewer"
+                );
                 Finding::warning("quorum", text)
             }
             false => Finding::info("quorum", text),
@@ -116,26 +115,26 @@ impl Finding {
     /// The finding `shortest-ttl` of a store that raises shorter TTLs to this one, by this setting.
     pub fn shortest_ttl(shortest: Duration, setting: &'static str) -> Finding {
         let limit = TtlLimit { kept: shortest..=Duration::MAX, setting, severity: Severity::Warning };
-        let text = format!("{shortest:?}; shorter ones are raised to it");
+        let text = format!("{shortest:?}; shorter TTLs are raised to it");
         Finding { ttl_limit: Some(Box::new(limit)), ..Finding::info("shortest-ttl", text) }
     }
 
     /// The finding `longest-ttl` of a store that lowers longer TTLs to this one, by this setting.
     pub fn longest_ttl(longest: Duration, setting: &'static str) -> Finding {
         let limit = TtlLimit { kept: Duration::ZERO..=longest, setting, severity: Severity::Warning };
-        let text = format!("{longest:?}; longer ones are lowered to it");
+        let text = format!("{longest:?}; longer TTLs are lowered to it");
         Finding { ttl_limit: Some(Box::new(limit)), ..Finding::info("longest-ttl", text) }
     }
 
     /// The finding `longest-ttl` of a store that refuses longer TTLs than this one, by this setting.
     pub fn longest_accepted_ttl(longest: Duration, setting: &'static str) -> Finding {
         let limit = TtlLimit { kept: Duration::ZERO..=longest, setting, severity: Severity::Error };
-        let text = format!("{longest:?}; longer ones are refused");
+        let text = format!("{longest:?}; longer TTLs are rejected");
         Finding { ttl_limit: Some(Box::new(limit)), ..Finding::info("longest-ttl", text) }
     }
 
-    /// The finding as it is for leases of this TTL: a limit that changes or refuses it is no plain
-    /// fact any more. Findings about anything else stay as they are.
+    /// Adjusts the finding for leases of this TTL: a limit that would change or reject the TTL is no longer
+    /// merely informational. Other findings are unchanged.
     ///
     /// ```
     /// use std::time::Duration;
@@ -154,12 +153,12 @@ impl Finding {
             true => format!("use {:?} or more, or lower {setting}", kept.start()),
             false => format!("use {:?} or less, or raise {setting}", kept.end()),
         };
-        (self.severity, self.text) = (*severity, format!("{}, and so is a TTL of {ttl:?}: {advice}", self.text));
+        (self.severity, self.text) = (*severity, format!("{}, including the TTL of {ttl:?}: {advice}", self.text));
         self
     }
 
-    /// The finding about this server, file or member. A subject that it has already becomes a part
-    /// of the new one, as a server of a member of a quorum.
+    /// Sets the server, file or member that the finding is about. An existing subject is nested inside the
+    /// new one, as for a server of a quorum member.
     #[must_use]
     pub fn about(mut self, subject: impl Into<String>) -> Finding {
         let outer = subject.into();
@@ -215,7 +214,7 @@ mod tests {
     fn an_even_number_of_voters_is_worse_than_the_odd_ones_beside_it() {
         let severities = [1, 2, 3, 4, 5].map(|voters| Finding::quorum(voters).severity);
         assert_eq!(severities, [Severity::Info, Severity::Warning, Severity::Info, Severity::Warning, Severity::Info]);
-        assert!(Finding::quorum(4).text.starts_with("4 servers vote, and 3 must answer: "));
+        assert!(Finding::quorum(4).text.starts_with("voting servers: 4, required: 3; "));
     }
 
     #[test]
@@ -230,7 +229,7 @@ mod tests {
         assert_eq!(severities(10), [Severity::Info; 3]);
         assert_eq!(severities(9), [Severity::Warning, Severity::Info, Severity::Info]);
         assert_eq!(severities(11), [Severity::Info, Severity::Warning, Severity::Error]);
-        let text = "10s; shorter ones are raised to it, and so is a TTL of 1s: use 10s or more, or lower min";
+        let text = "10s; shorter TTLs are raised to it, including the TTL of 1s: use 10s or more, or lower min";
         assert_eq!(limits[0].clone().for_ttl(Duration::from_secs(1)).text, text);
         let other = Finding::info("version", "7.0");
         assert_eq!(other.clone().for_ttl(ten), other);

@@ -121,17 +121,17 @@ impl StoreMetrics {
             labels: labels.clone(),
             calls: std::array::from_fn(|_| OnceLock::new()),
             retries: counter!(
-                description: "Requests that were made again because the store had not answered",
+                description: "Requests retried because the store did not respond",
                 unit: Unit::Count,
                 "leasehold_retries_total", labels
             ),
             outages: counter!(
-                description: "Times at which the store began not to answer",
+                description: "Outages during which the store did not respond",
                 unit: Unit::Count,
                 "leasehold_outages_total", labels
             ),
             breaks: counter!(
-                description: "Locks of others that this process broke",
+                description: "Locks broken by this process",
                 unit: Unit::Count,
                 "leasehold_breaks_total", labels
             ),
@@ -191,7 +191,7 @@ impl ClassMetrics {
                 "leasehold_leases_held", labels
             ),
             waiters: gauge!(
-                description: "Acquisitions that wait, for another holder or for the store",
+                description: "Acquisitions waiting for another holder or for the store",
                 unit: Unit::Count,
                 "leasehold_waiters", labels
             ),
@@ -207,7 +207,7 @@ impl ClassMetrics {
             ),
             losses: LOSS_REASONS.map(|(reason, text)| (reason, losses(labels, text))),
             wait: histogram!(
-                description: "Time from the call of an acquisition to its lease",
+                description: "Time taken to acquire a lease",
                 unit: Unit::Seconds,
                 "leasehold_wait_seconds", labels
             ),
@@ -217,7 +217,7 @@ impl ClassMetrics {
                 "leasehold_hold_seconds", labels
             ),
             remaining: histogram!(
-                description: "Validity that a lease still had when it was given back",
+                description: "Remaining validity of a lease at its release",
                 unit: Unit::Seconds,
                 "leasehold_remaining_validity_seconds", labels
             ),
@@ -236,7 +236,7 @@ fn losses(labels: &LabelSet, reason: &'static str) -> Counter {
 /// Counts tokens that a fence refused.
 pub(super) fn count_fence_refusals(count: u64) {
     let refusals = counter!(
-        description: "Tokens that the fences of this process refused",
+        description: "Tokens rejected by the fences of this process",
         unit: Unit::Count,
         "leasehold_fence_refusals_total"
     );
@@ -264,7 +264,7 @@ impl<'m> CallTimer<'m> {
         };
         let calls = store.calls[OUTCOMES.len() * self.verb as usize + outcome].get_or_init(|| {
             histogram!(
-                description: "Time that a call to the store took",
+                description: "Duration of calls to the store",
                 unit: Unit::Seconds,
                 "leasehold_store_call_seconds",
                 &store.labels, "verb" => self.verb.label(), "outcome" => OUTCOMES[outcome]

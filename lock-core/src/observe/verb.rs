@@ -23,7 +23,7 @@ impl Verb {
     /// The verb in the text of an error.
     pub(crate) fn doing(self) -> &'static str {
         match self {
-            Verb::Request => "asking for a lock",
+            Verb::Request => "acquiring a lock",
             Verb::Renew => "renewing",
             Verb::Release => "releasing",
             Verb::Convert => "converting a lease",
@@ -31,7 +31,7 @@ impl Verb {
             Verb::Inspect => "inspecting",
             Verb::List => "listing",
             Verb::Break => "breaking",
-            Verb::NewRealm => "beginning a new realm",
+            Verb::NewRealm => "starting a new realm",
             Verb::Diagnose => "diagnosing",
         }
     }

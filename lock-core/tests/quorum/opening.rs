@@ -79,7 +79,7 @@ async fn a_url_opens_a_member_for_each_host() {
         ("quorum://me:hunter2@a,b,a/7?key=1", "given twice"),
         (
             "quorum://me:hunter2@a,down,down:7/7?key=1",
-            "1 of 3 members answered, and 2 must: member 2 (member://me:***@down/7?key=1): it is down",
+            "1 of 3 members responded, 2 required: member 2 (member://me:***@down/7?key=1): it is down",
         ),
         ("quorum://me:hunter2@a,b,c/7?key=1&tpyo=2", "tpyo"),
         ("redlock://a,b,c", "redis:"),

@@ -50,7 +50,7 @@ async fn a_diagnosis_names_old_servers_members_and_the_shortest_ttl() {
     assert_eq!(versions.len(), 2);
     let is_old = versions[0].text.trim_start_matches('"').starts_with("3.4.");
     assert_eq!(versions[0].severity > Severity::Info, is_old, "{}", versions[0]);
-    assert_eq!(with_code(&findings, "quorum")[0].text, "3 servers vote, and 2 must answer");
+    assert_eq!(with_code(&findings, "quorum")[0].text, "voting servers: 3, required: 2");
     assert_eq!(with_code(&findings, "alarms")[0].severity, Severity::Info);
     assert!(with_code(&findings, "shortest-ttl")[0].text.starts_with("1s"), "{findings:?}");
 }

@@ -44,7 +44,7 @@ async fn a_diagnosis_tells_servers_versions_quorum_and_limits() {
     assert_eq!(versions.len(), 2);
     assert!(versions[0].text.starts_with("3."), "{findings:?}");
     let text = |code| with_code(&findings, code)[0].text.clone();
-    assert_eq!(text("quorum"), "3 servers vote, and 2 must answer");
+    assert_eq!(text("quorum"), "voting servers: 3, required: 2");
     assert_eq!(text("tick"), format!("{:?}", ZooKeeper::TICK));
     assert!(text("shortest-ttl").starts_with(&format!("{:?};", ZooKeeper::TICK * 4)), "{findings:?}");
     assert!(text("longest-ttl").starts_with("120s;"), "{findings:?}");
