@@ -1,112 +1,103 @@
-//! Distributed locks that never let a caller believe more than the store can keep.
+//! Distributed locks with lease renewal and fencing tokens, on Redis, etcd, ZooKeeper, Consul,
+//! PostgreSQL, MySQL and SQLite.
 //!
-//! One abstraction over many stores: a feature brings a store, and a URL chooses it.
+//! Enable a store with a Cargo feature and select it with a URL. The API is the same for every store.
 //!
 //! ```
 //! # use std::time::Duration;
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-//! let locks = leasehold::connect("memory:").await?; // any store: one line to swap
+//! let locks = leasehold::connect("memory:").await?; // change the URL to switch stores
 //! let lock = locks.lock("nightly-report").wait(Duration::from_secs(5));
 //!
 //! let guard = lock.acquire().await?; // renewed in the background
-//! guard.while_held(build_report()).await?; // stops when the lease is lost
-//! guard.release().await?; // Ok: it was held until now
+//! guard.while_held(build_report()).await?; // stops if the lease is lost
+//! guard.release().await?; // Ok if it was held until now
 //! # Ok(()) }
 //! # async fn build_report() {}
 //! ```
 //!
-//! # Two purposes
+//! # Efficiency or correctness
 //!
-//! A lock that other machines must respect is a *lease*: the store takes it back when its holder falls
-//! silent. So every holder can be late without knowing it, on every store. What you need depends on
-//! what a double run is:
+//! A distributed lock is a *lease*: it expires if its holder stops renewing it. On any store, a holder
+//! that is paused can therefore keep working after another has taken over. Choose by what that costs:
 //!
-//! | a double run | you write | and get |
+//! | If work runs twice | Connect with | You get |
 //! |---|---|---|
-//! | costs money: you lock for **efficiency** | `connect(url).await?` | a [`LockGuard`] |
-//! | is a bug: you lock for **correctness** | `connect(url)` `.for_correctness()` `.await?` | a [`FencedGuard`], whose token goes with each write, and a [`Fence`] that refuses the late one |
+//! | it is wasteful (**efficiency**) | `connect(url).await?` | a [`LockGuard`] |
+//! | it is a bug (**correctness**) | `connect(url)` `.for_correctness()` `.await?` | a [`FencedGuard`]; send its token with each write, and a [`Fence`] rejects stale ones |
 //!
-//! For correctness, a store that cannot keep its tokens in order through a crash, a power loss and a
-//! fail-over is refused when it is opened, with what it lacks.
+//! For correctness, connecting fails unless the store keeps its tokens in order through a crash, a power
+//! loss and a failover. The error lists what is missing.
 //!
-//! # Features
+//! # Feature flags
 //!
-//! None is on by default; `memory:` is always there, for the tasks of one process.
+//! No features are enabled by default. The `memory:` store, for the tasks of one process, is always available.
 //!
-//! | feature | brings |
+//! | Feature | Enables |
 //! |---|---|
-//! | `sqlite` | locks for the processes of one machine: `sqlite:/var/lib/app/locks.db` |
-//! | `redis` | locks in Redis, with sentinels, in a cluster, or over several servers: `redis://10.0.0.1` |
-//! | `postgres` | locks beside the data: `postgres://app@10.0.0.1/orders`; needs Rust 1.94 |
-//! | `mysql` | the same in MySQL and MariaDB: `mysql://app@10.0.0.1/orders`; needs Rust 1.94 |
-//! | `etcd` | locks for correctness over many machines: `etcd://10.0.0.1,10.0.0.2/app`; needs `protoc` to build |
-//! | `consul` | the same in Consul: `consul://10.0.0.1,10.0.0.2/app` |
-//! | `zk` | the same in ZooKeeper: `zk://10.0.0.1,10.0.0.2/app` |
-//! | `blocking` | `leasehold::blocking`: the same names for threads, without async |
-//! | `test-util` | `leasehold::testing`: a store for your own tests, which loses locks on demand |
-//! | `sqlx-pool` | the stores in PostgreSQL and MySQL over your own pool of `sqlx`, and their fence in its transactions |
-//! | `redis-connection` | the store in Redis over a connection of the crate `redis` that your program has |
-//! | `etcd-client` | the store in etcd over a client of the crate `etcd-client` that your program has |
-//! | `http` | `leasehold::http`: a fence for HTTP services, as a `tower` layer |
-//! | `object-store` | `leasehold::object_store`: a fence for S3 and its like |
-//! | `metrics` | metrics through the `metrics` facade, for Prometheus and others |
+//! | `sqlite` | SQLite, for the processes of one machine: `sqlite:/var/lib/app/locks.db` |
+//! | `redis` | Redis, including Sentinel, Cluster and Redlock: `redis://10.0.0.1` |
+//! | `postgres` | PostgreSQL: `postgres://app@10.0.0.1/orders`; needs Rust 1.94 |
+//! | `mysql` | MySQL and MariaDB: `mysql://app@10.0.0.1/orders`; needs Rust 1.94 |
+//! | `etcd` | etcd: `etcd://10.0.0.1,10.0.0.2/app`; needs `protoc` to build |
+//! | `consul` | Consul: `consul://10.0.0.1,10.0.0.2/app` |
+//! | `zk` | ZooKeeper: `zk://10.0.0.1,10.0.0.2/app` |
+//! | `blocking` | `leasehold::blocking`, a synchronous API |
+//! | `test-util` | `leasehold::testing`, a test store with fault injection |
+//! | `sqlx-pool` | PostgreSQL and MySQL over your own `sqlx` pool, with fencing in its transactions |
+//! | `redis-connection` | Redis over your own connection from the `redis` crate |
+//! | `etcd-client` | etcd over your own client from the `etcd-client` crate |
+//! | `http` | `leasehold::http`, a `tower` layer that fences HTTP services |
+//! | `object-store` | `leasehold::object_store`, fenced writes to S3 and similar stores |
+//! | `metrics` | metrics through the `metrics` crate, for Prometheus and others |
 //!
-//! # Names, in the order in which one needs them
+//! # API overview
 //!
-//! | to | take |
+//! | Task | Items |
 //! |---|---|
-//! | open a store | [`connect`], [`Config`]; [`StoreUrl`], [`Tls`], [`CredentialsProvider`], [`registry`] |
-//! | choose by promise | [`Connect::for_correctness`], [`Guarantees`], [`Fault`], [`Offer`] |
-//! | describe and acquire a lock | [`Locks`], [`FencedLocks`], [`Lock`] |
-//! | hold it | [`LockGuard`], [`FencedGuard`], [`Validity`], [`LossReason`] |
-//! | let readers in together | [`RwLock`], [`ReadGuard`], [`FencedReadGuard`] |
-//! | let a number of holders in | [`Semaphore`], [`Permit`], [`FencedPermit`] |
-//! | have one leader, whom all can see | [`Election`], [`Leader`], [`FencedLeader`] |
-//! | hold several names, or one of several | [`AllOf`], [`AnyOf`], [`MultiGuard`] |
-//! | protect what is written | [`FencingToken`], [`Fence`], [`Pass`], [`FenceMarks`], [`Realm`], [`Sequencer`] |
-//! | see and break locks | [`HeldBy`], [`Share`], [`Space`], [`Holder`], [`HolderInfo`], [`BreakMode`], [`Eviction`] |
-//! | fence a service or an object store | `leasehold::http` and `leasehold::object_store`, with the features `http` and `object-store` |
-//! | know what went wrong | [`Error`], [`ErrorKind`] |
-//! | do all of it without async | `leasehold::blocking`, with the feature `blocking` |
-//! | test your own code | `leasehold::testing`, with the feature `test-util` |
-//! | see it in metrics and traces | [`Lock::class`], with the feature `metrics`; the page `docs/reference/metrics.md` |
-//! | look at the servers and their settings | [`Locks::diagnose`], [`Finding`], [`Severity`] |
+//! | Connect to a store | [`connect`], [`Config`], [`StoreUrl`], [`Tls`], [`CredentialsProvider`], [`registry`] |
+//! | Require guarantees | [`Connect::for_correctness`], [`Guarantees`], [`Fault`], [`Offer`] |
+//! | Acquire a lock | [`Locks`], [`FencedLocks`], [`Lock`] |
+//! | Hold a lock | [`LockGuard`], [`FencedGuard`], [`Validity`], [`LossReason`] |
+//! | Read-write locks | [`RwLock`], [`ReadGuard`], [`FencedReadGuard`] |
+//! | Semaphores | [`Semaphore`], [`Permit`], [`FencedPermit`] |
+//! | Leader election | [`Election`], [`Leader`], [`FencedLeader`] |
+//! | Hold all or one of several locks | [`AllOf`], [`AnyOf`], [`MultiGuard`] |
+//! | Fence writes | [`FencingToken`], [`Fence`], [`Pass`], [`FenceMarks`], [`Realm`], [`Sequencer`] |
+//! | Inspect and break locks | [`HeldBy`], [`Share`], [`Space`], [`Holder`], [`HolderInfo`], [`BreakMode`], [`Eviction`] |
+//! | Handle errors | [`Error`], [`ErrorKind`] |
+//! | Label metrics and traces | [`Lock::class`] |
+//! | Check a store's configuration | [`Locks::diagnose`], [`Finding`], [`Severity`] |
+//! | Implement a store | [`store`] |
 //!
-//! [Fencing your resource](https://github.com/leasehold/leasehold/blob/main/docs/guides/fencing.md) says what to
-//! write for files, services, databases, Redis, S3 and queues.
+//! # Glossary
 //!
-//! Those who write a store find the contract in [`store`].
-//!
-//! # The words
-//!
-//! | word | meaning |
+//! | Term | Meaning |
 //! |---|---|
-//! | **lease** | the store's grant of a lock for a time, the TTL |
-//! | **validity** | how long the holder may believe in its lease: TTL, minus the time since the request was sent, minus a margin |
-//! | **renewal** | extending a lease that is still held, never a re-acquisition |
-//! | **lost** | the holder may no longer believe in its lease; final |
-//! | **holder** | a random identity, fresh for every acquisition |
-//! | **share** | the part of a name that a holder has: all of it, or together with other readers or permits |
-//! | **vacant** | nobody holds the name, and nobody can yet: a lease was revoked, or is to last longer |
-//! | **fencing token** | a number, greater for every later acquisition of the same name |
-//! | **fence** | the protected resource's memory of the highest token; it refuses a smaller one |
-//! | **realm** | the identity of a store's data; tokens compare only within one |
-//! | **guarantees** | what a store, as configured, promises |
+//! | **lease** | a lock that the store grants for a limited time, the TTL |
+//! | **validity** | how long the holder can rely on its lease: the TTL, minus the time since the request was sent, minus a margin |
+//! | **renewal** | extending a lease that is still held; an expired lease is never reacquired |
+//! | **lost** | the holder can no longer rely on its lease; this is permanent |
+//! | **holder** | a random ID, generated for each acquisition |
+//! | **share** | the lock mode: exclusive, read, or a semaphore permit |
+//! | **vacant** | not held but not yet available, after a revocation or during a minimum hold time |
+//! | **fencing token** | a number that increases with each acquisition of a name |
+//! | **fence** | a record at the protected resource of the highest token seen, used to reject smaller ones |
+//! | **realm** | the identity of a store's data; tokens are comparable only within one realm |
+//! | **guarantees** | what a store provides as it is configured |
 //!
-//! [`store`] has the words that only stores need.
+//! # Further reading
 //!
-//! # More
+//! These paths are relative to the repository root.
 //!
-//! - [Recipes](https://github.com/leasehold/leasehold/blob/main/docs/guides/recipes.md): jobs that run once a
-//!   period, leaders, worker pools, queues, readers and writers, several locks at once
-//! - [Examples](https://github.com/leasehold/leasehold/tree/main/examples), each a short program
-//! - [Shutting down](https://github.com/leasehold/leasehold/blob/main/docs/guides/shutting-down.md),
-//!   [runtimes](https://github.com/leasehold/leasehold/blob/main/docs/guides/runtimes.md),
-//!   [tests](https://github.com/leasehold/leasehold/blob/main/docs/guides/testing.md),
-//!   [deployment](https://github.com/leasehold/leasehold/blob/main/docs/guides/deploy.md)
-//! - [What each store does](https://github.com/leasehold/leasehold/blob/main/docs/reference/semantics.md) when
-//!   something fails; [what operators do](https://github.com/leasehold/leasehold/blob/main/docs/guides/operators.md)
-//! - [The command `leasehold`](https://github.com/leasehold/leasehold/blob/main/docs/reference/command.md), for the shell
+//! - `docs/guides/fencing.md`: fencing files, services, databases, Redis, S3 and queues
+//! - `docs/guides/recipes.md`: periodic jobs, leaders, worker pools, queues and multiple locks
+//! - `examples/`: short, complete programs
+//! - `docs/guides/shutting-down.md`, `docs/guides/runtimes.md`, `docs/guides/testing.md`,
+//!   `docs/guides/deploy.md` and `docs/guides/operators.md`
+//! - `docs/reference/semantics.md`: how each store behaves under failures
+//! - `docs/reference/metrics.md`: metrics and traces
+//! - `docs/reference/command.md`: the `leasehold` command
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -133,19 +124,19 @@ pub use lock_core::{Member, MemoryStore, Quorum};
 #[doc(hidden)]
 pub use self::compat::*;
 
-/// The contract for stores, for those who write one: everything that a store's crate imports.
+/// Traits and types for implementing a store.
 ///
-/// | word | meaning |
+/// | Term | Meaning |
 /// |---|---|
-/// | **claim** | the wish of one holder to have one name for a TTL |
-/// | **in doubt** | a request was cut off, so that it may still be applied |
-/// | **retired** | a claim that cannot be asked with again: the core goes on with a fresh holder |
-/// | **contention** | the answer that somebody else holds the lock, and when to ask again |
-/// | **session** | a liveness link that carries leases; a lease with a TTL of its own is a session of one |
-/// | **batch** | what travels to the store in one call, such as renewals |
-/// | **entry** | one of a batch, or a claim's place in a store's queue |
-/// | **orphan** | what a session has at the server for a claim that nobody wants any more |
-/// | **retention** | how far back a store remembers what it granted |
+/// | **claim** | one holder's request for one name and TTL |
+/// | **in doubt** | a request was interrupted and may still be applied |
+/// | **retired** | a claim that cannot be retried; the core continues with a new holder |
+/// | **contention** | the response that another holder has the lock, and when to retry |
+/// | **session** | a unit of renewal that owns leases; a lease with its own TTL is a session by itself |
+/// | **batch** | operations sent to the store in one call, such as renewals |
+/// | **entry** | one item of a batch, or a claim's place in a store's queue |
+/// | **orphan** | a session's server-side entry for an abandoned claim |
+/// | **retention** | how far back a store remembers its grants |
 pub mod store {
     pub use lock_core::{
         Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, HandOver, Lease, LockStore,
@@ -164,7 +155,7 @@ pub mod store {
     pub use lock_core::{kit, random, runtime};
 }
 
-/// The stores that were compiled in, and the names of those that were not.
+/// Returns the registry of the stores enabled by Cargo features.
 pub fn registry() -> Registry {
     let registry = Registry::new().with(MemoryDriver);
     #[cfg(feature = "consul")]
@@ -199,7 +190,7 @@ pub fn registry() -> Registry {
     registry
 }
 
-/// Connects to the store at this URL; await it. The same as `registry().connect(url)`.
+/// Returns a future that connects to the store at this URL. Equivalent to `registry().connect(url)`.
 ///
 /// # Errors
 ///
@@ -212,28 +203,27 @@ pub fn connect(url: impl AsRef<str>) -> Connect {
     registry().connect(url)
 }
 
-/// Locks for threads: the names of this crate without `async`, for programs and scripts that have no
-/// runtime.
+/// A blocking API for programs without an async runtime.
 ///
 /// ```
 /// # use std::time::Duration;
 /// # fn main() -> leasehold::Result<()> {
-/// let locks = leasehold::blocking::connect("memory:")?; // any store: one line to swap
+/// let locks = leasehold::blocking::connect("memory:")?; // change the URL to switch stores
 /// let guard = locks.lock("nightly-report").wait(Duration::from_secs(5)).acquire()?; // renewed in the background
-/// guard.while_held(|lease| lease.check() /* the work, which asks between its steps */)??;
-/// guard.release() // Ok: it was held until now
+/// guard.while_held(|lease| lease.check() /* check between steps of the work */)??;
+/// guard.release() // Ok if it was held until now
 /// # }
 /// ```
 ///
-/// A thread that computes cannot be stopped: it asks the [`Validity`] that `while_held` gives it. A
-/// wait ends at its limit, or by another thread. [`lock_core::blocking`] says the rest, and what
-/// happens inside an async runtime.
+/// Blocking work cannot be interrupted, so it should check the [`Validity`] that `while_held` passes to
+/// it. A wait ends at its limit, or when another thread cancels it. See [`lock_core::blocking`] for
+/// details, including use inside an async runtime.
 #[cfg(feature = "blocking")]
 pub mod blocking {
     pub use lock_core::blocking::*;
 
-    /// Connects to the store at this URL, waiting on this thread. To set more than the URL, or to
-    /// require more of the store, write `leasehold::connect(url).for_correctness().blocking()`.
+    /// Connects to the store at this URL, blocking the current thread. For more options, use the
+    /// builder, as in `leasehold::connect(url).for_correctness().blocking()`.
     ///
     /// # Errors
     ///
@@ -243,13 +233,13 @@ pub mod blocking {
     }
 }
 
-/// The store in Consul.
+/// The Consul store.
 #[cfg(feature = "consul")]
 pub mod consul {
     pub use lock_consul::*;
 }
 
-/// The store in etcd.
+/// The etcd store.
 #[cfg(feature = "etcd")]
 pub mod etcd {
     pub use lock_etcd::*;
@@ -261,44 +251,44 @@ pub mod http {
     pub use lock_fence::http::*;
 }
 
-/// The store in MySQL and MariaDB.
+/// The MySQL and MariaDB store.
 #[cfg(feature = "mysql")]
 pub mod mysql {
     pub use lock_mysql::*;
 }
 
-/// A fence for object stores: S3, Google Cloud Storage, Azure and the like.
+/// Fenced writes to object stores such as S3, Google Cloud Storage and Azure.
 #[cfg(feature = "object-store")]
 pub mod object_store {
     pub use lock_fence::object_store::*;
 }
 
-/// The store in PostgreSQL.
+/// The PostgreSQL store.
 #[cfg(feature = "postgres")]
 pub mod postgres {
     pub use lock_postgres::*;
 }
 
-/// The store in Redis.
+/// The Redis store.
 #[cfg(feature = "redis")]
 pub mod redis {
     pub use lock_redis::*;
 }
 
-/// The store in one SQLite file.
+/// The SQLite store.
 #[cfg(feature = "sqlite")]
 pub mod sqlite {
     pub use lock_sqlite::*;
 }
 
-/// For the tests of your own code: a store that gives guards with fencing tokens, and loses locks, is
-/// slow or fails when a test says so. The page `docs/guides/testing.md` shows how.
+/// A test store that issues fencing tokens, and can lose locks, delay calls or fail on demand. See
+/// `docs/guides/testing.md`.
 #[cfg(feature = "test-util")]
 pub mod testing {
     pub use lock_core::testing::*;
 }
 
-/// The store in ZooKeeper.
+/// The ZooKeeper store.
 #[cfg(feature = "zk")]
 pub mod zk {
     pub use lock_zk::*;

@@ -9,35 +9,34 @@ use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::key_layout::KeyLayout;
 
-/// The settings of the store in Consul.
+/// Settings for the Consul store.
 ///
 /// `Debug` shows no token.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct ConsulConfig {
-    /// The agents' HTTP addresses, as `host:port`. They are asked one after the other.
+    /// The agents' HTTP addresses, as `host:port`. They are tried in turn.
     pub endpoints: Vec<String>,
     /// Prefix of every key; empty to share locks with other programs that use none.
     pub prefix: String,
     /// The ACL token, if Consul requires one.
     pub token: Option<String>,
-    /// Asked for the token at each new connection, in place of that above. A user has no meaning here.
+    /// Supplies the token for each new connection, instead of `token`. Any user name is ignored.
     pub credentials: Option<CredentialsProvider>,
     /// The datacenter that has the locks; by default that of the agent.
     pub datacenter: Option<String>,
-    /// TLS, if the agents use it. Without a file of authorities, the system's are trusted.
+    /// TLS settings, if the agents use TLS. Without a CA file, the system's CAs are trusted.
     pub tls: Option<Tls>,
-    /// Time for which Consul keeps a name blocked after it has ended the session of its holder; by
-    /// default as long as the TTL, and at most 60 seconds.
+    /// How long Consul keeps a lock blocked after ending its holder's session. The default is the TTL, up to
+    /// 60 seconds.
     ///
-    /// Consul ends a session early if the agent through which it was opened leaves the cluster, as
-    /// a client agent does whenever it is stopped. The holder learns it at its next renewal, and
-    /// believes in its lease until then. A shorter time is right only if the endpoints are agents
-    /// that never leave, such as servers.
+    /// Consul ends a session early if the agent that opened it leaves the cluster, as a client agent does
+    /// whenever it stops. The holder relies on its lease until its next renewal reveals this. A shorter
+    /// delay is safe only if the endpoints never leave, such as servers.
     pub lock_delay: Option<Duration>,
-    /// Time-out of an agent's reply, after which another one is asked; by default two seconds.
+    /// The response timeout, after which another agent is tried. The default is two seconds.
     pub response_timeout: Duration,
-    /// Time-out of connecting to one agent; by default one second.
+    /// The timeout for connecting to one agent. The default is one second.
     pub connect_timeout: Duration,
 }
 
@@ -82,8 +81,7 @@ impl ConsulConfig {
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with a text that shows what is
-    /// accepted.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with a message that says what is expected.
     pub fn from_url(url: &StoreUrl) -> Result<ConsulConfig> {
         let is_tls = url.scheme() == "consuls";
         if let Some(key) = ENTERPRISE_KEYS.iter().find(|key| url.value(key).is_some()) {

@@ -1,22 +1,22 @@
 //! [`FenceCondition`]: the condition that fences a write inside Consul.
 
-/// The condition that fences a write inside Consul: the lock's key is as its holder has it.
+/// A condition that fences a write inside Consul, by checking that the holder still owns the lock key.
 ///
-/// Put both operations into the transaction of the write (`PUT /v1/txn`), with any client:
-/// `check-session` with `key` and `session`, and `check-index` with `key` and `index`. Then a holder
-/// whose session has ended, or whose lock an operator has broken, cannot write, however late its
-/// write arrives. This needs no fence and no trust in any clock.
+/// Add two operations to the write's transaction (`PUT /v1/txn`), using any client: `check-session` with
+/// `key` and `session`, and `check-index` with `key` and `index`. The write then fails if the session has
+/// ended or the lock was broken, however late it arrives. This needs no separate fence and does not depend
+/// on clocks.
 ///
-/// Locks of one process share a session, so that `check-session` alone would also hold for another
-/// of its claims that got the name later. A holder that publishes another value changes the index:
-/// ask for the condition anew.
+/// `check-session` alone is not enough: a process's locks share a session, so it would also pass for a later
+/// acquisition by the same process. Publishing a new value changes the index, so fetch the condition again
+/// afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct FenceCondition {
     /// The lock's key, with its prefix.
     pub key: String,
-    /// The session that must have it.
+    /// The session that must hold the key.
     pub session: String,
-    /// The `ModifyIndex` that it must have.
+    /// The key's required `ModifyIndex`.
     pub index: u64,
 }

@@ -1,7 +1,7 @@
-//! Locks in Consul, for work where a double hold is a bug.
+//! The Consul store for leasehold, suitable for correctness locks.
 //!
-//! Programs use the facade `leasehold` with its feature `consul` and a URL such as
-//! `consul://10.0.0.1,10.0.0.2,10.0.0.3/app`; this crate is the store behind that URL.
+//! Applications use it through `leasehold`, with the `consul` feature and a URL such as
+//! `consul://10.0.0.1,10.0.0.2,10.0.0.3/app`.
 //!
 //! ```no_run
 //! use lock_consul::{ConsulConfig, ConsulStore};
@@ -18,24 +18,23 @@
 //!
 //! # Layout
 //!
-//! The layout is that of Consul's own client, so that `consul lock` and Go's `api.Lock` exclude us
-//! and are excluded. The lock of a name is the key `<prefix><name>`, held by a session. A semaphore
-//! has the key `<prefix><name>/.lock` with a document of its holders, and a key for each of them, as
-//! Go's `api.Semaphore`. Beside them stands the mark of the realm, `<prefix>%realm`.
+//! The key layout follows Consul's own client, so these locks and those of `consul lock` or Go's `api.Lock`
+//! exclude each other when they use the same key; see `docs/stores/consul.md`. A lock is the key
+//! `<prefix><name>`, held by a session. A semaphore is the key `<prefix><name>/.lock`, which lists its
+//! holders, plus a key per holder, as in Go's `api.Semaphore`. The realm is stored at `<prefix>%realm`.
 //!
-//! Renewed leases of one TTL share one session, so that thousands of held locks cost one renewal.
-//! Fixed leases, leaders and holders of permits have sessions of their own. The fencing token is
-//! the raft index at which the key was created, which is that of the grant.
+//! Renewed leases with the same TTL share a session, so thousands of held locks cost one renewal. Fixed
+//! leases, leaders and permit holders have dedicated sessions. The fencing token is the Raft index at which
+//! the lock key was created.
 //!
 //! # Limits
 //!
-//! - A TTL is 10 seconds at least, unless the servers are set otherwise, and 24 hours at most; others
-//!   are raised or lowered.
-//! - Consul ends a session after one to two TTLs, and keeps its names blocked for another (at most
-//!   60 seconds). A crash of a holder costs that much.
-//! - There are no readers: no step of Consul can ask that there is none of many.
-//! - Waiters are notified, and served in no order.
-//! - Consul 1.14 or later is needed.
+//! - TTLs are clamped to Consul's range: 10 seconds (by default) to 24 hours.
+//! - After a holder crashes, Consul ends its session in one to two TTLs, then keeps its locks blocked for
+//!   another TTL (at most 60 seconds).
+//! - Read locks are not supported, because a Consul transaction cannot check that a set of keys is empty.
+//! - Waiters are notified, but not served in order.
+//! - Consul 1.14 or later is required.
 //!
 //! # Map of the files
 //!

@@ -16,21 +16,19 @@ use crate::config::ConsulConfig;
 use crate::fence_condition::FenceCondition;
 use crate::{connect, diagnose, promises};
 
-/// Locks in Consul. The crate's documentation describes the layout.
+/// The Consul store. See the crate documentation for the key layout.
 ///
-/// Handles are independent, as those of two processes are. All locks of one handle share its
-/// sessions.
+/// Each handle is independent, like a separate process. All locks of one handle share its sessions.
 pub struct ConsulStore {
     backend: Arc<Backend>,
 }
 
 impl ConsulStore {
-    /// The codes of its findings. Every answer has each of them; the page of the store says what
-    /// they mean.
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
-    /// Connects, and reads the number of servers, the range of TTLs and the realm. Sessions are
-    /// stamped with `clock`: the locks must use the same one.
+    /// Connects and reads the server count, TTL range and realm. `clock` timestamps the sessions, and must
+    /// be the clock that the locks use.
     ///
     /// # Errors
     ///
@@ -38,7 +36,7 @@ impl ConsulStore {
     ///
     /// # Cancel safety
     ///
-    /// It leaves at most the mark of a new realm.
+    /// At most, the realm key is created.
     ///
     /// [`InvalidConfig`]: lock_core::ErrorKind::InvalidConfig
     /// [`Unavailable`]: lock_core::ErrorKind::Unavailable
@@ -50,8 +48,8 @@ impl ConsulStore {
         Ok(ConsulStore { backend: Arc::new(connect::connect(&config, clock).await.map_err(explain)?) })
     }
 
-    /// The condition for writes inside Consul by the holder of this lock, as data for any client;
-    /// `None` if this holder does not hold it.
+    /// Returns the condition that fences this holder's writes inside Consul, or `None` if it does not hold
+    /// the lock.
     ///
     /// # Errors
     ///
@@ -59,7 +57,7 @@ impl ConsulStore {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn fence_condition(&self, name: &LockName, holder: Holder) -> Result<Option<FenceCondition>> {
         let key = self.backend.layout.lock_key(name);
         let pair = self.backend.client.read_key(CallKind::Request, &key).await?;

@@ -3,16 +3,15 @@
 use std::io;
 use std::path::Path;
 
-/// How durable a file is, by its file system. A store or a fence in a file has to know it before it
-/// promises anything.
+/// The durability of a file system, which determines the guarantees of a file-based store or fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Filesystem {
     /// Synced data survives a power loss.
     Disk,
-    /// It is memory, or may be: the file survives the process, but perhaps not a power loss. Layers
-    /// of a container whose file system cannot be determined count as this.
+    /// Memory-backed, or possibly so: files survive the process but may not survive a power loss. Container
+    /// layers of an unknown file system count as this.
     Memory,
-    /// Other machines may write to it as well; the text is its name.
+    /// A file system, named by the string, that other machines may also write to.
     Shared(&'static str),
 }
 
@@ -53,12 +52,12 @@ const RAMFS: u32 = 0x8584_58f6;
 const OVERLAY: u32 = 0x794c_7630;
 
 impl Filesystem {
-    /// The file system of `path`, which must exist. For an overlay, the root of most containers, it
-    /// is that of the upper layer.
+    /// Returns the file system of `path`, which must exist. For an overlay, as in most containers, this is
+    /// the upper layer's.
     ///
     /// # Errors
     ///
-    /// Errors of the system for this path.
+    /// Any I/O error for this path.
     #[cfg(target_os = "linux")]
     pub fn of(path: &Path) -> io::Result<Filesystem> {
         match number(path)? {
@@ -81,14 +80,13 @@ impl Filesystem {
         Ok(Filesystem::Disk)
     }
 
-    /// True if the file at `path` is a mount of its own, as a single file that is shared with a
-    /// container is. Then its folder here is not the folder in which others see it: a file beside
-    /// it, or one that is renamed to its name, is a different file for them. `path` has no symbolic
-    /// links. Kernels before 5.8 do not report it, and the result is false.
+    /// Returns true if the file at `path` is itself a mount point, as when a single file is mounted into a
+    /// container. Other processes then see it in a different directory, so sibling files and renames are not
+    /// shared. `path` must not contain symbolic links. Always false on kernels before 5.8.
     ///
     /// # Errors
     ///
-    /// Errors of the system for this path.
+    /// Any I/O error for this path.
     pub fn is_mounted_alone(path: &Path) -> io::Result<bool> {
         let folder = path.parent().unwrap_or(path);
         Ok(match (mounts::id(path)?, mounts::id(folder)?) {

@@ -1,7 +1,7 @@
-//! The core of leasehold: leases, validity, fencing tokens, and the contract for stores.
+//! The core of leasehold: leases, validity, fencing tokens, and the store traits.
 //!
-//! Programs use the facade crate `leasehold`. This crate is for authors of stores, and has
-//! everything that the facade re-exports.
+//! Applications use the `leasehold` crate, which re-exports this one. Depend on it directly to implement a
+//! store.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -19,10 +19,10 @@
 //!
 //! # Limits
 //!
-//! - The core has no client of any server: that is the part of a store.
-//! - A lease ends by time on every store. Only a [`Fence`] at the resource stops a holder that was
-//!   paused between its last check and its write.
-//! - Locks are not re-entrant: every acquisition is a holder of its own.
+//! - This crate contains no server clients; those are in the store crates.
+//! - On every store, leases expire by time. Only a [`Fence`] at the resource stops a holder that was paused
+//!   between its last check and its write.
+//! - Locks are not reentrant: each acquisition is a separate holder.
 //!
 //! # The files, in reading order
 //!

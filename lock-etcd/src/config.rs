@@ -10,7 +10,7 @@ use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::key_layout::KeyLayout;
 
-/// The settings of the store in etcd.
+/// Settings for the etcd store.
 ///
 /// `Debug` shows no password.
 #[derive(Clone)]
@@ -22,14 +22,13 @@ pub struct EtcdConfig {
     pub prefix: String,
     /// User and password, if the cluster requires a login.
     pub login: Option<(String, String)>,
-    /// Asked for the login at each new one, in place of that above.
+    /// Supplies the credentials for each login, instead of `login`.
     pub credentials: Option<CredentialsProvider>,
-    /// TLS, if the cluster uses it. Without a file of authorities, the system's are trusted.
+    /// TLS settings, if the cluster uses TLS. Without a CA file, the system's CAs are trusted.
     pub tls: Option<Tls>,
-    /// Time-out of a member's reply, after which the call goes to another one; by default one
-    /// second.
+    /// The response timeout, after which another member is tried. The default is one second.
     pub response_timeout: Duration,
-    /// Time-out of connecting to one member; by default one second.
+    /// The timeout for connecting to one member. The default is one second.
     pub connect_timeout: Duration,
 }
 
@@ -68,8 +67,7 @@ impl EtcdConfig {
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with a text that shows what is
-    /// accepted.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with a message that says what is expected.
     pub fn from_url(url: &StoreUrl) -> Result<EtcdConfig> {
         let url = &with_own_keys(url, &OLD_KEYS)?;
         let is_tls = url.scheme() == "etcds";

@@ -1,11 +1,10 @@
 //! [`FenceCondition`]: the condition that fences a write inside etcd.
 
-/// The condition that fences a write inside etcd: the lock's key exists and is unchanged.
+/// A condition that fences a write inside etcd, by checking that the lock key exists and is unchanged.
 ///
-/// Put both comparisons into the transaction of the write, with any client: `create(key) =
-/// create_revision` and `mod(key) = mod_revision`. Then a holder whose lease has ended, or whose
-/// lock an operator has broken, cannot commit, however late its write arrives. This needs no fence
-/// and no trust in any clock.
+/// Add two comparisons to the write's transaction, using any client: `create(key) = create_revision` and
+/// `mod(key) = mod_revision`. The write then fails if the lease has ended or the lock was broken, however
+/// late it arrives. This needs no separate fence and does not depend on clocks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct FenceCondition {
@@ -13,8 +12,8 @@ pub struct FenceCondition {
     pub key: Vec<u8>,
     /// The create revision that the key must have.
     pub create_revision: i64,
-    /// The modification revision that the key must have. Breaking a lock changes it, and keeps the
-    /// create revision. So do a conversion and a new value of a leader, after which the condition is
-    /// to be asked for again.
+    /// The modification revision that the key must have. Breaking a lock changes it but keeps the create
+    /// revision. So does converting the lease or publishing a new leader value; fetch the condition again
+    /// afterwards.
     pub mod_revision: i64,
 }

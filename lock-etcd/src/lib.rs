@@ -1,7 +1,7 @@
-//! Locks in etcd, for work where a double hold is a bug.
+//! The etcd store for leasehold, suitable for correctness locks.
 //!
-//! Programs use the facade `leasehold` with its feature `etcd` and a URL such as
-//! `etcd://10.0.0.1,10.0.0.2,10.0.0.3/app`; this crate is the store behind that URL.
+//! Applications use it through `leasehold`, with the `etcd` feature and a URL such as
+//! `etcd://10.0.0.1,10.0.0.2,10.0.0.3/app`.
 //!
 //! ```no_run
 //! use lock_core::{Clock, Locks};
@@ -18,32 +18,29 @@
 //!
 //! # Layout
 //!
-//! The layout is that of etcd's own lock (`etcdctl lock`, Go's `concurrency.Mutex`), so that those
-//! exclude us and are excluded, in one queue. Each holder and waiter has a key
-//! `<prefix><name>/<number in hex>` on an etcd lease, and the lock belongs to the key with the
-//! lowest create revision. In a name `/` is encoded as `%2F` and `%` as `%25`, so that no name is a
-//! prefix of another.
+//! The key layout follows etcd's own lock, so these locks share a queue with `etcdctl lock` and Go's
+//! `concurrency.Mutex` when they use the same key prefix; see `docs/stores/etcd.md`. Each holder and waiter
+//! has a key `<prefix><name>/<number in hex>` on an etcd lease, and the key with the lowest create revision
+//! holds the lock. In a name, `/` is encoded as `%2F` and `%` as `%25`, so that no name is a prefix of
+//! another.
 //!
-//! The keys of readers are `<prefix><name>/read/…`, in the same queue, and those of semaphores
-//! `<prefix>%permits/<name>/<permits>/…`. A key is admitted if fewer keys are ahead of it than the
-//! smallest limit among its own share and theirs. A candidate of an election has its value in the
-//! key, as Go's `concurrency.Election` does, and the record of its holder in the key's name.
+//! Readers use `<prefix><name>/read/…` in the same queue, and semaphores use
+//! `<prefix>%permits/<name>/<permits>/…`. A key is admitted when the number of keys ahead of it is below the
+//! smallest holder limit among them and itself. An election candidate stores its value in the key, as Go's
+//! `concurrency.Election` does, and its holder record in the key's name.
 //!
-//! Beside the locks stands the mark of the realm, `<prefix>%realm`. A handle that finds another
-//! mark, another cluster, or older data than before loses all its locks and refuses every later
-//! call.
+//! The realm is stored at `<prefix>%realm`. A handle that sees a different realm, a different cluster or
+//! older data loses all its locks and fails every later call.
 //!
-//! Renewed leases of one TTL share one etcd lease, so that thousands of held locks cost one
-//! heartbeat. The fencing token is the revision of the reading that found the claim's key at the
-//! head of the queue.
+//! Renewed leases with the same TTL share an etcd lease, so thousands of held locks cost one heartbeat. The
+//! fencing token is the revision of the read that found the key at the head of the queue.
 //!
 //! # Limits
 //!
-//! - The TTL is in whole seconds, and etcd has a shortest one; a smaller or fractional one is
-//!   raised.
-//! - If no member is reached for a TTL, every guard is lost at its deadline.
-//! - Etcd before 3.4.31, and 3.5 before 3.5.13, may end a renewed lease early after its leader was
-//!   paused. Only a fence or a [`FenceCondition`] helps there; `diagnose` finds such servers.
+//! - TTLs are rounded up to whole seconds and to etcd's minimum.
+//! - If no member is reachable for a TTL, every guard is lost at its deadline.
+//! - etcd before 3.4.31, and 3.5 before 3.5.13, may expire a renewed lease early after a leader pause. Only
+//!   a fence or a [`FenceCondition`] protects against that; `diagnose` reports such servers.
 //!
 //! # Map of the files
 //!

@@ -14,12 +14,11 @@ use crate::store::EtcdStore;
 const OWN_CLIENT: &str = "the application's client";
 
 impl EtcdStore {
-    /// The store over a client that your program has, and no other connection.
+    /// Creates a store that uses only your application's etcd client.
     ///
-    /// In `config`, which is [`EtcdConfig::default`] at first, the prefix and the time-out of a reply
-    /// count. Endpoints, login, TLS and the time-out of connecting are those of the client, and are
-    /// refused here. It needs the feature `etcd-client`, with which the version of that crate is part of
-    /// this crate's interface.
+    /// Start `config` from [`EtcdConfig::default`]. Only the prefix and response timeout apply; endpoints,
+    /// credentials, TLS and the connect timeout come from the client, and setting them is an error. Requires
+    /// the `etcd-client` feature, which makes that crate's version part of this crate's public API.
     ///
     /// ```no_run
     /// # async fn connect(client: etcd_client::Client) -> lock_core::Result<()> {
@@ -33,11 +32,10 @@ impl EtcdStore {
     ///
     /// # What the store cannot promise here
     ///
-    /// - The client chooses the member for each call, and goes on choosing one that is silent and not
-    ///   closed, unless it was made with `with_keep_alive`. A held lock can be lost then, although the
-    ///   others are well.
-    /// - Leases are renewed over the same connections as all that the program sends, and only while the
-    ///   runtime runs that made the client.
+    /// - The client picks the member for each call. Unless it was built with `with_keep_alive`, it keeps
+    ///   using an unresponsive member, so a lock can be lost even though the other members are healthy.
+    /// - Renewals share connections with the application's traffic, and stop when the runtime that created
+    ///   the client shuts down.
     ///
     /// # Errors
     ///

@@ -18,21 +18,20 @@ use crate::fence_condition::FenceCondition;
 use crate::lock_key::LockKey;
 use crate::members::Members;
 
-/// Locks in etcd. The crate's documentation describes the layout.
+/// The etcd store. See the crate documentation for the key layout.
 ///
-/// Handles are independent, as those of two processes are. All locks of one handle share its
-/// sessions and watches.
+/// Each handle is independent, like a separate process. All locks of one handle share its sessions and
+/// watches.
 pub struct EtcdStore {
     pub(crate) backend: Arc<Backend>,
 }
 
 impl EtcdStore {
-    /// The codes of its findings. Every answer has each of them; the page of the store says what
-    /// they mean.
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
-    /// Connects, and lists the members. Sessions are stamped with `clock`: the locks must use the
-    /// same one.
+    /// Connects and lists the members. `clock` timestamps the sessions, and must be the clock that the locks
+    /// use.
     ///
     /// # Errors
     ///
@@ -40,7 +39,7 @@ impl EtcdStore {
     ///
     /// # Cancel safety
     ///
-    /// It leaves at most the mark of a new realm.
+    /// At most, the realm key is created.
     ///
     /// [`InvalidConfig`]: lock_core::ErrorKind::InvalidConfig
     /// [`Unavailable`]: lock_core::ErrorKind::Unavailable
@@ -53,8 +52,8 @@ impl EtcdStore {
         Ok(EtcdStore { backend: Arc::new(Backend::connect(members, config.prefix, clock).await.map_err(explain)?) })
     }
 
-    /// The condition for writes inside etcd by the holder of this lock, as data for any client;
-    /// `None` if this holder does not hold it.
+    /// Returns the condition that fences this holder's writes inside etcd, or `None` if it does not hold the
+    /// lock.
     ///
     /// # Errors
     ///
@@ -62,7 +61,7 @@ impl EtcdStore {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn fence_condition(&self, name: &LockName, holder: Holder) -> Result<Option<FenceCondition>> {
         let (_, keys) = self.backend.read_holder_keys(Space::Locks, name).await?;
         let is_holder = |key: &LockKey| self.backend.held_by(key).holder == Some(holder);

@@ -1,16 +1,16 @@
-//! Fences where people write: what refuses a late holder at an HTTP service and at an object store.
+//! Fences that reject stale lock holders at HTTP services and object stores.
 //!
-//! Programs take it by the features `http` and `object-store` of `leasehold`. A resource that is a
-//! file, or a program of your own, takes [`Fence`](lock_core::Fence); one that can write on a
-//! condition, [`FenceMarks`](lock_core::FenceMarks).
+//! Applications use them through the `http` and `object-store` features of `leasehold`. For a file or your
+//! own service, use [`Fence`](lock_core::Fence). For a resource with conditional writes, use
+//! [`FenceMarks`](lock_core::FenceMarks).
 //!
 //! | feature | module | contents |
 //! |---|---|---|
 //! | `http` | `http` | a `tower` layer for services, and a request header for their clients |
 //! | `object-store` | `object_store` | writes to S3, Google Cloud Storage, Azure and the like |
 //!
-//! The types of `http` 1, `tower-service` 0.3 and `object_store` 0.14 are part of the interface: a
-//! new major version of them is one of this crate.
+//! Types from `http` 1, `tower-service` 0.3 and `object_store` 0.14 are part of the public API, so a major
+//! upgrade of those is a breaking change.
 
 #[cfg(feature = "http")]
 pub mod http;

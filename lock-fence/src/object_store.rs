@@ -1,4 +1,4 @@
-//! A fence for object stores: S3, Google Cloud Storage, Azure and the like.
+//! Fenced writes to object stores such as S3, Google Cloud Storage and Azure.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -19,11 +19,11 @@ const WRITE: Attribute = Attribute::Metadata(Cow::Borrowed("leaseholdwrite"));
 /// refused, so that more than two are rare.
 const MAX_ATTEMPTS: usize = 16;
 
-/// Writes objects, and refuses if a later holder wrote them before. Cloning is cheap.
+/// Writes objects, rejecting the write if a later lock holder has already written. Clones are cheap.
 ///
-/// Each object remembers in its metadata (`leasehold`) the highest token that wrote it. A write looks
-/// at that, and replaces the object only if it is still the one that was looked at (`If-Match`). One
-/// lock's name protects an object; the tokens of two names do not compare.
+/// Each object stores the highest token that wrote it in its `leasehold` metadata. A write reads that token,
+/// then replaces the object only if it is unchanged (`If-Match`). Protect each object with one lock name,
+/// because tokens of different names are not comparable.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -43,15 +43,15 @@ const MAX_ATTEMPTS: usize = 16;
 ///
 /// # Limits
 ///
-/// - The store must keep metadata and write on a condition: S3 and most of its like, Google Cloud
-///   Storage, Azure, and the store in memory do. Folders do not: let a [`Fence`](lock_core::Fence)
-///   stand before them.
-/// - **In S3 an `ETag` is the digest of the content.** If a later holder leaves exactly the bytes that
-///   were there before, an old one that had looked before that, and was paused since, can still write.
-///   Let the content name its token, and it cannot.
-/// - Everybody has to write in this way. Who overwrites or deletes the object by other means makes it
-///   forget, and then it admits old holders.
-/// - An object keeps its other metadata, such as its content type, when it is written.
+/// - The store must support metadata and conditional writes. S3, most S3-compatible stores, Google Cloud
+///   Storage, Azure and the in-memory store do. Local directories do not; use a [`Fence`](lock_core::Fence)
+///   for those.
+/// - **In S3, an `ETag` is a digest of the content.** If a later holder writes exactly the same bytes, a
+///   stale holder that read the object earlier can still write. Include the token in the content to prevent
+///   this.
+/// - All writers must use this type. Overwriting or deleting the object by other means erases the token,
+///   after which stale holders are accepted.
+/// - Writes preserve the object's other metadata, such as its content type.
 #[derive(Clone)]
 pub struct FencedObjects(Arc<dyn ObjectStore>);
 
@@ -65,31 +65,32 @@ struct Seen {
 }
 
 impl FencedObjects {
-    /// The objects of this store.
+    /// Wraps an object store.
     pub fn new(store: Arc<dyn ObjectStore>) -> FencedObjects {
         FencedObjects(store)
     }
 
-    /// Writes this object if no later holder did. What it writes must not depend on what the object
-    /// contains: for that take [`update`](FencedObjects::update).
+    /// Writes the object unless a later holder has. If the new content depends on the old, use
+    /// [`update`](FencedObjects::update) instead.
     ///
     /// # Errors
     ///
-    /// [`Fenced`](ErrorKind::Fenced) if a later holder wrote, or the token is of a foreign realm;
-    /// [`InvalidConfig`](ErrorKind::InvalidConfig) for a store that cannot write on a condition;
-    /// [`Denied`](ErrorKind::Denied) and [`Unavailable`](ErrorKind::Unavailable) from the store.
+    /// [`Fenced`](ErrorKind::Fenced) if a later holder has written, or the token is from another realm;
+    /// [`InvalidConfig`](ErrorKind::InvalidConfig) if the store lacks conditional writes;
+    /// [`Denied`](ErrorKind::Denied) or [`Unavailable`](ErrorKind::Unavailable) from the store.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the object may be written, or still will be if nobody writes it first.
+    /// If the future is dropped, the write may have happened, or may still happen unless another write comes
+    /// first.
     pub async fn put(&self, object: &Path, token: &FencingToken, content: impl Into<PutPayload>) -> Result<()> {
         let content = content.into();
         self.write(object, token, false, |_| content.clone()).await
     }
 
-    /// Replaces the content of this object, of which there may be none, by what `change` makes of it, if
-    /// no later holder wrote. If somebody writes meanwhile, `change` is called again with what is there
-    /// then: nothing that was written in between is lost.
+    /// Replaces the object's content, if any, with the result of `change`, unless a later holder has
+    /// written. After a concurrent write, `change` is called again with the new content, so no update is
+    /// lost.
     ///
     /// # Errors
     ///

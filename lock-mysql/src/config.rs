@@ -13,34 +13,34 @@ use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::table::Table;
 
-/// The database and the table, and how to use them: the same as a URL such as
-/// `mysql://app:secret@10.0.0.1/orders?table=locks.lease`. `Debug` shows no password.
+/// Settings for the MySQL store, equivalent to a URL such as
+/// `mysql://app:secret@10.0.0.1/orders?table=locks.lease`. `Debug` hides the password.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MySqlConfig {
     /// The hosts with their ports, of which one is the primary.
     pub hosts: Vec<(String, u16)>,
-    /// The file of a socket, in place of hosts.
+    /// The path of a Unix socket, instead of hosts.
     pub socket: Option<PathBuf>,
     /// The user, by default `root`.
     pub user: Option<String>,
     /// The password.
     pub password: Option<String>,
-    /// Asked for the login at each new connection, in place of the password.
+    /// Supplies the credentials for each new connection, instead of the password.
     pub credentials: Option<CredentialsProvider>,
     /// The level of TLS that is required. In a URL: `sslmode`.
     pub tls_mode: TlsMode,
-    /// The files of TLS; without a file of authorities, those of the system are trusted.
+    /// The TLS files. Without a CA file, the system's CAs are trusted.
     pub tls: Tls,
     /// The table of leases, by default [`Table::DEFAULT`] in the database of the URL.
     pub table: Table,
     /// The kind of locks.
     pub mode: Mode,
-    /// The kind of fail-over of the database; `None`: detected at connect.
+    /// The database's failover mode, or `None` to detect it when connecting.
     pub failover: Option<FailOver>,
-    /// Maximum number of connections on each runtime that uses the store, by default
-    /// [`DEFAULT_CONNECTIONS`](MySqlConfig::DEFAULT_CONNECTIONS). The library renews leases on a runtime
-    /// of its own, so that a program with one runtime has twice as many.
+    /// The maximum number of connections per runtime, by default
+    /// [`DEFAULT_CONNECTIONS`](MySqlConfig::DEFAULT_CONNECTIONS). Renewals run on a dedicated runtime, so a
+    /// program with one runtime uses twice as many.
     pub connections: usize,
     /// Time limit for connecting, by default
     /// [`DEFAULT_CONNECT_TIMEOUT`](MySqlConfig::DEFAULT_CONNECT_TIMEOUT).
@@ -48,11 +48,12 @@ pub struct MySqlConfig {
     /// Time limit for the reply to one message, by default
     /// [`DEFAULT_RESPONSE_TIMEOUT`](MySqlConfig::DEFAULT_RESPONSE_TIMEOUT).
     pub response_timeout: Duration,
-    /// Interval at which a process looks whether the names are free that it waits for, by default
+    /// How often a process polls for the locks that it waits for, by default
     /// [`DEFAULT_POLL_INTERVAL`](MySqlConfig::DEFAULT_POLL_INTERVAL).
     pub poll_interval: Duration,
-    /// Age from which the row of a name that nobody locks may be removed; new names trigger that by
-    /// chance. By default [`DEFAULT_PRUNE_AFTER`](MySqlConfig::DEFAULT_PRUNE_AFTER); zero: never.
+    /// How long a name must be unused before its row may be pruned, by default
+    /// [`DEFAULT_PRUNE_AFTER`](MySqlConfig::DEFAULT_PRUNE_AFTER). New names trigger pruning at random. Zero
+    /// disables it.
     pub prune_after: Duration,
 }
 
@@ -72,7 +73,7 @@ const SYNONYMS: [(&str, &str); 4] =
     [("ssl-mode", "sslmode"), ("ssl-ca", "ca"), ("ssl-cert", "certificate"), ("ssl-key", "key")];
 
 impl MySqlConfig {
-    /// 1, since concurrent steps travel in one message.
+    /// 1, since concurrent operations are batched into one message.
     pub const DEFAULT_CONNECTIONS: usize = 1;
     /// 2 seconds.
     pub const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -100,7 +101,7 @@ impl MySqlConfig {
         "socket",
     ];
 
-    /// These hosts and this table, with default settings.
+    /// Creates default settings for these hosts and this table.
     pub fn new(hosts: impl IntoIterator<Item = (String, u16)>, table: Table) -> MySqlConfig {
         MySqlConfig {
             hosts: hosts.into_iter().collect(),

@@ -19,20 +19,19 @@ use crate::store::MySqlStore;
 use crate::tables;
 
 impl MySqlStore {
-    /// Connects, reads what the server says of itself and of its data, and warns of what endangers
-    /// locks.
+    /// Connects, checks the server and its data, and logs warnings for settings that endanger locks.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for settings that cannot be used, and
-    /// where the tables are missing or of another layout, or the settings of a session do not stay
-    /// with its connection; [`Denied`](lock_core::ErrorKind::Denied) for a wrong login or missing
-    /// rights; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
-    /// [`TimedOut`](lock_core::ErrorKind::TimedOut) within the connect time-out.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, missing or incompatible
+    /// tables, or a connection that does not preserve session settings;
+    /// [`Denied`](lock_core::ErrorKind::Denied) for wrong credentials or missing privileges;
+    /// [`Unavailable`](lock_core::ErrorKind::Unavailable) or [`TimedOut`](lock_core::ErrorKind::TimedOut)
+    /// within the connect timeout.
     ///
     /// # Cancel safety
     ///
-    /// It only reads, except that it records beside the table that there is a replica.
+    /// Read-only, except that it may record in the meta table that a replica exists.
     pub async fn connect(config: MySqlConfig) -> Result<MySqlStore> {
         config.check()?;
         if config.mode != Mode::Rows {
@@ -43,13 +42,13 @@ impl MySqlStore {
         MySqlStore::over(Database::new(PrimaryConnector::new(&config))).await
     }
 
-    /// The store over connections of your own pool: it takes one for the steps of its callers and one for
-    /// its renewals, and keeps them as long as it lives, so that your queries hold up neither. Then it
-    /// closes them, since they have settings of their own. Besides the pool it opens none.
+    /// Creates a store that uses your application's pool. It reserves one connection for lock operations and
+    /// one for renewals, so that your queries cannot delay them. It changes their session settings, so it
+    /// closes them when it is dropped. It opens no connections outside the pool.
     ///
-    /// In `config` the table and the time-outs count. Hosts, login, TLS and the number of connections
-    /// are those of the pool, and are refused here. It needs the feature `sqlx-pool`, with which the
-    /// version of `sqlx` is part of this crate's interface.
+    /// Only the table and timeouts in `config` apply. Hosts, credentials, TLS and the connection count come
+    /// from the pool, and setting them is an error. Requires the `sqlx-pool` feature, which makes the `sqlx`
+    /// version part of this crate's public API.
     ///
     /// ```no_run
     /// # async fn connect(pool: sqlx::MySqlPool) -> lock_core::Result<()> {
@@ -62,10 +61,11 @@ impl MySqlStore {
     ///
     /// # What the store cannot promise here
     ///
-    /// - A lease is renewed while the pool is open, and while the runtime runs that opened its
-    ///   connections. So release your locks before you close the pool. A store with connections of its own depends on neither.
-    /// - A connection that broke is replaced by another one of the pool. Where all are in use, the store
-    ///   waits for it within the connect time-out, and a held lock can be lost: leave room.
+    /// - Leases are renewed only while the pool is open and the runtime that opened its connections is
+    ///   running, so release your locks before closing the pool. A store with dedicated connections has
+    ///   neither limit.
+    /// - A broken connection is replaced from the pool. If the pool is exhausted, the store waits up to the
+    ///   connect timeout and a held lock can be lost, so leave spare capacity.
     ///
     /// # Errors
     ///
@@ -106,15 +106,15 @@ impl MySqlStore {
         })
     }
 
-    /// The fence for transactions on the same server.
+    /// Returns the condition that fences transactions on the same server.
     pub fn fence_condition(&self) -> FenceCondition {
         FenceCondition::of(&self.database.config().table)
     }
 
-    /// Removes the rows of names that nobody has locked for `idle`, in small steps along the names;
-    /// returns how many. A part of that also happens by itself while names are added, for
-    /// [`prune_after`](MySqlConfig::prune_after). Later tokens of these names are above all that were
-    /// given before.
+    /// Deletes, in small batches, the rows of names that have been unused for `idle`, and returns their
+    /// number. Some pruning also happens automatically as names are added, using
+    /// [`prune_after`](MySqlConfig::prune_after). Later tokens for these names are still higher than all
+    /// earlier ones.
     ///
     /// # Errors
     ///
@@ -122,7 +122,7 @@ impl MySqlStore {
     ///
     /// # Cancel safety
     ///
-    /// Rows that were removed until then stay removed.
+    /// Rows that were already deleted stay deleted.
     pub async fn prune(&self, idle: Duration) -> Result<u64> {
         self.pruner.prune_all(&self.database, idle).await
     }

@@ -4,14 +4,13 @@ use lock_core::Result;
 
 use crate::table::Table;
 
-/// The fence in the caller's own transaction, as statements for any client.
+/// SQL statements that fence your own transaction, for use with any client.
 ///
-/// It is for data on the same server: the transaction that writes the data first reads and locks the
-/// token of the lease. Whoever that lease excludes is granted nothing until the transaction ends;
-/// renewals and the release do not wait.
+/// Use them for data on the same server. The writing transaction first reads and locks the lease's token, so
+/// no conflicting lease is granted until it ends. Renewals and the release are not blocked.
 ///
-/// The parameters are the lock's name, the number of its token, and the digits of its holder, as
-/// [`Holder`](lock_core::Holder) shows them.
+/// The parameters are the lock name, the token number, and the holder ID as [`Holder`](lock_core::Holder)
+/// displays it.
 ///
 /// ```
 /// let fence = lock_mysql::FenceCondition::of_table("orders.leasehold")?;
@@ -30,12 +29,11 @@ pub struct FenceCondition {
 }
 
 impl FenceCondition {
-    /// The fence for the leases of this table, as `database.name`.
+    /// Returns the condition for this lease table, given as `database.name`.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a name that no table of leases can
-    /// have.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an invalid table name.
     pub fn of_table(name: &str) -> Result<FenceCondition> {
         Ok(FenceCondition::of(&Table::parse(name, None)?))
     }
@@ -55,23 +53,22 @@ impl FenceCondition {
         }
     }
 
-    /// The first statement of the transaction. One row: since this holder was granted the lock nobody
-    /// else was, and nobody will be until the transaction ends, whatever the clocks say. No row: roll
-    /// back.
+    /// The first statement of the transaction. If it returns a row, nobody else has acquired the lock since
+    /// this holder, and nobody will until the transaction ends, regardless of clocks. If it returns no row,
+    /// roll back.
     ///
     /// A holder that has released the lock may pass as long as nobody has acquired it since.
     pub fn check(&self) -> &str {
         &self.check
     }
 
-    /// As [`check`](FenceCondition::check), for the token of a reader: until the transaction ends,
-    /// there is no writer.
+    /// Like [`check`](FenceCondition::check), for a read lock: no writer is admitted until the transaction
+    /// ends.
     pub fn check_read(&self) -> &str {
         &self.check_read
     }
 
-    /// As [`check`](FenceCondition::check), for the token of a permit, which counts until the
-    /// transaction ends.
+    /// Like [`check`](FenceCondition::check), for a permit, which stays taken until the transaction ends.
     pub fn check_permit(&self) -> &str {
         &self.check_permit
     }

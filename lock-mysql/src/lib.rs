@@ -1,9 +1,8 @@
-//! The store of leasehold in MySQL and MariaDB: lease rows in a table.
+//! The MySQL and MariaDB store for leasehold, which keeps leases as table rows.
 //!
-//! A lock is one row, which stays when the lock is free, so that its token goes on rising. Every step
-//! is one message; all times are the server's. One statement for each process looks for all its
-//! waiters. For data on the same server, [`FenceCondition`] is a fence in the caller's own
-//! transaction.
+//! Each lock is one row, which remains after a release so that its token keeps increasing. Each operation is
+//! one round trip and uses the server's clock. A process polls for all its waiters with one statement. For
+//! data on the same server, [`FenceCondition`] fences your own transaction.
 //!
 //! ```no_run
 //! # use std::time::Duration;
@@ -20,12 +19,12 @@
 //!
 //! # Limits
 //!
-//! - It is tested on MariaDB. It keeps to SQL that MySQL 8 has too, and was not tried there.
-//! - A lease ends by the server's wall clock. If that is set forward, leases end early while their
-//!   holders still rely on them; if it is set back, they end late.
-//! - A fail-over to a replica that lags loses grants, and can give a token twice. [`MySqlStore`] looks
-//!   for replicas and clusters, and declares no more guarantees than they allow.
-//! - Processes take turns and are not served in order: the first request after a release gets the lock.
+//! - It is tested on MariaDB. It uses only SQL that MySQL 8 also supports, but is untested there.
+//! - Leases expire by the server's wall clock. If that jumps forward, they end while their holders still
+//!   rely on them; if it jumps back, they end late.
+//! - A failover to a lagging replica loses locks and can issue a token twice. [`MySqlStore`] detects
+//!   replicas and clusters, and reports its guarantees accordingly.
+//! - Processes are not served in order: the first request after a release gets the lock.
 //!
 //! # Files
 //!
@@ -104,8 +103,8 @@ pub use self::store::MySqlStore;
 pub use self::table::Table;
 pub use self::tables::init;
 
-/// SQL that installs a fence for data on a MySQL or MariaDB, whichever store its locks are in: the table
-/// `fence_marks` and the procedure `enter_fence(name, token)`, with which a transaction that writes
-/// begins. It is for the command `mariadb` or `mysql`, since it sets a delimiter. If the locks are on
-/// the same server, [`FenceCondition`] needs no table and does more.
+/// SQL that installs a fence for data in MySQL or MariaDB, whichever store holds the locks. It creates the
+/// table `fence_marks` and the procedure `enter_fence(name, token)`, which a writing transaction calls
+/// first. Run it with the `mariadb` or `mysql` command, because it sets a delimiter. If the locks are on the
+/// same server, [`FenceCondition`] is stronger and needs no extra table.
 pub const FENCE_SQL: &str = include_str!("fence.sql");

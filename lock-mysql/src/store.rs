@@ -21,15 +21,16 @@ use crate::row_name::row_name_of;
 use crate::statement::Value;
 use crate::statements::Statements;
 
-/// The store in MySQL and MariaDB, with lease rows. Readers and permits have rows of their own.
+/// The MySQL and MariaDB store, which keeps leases as table rows. Readers and permit holders each have their
+/// own row.
 ///
-/// One connection of each runtime carries the steps, or as many as are configured; renewals pass by all
-/// others there. They are opened on demand, and closed after a minute without use. Concurrent steps
-/// travel in one message.
+/// By default each runtime uses one connection for lock operations, and renewals bypass its queue.
+/// Connections open on demand and close after a minute of inactivity. Concurrent operations are batched into
+/// one message.
 ///
 /// # Cancel safety
 ///
-/// The server may still execute a step whose future was dropped. Nothing of it outlives one TTL.
+/// The server may still execute an operation whose future was dropped. Its effect lasts at most one TTL.
 pub struct MySqlStore {
     pub(crate) database: Arc<Database>,
     pub(crate) statements: Arc<Statements>,
@@ -133,8 +134,7 @@ impl TokenRaiser for MySqlStore {
 }
 
 impl MySqlStore {
-    /// The codes of its findings. Every answer has each of them; the page of the store says what they
-    /// mean.
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 }
 

@@ -4,8 +4,8 @@ use std::fmt;
 
 use lock_core::{Error, Result};
 
-/// The table of leases, in a database. Beside it are, with the same name and an ending, the tables
-/// `_shares`, `_fence`, `_shares_fence`, and `_meta`, which has one row.
+/// The name of the lease table. Related tables add the suffixes `_shares`, `_fence`, `_shares_fence` and
+/// `_meta`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
     database: String,
@@ -19,12 +19,12 @@ impl Table {
     /// The server accepts names of 64 characters, endings included.
     const MAX_NAME_BYTES: usize = 50;
 
-    /// The table with this name: `name`, in `database`, or `database.name`.
+    /// Parses a table name: either `database.name`, or `name` within `database`.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a name that has other characters
-    /// than ASCII letters, digits and `_`, or more than 50, and where there is no database.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if the name is not 1 to 50 ASCII letters,
+    /// digits and `_`, or if no database is given.
     pub fn parse(text: &str, database: Option<&str>) -> Result<Table> {
         let (database, name) = match text.split_once('.') {
             Some((database, name)) => (database, name),

@@ -48,15 +48,13 @@ pub(crate) async fn read(database: &Database) -> Result<Realm> {
     Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
 }
 
-/// Creates the tables of this configuration where they are missing; it is idempotent.
-/// `leasehold init` does it.
+/// Creates any missing tables, as `leasehold init` does. It is idempotent.
 ///
 /// # Errors
 ///
-/// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for settings that cannot be used, and
-/// tables of another layout; [`Denied`](lock_core::ErrorKind::Denied) if this user may not create
-/// tables; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
-/// [`TimedOut`](lock_core::ErrorKind::TimedOut).
+/// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings or incompatible tables;
+/// [`Denied`](lock_core::ErrorKind::Denied) if this user may not create tables;
+/// [`Unavailable`](lock_core::ErrorKind::Unavailable) or [`TimedOut`](lock_core::ErrorKind::TimedOut).
 ///
 /// # Cancel safety
 ///

@@ -7,9 +7,9 @@ use crate::error;
 use crate::fence::FenceCondition;
 
 impl FenceCondition {
-    /// Admits this holder to your transaction, or refuses it as a late one. Call it first: until the
-    /// transaction ends nobody is granted the lock whom this lease excludes, whatever happens to its
-    /// TTL. After a refusal drop the transaction, which rolls it back. Needs the feature `sqlx-pool`.
+    /// Checks inside your transaction that this holder is not stale. Call it first: no conflicting lease is
+    /// granted until the transaction ends, even if the TTL expires. On an error, drop the transaction to
+    /// roll it back. Requires the `sqlx-pool` feature.
     ///
     /// `holder` is a guard with a fencing token, or a [`Sequencer`] that another program sent.
     ///
@@ -25,13 +25,13 @@ impl FenceCondition {
     ///
     /// # Errors
     ///
-    /// [`Fenced`](ErrorKind::Fenced) if this holder has the lock no more;
-    /// [`Unavailable`](ErrorKind::Unavailable) and the others as for a step of the store. Nothing was
+    /// [`Fenced`](ErrorKind::Fenced) if this holder no longer holds the lock;
+    /// [`Unavailable`](ErrorKind::Unavailable) and other kinds as for any store operation. Nothing was
     /// changed.
     ///
     /// # Cancel safety
     ///
-    /// The transaction may have the fence or not: roll it back, or call this again.
+    /// The transaction may or may not be fenced. Roll it back, or call this again.
     pub async fn admit(&self, transaction: &mut Transaction<'_, Postgres>, holder: impl Into<Sequencer>) -> Result<()> {
         const ACTION: &str = "checking a fencing token";
         let holder = holder.into();

@@ -14,29 +14,28 @@ use crate::key::KeyForm;
 use crate::libpq;
 use crate::table::Table;
 
-/// The database and the table, and how to use them: the same as a URL such as
+/// Settings for the PostgreSQL store, equivalent to a URL such as
 /// `postgres://app:secret@10.0.0.1/orders?table=locks.lease`.
 ///
-/// Settings that are left out come from where every PostgreSQL client takes them: `PGUSER`,
-/// `PGPASSWORD` and the others, and the password file. `Debug` shows no password.
+/// Omitted settings come from the usual sources: `PGUSER`, `PGPASSWORD` and related variables, and the
+/// password file. `Debug` hides the password.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PostgresConfig {
-    /// The hosts with their ports, of which one is the primary. A host that begins with `/` is the
-    /// folder of a socket. Empty: as the environment says.
+    /// The hosts and ports, one of which is the primary. A host that starts with `/` is a socket directory.
+    /// If empty, the environment is used.
     pub hosts: Vec<(String, Option<u16>)>,
     /// The user.
     pub user: Option<String>,
     /// The password.
     pub password: Option<String>,
-    /// Asked for the login at each new connection, in place of the password.
+    /// Supplies the credentials for each new connection, instead of the password.
     pub credentials: Option<CredentialsProvider>,
     /// The database.
     pub database: Option<String>,
-    /// How far TLS is required; `None`: as `PGSSLMODE` says, or libpq's default `prefer`. In a URL:
-    /// `sslmode`.
+    /// The TLS mode (`sslmode` in a URL). `None` uses `PGSSLMODE`, or libpq's default of `prefer`.
     pub tls_mode: Option<TlsMode>,
-    /// The files of TLS; without a file of authorities, those that libpq would take are trusted.
+    /// The TLS files. Without a CA file, libpq's default CAs are trusted.
     pub tls: Tls,
     /// The name of the connections, by default `leasehold` and the table.
     pub application_name: Option<String>,
@@ -45,15 +44,13 @@ pub struct PostgresConfig {
     pub table: Table,
     /// The form in which locks are kept.
     pub mode: Mode,
-    /// A pooler that shares connections between transactions is in the way; `None`:
-    /// detected at connect.
+    /// Whether connections go through a transaction pooler, or `None` to detect it when connecting.
     pub pooler: Option<bool>,
-    /// The kind of fail-over of the database; `None`: detected at connect.
+    /// The database's failover mode, or `None` to detect it when connecting.
     pub failover: Option<FailOver>,
-    /// Maximum number of connections on each runtime that uses the store, by default
-    /// [`DEFAULT_CONNECTIONS`](PostgresConfig::DEFAULT_CONNECTIONS). The library renews leases on a
-    /// runtime of its own, so that a program with one runtime has twice as many. The waiters of the
-    /// process share one more.
+    /// The maximum number of connections per runtime, by default
+    /// [`DEFAULT_CONNECTIONS`](PostgresConfig::DEFAULT_CONNECTIONS). Renewals run on a dedicated runtime, so
+    /// a program with one runtime uses twice as many. The process's waiters share one more.
     pub connections: usize,
     /// Time limit for connecting, by default
     /// [`DEFAULT_CONNECT_TIMEOUT`](PostgresConfig::DEFAULT_CONNECT_TIMEOUT).
@@ -64,9 +61,9 @@ pub struct PostgresConfig {
     /// Poll interval of a waiter that cannot be notified of a release, by default
     /// [`DEFAULT_POLL_INTERVAL`](PostgresConfig::DEFAULT_POLL_INTERVAL).
     pub poll_interval: Duration,
-    /// Age from which the row of a name that nobody locks may be removed; new names trigger that by
-    /// chance. By default [`DEFAULT_PRUNE_AFTER`](PostgresConfig::DEFAULT_PRUNE_AFTER); zero:
-    /// never.
+    /// How long a name must be unused before its row may be pruned, by default
+    /// [`DEFAULT_PRUNE_AFTER`](PostgresConfig::DEFAULT_PRUNE_AFTER). New names trigger pruning at random.
+    /// Zero disables it.
     pub prune_after: Duration,
 }
 
@@ -82,7 +79,7 @@ pub enum Mode {
 }
 
 impl PostgresConfig {
-    /// 1, since concurrent steps travel in one statement.
+    /// 1, since concurrent operations are batched into one statement.
     pub const DEFAULT_CONNECTIONS: usize = 1;
     /// 2 seconds.
     pub const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -113,7 +110,7 @@ impl PostgresConfig {
         "target_session_attrs",
     ];
 
-    /// These hosts, with default settings.
+    /// Creates default settings for these hosts.
     pub fn new(hosts: impl IntoIterator<Item = (String, Option<u16>)>) -> PostgresConfig {
         PostgresConfig {
             hosts: hosts.into_iter().collect(),
@@ -140,8 +137,8 @@ impl PostgresConfig {
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a part that there is not, an
-    /// unknown key or a value out of range.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an unsupported URL part, an unknown
+    /// parameter or a value out of range.
     pub fn from_url(url: &StoreUrl) -> Result<PostgresConfig> {
         let url = &libpq::with_own_keys(&with_key_form(url))?;
         url.only_keys(&Self::KEYS)?;

@@ -20,20 +20,19 @@ use crate::tables::{self, SharesTable, TableInfo};
 use crate::wakeups::Wakeups;
 
 impl PostgresStore {
-    /// Connects, finds out whether a pooler is in the way, reads what the server says of itself and
-    /// of its data, and warns of what endangers locks.
+    /// Connects, detects a pooler, checks the server and its data, and logs warnings for settings that
+    /// endanger locks.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for settings that cannot be used, and
-    /// where the tables are missing, of a newer program, or of the other mode;
-    /// [`Denied`](lock_core::ErrorKind::Denied) for a wrong login or missing rights;
-    /// [`Unavailable`](lock_core::ErrorKind::Unavailable) or
-    /// [`TimedOut`](lock_core::ErrorKind::TimedOut) within the connect time-out.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, or tables that are
+    /// missing, from a newer version or for the other mode; [`Denied`](lock_core::ErrorKind::Denied) for
+    /// wrong credentials or missing privileges; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
+    /// [`TimedOut`](lock_core::ErrorKind::TimedOut) within the connect timeout.
     ///
     /// # Cancel safety
     ///
-    /// It only reads, except that it records beside the table that there is a standby.
+    /// Read-only, except that it may record in the meta table that a standby exists.
     pub async fn connect(config: PostgresConfig) -> Result<PostgresStore> {
         config.check()?;
         if config.mode != Mode::Rows {
@@ -43,14 +42,14 @@ impl PostgresStore {
         PostgresStore::over(Database::open(&config).await?).await
     }
 
-    /// The store over connections of your own pool: it takes one for the steps of its callers and one for
-    /// its renewals, and keeps them as long as it lives, so that your queries hold up neither. Then it
-    /// closes them, since they have settings of their own. Besides the pool it opens one connection, on
-    /// which the waiters of this process are notified.
+    /// Creates a store that uses your application's pool. It reserves one connection for lock operations and
+    /// one for renewals, so that your queries cannot delay them. It changes their session settings, so it
+    /// closes them when it is dropped. It also opens one connection outside the pool, for release
+    /// notifications.
     ///
-    /// In `config` the table and the time-outs count. Hosts, login, TLS and the number of connections
-    /// are those of the pool, and are refused here: begin with [`PostgresConfig::default`]. It needs
-    /// the feature `sqlx-pool`, with which the version of `sqlx` is part of this crate's interface.
+    /// Start `config` from [`PostgresConfig::default`]. Only the table and timeouts apply; hosts,
+    /// credentials, TLS and the connection count come from the pool, and setting them is an error. Requires
+    /// the `sqlx-pool` feature, which makes the `sqlx` version part of this crate's public API.
     ///
     /// ```no_run
     /// # async fn connect(pool: sqlx::PgPool) -> lock_core::Result<()> {
@@ -63,10 +62,11 @@ impl PostgresStore {
     ///
     /// # What the store cannot promise here
     ///
-    /// - A lease is renewed while the pool is open, and while the runtime runs that opened its
-    ///   connections. So release your locks before you close the pool. A store with connections of its own depends on neither.
-    /// - A connection that broke is replaced by another one of the pool. Where all are in use, the store
-    ///   waits for it within the connect time-out, and a held lock can be lost: leave room.
+    /// - Leases are renewed only while the pool is open and the runtime that opened its connections is
+    ///   running, so release your locks before closing the pool. A store with dedicated connections has
+    ///   neither limit.
+    /// - A broken connection is replaced from the pool. If the pool is exhausted, the store waits up to the
+    ///   connect timeout and a held lock can be lost, so leave spare capacity.
     ///
     /// # Errors
     ///
@@ -113,15 +113,15 @@ impl PostgresStore {
         })
     }
 
-    /// The fence for transactions in the same database.
+    /// Returns the condition that fences transactions in the same database.
     pub fn fence_condition(&self) -> FenceCondition {
         FenceCondition::of(&self.database.config().table)
     }
 
-    /// Removes the rows of names that nobody has locked for `idle`, in small steps along the names;
-    /// returns how many. A part of that also happens by itself while names are added, for
-    /// [`prune_after`](PostgresConfig::prune_after). Later tokens of these names are above all that
-    /// were given before.
+    /// Deletes, in small batches, the rows of names that have been unused for `idle`, and returns their
+    /// number. Some pruning also happens automatically as names are added, using
+    /// [`prune_after`](PostgresConfig::prune_after). Later tokens for these names are still higher than all
+    /// earlier ones.
     ///
     /// # Errors
     ///
@@ -129,7 +129,7 @@ impl PostgresStore {
     ///
     /// # Cancel safety
     ///
-    /// Rows that were removed until then stay removed.
+    /// Rows that were already deleted stay deleted.
     pub async fn prune(&self, idle: Duration) -> Result<u64> {
         self.pruner.prune_all(&self.database, idle).await
     }

@@ -4,11 +4,10 @@ use lock_core::Result;
 
 use crate::table::Table;
 
-/// The fence in the caller's own transaction, as statements for any client.
+/// SQL statements that fence your own transaction, for use with any client.
 ///
-/// It is for data in the same database: the transaction that writes the data first reads and locks
-/// the row of the lease. Whoever that lease excludes is granted nothing until the transaction ends;
-/// a renewal does not wait.
+/// Use them for data in the same database. The writing transaction first reads and locks the lease row, so
+/// no conflicting lease is granted until it ends. Renewals are not blocked.
 ///
 /// ```
 /// let fence = lock_postgres::FenceCondition::of_table("public.leasehold")?;
@@ -27,12 +26,11 @@ pub struct FenceCondition {
 }
 
 impl FenceCondition {
-    /// The fence for the leases of this table.
+    /// Returns the condition for this lease table.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a name that no table of leases
-    /// can have.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an invalid table name.
     pub fn of_table(name: &str) -> Result<FenceCondition> {
         Ok(FenceCondition::of(&Table::parse(name)?))
     }
@@ -54,9 +52,9 @@ impl FenceCondition {
         }
     }
 
-    /// The first statement of the transaction: `$1` is the lock's name, `$2` the number of its
-    /// token (a `bigint`) and `$3` its holder as text. One row: this holder has the lock until the
-    /// transaction ends, whatever its clock says. No row: it has not; roll back.
+    /// The first statement of the transaction: `$1` is the lock name, `$2` the token number (a `bigint`) and
+    /// `$3` the holder ID as text. If it returns a row, this holder keeps the lock until the transaction
+    /// ends, regardless of clocks. If it returns no row, roll back.
     ///
     /// It compares token *and* holder: after a release, or after an operator broke the lock, the
     /// row may still have the token.
@@ -64,15 +62,14 @@ impl FenceCondition {
         &self.check
     }
 
-    /// The same as a statement that fails (SQLSTATE 22012, division by zero) where
-    /// [`check`](FenceCondition::check) gives no row, so that the transaction cannot commit even if
-    /// the caller ignores the results.
+    /// Like [`check`](FenceCondition::check), but fails (SQLSTATE 22012, division by zero) instead of
+    /// returning no row, so the transaction cannot commit even if the caller ignores the result.
     pub fn demand(&self) -> &str {
         &self.demand
     }
 
-    /// As [`check`](FenceCondition::check), for the token of a reader or a permit: until the
-    /// transaction ends, nobody is granted the name whom that share excludes.
+    /// Like [`check`](FenceCondition::check), for a read lock or permit: no conflicting lease is granted
+    /// until the transaction ends.
     pub fn check_share(&self) -> &str {
         &self.check_share
     }

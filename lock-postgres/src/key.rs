@@ -6,26 +6,23 @@ use lock_core::{Error, LockName, Result};
 use sha1::{Digest as _, Sha1};
 use sqlx::postgres::PgAdvisoryLockKey;
 
-/// The mapping of lock names to the keys of advisory locks: that of the code that is to be
-/// excluded. In a URL: `mode=advisory&key_form=FORM`.
+/// How lock names map to advisory lock keys. Choose the form that the existing code uses. In a URL:
+/// `mode=advisory&key_form=FORM`.
 ///
-/// Keys are shorter than names: two names can have one key, and then exclude each other though they
-/// need not.
+/// Keys are shorter than names, so two names can collide and exclude each other unnecessarily.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyForm {
-    /// `raw`: a name that is a number is that `bigint`, and one that is two numbers with a comma
-    /// that pair of `int`s, as they stand in `pg_advisory_lock(42)` and `pg_advisory_lock(4, 2)`;
-    /// another name is refused.
+    /// `raw`: the name is a `bigint` or two comma-separated `int`s, as in `pg_advisory_lock(42)` and
+    /// `pg_advisory_lock(4, 2)`. Other names are rejected.
     #[default]
     Raw,
     /// `sqlx`: as `PgAdvisoryLock::new` of the crate sqlx.
     Sqlx,
-    /// `with_advisory_lock`: as the Ruby gem of this name, for the lock name without a prefix of
-    /// the environment.
+    /// `with_advisory_lock`: compatible with the Ruby gem of that name, without its environment prefix.
     WithAdvisoryLock,
-    /// `madelson`: as `PostgresAdvisoryLockKey` of DistributedLock for .NET, with names hashed
-    /// where they are no key.
+    /// `madelson`: compatible with `PostgresAdvisoryLockKey` of DistributedLock for .NET, hashing names that
+    /// are not valid keys.
     Madelson,
 }
 

@@ -1,9 +1,8 @@
-//! The store of leasehold in PostgreSQL: lease rows in a table, or advisory locks.
+//! The PostgreSQL store for leasehold, using lease rows or advisory locks.
 //!
-//! A lock is one row, which stays when the lock is free, so that its token goes on rising. Every
-//! step is one statement; no statement that grants waits for a row; all times are the server's.
-//! Waiters are notified of a release. For data in the same database, [`FenceCondition`] is a fence
-//! in the caller's own transaction.
+//! Each lock is one row, which remains after a release so that its token keeps increasing. Each operation is
+//! one statement and uses the server's clock, and a grant never waits for a row lock. Waiters are notified
+//! of releases. For data in the same database, [`FenceCondition`] fences your own transaction.
 //!
 //! ```no_run
 //! # use std::time::Duration;
@@ -20,11 +19,11 @@
 //!
 //! # Limits
 //!
-//! - A lease ends by the server's wall clock. If that is set forward, leases end early while their
-//!   holders still rely on them; if it is set back, they end late.
-//! - A fail-over to a standby that lags loses grants, and can give a token twice. [`PostgresStore`]
-//!   looks for standbys and declares no more guarantees than they allow.
-//! - Processes take turns and are not served in order: the first request after a release gets the lock.
+//! - Leases expire by the server's wall clock. If that jumps forward, they end while their holders still
+//!   rely on them; if it jumps back, they end late.
+//! - A failover to a lagging standby loses locks and can issue a token twice. [`PostgresStore`] detects
+//!   standbys, and reports its guarantees accordingly.
+//! - Processes are not served in order: the first request after a release gets the lock.
 //!
 //! # Files
 //!
@@ -105,7 +104,7 @@ pub use self::store::PostgresStore;
 pub use self::table::Table;
 pub use self::tables::init;
 
-/// SQL that installs a fence for data in a PostgreSQL, whichever store its locks are in: the table
-/// `fence_marks` and the function `enter_fence(name, token)`, with which a transaction that writes
-/// begins. If the locks are in the same database, [`FenceCondition`] needs no table and does more.
+/// SQL that installs a fence for data in PostgreSQL, whichever store holds the locks. It creates the table
+/// `fence_marks` and the function `enter_fence(name, token)`, which a writing transaction calls first. If
+/// the locks are in the same database, [`FenceCondition`] is stronger and needs no extra table.
 pub const FENCE_SQL: &str = include_str!("fence.sql");

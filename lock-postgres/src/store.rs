@@ -21,16 +21,16 @@ use crate::statements::Statements;
 use crate::wakeups::Wakeups;
 use crate::{diagnose, error};
 
-/// The store in PostgreSQL, with lease rows. Readers and permits have rows of their own.
+/// The PostgreSQL store, which keeps leases as table rows. Readers and permit holders each have their own
+/// row.
 ///
-/// One connection of each runtime carries the steps, or as many as are configured; renewals pass by all
-/// others there. One connection of the process receives the notifications for its waiters. They are
-/// opened on demand, and closed after a minute without use. Concurrent requests and releases travel in
-/// one statement.
+/// By default each runtime uses one connection for lock operations, and renewals bypass its queue. One more
+/// connection per process receives release notifications. Connections open on demand and close after a
+/// minute of inactivity. Concurrent requests and releases are batched into one statement.
 ///
 /// # Cancel safety
 ///
-/// The server may still execute a step whose future was dropped. Nothing of it outlives one TTL.
+/// The server may still execute an operation whose future was dropped. Its effect lasts at most one TTL.
 pub struct PostgresStore {
     pub(crate) database: Arc<Database>,
     pub(crate) statements: Arc<Statements>,
@@ -163,8 +163,7 @@ impl TokenRaiser for PostgresStore {
 }
 
 impl PostgresStore {
-    /// The codes of its findings. Every answer has each of them; the page of the store says what
-    /// they mean.
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 }
 

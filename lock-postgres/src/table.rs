@@ -4,8 +4,7 @@ use std::fmt;
 
 use lock_core::{Error, Result};
 
-/// The table of leases, in a schema. Beside it are a table of one row, of the same name and `_meta`,
-/// and one of shares, with `_shares`.
+/// The name of the lease table. Related tables add the suffixes `_meta` and `_shares`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
     schema: String,
@@ -21,13 +20,13 @@ impl Table {
     /// PostgreSQL truncates names to 63 bytes; `_shares` and the name of its index add up to twelve.
     const MAX_NAME_BYTES: usize = 50;
 
-    /// The table with this name: `name`, in the schema `public`, or `schema.name`. The search path
-    /// of a connection does not matter: behind a pooler it may be that of another client.
+    /// Parses a table name: either `schema.name`, or `name` in the `public` schema. The search path is
+    /// ignored, because behind a pooler it may belong to another client.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a name that has other characters
-    /// than ASCII letters, digits and `_`, or more than 50.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if the name is not 1 to 50 ASCII letters,
+    /// digits and `_`.
     pub fn parse(text: &str) -> Result<Table> {
         let (schema, name) = text.split_once('.').unwrap_or(("public", text));
         if name.contains('.') {

@@ -60,19 +60,18 @@ pub(crate) async fn read(database: &Database) -> Result<TableInfo> {
     })
 }
 
-/// Creates the tables of this configuration where they are missing; it is idempotent.
-/// `leasehold init` does it.
+/// Creates any missing tables, as `leasehold init` does. It is idempotent.
 ///
 /// # Errors
 ///
-/// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for settings that cannot be used, and
-/// tables of a newer program or of the other mode; [`Denied`](lock_core::ErrorKind::Denied) if this
-/// user may not create tables; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
+/// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, or tables from a newer
+/// version or for the other mode; [`Denied`](lock_core::ErrorKind::Denied) if this user may not create
+/// tables; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
 /// [`TimedOut`](lock_core::ErrorKind::TimedOut).
 ///
 /// # Cancel safety
 ///
-/// All of it is created, or nothing.
+/// The tables are created atomically.
 pub async fn init(config: PostgresConfig) -> Result<()> {
     config.check()?;
     let database = Database::open(&config).await?;

@@ -8,8 +8,7 @@ use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::topology::Topology;
 
-/// The servers and the settings for them: the same as a URL such as
-/// `redis://app:secret@10.0.0.1/0?prefix=lock:`.
+/// Settings for the Redis store, equivalent to a URL such as `redis://app:secret@10.0.0.1/0?prefix=lock:`.
 ///
 /// `Debug` shows no password.
 #[derive(Clone, PartialEq, Eq)]
@@ -21,18 +20,17 @@ pub struct RedisConfig {
     pub user: Option<String>,
     /// The password, if the user has one.
     pub password: Option<String>,
-    /// Asked for the login at each new connection, in place of the password. Sentinels have logins of
-    /// their own.
+    /// Supplies the credentials for each new connection, instead of the password. Sentinels have separate
+    /// credentials.
     pub credentials: Option<CredentialsProvider>,
-    /// The user at the sentinels, if they ask for one.
+    /// The user name for the sentinels, if they require one.
     pub sentinel_user: Option<String>,
-    /// The password at the sentinels, if they ask for one.
+    /// The password for the sentinels, if they require one.
     pub sentinel_password: Option<String>,
     /// The number of the database; a cluster has only 0.
     pub database: u32,
-    /// TLS and its certificates; without a file of authorities, the system's are trusted. In a URL:
-    /// the scheme `rediss`, or `tls=true` with sentinels or a cluster; then `ca`, `certificate` and
-    /// `key` name files.
+    /// TLS settings. Without a CA file, the system's CAs are trusted. In a URL, use the `rediss` scheme, or
+    /// `tls=true` with sentinels or a cluster; `ca`, `certificate` and `key` name the files.
     pub tls: Option<Tls>,
     /// The prefix of every key, before the lock's name; by default
     /// [`DEFAULT_PREFIX`](RedisConfig::DEFAULT_PREFIX).
@@ -63,7 +61,7 @@ impl RedisConfig {
     /// The URL keys of every scheme.
     const KEYS: [&str; 5] = ["prefix", "connect_timeout", "response_timeout", "wait", "wait_timeout"];
 
-    /// These servers, with default settings.
+    /// Creates default settings for these servers.
     pub fn new(topology: Topology) -> RedisConfig {
         RedisConfig {
             topology,
@@ -86,8 +84,8 @@ impl RedisConfig {
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a part that this scheme does not
-    /// have, an unknown key or a value out of range.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an unsupported URL part, an unknown
+    /// parameter or a value out of range.
     pub fn from_url(url: &StoreUrl) -> Result<RedisConfig> {
         let is_tls = Self::check_keys(url)?;
         let (topology, database) = Topology::from_url(url)?;

@@ -17,20 +17,19 @@ use crate::topology::Topology;
 use crate::value::InfoSuffixCache;
 
 impl RedisStore {
-    /// Connects, reads the server's state, its settings and the realm of its data, and warns of
-    /// everything that endangers locks.
+    /// Connects, reads the server's state, settings and realm, and logs warnings for anything that endangers
+    /// locks.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for settings that cannot be used, a
-    /// server that is too old, or one that is a replica; [`Denied`](lock_core::ErrorKind::Denied)
-    /// for a wrong login or one that lacks a right;
-    /// [`Unavailable`](lock_core::ErrorKind::Unavailable) or
-    /// [`TimedOut`](lock_core::ErrorKind::TimedOut) within the connect time-out.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, or a server that is too
+    /// old or is a replica; [`Denied`](lock_core::ErrorKind::Denied) for wrong credentials or missing
+    /// privileges; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
+    /// [`TimedOut`](lock_core::ErrorKind::TimedOut) within the connect timeout.
     ///
     /// # Cancel safety
     ///
-    /// At most an identity of the data was written, which is used again.
+    /// At most, the realm key is created. The next call reuses it.
     pub async fn connect(config: RedisConfig) -> Result<RedisStore> {
         config.check()?;
         let connector = Connector::new(&config)?;

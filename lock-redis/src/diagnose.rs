@@ -11,8 +11,7 @@ use crate::store::RedisStore;
 use crate::tokens::realm_from_id;
 
 impl RedisStore {
-    /// The codes of its findings. Every answer has each of them; the page of the store says what
-    /// they mean.
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = &[
         "server",
         "version",

@@ -1,9 +1,9 @@
-//! The store of leasehold in Redis: one server, the master that sentinels name, or a cluster.
+//! The Redis store for leasehold, on a single server, with Sentinel, or on a cluster.
 //!
-//! A lock is one key with one expiry: `lock:` and the name. It excludes other clients that keep a
-//! text at the same key, and is excluded by them. Each step of the contract is one script, and a
-//! release notifies the waiters by a message. Readers and holders of permits are a sorted set at
-//! such a key, which excludes the same clients.
+//! A lock is one expiring key, `lock:` followed by the name. It excludes, and is excluded by, other clients
+//! that store a string at the same key. Each operation is one script, and a release publishes a message to
+//! waiters. Readers and permit holders are stored as a sorted set at such a key, which also excludes those
+//! clients.
 //!
 //! ```no_run
 //! # use std::time::Duration;
@@ -18,12 +18,12 @@
 //!
 //! # Limits
 //!
-//! - A lock and its token survive only the faults that the server's data survives. Without
-//!   persistence a restart forgets the holder of a lock, and so does a fail-over to a replica that
-//!   lags. [`RedisStore`] reads the server's settings and declares no more.
-//! - A lease ends by the server's wall clock. If that is set forward, leases end early while their
-//!   holders still believe in them; if it is set back, they end late.
-//! - Processes take turns and are not served in order: the first request after a release has the lock.
+//! - Locks and tokens are only as durable as the server's data. A restart without persistence loses them, as
+//!   does a failover to a lagging replica. [`RedisStore`] reads the server's settings, and reports its
+//!   guarantees accordingly.
+//! - Leases expire by the server's wall clock. If that jumps forward, they end while their holders still
+//!   rely on them; if it jumps back, they end late.
+//! - Processes are not served in order: the first request after a release gets the lock.
 //!
 //! # Map of the files
 //!
@@ -114,12 +114,12 @@ pub use self::own_connection::OwnConnection;
 pub use self::store::RedisStore;
 pub use self::topology::Topology;
 
-/// A script that runs a command on a key, unless a later holder was there: a fence for data in Redis,
-/// whichever store its locks are in.
+/// A Lua script that runs a command on a key unless a later holder has written. It fences data in Redis,
+/// whichever store holds the locks.
 ///
-/// Its keys are that of the data, and one for the fence, which remembers the highest token. Its
-/// arguments are the [token](lock_core::FencingToken) as text, the command, and what follows the key in
-/// it. Its answer is that of the command, or an error with the code `FENCED`.
+/// Its keys are the data key and a fence key, which stores the highest token. Its arguments are the
+/// [token](lock_core::FencingToken) as text, the command, and the command's arguments after the key. It
+/// returns the command's reply, or an error with the code `FENCED`.
 ///
 /// ```no_run
 /// # use redis::aio::MultiplexedConnection;
@@ -130,7 +130,6 @@ pub use self::topology::Topology;
 /// # }
 /// ```
 ///
-/// The check and the write are one step, and a replica has both or neither. The fence is as durable as
-/// the data: after a loss of data it may admit a holder that it had refused. It must not be evicted or
-/// expire.
+/// The check and write are atomic, and are replicated together. The fence is only as durable as the data, so
+/// after data loss it may admit a holder that it had rejected. The fence key must not expire or be evicted.
 pub const FENCE_SCRIPT: &str = concat!(include_str!("scripts/compare.lua"), include_str!("scripts/fence.lua"));

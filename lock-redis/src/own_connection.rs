@@ -12,7 +12,7 @@ use crate::handle::Handle;
 use crate::store::RedisStore;
 use crate::topology::Topology;
 
-/// A connection that your program has, for [`RedisStore::from_connection`].
+/// Your application's Redis connection, for [`RedisStore::from_connection`].
 #[derive(Clone)]
 pub struct OwnConnection(pub(crate) Handle);
 
@@ -35,13 +35,12 @@ impl fmt::Debug for OwnConnection {
 }
 
 impl RedisStore {
-    /// The store over a connection that your program has, and no other: a
-    /// [`ConnectionManager`], which connects again by itself, or a [`MultiplexedConnection`], which
-    /// does not. It leads to one server, and to no cluster.
+    /// Creates a store that uses only your application's connection: a [`ConnectionManager`], which
+    /// reconnects automatically, or a [`MultiplexedConnection`], which does not. Clusters are not supported.
     ///
-    /// In `config`, which is [`RedisConfig::default`] at first, the prefix and the time limit of a call
-    /// count. The rest belongs to the connection, and is refused here. It needs the feature
-    /// `redis-connection`, with which the version of the crate `redis` is part of this crate's interface.
+    /// Start `config` from [`RedisConfig::default`]. Only the prefix and response timeout apply; the other
+    /// settings come from the connection, and setting them is an error. Requires the `redis-connection`
+    /// feature, which makes the `redis` crate's version part of this crate's public API.
     ///
     /// ```no_run
     /// # async fn connect(connection: redis::aio::ConnectionManager) -> lock_core::Result<()> {
@@ -54,13 +53,13 @@ impl RedisStore {
     ///
     /// # What the store cannot promise here
     ///
-    /// - Leases are renewed over the same connection as all that the program sends, and only while the
-    ///   runtime runs that made it. A command that blocks it, such as `BLPOP`, or a reply of many
-    ///   megabytes keeps renewals waiting, and a held lock can be lost.
-    /// - The time limits of the connection count beside those of `config`, and end a call sooner.
-    /// - Messages to the connection are the program's: waiters are not notified of a release, and ask
-    ///   every 100 ms.
-    /// - A restart of the server goes unnoticed: unless it syncs every write, it gives no vote in a quorum.
+    /// - Renewals share the connection with the application's traffic, and stop when the runtime that
+    ///   created it shuts down. A blocking command such as `BLPOP`, or a reply of many megabytes, delays
+    ///   renewals and can lose a lock.
+    /// - The connection's own timeouts also apply, and can end a call sooner.
+    /// - Push messages go to the application, so waiters are not notified of releases and poll every 100 ms.
+    /// - Server restarts are not detected, so the store cannot vote in a quorum unless the server syncs
+    ///   every write.
     ///
     /// # Errors
     ///

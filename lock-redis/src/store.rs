@@ -18,19 +18,16 @@ use crate::keys::Keys;
 use crate::tokens::Tokens;
 use crate::value::InfoSuffixCache;
 
-/// The store in Redis.
+/// The Redis store.
 ///
-/// One connection to each server carries everything of one runtime, messages to waiters included;
-/// it is made again when needed. Renewals run in the background and have a connection of their own.
-/// With `wait` there is one more beside each of these, for the acknowledgement of replicas. The
-/// calls of a runtime that are in flight at a server are bounded in number, whatever is asked of
-/// it.
+/// Each runtime uses one connection per server for lock operations and release notifications, and reconnects
+/// as needed. Renewals use a separate connection in the background. With `wait`, each of these has a second
+/// connection for replica acknowledgements. The number of calls in flight per runtime and server is bounded.
 ///
 /// # Cancel safety
 ///
-/// A call whose future is dropped may still be done by the server. A
-/// [`release`](LockStore::release) of a claim that is in doubt leaves a tombstone that refuses a
-/// late request of the same holder.
+/// The server may still execute a call whose future was dropped. If the outcome of a request is unknown,
+/// [`release`](LockStore::release) leaves a tombstone that rejects the request should it arrive late.
 pub struct RedisStore {
     pub(crate) config: RedisConfig,
     pub(crate) keys: Keys,

@@ -16,12 +16,12 @@ pub enum Topology {
     Sentinels {
         /// The sentinels' hosts and ports.
         hosts: Vec<(String, u16)>,
-        /// The name by which they know the master.
+        /// The master's service name.
         service: String,
     },
     /// The cluster to which these nodes belong: `redis-cluster://h1,h2,h3`.
     Cluster(Vec<(String, u16)>),
-    /// The server to which a connection of the program leads, for `RedisStore::from_connection`.
+    /// The server behind the application's connection, for `RedisStore::from_connection`.
     OwnConnection,
 }
 

@@ -9,17 +9,16 @@ use lock_core::{Error, PollInterval, Result, StoreUrl};
 /// The poll interval of a waiter just after a change; it grows up to the configured one.
 pub(crate) const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The file, and how to use it: the same as the URL
+/// Settings for the SQLite store, equivalent to a URL such as
 /// `sqlite:PATH?busy_timeout=3s&poll_interval=20ms`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SqliteConfig {
-    /// The file. It is created if it does not exist, for this user only; its folder must exist.
+    /// The lock file. If missing, it is created with access for this user only. Its directory must exist.
     pub path: PathBuf,
-    /// Time limit for the wait for another process's transaction, by default
-    /// [`DEFAULT_BUSY_TIMEOUT`](SqliteConfig::DEFAULT_BUSY_TIMEOUT). Keep it below the time for one
-    /// call to the store (5 seconds unless set), so that a failure is known to have changed
-    /// nothing.
+    /// How long to wait for another process's transaction, by default
+    /// [`DEFAULT_BUSY_TIMEOUT`](SqliteConfig::DEFAULT_BUSY_TIMEOUT). Keep it below the call timeout (5
+    /// seconds by default), so that a failure is known to have changed nothing.
     pub busy_timeout: Duration,
     /// The longest poll interval of a waiter, by default
     /// [`DEFAULT_POLL_INTERVAL`](SqliteConfig::DEFAULT_POLL_INTERVAL). A poll reads shared memory,
@@ -28,8 +27,8 @@ pub struct SqliteConfig {
     /// Adopt a file of another machine: this begins a new realm and ends all its leases. It has no
     /// effect on a file of this machine. In a URL: `machine=adopt`.
     pub adopt: bool,
-    /// Open only a file that exists: for commands that only read, since a mistyped path would show
-    /// free locks. By default false; in a URL it cannot be set.
+    /// Fail if the file does not exist, for read-only tools where a mistyped path would show all locks as
+    /// free. It is false by default and cannot be set in a URL.
     pub existing: bool,
 }
 
@@ -41,7 +40,7 @@ impl SqliteConfig {
 
     const KEYS: [&str; 3] = ["busy_timeout", "poll_interval", "machine"];
 
-    /// This file, with default settings.
+    /// Creates default settings for this file.
     pub fn new(path: impl Into<PathBuf>) -> SqliteConfig {
         SqliteConfig {
             path: path.into(),

@@ -23,8 +23,7 @@ const MAX_LOG_BYTES: u64 = 64 << 20;
 const SYNCHRONOUS_FULL: i64 = 2;
 
 impl SqliteStore {
-    /// The codes of its findings. Every answer has each of them; the page of the store says what
-    /// they mean.
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] =
         &["file", "log", "filesystem", "space", "journal-mode", "synchronous", "users", "locks", "realm", "writable"];
 

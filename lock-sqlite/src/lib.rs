@@ -1,8 +1,8 @@
-//! The store of leasehold in one SQLite file: many processes of one machine.
+//! The SQLite store for leasehold, which locks across the processes of one machine.
 //!
-//! No server is needed. For each name the file has a row with the holder, the end of the lease and
-//! the last fencing token. The row stays after the release, so that the token goes on rising. Every
-//! step is one transaction, which is on the disk before it is answered.
+//! No server is needed. Each name has a row with its holder, expiry time and last fencing token. The row
+//! remains after a release, so that the token keeps increasing. Each operation is a transaction that is
+//! written to disk before it returns.
 //!
 //! ```
 //! # use std::time::Duration;
@@ -18,12 +18,11 @@
 //!
 //! # Limits
 //!
-//! - One machine only. Leases are measured by this machine's boot-time clock and boot id, so that a
-//!   file on a network file system, of another machine, or seen from a time namespace with an
-//!   offset is refused.
-//! - One writer at a time: a process that is stopped inside its transaction blocks every name of
-//!   the file until it goes on or ends. Transactions are as short as one write to the disk.
-//! - Waiters poll, every few milliseconds at first. Processes take turns and are not served in order.
+//! - One machine only. Expiry uses this machine's boot-time clock and boot ID, so the store rejects a file
+//!   on a network file system, a file from another machine, and a time namespace with an offset.
+//! - One writer at a time. A process paused inside its transaction blocks every lock in the file until it
+//!   resumes or exits. A transaction lasts about one disk write.
+//! - Waiters poll, at first every few milliseconds. Processes are not served in order.
 //!
 //! # Files
 //!

@@ -24,16 +24,15 @@ use crate::pending_op::PendingOp;
 use crate::request::Request;
 use crate::shared::Shared;
 
-/// The store in one SQLite file, for many processes of one machine.
+/// The SQLite store, which locks across the processes of one machine.
 ///
-/// A thread of its own runs all operations; those that are pending at the same time share one
-/// transaction. Dropping the store ends the thread, and does not block.
+/// A dedicated thread runs all operations, and concurrent ones share a transaction. Dropping the store stops
+/// the thread without blocking.
 ///
 /// # Cancel safety
 ///
-/// An operation whose future is dropped before it starts is not run at all. One that has started is
-/// finished. Operations run in the order of their calls, so that a later release sees their effect;
-/// renewals run before all that wait.
+/// An operation whose future is dropped before it starts is skipped; one that has started is completed.
+/// Operations run in call order, so a later release sees their effect, except that renewals go first.
 pub struct SqliteStore {
     pub(crate) path: PathBuf,
     pub(crate) guarantees: Guarantees,
@@ -43,7 +42,7 @@ pub struct SqliteStore {
 }
 
 impl SqliteStore {
-    /// Number of transactions that this store has written to the disk, for measurements: concurrent
+    /// Returns the number of transactions that this store has committed, for benchmarks. Concurrent
     /// operations share one.
     pub fn commits(&self) -> u64 {
         self.shared.commits()

@@ -11,7 +11,7 @@ use zookeeper_client::{Connector, Error as ZkError, SaslOptions, TlsOptions};
 
 use crate::layout::Layout;
 
-/// The settings of a store in ZooKeeper.
+/// Settings for the ZooKeeper store.
 ///
 /// `Debug` shows no password.
 #[derive(Clone)]
@@ -23,10 +23,10 @@ pub struct ZkConfig {
     pub prefix: String,
     /// The credentials of this client.
     pub login: Option<Login>,
-    /// TLS, if the servers use it. The file of authorities is needed.
+    /// TLS settings, if the servers use TLS. A CA file is required.
     pub tls: Option<Tls>,
-    /// The time that a server may be silent before the client goes to another: at most two fifths
-    /// of the session's TTL. The default is that, but at most three seconds.
+    /// How long a server may be unresponsive before the client tries another, limited to two fifths of the
+    /// session TTL. The default is that limit, up to three seconds.
     pub response_timeout: Option<Duration>,
     /// The time limit for opening a session; by default five seconds.
     pub connect_timeout: Duration,
@@ -74,8 +74,7 @@ impl ZkConfig {
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with the form that would be
-    /// accepted.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with a message that says what is expected.
     pub fn from_url(url: &StoreUrl) -> Result<ZkConfig> {
         let url = &with_own_keys(url, &OLD_KEYS)?;
         let is_tls = url.scheme() == "zks";

@@ -18,8 +18,8 @@ use crate::server_time::ServerTime;
 use crate::store::ZkStore;
 
 impl ZkStore {
-    /// Connects, and checks the servers and their realm. Sessions are stamped with `clock`: the
-    /// locks must use the same one.
+    /// Connects and checks the servers and their realm. `clock` timestamps the sessions, and must be the
+    /// clock that the locks use.
     ///
     /// # Errors
     ///
@@ -30,7 +30,7 @@ impl ZkStore {
     ///
     /// # Cancel safety
     ///
-    /// It leaves at most the node of the realm, which the next call finds.
+    /// At most, the realm node is created. The next call reuses it.
     pub async fn connect(config: ZkConfig, clock: &Clock) -> Result<ZkStore> {
         let layout = Layout::new(&config.prefix)?;
         let has_login = config.login.is_some();

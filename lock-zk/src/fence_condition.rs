@@ -4,19 +4,17 @@ use lock_core::{Holder, LockName, Result, Space};
 
 use crate::store::ZkStore;
 
-/// The condition under which a write inside ZooKeeper is fenced: the holder's node still exists.
+/// A condition that fences a write inside ZooKeeper, by checking that the holder's node still exists.
 ///
-/// Put `check(path, version)` into the multi of the write, with any client. Then a holder whose
-/// session has ended, or whose lock an operator has broken, cannot write, however late its request
-/// arrives. That needs no fence and no trust in any clock.
+/// Add `check(path, version)` to the write's multi operation, using any client. The write then fails if the
+/// session has ended or the lock was broken, however late it arrives. This needs no separate fence and does
+/// not depend on clocks.
 ///
-/// ZooKeeper's check compares no more than the version, and every new node begins with the same
-/// one. A write to a node raises it, as this store and Curator's `Revoker` do, and ends no lease.
-/// It is the *path* that makes the check sound: it contains the holder's 128 random bits, so that
-/// no other node ever has it, and the holder's node once gone does not come back. A node that once
-/// held the lock holds it as long as it exists. Breaking a lock deletes the node, also if the lock
-/// stays blocked. A writer that becomes a reader, or the other way round, gets another node, and
-/// needs another condition.
+/// The *path* makes the check sound, not the version: all nodes start at the same version, and this store
+/// and Curator's `Revoker` raise it without ending the lease. The path contains the holder's 128 random
+/// bits, so it is never reused, and a node that has held the lock holds it for as long as it exists.
+/// Breaking a lock always deletes the node, even if the lock stays blocked. An upgrade or downgrade creates
+/// a new node, so fetch the condition again afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct FenceCondition {
@@ -24,8 +22,8 @@ pub struct FenceCondition {
     pub path: String,
     /// The version to check for: any.
     pub version: i32,
-    /// The number of the fencing token, for resources outside of ZooKeeper, and for display. It is the
-    /// node's `czxid`, or that of the writer's node which it has replaced.
+    /// The fencing token number, for display and for resources outside ZooKeeper. It is the node's `czxid`,
+    /// or after a downgrade that of the write node it replaced.
     pub czxid: i64,
 }
 
@@ -35,8 +33,8 @@ impl FenceCondition {
 }
 
 impl ZkStore {
-    /// The condition for writes inside ZooKeeper by the holder of this lock, as data for any
-    /// client; `None` if this holder does not hold it.
+    /// Returns the condition that fences this holder's writes inside ZooKeeper, or `None` if it does not
+    /// hold the lock.
     ///
     /// # Errors
     ///
@@ -44,7 +42,7 @@ impl ZkStore {
     ///
     /// # Cancel safety
     ///
-    /// It changes nothing.
+    /// This method is read-only and cancel safe.
     pub async fn fence_condition(&self, name: &LockName, holder: Holder) -> Result<Option<FenceCondition>> {
         let holders = self.holders(name, Space::Locks).await?;
         let held = holders.into_iter().find(|entry| entry.holder() == Some(holder) && !entry.is_vacant());

@@ -1,8 +1,7 @@
-//! Locks in ZooKeeper, for work where a double hold is a bug.
+//! The ZooKeeper store for leasehold, suitable for correctness locks.
 //!
-//! Programs use the facade `leasehold` with its feature `zk` and a URL such as
-//! `zk://10.0.0.1,10.0.0.2,10.0.0.3/app`; this crate is what that URL opens. It can be used by
-//! itself:
+//! Applications use it through `leasehold`, with the `zk` feature and a URL such as
+//! `zk://10.0.0.1,10.0.0.2,10.0.0.3/app`. It can also be used directly:
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -23,24 +22,23 @@
 //!
 //! # Layout
 //!
-//! The layout in ZooKeeper is that of Curator's `InterProcessMutex`, `InterProcessReadWriteLock`,
-//! `InterProcessSemaphoreV2` and `LeaderSelector`, so that they exclude us and are excluded, in one
-//! queue: an ephemeral sequential node `<path>/<name>/_c_<guid>-lock-<number>` for each holder and
-//! waiter of a lock; the one with the lowest number holds it. Readers and writers have `__READ__` and
-//! `__WRIT__` in the place of `lock-`; permits are in the folder `leases` below the name. In a name,
-//! `/` and `%`, and characters that ZooKeeper does not accept, are encoded as `%` and two digits.
+//! The node layout follows Curator's `InterProcessMutex`, `InterProcessReadWriteLock`,
+//! `InterProcessSemaphoreV2` and `LeaderSelector`, so both share one queue and exclude each other. Each
+//! holder and waiter has an ephemeral sequential node `<path>/<name>/_c_<guid>-lock-<number>`, and the
+//! lowest number holds the lock. Readers and writers use `__READ__` and `__WRIT__` instead of `lock-`, and
+//! permits are under the child node `leases`. In a name, `/`, `%` and characters that ZooKeeper does not
+//! allow are percent-encoded.
 //!
-//! Renewed leases of one TTL share one session of ZooKeeper, so that thousands of held locks cost
-//! one heartbeat. The fencing token is the `czxid` of the holder's node. A writer that becomes a
-//! reader keeps it.
+//! Renewed leases with the same TTL share a ZooKeeper session, so thousands of held locks cost one
+//! heartbeat. The fencing token is the `czxid` of the holder's node, and is kept on a downgrade.
 //!
 //! # Limits
 //!
-//! - ZooKeeper 3.6 or later is needed.
+//! - ZooKeeper 3.6 or later is required.
 //! - Acquiring, renewing and releasing need a quorum.
-//! - A lease lasts at least four ticks of the servers, and at most their longest session.
-//! - A fixed lease has a session, and so a connection, of its own.
-//! - A restore from a backup is not survived: it needs a new realm.
+//! - A TTL is at least four server ticks, and at most the maximum session timeout.
+//! - Each fixed lease needs a dedicated session and connection.
+//! - Restoring from a backup requires a new realm.
 //!
 //! # Files
 //!

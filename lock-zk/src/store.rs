@@ -17,10 +17,9 @@ use crate::layout::Layout;
 use crate::opener::SessionOpener;
 use crate::server_time::ServerTime;
 
-/// Locks in ZooKeeper. The crate's documentation has the layout.
+/// The ZooKeeper store. See the crate documentation for the node layout.
 ///
-/// Handles are independent, as those of two processes are; all locks of one handle share its
-/// sessions.
+/// Each handle is independent, like a separate process. All locks of one handle share its sessions.
 pub struct ZkStore {
     pub(crate) layout: Layout,
     pub(crate) clock: Clock,

@@ -60,9 +60,8 @@ impl Lease {
     }
 }
 
-/// How far back a store remembers its grants. It decides if the store has a vote in a
-/// [`Quorum`](crate::Quorum): a server that forgot its leases would grant to a second holder the
-/// lock that the first still believes in.
+/// How far back a store remembers its grants. This decides whether it may vote in a
+/// [`Quorum`](crate::Quorum): a server that lost its leases could grant a lock that is still held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
     /// It has forgotten nothing: every write survives whatever ends the server.
@@ -127,14 +126,14 @@ pub enum ReleaseOutcome {
     NotHeld,
 }
 
-/// How to break a lock.
+/// When a broken lock becomes free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BreakMode {
-    /// The holder loses its lease and one token is used up. The name stays blocked until the old
-    /// lease would have ended, so that a holder that does not yet know of it is still alone.
+    /// The holder loses its lease and one token is consumed. The lock stays blocked until the old lease
+    /// would have ended, so an evicted holder that has not yet noticed never overlaps with a new one.
     Revoke,
-    /// The name is free at once. Until the old lease would have ended, only a fence excludes the
-    /// evicted holder.
+    /// The lock is free immediately. Until the old lease would have ended, only a fence can stop the evicted
+    /// holder.
     Now,
 }
 
@@ -144,7 +143,7 @@ pub enum BreakMode {
 pub struct Eviction {
     /// The holder that was evicted.
     pub evicted: HeldBy,
-    /// The token that was used up. A fence that is raised to it refuses the evicted holder.
+    /// The token that was consumed. Raising a fence to it rejects the evicted holder.
     pub token: Option<FencingToken>,
     /// Time for which the name stays blocked.
     pub free_in: Duration,

@@ -11,11 +11,9 @@ use crate::observe::{self, ClassMeter, LeaseMeter, Observed};
 use crate::sync::locked;
 use crate::words::{Clock, Holder, HolderInfo, LockName, LossReason, Moment, Share};
 
-/// The wish of one holder to have one name for a TTL. A store is asked with a claim, and a retry
-/// uses the same claim.
+/// One holder's request for one name and TTL. The core passes it to the store, and reuses it for retries.
 ///
-/// Every acquisition has a claim of its own, with a fresh [`Holder`]. Cloning is cheap and gives
-/// the same claim.
+/// Each acquisition has its own claim with a new [`Holder`]. Clones are cheap and share the same state.
 ///
 /// # State
 ///

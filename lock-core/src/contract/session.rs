@@ -14,8 +14,8 @@ use crate::observe;
 use crate::sync::locked;
 use crate::words::{Clock, Holder, LossReason, Moment};
 
-/// A liveness link that carries leases: an etcd lease, a ZooKeeper session. A lease with a TTL of
-/// its own is a session of one, which the core makes itself.
+/// A unit of renewal that owns leases, such as an etcd lease or a ZooKeeper session. For a lease with its
+/// own TTL, the core creates a single-lease session.
 ///
 /// A store opens a session, puts claims on it with [`carry`](Session::carry) *before* it writes
 /// anything for them, and returns it with each lease. The core renews it while it carries a claim.

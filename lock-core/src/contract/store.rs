@@ -16,16 +16,15 @@ use super::renewal_batch::RenewalBatch;
 use super::token_raiser::TokenRaiser;
 use crate::words::{Guarantees, HeldBy, LockName, Realm, Result, Share, Space};
 
-/// The contract for stores: single steps only.
+/// The trait that a store implements. Each method is a single operation.
 ///
-/// The core does the rest, once for every store: it stamps the clock, bounds each call, loops,
-/// waits, retries by holder, withdraws, finishes cancelled calls, and checks the waiter's own
-/// session after every wait. A store has no renewal, retry or waiting loop of its own, and trusts
-/// no clock but its server's.
+/// The core does the rest for every store: timestamps, call timeouts, waiting, retries, withdrawal,
+/// completing cancelled calls, and checking the waiter's session after each wait. A store has no renewal,
+/// retry or wait loop, and trusts only its server's clock.
 ///
-/// Every check-and-act is **one step on the server** (a script, a transaction, a conditional
-/// statement), conditional on the holder. A store must not panic; where a reply never comes, the
-/// error says that the effect is unknown ([`Effect::Unknown`](crate::Effect::Unknown)).
+/// Every check-and-act must be **atomic on the server** (a script, transaction or conditional statement) and
+/// conditional on the holder. A store must not panic. If no response arrives, the error must report
+/// [`Effect::Unknown`](crate::Effect::Unknown).
 ///
 /// Methods for optional capabilities have defaults that report the capability as absent, so a store
 /// that wraps another one must forward those too. The conformance suite (the crate

@@ -13,15 +13,15 @@ impl MemoryStore {
         self
     }
 
-    /// Ends every session, as a server does that gets no heartbeats; for tests.
+    /// Ends every session, as a server would after missed heartbeats. For tests.
     pub fn end_sessions(&self) {
         let Some(sessions) = &self.0.sessions else { return };
         locked(&self.0.state).sessions.clear();
         sessions.end_all(LossReason::SessionEnded);
     }
 
-    /// Loses its whole state and starts a new realm, as a server without persistence does at a
-    /// restart; for tests. From then on its [`Retention`](crate::Retention) is the time since.
+    /// Discards all state and starts a new realm, like a restarted server without persistence. Its
+    /// [`Retention`](crate::Retention) then counts from this moment. For tests.
     pub fn forget(&self) {
         let now = self.0.clock.now();
         let mut state = locked(&self.0.state);

@@ -6,7 +6,7 @@ use crate::contract::Finding;
 use crate::sync::locked;
 
 impl MemoryStore {
-    /// The codes of its findings. Every answer has each of them.
+    /// The finding codes that every diagnosis includes.
     pub const FINDING_CODES: &'static [&'static str] = &["scope", "retention", "realm", "locks"];
 
     pub(super) fn findings(&self) -> Vec<Finding> {

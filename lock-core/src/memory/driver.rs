@@ -9,7 +9,7 @@ use crate::contract::LockStore;
 use crate::open::{Driver, Registry, StoreKind, StoreUrl};
 use crate::words::{Clock, Error, Result};
 
-/// Driver of `memory:`. Each connection is a store of its own.
+/// The driver for `memory:`. Each connection creates a separate store.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemoryDriver;
 

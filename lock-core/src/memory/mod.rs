@@ -33,16 +33,15 @@ use crate::words::{
     Realm, Result, Share, Space, WaitStyle,
 };
 
-/// A store in this process's memory: for tests, for examples, and as the reference model for every
-/// other store.
+/// An in-memory store for tests and examples, and the reference model for the other stores.
 ///
-/// It excludes the tasks of one process, first come, first served, with fencing tokens. It survives
-/// no fault. Cloning gives the same store.
+/// It provides FIFO locks with fencing tokens for the tasks of one process, and survives no faults. Clones
+/// share the same state.
 #[derive(Clone)]
 pub struct MemoryStore(Arc<Memory>);
 
 impl MemoryStore {
-    /// An empty store in a realm of its own; each lease has a TTL of its own.
+    /// Creates an empty store with a new realm and a TTL per lease.
     pub fn new() -> MemoryStore {
         MemoryStore::with_clock(Clock::system())
     }
@@ -52,8 +51,7 @@ impl MemoryStore {
         MemoryStore::build(clock, None)
     }
 
-    /// An empty store in which sessions carry the renewed leases, one session for each TTL, as in
-    /// etcd and ZooKeeper.
+    /// Creates an empty store whose renewed leases share one session per TTL, as in etcd and ZooKeeper.
     pub fn with_sessions(clock: Clock) -> MemoryStore {
         MemoryStore::build(clock, Some(Sessions::new()))
     }
@@ -65,8 +63,7 @@ impl MemoryStore {
         MemoryStore(Arc::new(Memory { clock, realm, state, changes, survives, queues: true, sessions }))
     }
 
-    /// This store without a queue, as most databases are: a claim that waits asks again and again,
-    /// and may be overtaken.
+    /// Disables the wait queue, so that waiters poll and may be overtaken, as in most databases.
     ///
     /// # Panics
     ///

@@ -10,11 +10,11 @@ use crate::contract::LockStore;
 use crate::open::{Driver, Registry, StoreKind, StoreUrl};
 use crate::words::{Clock, ClockKind, Error, Expiry, Fault, Faults, Guarantees, Result, WaitStyle};
 
-/// Opens a [`Quorum`]: one member for each host of the URL, of another scheme of the same registry.
-/// User, password, path and keys are those of every member, except for the keys of the quorum
-/// itself, `longest_ttl` and `member_timeout`.
+/// Opens a [`Quorum`] with one member per host in the URL, using another driver of the same registry. The
+/// user, password, path and parameters apply to every member, except for the quorum's own `longest_ttl` and
+/// `member_timeout`.
 ///
-/// A majority of the members must be up when the quorum is opened; the others join by themselves.
+/// A majority of the members must be up when the quorum is opened. The others join automatically.
 #[derive(Clone, Copy, Debug)]
 pub struct QuorumDriver {
     kind: StoreKind,
@@ -26,7 +26,7 @@ const FEWEST: usize = 3;
 const KEYS: [&str; 2] = ["longest_ttl", "member_timeout"];
 
 impl QuorumDriver {
-    /// A driver of this kind, whose members are opened by this scheme.
+    /// Creates a driver of this kind whose members use the given scheme.
     pub const fn new(kind: StoreKind, member: &'static str) -> QuorumDriver {
         QuorumDriver { kind, member }
     }

@@ -10,8 +10,8 @@ use crate::words::Result;
 
 type Opened = Pin<Box<dyn Future<Output = Result<Arc<dyn LockStore>>> + Send>>;
 
-/// One store of a [`Quorum`](crate::Quorum), or a way to open it: then it may be down when the
-/// quorum is opened, and joins when it is up.
+/// A member of a [`Quorum`](crate::Quorum): either an open store, or a function that opens one. With a
+/// function, the member may be down at first and join later.
 #[derive(Clone)]
 pub struct Member {
     name: Option<Arc<str>>,
@@ -25,8 +25,8 @@ enum Source {
 }
 
 impl Member {
-    /// A member that is opened by `open`, which is called until it succeeds. `name` is its name for
-    /// people, such as its URL without passwords.
+    /// Creates a member that calls `open` until it succeeds. `name` appears in messages, so it must not
+    /// contain a password.
     pub fn opened_by<F>(name: impl AsRef<str>, open: impl Fn() -> F + Send + Sync + 'static) -> Member
     where
         F: Future<Output = Result<Arc<dyn LockStore>>> + Send + 'static,

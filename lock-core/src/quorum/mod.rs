@@ -46,37 +46,34 @@ use crate::contract::{
 };
 use crate::words::{Effect, Error, FencingToken, Guarantees, HeldBy, LockName, Realm, Result, Space};
 
-/// A store over several independent stores, of any kind, of which a majority decides: the algorithm
-/// that Redis calls Redlock, with every rule of its specification, and fencing tokens where the
-/// members can raise theirs.
+/// A store that decides by majority over several independent stores of any kind. It implements the full
+/// Redlock algorithm, and adds fencing tokens if the members can raise theirs.
 ///
-/// - All members are asked at once, each with its own short time-out. A claim that a majority
-///   grants holds the lock, for as long as the shortest of those leases lasts, counted from before
-///   the first request was sent.
-/// - A claim without a majority gives everything back at once, also where no answer came, and
-///   retries after a random delay.
-/// - A lease is renewed if a majority renews it, and lost if so many members no longer have it that
-///   no majority can. Members that answer that they do not have it are asked for it again.
-/// - A member that may have forgotten grants that are younger than the longest TTL has no vote
-///   ([`Retention`](crate::Retention)): the rule that the specification calls *delayed restarts*.
-/// - The token is the greatest one of a granting majority. It is issued only after a majority has
-///   [raised](crate::TokenRaiser) its own tokens to it.
+/// - Requests go to all members at once, each with a short timeout. The lock is held if a majority grants
+///   it, until the shortest of those leases ends, measured from before the first request.
+/// - Without a majority, the request is released everywhere, including on members that did not respond, and
+///   retried after a random delay.
+/// - A lease is renewed if a majority renews it, and lost once a majority is impossible. It is requested
+///   again from members that no longer have it.
+/// - A member that may have lost grants within the longest TTL cannot vote
+///   ([`Retention`](crate::Retention)). Redlock calls this *delayed restarts*.
+/// - The token is the highest among the granting majority. It is issued only after a majority has
+///   [raised](crate::TokenRaiser) its counters to it.
 ///
-/// The members must be independent and different. A lease that a session carries has no vote, so
-/// stores whose leases end with sessions are refused.
+/// The members must be distinct and independent. Stores with session-based leases are rejected.
 ///
-/// A quorum is formed once, by a majority of its members or more, and has a realm of its own from
-/// then on. The members keep a record of its membership ([`RecordStore`](crate::RecordStore)): any
-/// majority of those that have a place opens it. A member that was down joins by itself. A place
-/// belongs to a member's data: a member that lost them has no vote until there is a free place, or
-/// a new realm ([`LockStore::new_realm`]). Members whose tokens do not promise to survive a crash
-/// lose their places with their data; they then form a new quorum by themselves, in a new realm.
+/// A quorum is formed once, by at least a majority of its members, and then has its own realm. The members
+/// store its membership ([`RecordStore`](crate::RecordStore)), and any majority of registered members can
+/// open it. A member that was down joins automatically. Registration belongs to a member's data: after
+/// losing its data, a member cannot vote until a place is free or a new realm is started
+/// ([`LockStore::new_realm`]). Members whose tokens do not survive a crash lose their registration with
+/// their data, and then form a new quorum in a new realm automatically.
 ///
-/// Readers and writers both need a majority: any two majorities share a member, which excludes one of
-/// them from the other. Permits are not offered, since counting them over majorities is unsound: three
-/// members admit three holders of two permits. [`Locks::any_of`](crate::Locks::any_of) works.
+/// Readers and writers both need a majority, so some member always sees a conflict. Semaphores are not
+/// supported, because counting permits by majority is unsound: three members could admit three holders of
+/// two permits. Use [`Locks::any_of`](crate::Locks::any_of) instead.
 ///
-/// A majority of n is n / 2 + 1; the others may fail: none of 1 or 2, one of 3 or 4, two of 5.
+/// A majority of n is n / 2 + 1, so 3 or 4 members tolerate one failure, and 5 tolerate two.
 pub struct Quorum {
     roster: Arc<Roster>,
     longest_ttl: Duration,
@@ -84,39 +81,36 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// Default of the longest TTL: the longest that is granted, and the time for which a member
-    /// that may have forgotten leases has no vote.
+    /// The default for the longest allowed TTL, which is also how long a member that may have lost leases
+    /// cannot vote.
     pub const DEFAULT_LONGEST_TTL: Duration = Duration::from_secs(60);
 
-    /// Opens the quorum of these members, of which a majority must be up, and forms it if that was
-    /// never done. A member that is down joins when it is up. If not every member can keep the
-    /// record of the membership, all must be up.
+    /// Opens the quorum, forming it first if necessary. A majority of the members must be up, and the others
+    /// join later. If any member cannot store the membership record, all must be up.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for no members, for two with the same
-    /// data, and for one whose leases do not each end by a TTL of their own.
-    /// [`Unavailable`](crate::ErrorKind::Unavailable), or the kind that all failures share, if too
-    /// few members answer within 4 seconds; the text names those that did not.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if there are no members, two share the same data,
+    /// or one lacks per-lease TTLs. [`Unavailable`](crate::ErrorKind::Unavailable), or the kind common to
+    /// all failures, if too few members respond within 4 seconds; the message names the missing ones.
     ///
     /// # Cancel safety
     ///
-    /// The quorum may have been formed, which happens once in any case.
+    /// The quorum may have been formed, which is harmless.
     pub async fn open<M: Into<Member>>(members: impl IntoIterator<Item = M>) -> Result<Quorum> {
         let members = members.into_iter().map(Into::into).collect();
         let roster = Roster::open(members).await?;
         Ok(Quorum { roster, longest_ttl: Quorum::DEFAULT_LONGEST_TTL, member_timeout: None })
     }
 
-    /// With another longest TTL. It must be the same for all clients of these members.
+    /// Sets the longest allowed TTL. It must be the same for all clients of these members.
     #[must_use]
     pub fn longest_ttl(mut self, ttl: Duration) -> Quorum {
         self.longest_ttl = ttl;
         self
     }
 
-    /// With another time-out of one call to one member; by default a tenth of the TTL, 50 to 500
-    /// ms.
+    /// Sets the timeout for one call to one member. The default is a tenth of the TTL, within 50 to 500 ms.
     #[must_use]
     pub fn member_timeout(mut self, limit: Duration) -> Quorum {
         self.member_timeout = Some(limit);

@@ -9,8 +9,7 @@ use super::holder::{Holder, HolderInfo};
 use super::share::Share;
 use super::token::FencingToken;
 
-/// The holder of a lock, as far as the store knows it. It was true when the store read it, and may
-/// have changed since.
+/// A snapshot of what the store knows about a lock's holder. It may be out of date.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HeldBy {
@@ -18,10 +17,10 @@ pub struct HeldBy {
     pub holder: Option<Holder>,
     /// The holder's description of itself.
     pub info: Option<HolderInfo>,
-    /// The part of the name that it holds.
+    /// The mode in which the lock is held.
     #[serde(default)]
     pub share: Share,
-    /// The value that it shows, where it has published one.
+    /// The holder's published value, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<Vec<u8>>,
     /// Its fencing token, where the store issues one.
@@ -32,8 +31,8 @@ pub struct HeldBy {
     pub remaining: Option<Duration>,
     /// For a waiter in the store's queue: number of those ahead of it, including the holder.
     pub ahead: Option<u32>,
-    /// Nobody holds it any more, and it stays blocked while `remaining` lasts: an operator revoked
-    /// the lease, or it was released before the time for which it was to be held at least.
+    /// True if the lock has no holder but stays blocked for `remaining`, because the lease was revoked or
+    /// was released before its minimum hold time.
     #[serde(alias = "revoked")]
     pub vacant: bool,
 }

@@ -3,11 +3,11 @@
 use ::http::{HeaderMap, HeaderName, HeaderValue};
 use lock_core::{Result, Sequencer};
 
-/// The request header `leasehold-sequencer`: the [`Sequencer`] of the lease as text, which names the
-/// lock, the token and the holder.
+/// The `leasehold-sequencer` request header. Its value is a [`Sequencer`], which identifies the lock, token
+/// and holder.
 pub const SEQUENCER: HeaderName = HeaderName::from_static("leasehold-sequencer");
 
-/// Puts the proof of a lease into the headers of a request, in place of one that is there.
+/// Sets the sequencer header of a request, replacing any existing value.
 pub fn set_sequencer(headers: &mut HeaderMap, sequencer: &Sequencer) {
     let value = HeaderValue::try_from(sequencer.to_string()).expect("BUG: a sequencer is one word of ASCII");
     headers.insert(SEQUENCER, value);

@@ -7,39 +7,39 @@ use tower_layer::Layer;
 use super::gate::Gate;
 use super::service::FenceService;
 
-/// Puts a fence before a service: a write whose lease has a later holder is refused before its handler
-/// runs. It is a `tower` layer, such as for `Router::layer` of axum.
+/// A `tower` layer that rejects writes from stale lock holders before they reach the handler. It works with
+/// axum's `Router::layer`, for example.
 ///
-/// A write has to carry the [proof](super::SEQUENCER) of its lease. While its handler runs nobody else
-/// writes under that lock, except readers and permits beside each other; a later holder waits. The
-/// handler finds the [`Sequencer`](lock_core::Sequencer) in the extensions of the request.
+/// Each write must carry the [sequencer](super::SEQUENCER) of its lease. While its handler runs, writes by
+/// conflicting holders wait; readers and permit holders can run concurrently. The handler can get the
+/// [`Sequencer`](lock_core::Sequencer) from the request extensions.
 ///
-/// | answer | when |
+/// | Response | Cause |
 /// |---|---|
-/// | 412 Precondition Failed | a later holder was here: acquire the lock again, and begin anew |
+/// | 412 Precondition Failed | the fence has seen a later holder; acquire the lock again and start over |
 /// | 428 Precondition Required | the header is missing |
-/// | 400 Bad Request | the header is malformed, or proves the lease of another lock |
-/// | 503 Service Unavailable | the fence cannot be asked, as with a full disk |
+/// | 400 Bad Request | the header is malformed or is for another lock |
+/// | 503 Service Unavailable | the fence is unavailable, for example because the disk is full |
 ///
-/// GET, HEAD, OPTIONS and TRACE write nothing, and pass without a proof.
+/// GET, HEAD, OPTIONS and TRACE requests pass without a sequencer.
 ///
-/// If the client goes away the handler runs on to its end, and only then may the next one write: what
-/// it has asked a database may still take effect. The price is a task for each write.
+/// If the client disconnects, the handler still runs to completion before the next holder may write, because
+/// its database calls may still take effect. This costs one task per write.
 ///
 /// # Limits
 ///
-/// - The pass ends when the handler gives its response. What it writes after that, as in a task of its
-///   own or while the body is sent, is not fenced.
-/// - Two instances of a service need one fence: the same file on one machine, or a fence in the
-///   database that they share.
-/// - A proof is no secret, and says nothing about who sends it.
+/// - Protection ends when the handler returns its response. Later writes, from a spawned task or while the
+///   body is streamed, are not fenced.
+/// - All instances of a service must share one fence: the same file on one machine, or a fence in their
+///   shared database.
+/// - A sequencer is not a secret and does not authenticate the sender.
 #[derive(Clone, Debug)]
 pub struct FenceLayer(Gate);
 
 impl FenceLayer {
-    /// The layer with this fence. `name_of` says which lock protects what the request writes, as by its
-    /// path: a client must not choose that, or it could prove the lease of a lock that protects
-    /// something else. Two spellings of one path must give one name.
+    /// Creates the layer. `name_of` returns the lock that protects the request's resource, for example from
+    /// its path. The client must not be able to choose the name, or it could present the lease of an
+    /// unrelated lock. Equivalent paths must map to the same name.
     pub fn new(fence: Fence, name_of: impl Fn(&Parts) -> String + Send + Sync + 'static) -> FenceLayer {
         FenceLayer(Gate::new(fence, name_of))
     }

@@ -1,8 +1,8 @@
-//! A fence for HTTP services, with any framework that takes `tower` layers, such as axum, and for
-//! their clients.
+//! Fencing for HTTP services and their clients. Works with any framework that accepts `tower` layers, such
+//! as axum.
 //!
-//! The client sends the proof of its lease with each write, and the service holds it against its
-//! fence before the handler runs:
+//! The client sends its lease's sequencer with each write, and the service checks it against the fence
+//! before the handler runs:
 //!
 //! ```
 //! use lock_core::{Fence, FencedGuard};

@@ -11,7 +11,7 @@ use tracing::Instrument;
 
 use super::gate::Gate;
 
-/// A service behind a fence. [`FenceLayer`](super::FenceLayer) makes it, and says what it does.
+/// A fenced service, created by [`FenceLayer`](super::FenceLayer).
 #[derive(Clone, Debug)]
 pub struct FenceService<S> {
     pub(super) service: S,

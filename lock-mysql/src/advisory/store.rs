@@ -14,13 +14,12 @@ use crate::reply::{Reply, number};
 use crate::statement::Statement;
 use crate::store::MySqlStore;
 
-/// The store in MySQL and MariaDB with the locks of `GET_LOCK`: for programs that must exclude
-/// existing code that uses these.
+/// A MySQL and MariaDB store that also takes `GET_LOCK` locks, to exclude existing code that uses them.
 ///
-/// Each lock is a lease row, as in [`MySqlStore`], and the lock of `GET_LOCK` with the same name. The
-/// row has the holder, its TTL and its token; the other one keeps existing code out. All of a process
-/// are on one connection, which the server ends when the process stands still for longer than the
-/// longest TTL. If it breaks, the locks are taken again on a new one, and existing code can get in
+/// Each lock is a lease row, as in [`MySqlStore`], plus the `GET_LOCK` lock of the same name. The row stores
+/// the holder, TTL and token, and the named lock excludes the existing code. A process holds all its named
+/// locks on one connection, which the server closes if the process pauses for longer than the longest TTL.
+/// If the connection breaks, the locks are retaken on a new one, and existing code can acquire them in
 /// between.
 ///
 /// # Cancel safety
@@ -36,7 +35,7 @@ pub struct AdvisoryStore {
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl AdvisoryStore {
-    /// The codes of its findings: those of [`MySqlStore`].
+    /// The finding codes, which are the same as for [`MySqlStore`].
     pub const FINDING_CODES: &'static [&'static str] = MySqlStore::FINDING_CODES;
 
     /// Connects, as [`MySqlStore::connect`].
@@ -47,7 +46,7 @@ impl AdvisoryStore {
     ///
     /// # Cancel safety
     ///
-    /// It only reads, except that it records beside the table that there is a replica.
+    /// Read-only, except that it may record in the meta table that a replica exists.
     pub async fn connect(mut config: MySqlConfig) -> Result<AdvisoryStore> {
         config.mode = Mode::Rows;
         let rows = MySqlStore::connect(config).await?;

@@ -16,18 +16,18 @@ use crate::server_status::ServerStatus;
 use crate::tables::{self, TableInfo};
 
 impl AdvisoryStore {
-    /// Connects, and checks the server and the tables. Sessions are stamped with `clock`: the locks
-    /// must use the same one.
+    /// Connects and checks the server and tables. `clock` timestamps the sessions, and must be the clock
+    /// that the locks use.
     ///
     /// # Errors
     ///
     /// As [`PostgresStore::connect`](crate::PostgresStore::connect);
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) behind a pooler that shares
-    /// connections, which would leave locks with strangers.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) behind a pooler that shares connections, which
+    /// would pass held locks to other clients.
     ///
     /// # Cancel safety
     ///
-    /// It only reads.
+    /// This method is read-only and cancel safe.
     pub async fn connect(config: PostgresConfig, clock: &Clock) -> Result<AdvisoryStore> {
         config.check()?;
         let Mode::Advisory(form) = config.mode else {

@@ -21,18 +21,17 @@ use crate::row::Row;
 use crate::statement::Value;
 use crate::{diagnose, error};
 
-/// The store in PostgreSQL, with advisory locks: for programs that must exclude existing code that
-/// uses these.
+/// A PostgreSQL store that uses advisory locks, to exclude existing code that uses them.
 ///
-/// A lock lives as long as the connection that has it. All renewed leases of one TTL are on one
-/// connection, with a heartbeat, and those of the same time are requested and released together. A
-/// row for each name beside the locks has the token, and says who holds it. Waiters poll: a wait on
-/// the server would need a connection each, and could go on after the waiter has gone.
+/// A lock lasts as long as the connection that holds it. Renewed leases with the same TTL share one
+/// connection and heartbeat, and concurrent requests and releases are batched. A row per name stores the
+/// token and holder. Waiters poll, because a server-side wait would need a connection each and could outlive
+/// the waiter.
 ///
 /// # Cancel safety
 ///
-/// A step that has begun on a connection is finished by the connection's own task. A lock whose
-/// claim is no longer wanted is released with the next heartbeat.
+/// An operation that has started is completed by the connection's task. An abandoned lock is released with
+/// the next heartbeat.
 pub struct AdvisoryStore {
     pub(super) database: Arc<Database>,
     pub(super) form: KeyForm,
@@ -139,8 +138,7 @@ impl LockStore for AdvisoryStore {
 }
 
 impl AdvisoryStore {
-    /// The codes of its findings. Every answer has each of them; the page of the store says what
-    /// they mean.
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 }
 
