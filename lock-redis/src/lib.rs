@@ -106,7 +106,8 @@ mod topology;
 mod value;
 
 #[doc(hidden)]
-pub use self::compat::*;
+#[allow(deprecated, reason = "the warning is for the programs that use them")]
+pub use self::compat::{Finding, Place, Tls};
 pub use self::config::RedisConfig;
 pub use self::driver::RedisDriver;
 #[cfg(feature = "redis-connection")]
