@@ -1,0 +1,26 @@
+//! Programs, URLs and metric names of the released commits `df70faf` and `13a0f63`.
+//!
+//! The modules are frozen. If one stops compiling or fails, the library broke a user's program: restore the old item in
+//! that crate's `compat` module, and leave the test as it is. None of them needs a server.
+
+#![allow(deprecated, reason = "released programs may use what was deprecated since")]
+#![allow(clippy::unwrap_used, reason = "tests panic on failure")]
+
+mod custom_store;
+mod metrics;
+#[rustfmt::skip]
+mod names_13a0f63;
+mod programs_13a0f63;
+mod programs_df70faf;
+mod urls;
+
+use std::time::Duration;
+
+type Outcome = Result<(), Box<dyn std::error::Error>>;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A directory on disk. `/tmp` may be in memory, where SQLite is refused for correctness.
+fn directory() -> tempfile::TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+}
