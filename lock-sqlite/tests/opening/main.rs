@@ -251,7 +251,7 @@ async fn a_file_with_two_names_is_refused() {
     for path in [folder.path(), other.clone()] {
         let error = refusal(&path).await;
         assert_eq!(error.kind(), ErrorKind::InvalidConfig);
-        assert!(error.to_string().contains("2 names (hard links)"), "{error}");
+        assert!(error.to_string().contains("2 hard links"), "{error}");
     }
     // A store that has it open goes on: no process can open it by the other name.
     assert_eq!(store.release(&mine, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
