@@ -294,7 +294,7 @@ mod tests {
             ("mysql://a/d?prune_after=1ms", "1s or more"),
             ("mysql://a/d?sslmode=on", "verify-full"),
             ("mysql://a/d?certificate=x", "both or neither"),
-            ("mysql://a/d?timeout=1s", "write response_timeout"),
+            ("mysql://a/d?timeout=1s", "use response_timeout"),
             ("mysql://a/d?socket=/run/s", "combined with a host"),
         ] {
             let error = read(url).unwrap_err();

@@ -352,8 +352,8 @@ mod tests {
             ("postgres://a?sslmode=on", "verify-full"),
             ("postgres://a?certificate=x", "both or neither"),
             ("postgres://a?sslcert=x", "both or neither"),
-            ("postgres://a?cert=x", "write certificate"),
-            ("postgres://a?timeout=1s", "write response_timeout"),
+            ("postgres://a?cert=x", "use certificate"),
+            ("postgres://a?timeout=1s", "use response_timeout"),
             ("postgres://a?host=/run", "without hosts"),
             ("postgres://a?target_session_attrs=any", "read-write"),
         ] {
