@@ -4,8 +4,8 @@
 //! and JSON. Records are appended, with one write and one sync each. When most of them are
 //! outdated, a new file is written beside the old one and renamed over it. A writer holds the lock
 //! of the file itself, and has checked that this file is still the one at the path: a separate lock
-//! file could be removed, and then two processes would write. A new file is locked before it is
-//! renamed.
+//! file alone could be removed, and then two processes would write. A new file is locked before it
+//! is renamed.
 
 use std::io::ErrorKind as Io;
 use std::path::{Path, PathBuf};
@@ -48,7 +48,8 @@ impl FileMemory {
         let path = resolve(path)?;
         let journal = match Journal::open(&path) {
             Err(OpenError::Missing) if existing => {
-                return Err(Error::invalid_config(format!("there is no fence {}", path.display())));
+                let text = format!("there is no fence file {}; check the path", path.display());
+                return Err(Error::invalid_config(text));
             }
             Err(OpenError::Missing) => {
                 create(&path)?;
@@ -56,7 +57,7 @@ impl FileMemory {
             }
             journal => journal?,
         };
-        let filesystem = Filesystem::of(&path).map_err(|error| io_error("opened", &path, error))?;
+        let filesystem = Filesystem::of(&path).map_err(|error| io_error("open", &path, error))?;
         if filesystem != Filesystem::Disk {
             tracing::warn!(path = %path.display(), ?filesystem, "the fence is not on a local disk: see Fence::filesystem");
         }
@@ -70,7 +71,7 @@ impl FileMemory {
 
     pub(super) async fn enter(&self, name: &LockName, token: &FencingToken) -> Result<Arc<FileLock>> {
         let runtime = tokio::runtime::Handle::try_current().map_err(|_| {
-            Error::invalid_config("a fence in a file is entered inside a tokio runtime, or with enter_blocking")
+            Error::invalid_config("Fence::enter needs a tokio runtime for a fence file; use enter_blocking instead")
         })?;
         let state = self.state.clone().lock_owned().await;
         let (name, token) = (name.clone(), token.clone());
@@ -86,7 +87,7 @@ impl FileMemory {
         let waiting = thread::Builder::new().name("leasehold-fence".to_owned());
         waiting
             .spawn(move || sender.send(entry.enter_waiting()))
-            .map_err(|error| io_error("entered", &self.path, error))?;
+            .map_err(|error| io_error("enter", &self.path, error))?;
         receiver.await.map_err(|_| interrupted())?
     }
 
@@ -167,10 +168,10 @@ impl State {
 
     fn append(&mut self, file_lock: &FileLock, record: Record) -> Result<()> {
         if !self.journal.is_writable {
-            return Err(io_error("written", &self.path, Io::PermissionDenied.into()));
+            return Err(io_error("write", &self.path, Io::PermissionDenied.into()));
         }
         if self.journal.clean && self.journal.lines <= 2 * self.journal.tokens.len() + MAX_OUTDATED_RECORDS {
-            return self.journal.append(record).map_err(|error| io_error("written", &self.path, error));
+            return self.journal.append(record).map_err(|error| io_error("write", &self.path, error));
         }
         let mut tokens = self.journal.tokens.clone();
         tokens.apply(record);

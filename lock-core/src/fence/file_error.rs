@@ -20,7 +20,9 @@ impl From<Error> for OpenError {
 impl From<OpenError> for Error {
     fn from(error: OpenError) -> Error {
         match error {
-            OpenError::Missing => Error::invalid_config("the file of the fence is missing"),
+            OpenError::Missing => {
+                Error::invalid_config("the fence file was removed right after it was created; try again")
+            }
             OpenError::Other(error) => error,
         }
     }
@@ -29,7 +31,7 @@ impl From<OpenError> for Error {
 pub(super) fn missing(error: OpenError, path: &Path) -> Error {
     match error {
         OpenError::Missing => Error::invalid_config(format!(
-            "the fence in {} was removed while it was in use: nothing is admitted until it is opened again",
+            "the fence file {} was removed while in use; stop all lock holders, then open the fence again",
             path.display()
         )),
         OpenError::Other(error) => error,
@@ -37,23 +39,27 @@ pub(super) fn missing(error: OpenError, path: &Path) -> Error {
 }
 
 pub(super) fn interrupted() -> Error {
-    Error::new(ErrorKind::Unavailable, Effect::Unknown, "the fence was not entered: what did so ended before its time")
+    Error::new(
+        ErrorKind::Unavailable,
+        Effect::Unknown,
+        "cannot enter the fence: its background task was cancelled; try again",
+    )
 }
 
 pub(super) fn went_back(path: &Path) -> Error {
     Error::invalid_config(format!(
-        "the fence in {} knows less than before: an older copy was put in its place; nothing is admitted, since a fence \
-         that forgets admits old holders",
+        "the fence file {} was replaced by an older copy, which would admit stale tokens; put the current file back, or \
+         stop all lock holders and open the fence again",
         path.display()
     ))
 }
 
-pub(super) fn io_error(what: &str, path: &Path, error: io::Error) -> Error {
+pub(super) fn io_error(action: &str, path: &Path, error: io::Error) -> Error {
     let kind = match error.kind() {
         Io::PermissionDenied | Io::ReadOnlyFilesystem => ErrorKind::Denied,
         Io::IsADirectory | Io::NotADirectory | Io::InvalidInput | Io::InvalidFilename => ErrorKind::InvalidConfig,
         _ => ErrorKind::Unavailable,
     };
-    Error::new(kind, Effect::Unknown, format!("the fence in {} cannot be {what}: {error}", path.display()))
+    Error::new(kind, Effect::Unknown, format!("cannot {action} the fence file {}: {error}", path.display()))
         .with_source(error)
 }

@@ -1,61 +1,121 @@
 //! [`FileLock`]: the lock of a fence's file.
+//!
+//! Release 13a0f63 locks only the file, and df70faf only `<file>.lock`. Taking both, the latter
+//! first, excludes either release.
 
-use std::fs::{File, TryLockError};
-use std::io::ErrorKind as Io;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind as Io};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 use std::sync::Mutex;
 
 use super::file_error::{OpenError, io_error, missing};
-use super::path::{check_alone, is_same, metadata};
+use super::path::{beside, check_alone, fresh_file, is_same, metadata};
 use crate::sync::locked;
 use crate::words::Result;
 
 /// The lock of the file, held while this handle has passes: it ends when the last pass is dropped.
 pub(super) struct FileLock {
     // The locked file. It is replaced when the fence is rewritten to a new file.
-    pub(super) file: Mutex<File>,
+    file: Mutex<Locked>,
+    _sidecar: Option<Locked>,
 }
 
 impl FileLock {
     /// Takes the lock of the fence at `path`; `None` if another handle has it and `wait` is false.
     pub(super) fn begin(path: &Path, wait: bool) -> Result<Option<FileLock>> {
+        let sidecar_path = beside(path, ".lock");
         loop {
+            let sidecar = match open_sidecar(path, &sidecar_path)? {
+                Some(file) => match Locked::take(file, &sidecar_path, wait)? {
+                    None => return Ok(None),
+                    sidecar => sidecar,
+                },
+                None => None,
+            };
             let file = File::open(path).map_err(|error| match error.kind() {
                 Io::NotFound => missing(OpenError::Missing, path),
-                _ => io_error("locked", path, error),
+                _ => io_error("lock", path, error),
             })?;
-            let taken = if wait { file.lock().map_err(TryLockError::Error) } else { file.try_lock() };
-            match taken {
-                Ok(()) => {}
-                Err(TryLockError::WouldBlock) => return Ok(None),
-                Err(TryLockError::Error(error)) if error.kind() == Io::Interrupted => continue,
-                Err(TryLockError::Error(error)) => return Err(io_error("locked", path, error)),
-            }
-            // During the wait the file may have been replaced: then only the lock of the new one
+            let Some(file) = Locked::take(file, path, wait)? else { return Ok(None) };
+            // During the wait either file may have been replaced: then only the lock of the new one
             // counts.
-            let found = metadata(path)?;
-            if is_same(&found, &file.metadata().map_err(|error| io_error("locked", path, error))?) {
-                check_alone(path, &found)?;
-                return Ok(Some(FileLock { file: Mutex::new(file) }));
+            if file.is_at(path)? && sidecar.as_ref().map_or(Ok(true), |sidecar| sidecar.is_at(&sidecar_path))? {
+                check_alone(path, &metadata(path)?)?;
+                return Ok(Some(FileLock { file: Mutex::new(file), _sidecar: sidecar }));
             }
         }
     }
 
     /// Goes on with the lock of the file that has replaced the old one.
     pub(super) fn move_to(&self, replacement: File) {
-        unlock(&std::mem::replace(&mut *locked(&self.file), replacement));
+        *locked(&self.file) = Locked(replacement);
     }
 }
 
-impl Drop for FileLock {
+/// Opens `<file>.lock`, and creates it if it is missing: df70faf could create it while a pass is out.
+///
+/// Returns `None` if this user lacks the permission. Release 13a0f63 needs none beyond the fence
+/// file, and df70faf cannot write as this user either.
+fn open_sidecar(fence: &Path, path: &Path) -> Result<Option<File>> {
+    let opened = match File::open(path) {
+        Err(error) if error.kind() == Io::NotFound => create_sidecar(&metadata(fence)?, path),
+        opened => opened,
+    };
+    match opened {
+        Ok(file) => Ok(Some(file)),
+        Err(error) if matches!(error.kind(), Io::PermissionDenied | Io::ReadOnlyFilesystem) => {
+            tracing::warn!(
+                path = %path.display(),
+                %error,
+                "cannot open the fence's lock file, so writers of release df70faf are not excluded; create it with the owner and mode of the fence file"
+            );
+            Ok(None)
+        }
+        Err(error) => Err(io_error("lock", path, error)),
+    }
+}
+
+fn create_sidecar(fence: &fs::Metadata, path: &Path) -> io::Result<File> {
+    let file = match fresh_file(path) {
+        Err(error) if error.kind() == Io::AlreadyExists => return File::open(path),
+        file => file?,
+    };
+    // Every user of the fence needs access. Only root can change the owner; a member of the fence's
+    // group can still set the group.
+    let _ = fchown(&file, Some(fence.uid()), Some(fence.gid())).or_else(|_| fchown(&file, None, Some(fence.gid())));
+    file.set_permissions(fence.permissions())?;
+    Ok(file)
+}
+
+/// A file that is locked until this is dropped.
+struct Locked(File);
+
+impl Locked {
+    fn take(file: File, path: &Path, wait: bool) -> Result<Option<Locked>> {
+        loop {
+            match if wait { file.lock().map_err(TryLockError::Error) } else { file.try_lock() } {
+                Ok(()) => return Ok(Some(Locked(file))),
+                Err(TryLockError::WouldBlock) => return Ok(None),
+                Err(TryLockError::Error(error)) if error.kind() == Io::Interrupted => {}
+                Err(TryLockError::Error(error)) => return Err(io_error("lock", path, error)),
+            }
+        }
+    }
+
+    fn is_at(&self, path: &Path) -> Result<bool> {
+        match fs::metadata(path).and_then(|found| Ok(is_same(&found, &self.0.metadata()?))) {
+            Err(error) if error.kind() == Io::NotFound => Ok(false),
+            result => result.map_err(|error| io_error("lock", path, error)),
+        }
+    }
+}
+
+impl Drop for Locked {
+    /// Closing the file is not enough: a process that this one is starting has a copy of it, and with
+    /// it the lock, until its own program runs.
     fn drop(&mut self) {
-        unlock(&locked(&self.file));
+        // If that fails, closing it unlocks it.
+        let _ = self.0.unlock();
     }
-}
-
-/// Closing the file is not enough: a process that this one is starting has a copy of it, and with
-/// it the lock, until its own program runs.
-fn unlock(file: &File) {
-    // If that fails, closing it unlocks it.
-    let _ = file.unlock();
 }

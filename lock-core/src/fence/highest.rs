@@ -49,13 +49,14 @@ impl HighestTokens {
         if let Some(realm) = self.realm.as_ref().filter(|realm| *realm != token.realm()) {
             let highest = match self.highest(name) {
                 Some(highest) => format!("has seen {highest}"),
-                None => format!("has the realm {realm}"),
+                None => format!("belongs to realm {realm}"),
             };
             return Err(Error::refused(
                 ErrorKind::Fenced,
                 format!(
-                    "the fence refuses token {token} for {name:?}: it {highest}, and tokens of two realms do not \
-                     compare; if the store was swapped or restored on purpose, adopt its realm (leasehold fence adopt)"
+                    "the fence refuses token {token} for {name:?}: it {highest}, and tokens from different realms are \
+                     not comparable; if the store was replaced, restored or upgraded, stop its old lock holders and \
+                     run \"leasehold fence adopt\""
                 ),
             ));
         }

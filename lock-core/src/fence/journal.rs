@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::file_error::{OpenError, io_error, missing, went_back};
 use super::file_lock::FileLock;
-use super::format::{HEADER, KIND, check_version, corrupt, line, parse};
+use super::format::{HEADER, KIND, check_version, line, parse, unreadable};
 use super::highest::{HighestTokens, Record};
 use super::path::{beside, check_alone, fresh_file, is_same, metadata, sync_directory};
 use crate::words::{Error, Result};
@@ -30,12 +30,12 @@ impl Journal {
     pub(super) fn open(path: &Path) -> Result<Journal, OpenError> {
         let open = |error: io::Error| match error.kind() {
             Io::NotFound => OpenError::Missing,
-            _ => OpenError::Other(io_error("opened", path, error)),
+            _ => OpenError::Other(io_error("open", path, error)),
         };
         let found = fs::metadata(path).map_err(open)?;
         if !found.is_file() {
             return Err(OpenError::Other(Error::invalid_config(format!(
-                "{} is no file, and so no fence",
+                "{} is not a regular file; give the path of a fence file",
                 path.display()
             ))));
         }
@@ -64,7 +64,7 @@ impl Journal {
     /// Writes a new file and renames it over the one at `path`. `file_lock` locks the new file
     /// before the rename.
     pub(super) fn write(path: &Path, tokens: &HighestTokens, file_lock: &FileLock) -> Result<Journal> {
-        let failed = |error| io_error("written", path, error);
+        let failed = |error| io_error("write", path, error);
         let mut text = HEADER.to_owned();
         let mut lines = 0;
         for record in tokens.records() {
@@ -157,7 +157,7 @@ impl Journal {
                 // A whole record with another byte in place of its newline is no torn write: its
                 // pass was given out.
                 None if is_torn && written.split_last().is_none_or(|(_, record)| parse(record).is_none()) => {}
-                None => return Err(corrupt(path, self.end)),
+                None => return Err(unreadable(written, path, self.end)),
             }
             if is_torn {
                 self.clean = false;

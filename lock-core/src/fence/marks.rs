@@ -34,19 +34,19 @@ impl Marks {
         Err(Error::refused(
             ErrorKind::Fenced,
             format!(
-                "the fence refuses token {token}{of}: it has seen {refused_below}, so a later holder was here; stop \
-                 this work, and acquire the lock again to begin anew"
+                "the fence refuses token {token}{of}: it has seen {refused_below} from a later holder; stop this work and \
+                 acquire the lock again"
             ),
         ))
     }
 }
 
-/// What a fence remembers of one name, as a value: for a resource that has a place for a text, and can
-/// write on a condition.
+/// The fence state of one name, as a value that you store with your data.
 ///
-/// Read the text with the data, let it [`admit`](FenceMarks::admit) the token, and write both in one
-/// step, if nobody wrote since you read. Any compare-and-set will do: a version number, an ETag, a
-/// transaction. Two steps are no fence: the old holder could write between them.
+/// Use it for any resource that can store a string and supports conditional writes. Read the marks
+/// with the data, call [`admit`](FenceMarks::admit), and write the new marks and data in one
+/// compare-and-set (on a version number or an ETag, or in a transaction). Two separate writes are
+/// not safe, because a stale holder could write between them.
 ///
 /// ```
 /// use lock_core::{ErrorKind, FenceMarks, FencingToken};
@@ -59,8 +59,8 @@ impl Marks {
 /// # Ok::<(), lock_core::Error>(())
 /// ```
 ///
-/// As text it is the highest [token](FencingToken) that it has seen; where others share the name, a
-/// second one may follow after a space. It is empty as long as no token was seen.
+/// The text form is the highest exclusive [token](FencingToken) seen, followed by a space and the
+/// highest shared token if that is greater. It is empty until a token is admitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FenceMarks {
     realm: Option<Realm>,
@@ -68,12 +68,12 @@ pub struct FenceMarks {
 }
 
 impl FenceMarks {
-    /// What to remember once this token has written.
+    /// Checks `token` and returns the marks to store with its write.
     ///
     /// # Errors
     ///
-    /// [`Fenced`](crate::ErrorKind::Fenced) if a greater token was seen, or the token is of a foreign
-    /// realm: do not write.
+    /// [`Fenced`](crate::ErrorKind::Fenced) if a greater token was seen or the token is from another
+    /// realm. Do not write in that case.
     pub fn admit(&self, token: &FencingToken) -> Result<FenceMarks> {
         self.with(token).inspect_err(|error| observe::not_admitted(None, error))
     }
@@ -83,9 +83,9 @@ impl FenceMarks {
             return Err(Error::refused(
                 ErrorKind::Fenced,
                 format!(
-                    "the fence refuses token {token}: it has seen {self}, and tokens of two realms do not compare; if \
-                     the store was swapped or restored on purpose, and no old holder writes any more, clear what the \
-                     fence remembers"
+                    "the fence refuses token {token}: it has seen {self}, and tokens from different realms are not \
+                     comparable; if the store was replaced, restored or upgraded, stop its old lock holders and clear \
+                     the stored fence marks"
                 ),
             ));
         }
@@ -120,8 +120,7 @@ impl FromStr for FenceMarks {
         text.split_whitespace().try_fold(FenceMarks::default(), |marks, token| marks.with(&token.parse()?)).map_err(
             |error| {
                 Error::invalid_config(format!(
-                    "{text:?} is nothing that a fence remembers, and is not taken for nothing, since a fence that \
-                     forgets admits old holders: {error}"
+                    "{text:?} is not a valid fence mark ({error}); stop all lock holders before you clear it"
                 ))
             },
         )
@@ -169,7 +168,7 @@ mod tests {
         for text in ["8", "x.8.test:one s.9.test:two", "x.8.test:one x.7.test:one"] {
             let refusal = text.parse::<FenceMarks>().unwrap_err();
             assert_eq!(refusal.kind(), ErrorKind::InvalidConfig);
-            assert!(refusal.to_string().starts_with(&format!("{text:?} is nothing")), "{refusal}");
+            assert!(refusal.to_string().starts_with(&format!("{text:?} is not a valid")), "{refusal}");
         }
     }
 }

@@ -39,24 +39,24 @@ mod path;
 #[cfg(test)]
 mod tests;
 
-/// The protected resource's memory of the highest token it has seen, for each name; it refuses a
-/// smaller one.
+/// Protects a resource from stale lock holders by refusing tokens below the highest one seen for
+/// each name.
 ///
-/// It stands at the resource, not at the lock: a holder that was paused past its lease cannot know
-/// that it is late, but what it writes carries the smaller token. Cloning is cheap and gives the
-/// same fence.
+/// A holder that was paused past its lease cannot know that it lost the lock, but its writes carry
+/// a smaller token than its successor's. The fence therefore belongs with the resource. Clones are
+/// cheap and share the same state.
 ///
-/// A fence holds across the check **and** the write: [`enter`](Fence::enter) gives a [`Pass`], and
-/// while it is out nobody else enters for the same name; a greater token waits until it is dropped.
-/// Checking first and writing later would let the old holder write after the new one.
+/// [`enter`](Fence::enter) returns a [`Pass`]. Hold it for the whole write: other tokens for the
+/// same name wait until it is dropped, so a stale holder cannot write between the check and the
+/// write.
 ///
-/// A [shared](FencingToken::is_shared) token, as of a reader or a permit, is refused only if an
-/// exclusive token that is greater was seen, and the passes of shared tokens are out together. So a
-/// fence keeps a permit holder from writing after a later exclusive holder, and does not limit how
-/// many permit holders write.
+/// A [shared](FencingToken::is_shared) token (of a reader or a permit) is refused only after a
+/// greater exclusive token, and shared passes can be held concurrently. A fence thus stops a permit
+/// holder from writing after a later exclusive holder, but does not limit the number of permit
+/// holders that write.
 ///
-/// Tokens compare within one realm only. The first token sets the fence's realm; a token of another
-/// is refused, however great its number, until an operator [`adopt`](Fence::adopt)s that realm.
+/// Tokens are comparable only within one realm. The first token sets the fence's realm, and tokens
+/// from other realms are refused until you call [`adopt`](Fence::adopt).
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -74,8 +74,8 @@ mod tests;
 /// # Ok(()) }
 /// ```
 ///
-/// It cannot undo a write that was made before the greater token came, or know of a greater token
-/// that never came.
+/// A fence knows only the tokens presented to it, and cannot undo a write that was admitted before
+/// a greater token arrived.
 #[derive(Clone)]
 pub struct Fence(Arc<Inner>);
 
@@ -98,11 +98,11 @@ struct Gates {
     tidy_at: usize,
 }
 
-/// Admits one write, or several. Until it is dropped, nobody else enters for this name.
+/// Permission to write, returned by [`Fence::enter`].
 ///
-/// Keep it for as long as the write lasts, and no longer. Entering again for the same name while
-/// holding it is a deadlock.
-#[must_use = "a pass admits only while it is held: keep it until the write is done"]
+/// Conflicting tokens for the same name wait until the pass is dropped, so hold it only for the
+/// write. Entering the same name again while holding a pass deadlocks.
+#[must_use = "hold the pass until the write is complete"]
 pub struct Pass {
     name: LockName,
     token: FencingToken,
@@ -119,36 +119,39 @@ enum GateGuard {
 }
 
 impl Fence {
-    /// A fence that remembers as long as this process lives: for a resource that lives no longer,
-    /// and for tests.
+    /// Creates a fence that forgets its tokens when the process exits.
+    ///
+    /// Use it for in-process resources and for tests.
     pub fn in_memory() -> Fence {
         Fence::with(Memory::Here(Mutex::default()))
     }
 
-    /// Opens the fence in this file, which is created (readable by its owner only) if it is
-    /// missing; its directory must exist. It blocks for as long as that takes.
+    /// Opens the fence file at `path`, creating it with mode 0600 if it is missing.
     ///
-    /// An admitted token is on disk before its pass is given out, so that it survives a kill and a
-    /// power loss. Entering with the highest token again writes nothing. The file is locked while
-    /// any pass is out, for whichever name: other processes and handles wait until this one has
-    /// none. Keep the file on a local disk (see [`filesystem`](Fence::filesystem)), and never
-    /// remove it, or put an older copy of it back: a fence that forgets admits old holders. It
-    /// grows with the number of names, by about 150 bytes each, and opening it reads all of them.
+    /// The directory must exist. This call blocks while it reads the whole file, which takes about
+    /// 150 bytes per name.
     ///
-    /// A user who may only read the file can list the fence, but not enter.
+    /// A token is synced to disk before its pass is returned, so it survives a crash or power loss.
+    /// Entering again with the highest token writes nothing. While a handle has a pass for any name,
+    /// it locks the file and `<path>.lock`, and other handles and processes wait.
+    ///
+    /// Keep the file on a local disk (see [`filesystem`](Fence::filesystem)). Never remove it or
+    /// restore an older copy, because the fence would then admit stale tokens. A user with read-only
+    /// access can list the fence but cannot record tokens.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for a file that is no fence, is damaged,
-    /// was written by a newer version, or has another path: a hard link, or a mount of this single
-    /// file. It is never taken for an empty one. [`Denied`](crate::ErrorKind::Denied) or
-    /// [`Unavailable`](crate::ErrorKind::Unavailable) from the file system.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the file is not a fence, is damaged,
+    /// was written by a newer version, has hard links, or is mounted as a single file.
+    /// [`Denied`](crate::ErrorKind::Denied) or [`Unavailable`](crate::ErrorKind::Unavailable) for
+    /// I/O errors.
     pub fn open(path: impl AsRef<Path>) -> Result<Fence> {
         Ok(Fence::with(Memory::File(FileMemory::open(path.as_ref(), false)?)))
     }
 
-    /// Opens the fence in this file, as [`open`](Fence::open), but does not create a missing one.
-    /// For operators: a mistyped path would give a new fence, which admits everybody.
+    /// Like [`open`](Fence::open), but does not create the file.
+    ///
+    /// Use it in admin tools, where a mistyped path must not create an empty fence.
     ///
     /// # Errors
     ///
@@ -158,10 +161,11 @@ impl Fence {
         Ok(Fence::with(Memory::File(FileMemory::open(path.as_ref(), true)?)))
     }
 
-    /// The file system of its file; `None` for a fence in memory. In [`Memory`](Filesystem::Memory)
-    /// the fence forgets at a power loss, and then admits earlier holders, whose locks may be
-    /// elsewhere. On a [`Shared`](Filesystem::Shared) file system, it depends on that file system
-    /// if two machines exclude each other. Opening such a fence logs a warning.
+    /// Returns the kind of file system that holds the fence file, or `None` for an in-memory fence.
+    ///
+    /// On [`Memory`](Filesystem::Memory), a power loss erases the fence, which then admits stale
+    /// tokens. On [`Shared`](Filesystem::Shared), exclusion between machines depends on the file
+    /// system's locking. Opening a fence on either logs a warning.
     pub fn filesystem(&self) -> Option<Filesystem> {
         match &self.0.memory {
             Memory::Here(_) => None,
@@ -174,21 +178,21 @@ impl Fence {
         Fence(Arc::new(Inner { gates: Mutex::default(), memory }))
     }
 
-    /// Admits the token if no greater one was seen for this name, and remembers it; waits while
-    /// another pass for the name is out, first come, first served.
+    /// Admits and records `token`, unless a greater one was seen for `name`.
+    ///
+    /// Waits in FIFO order while a conflicting pass for the name is held.
     ///
     /// # Errors
     ///
-    /// [`Fenced`](crate::ErrorKind::Fenced) if a greater token was seen, or the token is of a
-    /// foreign realm: do not write. With a file, [`Denied`](crate::ErrorKind::Denied) and
-    /// [`Unavailable`](crate::ErrorKind::Unavailable) from the file system, and
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the file was damaged meanwhile or
+    /// [`Fenced`](crate::ErrorKind::Fenced) if a greater token was seen or the token is from
+    /// another realm; do not write in that case. A fence file also returns
+    /// [`Denied`](crate::ErrorKind::Denied) or [`Unavailable`](crate::ErrorKind::Unavailable) for
+    /// I/O errors, and [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the file is damaged or
     /// there is no tokio runtime.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, no pass is out; the token may have been remembered, which admits
-    /// nobody.
+    /// Dropping the future leaves no pass held. The token may already have been recorded.
     pub async fn enter(&self, name: &LockName, token: &FencingToken) -> Result<Pass> {
         let gate = self.pass_gate(name, token).await;
         let file_lock = match &self.0.memory {
@@ -199,8 +203,7 @@ impl Fence {
         Ok(Pass { name: name.clone(), token: token.clone(), _file_lock: file_lock, _gate: gate })
     }
 
-    /// Admits the lease of this sequencer, as [`enter`](Fence::enter): for a resource that gets the
-    /// proof of a lease with each request.
+    /// Like [`enter`](Fence::enter), with the name and token of `sequencer`.
     ///
     /// # Errors
     ///
@@ -213,7 +216,7 @@ impl Fence {
         self.enter(sequencer.name(), sequencer.token()).await
     }
 
-    /// As [`enter`](Fence::enter), for threads that may block; it needs no runtime.
+    /// Like [`enter`](Fence::enter), but blocks the thread and needs no runtime.
     ///
     /// # Errors
     ///
@@ -228,24 +231,23 @@ impl Fence {
         Ok(Pass { name: name.clone(), token: token.clone(), _file_lock: file_lock, _gate: gate })
     }
 
-    /// Runs `work` under a pass of its own: `work` is not started if the token is refused, and
-    /// nobody else enters for this name until it has ended.
+    /// Enters the fence, runs `work`, and drops the pass.
     ///
     /// # Errors
     ///
-    /// As [`enter`](Fence::enter); then `work` was not started.
+    /// As [`enter`](Fence::enter). `work` is not started in that case.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, `work` is dropped at its current await point, and then the pass:
-    /// as cancel safe as `work`.
+    /// This method is as cancel safe as `work`. Dropping the future drops `work`, then the pass.
     pub async fn write<F: Future>(&self, name: &LockName, token: &FencingToken, work: F) -> Result<F::Output> {
         let _pass = self.enter(name, token).await?;
         Ok(work.await)
     }
 
-    /// Refuses every smaller token from now on; for the token that breaking a lock used up. It
-    /// enters and leaves, and so blocks while a pass for the name is out.
+    /// Records `token` without a write, so that smaller tokens are refused from now on.
+    ///
+    /// Use it with the token returned by breaking a lock. Blocks while a pass for the name is held.
     ///
     /// # Errors
     ///
@@ -254,13 +256,11 @@ impl Fence {
         self.enter_blocking(name, token).map(drop)
     }
 
-    /// Accepts this realm from now on, and no other; for use after the store was swapped or
-    /// restored from a backup. The numbers of all names start anew, unless the fence had this realm
-    /// before: then they are what they were. It blocks for as long as the file takes. Adopting the
-    /// fence's current realm changes nothing.
+    /// Switches the fence to `realm`, after the store was replaced or restored from a backup.
     ///
-    /// First make sure that no holder of the old realm still writes: for this fence, the two realms
-    /// have no order.
+    /// Stop all holders from the old realm first, because tokens from different realms have no
+    /// order. All names start from zero, unless the fence used this realm before, in which case its
+    /// tokens apply again. Adopting the current realm does nothing. Blocks while the file is locked.
     ///
     /// # Errors
     ///
@@ -279,7 +279,7 @@ impl Fence {
         }
     }
 
-    /// The highest token seen for this name; `None` if none was seen.
+    /// Returns the highest token seen for `name`, if any.
     ///
     /// # Errors
     ///
@@ -288,7 +288,7 @@ impl Fence {
         self.with_tokens(|tokens| tokens.highest(name))
     }
 
-    /// The highest token of every name, in the byte order of the names.
+    /// Returns the highest token of every name, sorted by name.
     ///
     /// # Errors
     ///
@@ -297,7 +297,7 @@ impl Fence {
         self.with_tokens(|tokens| tokens.list())
     }
 
-    /// The realm whose tokens it admits; `None` if it has seen no token yet.
+    /// Returns the realm whose tokens are admitted, or `None` for a new fence.
     ///
     /// # Errors
     ///

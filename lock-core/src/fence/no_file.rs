@@ -20,7 +20,7 @@ pub(super) struct FileMemory {
 
 impl FileMemory {
     pub(super) fn open(path: &Path, _existing: bool) -> Result<FileMemory> {
-        let text = "a fence in a file needs Linux or macOS; fence in the database that you write to";
+        let text = "fence files need Linux or macOS; use a fence in your database instead";
         Err(Error::invalid_config(format!("{}: {text}", path.display())))
     }
 

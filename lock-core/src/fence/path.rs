@@ -12,7 +12,7 @@ use crate::words::{Error, Result, random};
 
 /// Creates an empty fence at `path`, unless another process has created it meanwhile.
 pub(super) fn create(path: &Path) -> Result<()> {
-    let failed = |error| io_error("made", path, error);
+    let failed = |error| io_error("create", path, error);
     let fresh = beside(path, &format!(".new-{:x}", random::bits128()));
     let file = fresh_file(&fresh).map_err(failed)?;
     let made =
@@ -63,14 +63,14 @@ pub(super) fn is_same(one: &Metadata, other: &Metadata) -> bool {
 pub(super) fn check_alone(path: &Path, found: &Metadata) -> Result<()> {
     if found.nlink() > 1 {
         return Err(Error::invalid_config(format!(
-            "the fence {} has {} names (hard links), and would become as many fences; leave it one name, or use symbolic links",
+            "the fence file {} has {} names (hard links), which would diverge when it is compacted; replace the extra links with symbolic links",
             path.display(),
             found.nlink()
         )));
     }
-    if Filesystem::is_mounted_alone(path).map_err(|error| io_error("opened", path, error))? {
+    if Filesystem::is_mounted_alone(path).map_err(|error| io_error("open", path, error))? {
         return Err(Error::invalid_config(format!(
-            "the fence {} is mounted here as a single file, and would become two fences; mount its folder",
+            "the fence file {} is mounted as a single file, so it cannot be replaced atomically; mount its directory instead",
             path.display()
         )));
     }
@@ -80,21 +80,23 @@ pub(super) fn check_alone(path: &Path, found: &Metadata) -> Result<()> {
 /// The path without symbolic links, so that a rename to it replaces the file for all users.
 pub(super) fn resolve(path: &Path) -> Result<PathBuf> {
     let refuse = |error: io::Error| match error.kind() {
-        Io::NotFound => {
-            Error::invalid_config(format!("there is no directory {} for a fence", directory(path).display()))
-        }
-        _ => io_error("opened", path, error),
+        Io::NotFound => Error::invalid_config(format!(
+            "the fence's directory {} does not exist; create it",
+            directory(path).display()
+        )),
+        _ => io_error("open", path, error),
     };
     match fs::canonicalize(path) {
         Err(error) if error.kind() == Io::NotFound => {
             if fs::symlink_metadata(path).is_ok() {
                 return Err(Error::invalid_config(format!(
-                    "{} is a link to a file that does not exist, and so no fence",
+                    "{} is a symbolic link to a file that does not exist; fix or remove the link",
                     path.display()
                 )));
             }
-            let name =
-                path.file_name().ok_or_else(|| Error::invalid_config(format!("{} names no file", path.display())))?;
+            let name = path.file_name().ok_or_else(|| {
+                Error::invalid_config(format!("the fence path {} has no file name; add one", path.display()))
+            })?;
             Ok(fs::canonicalize(directory(path)).map_err(refuse)?.join(name))
         }
         path => path.map_err(refuse),

@@ -82,10 +82,12 @@ fn what_is_no_fence_is_refused_and_left_as_it_is() {
         assert_eq!(fs::read_to_string(&path).unwrap(), text);
     };
     check("", "is empty");
-    check("SQLite format 3\0", "is no fence");
+    check("SQLite format 3\0", "is not a fence file");
     check("leasehold fence 2\nwhatever", "has format 2");
-    check("leasehold fence 1", "is no fence");
+    check("leasehold fence 1", "is not a fence file");
     check("leasehold fence 10\n", "has format 10");
+    let newer = r#"{"realm":"test:one","future":1}"#;
+    check(&format!("leasehold fence 1\n{:08x} {newer}\n", crc32fast::hash(newer.as_bytes())), "newer version");
     let directory = tempfile::tempdir().unwrap();
     assert_eq!(kind(Fence::open(directory.path())), ErrorKind::InvalidConfig);
     assert_eq!(kind(Fence::open(directory.path().join("missing/fence"))), ErrorKind::InvalidConfig);
@@ -154,6 +156,8 @@ fn an_error_of_the_file_system_says_that_the_token_may_have_been_remembered() {
 /// Enters `fence` with token 6 while a pass is out. `meanwhile` runs when that entry waits for the
 /// file's lock, and the entry waits afterwards as well.
 fn still_waits(path: &Path, fence: &Fence, pass: Pass, meanwhile: impl FnOnce()) {
+    // Otherwise the entry would wait for this file instead.
+    let _ = fs::remove_file(beside(path, ".lock"));
     let entered = AtomicU64::new(0);
     let until_it_waits = || {
         let inode = format!(":{} ", fs::metadata(path).unwrap().ino());

@@ -70,7 +70,7 @@ fn a_fence_that_is_mounted_by_itself_is_refused_before_it_becomes_two() {
     const INSIDE: &str = "LEASEHOLD_TEST_FENCE_MOUNTED";
     if let Ok(path) = std::env::var(INSIDE) {
         let error = Fence::open(path).unwrap_err();
-        assert!(error.to_string().contains("mount its folder"), "{error}");
+        assert!(error.to_string().contains("mount its directory"), "{error}");
         return;
     }
     let (directory, path) = place();
