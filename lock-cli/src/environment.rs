@@ -1,5 +1,7 @@
 //! The variables by which a command knows what it holds.
 
+use std::env::var_os;
+
 use leasehold::{Holder, LockName, Sequencer};
 
 use crate::failure::Failure;
@@ -52,12 +54,45 @@ fn held() -> Vec<Sequencer> {
 
 /// The proofs of the leases on this name that this process runs under, the innermost first; without
 /// a name, on that of the innermost command.
+///
+/// Returns none if [`NAME`], [`TOKEN`] or [`REALM`] was changed after the innermost command set it,
+/// by hand or by release df70faf: those variables then describe the lease that is meant.
 pub(crate) fn sequencers(name: Option<LockName>) -> Result<Vec<Sequencer>, Failure> {
     let first = std::env::var(SEQUENCER).ok().filter(|text| !text.is_empty());
     let first = first.map(|text| text.parse::<Sequencer>()).transpose();
-    let first = first.map_err(|error| Failure::usage(format!("{SEQUENCER} is not accepted: {error}")))?;
+    let first = first.map_err(|error| Failure::usage(format!("invalid {SEQUENCER}: {error}")))?;
+    let is_named = name.is_some();
     let Some(name) = name.or_else(|| Some(first.as_ref()?.name().clone())) else { return Ok(Vec::new()) };
-    Ok(first.into_iter().chain(held()).filter(|proof| *proof.name() == name).collect())
+    let held = held();
+    let innermost = held.first();
+    let parts_are_inherited = innermost.is_some_and(agrees_with_parts);
+    match first.as_ref().filter(|first| Some(*first) != innermost && *first.name() == name) {
+        Some(explicit) if var_os(TOKEN).is_some() && !parts_are_inherited && !agrees_with_parts(explicit) => {
+            return Err(Failure::usage(format!(
+                "{SEQUENCER}={explicit} contradicts {NAME}, {TOKEN} or {REALM}; unset the wrong ones, or use --sequencer"
+            )));
+        }
+        None if !parts_are_inherited => {
+            // With a name, the parts may instead describe an inner lock on another one.
+            let is_meant = |name: &LockName| is_unset_or(NAME, name.as_str());
+            if !is_named || is_meant(&name) || innermost.is_some_and(|innermost| is_meant(innermost.name())) {
+                return Ok(Vec::new());
+            }
+        }
+        _ => {}
+    }
+    Ok(first.into_iter().chain(held).filter(|proof| *proof.name() == name).collect())
+}
+
+/// True if [`NAME`], [`TOKEN`] and [`REALM`], as far as they are set, describe this lease.
+fn agrees_with_parts(proof: &Sequencer) -> bool {
+    is_unset_or(NAME, proof.name().as_str())
+        && is_unset_or(TOKEN, &proof.token().number().to_string())
+        && is_unset_or(REALM, proof.token().realm().as_str())
+}
+
+fn is_unset_or(variable: &str, value: &str) -> bool {
+    var_os(variable).is_none_or(|set| set.is_empty() || set == value)
 }
 
 /// The holders of this name that this process may run under, the innermost first.

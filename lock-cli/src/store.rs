@@ -27,14 +27,14 @@ pub(crate) fn named(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
     if args.config.is_none() && args.profile.is_none() {
         match variable("LEASEHOLD_STORE").map(OsString::into_string) {
             Some(Ok(url)) => return Ok(Some(Profile::at(url))),
-            Some(Err(_)) => return Err(Failure::config("LEASEHOLD_STORE is not accepted: it is no UTF-8")),
+            Some(Err(_)) => return Err(Failure::config("LEASEHOLD_STORE is not valid UTF-8; percent-encode the URL")),
             None => {}
         }
     }
     match file {
         Some(file) => profile(&file, args.profile.as_deref()).map(Some),
         None if args.profile.is_some() => {
-            Err(Failure::usage("--profile needs the file that has it: name it with --config or LEASEHOLD_CONFIG"))
+            Err(Failure::usage("--profile needs a configuration file; set --config or LEASEHOLD_CONFIG"))
         }
         None => Ok(None),
     }
@@ -47,7 +47,7 @@ fn variable(name: &str) -> Option<OsString> {
 
 /// This profile of a file, else that of LEASEHOLD_PROFILE, else the only one.
 fn profile(file: &Path, name: Option<&str>) -> Result<Profile, Failure> {
-    let refused = |why: String| Failure::config(format!("the configuration {}: {why}", file.display()));
+    let refused = |why: String| Failure::config(format!("configuration file {}: {why}", file.display()));
     let text = std::fs::read_to_string(file).map_err(|error| refused(error.to_string()))?;
     // Without the line that it is about, which may have a password.
     let config: Config = toml::from_str(&text).map_err(|error| {
@@ -55,7 +55,7 @@ fn profile(file: &Path, name: Option<&str>) -> Result<Profile, Failure> {
         refused(format!("line {line}: {}", error.message()))
     })?;
     if config.locks.is_empty() {
-        return Err(refused("it has no profile: write its settings below [locks.NAME]".to_owned()));
+        return Err(refused("no profile is defined; add a [locks.NAME] section".to_owned()));
     }
     let from_environment = variable("LEASEHOLD_PROFILE").and_then(|name| name.into_string().ok());
     let name = match name.map(str::to_owned).or(from_environment) {
@@ -64,7 +64,7 @@ fn profile(file: &Path, name: Option<&str>) -> Result<Profile, Failure> {
         None => {
             let known: Vec<_> = config.locks.keys().map(String::as_str).collect();
             let known = known.join(", ");
-            return Err(refused(format!("which profile is meant? Name it with --profile; there are {known}")));
+            return Err(refused(format!("several profiles are defined ({known}); choose one with --profile")));
         }
     };
     config.profile(&name).map_err(|error| refused(error.to_string()))
@@ -75,11 +75,14 @@ fn default_url() -> Result<String, Failure> {
     let file = folder.join("locks.db");
     let Some(path) = file.to_str() else {
         return Err(Failure::config(format!(
-            "the state folder {folder:?} is not accepted: it is no UTF-8; name a store with --store or LEASEHOLD_STORE"
+            "the state directory {folder:?} is not valid UTF-8; set --store or LEASEHOLD_STORE"
         )));
     };
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(|error| {
-        Failure::config(format!("the folder {} cannot be made: {error}; name a store with --store", folder.display()))
+        Failure::config(format!(
+            "cannot create the state directory {}: {error}; set --store or LEASEHOLD_STORE",
+            folder.display()
+        ))
     })?;
     Ok(StoreUrl::new("sqlite").with_path(path).reveal())
 }
@@ -87,7 +90,9 @@ fn default_url() -> Result<String, Failure> {
 fn state_folder() -> Result<PathBuf, Failure> {
     let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path: &PathBuf| path.is_absolute());
     absolute("XDG_STATE_HOME").or_else(|| absolute("HOME").map(|home| home.join(".local/state"))).ok_or_else(|| {
-        Failure::config("there is no state folder, since HOME names none: name a store with --store or LEASEHOLD_STORE")
+        Failure::config(
+            "no default store: neither XDG_STATE_HOME nor HOME is an absolute path; set --store or LEASEHOLD_STORE",
+        )
     })
 }
 
@@ -95,7 +100,7 @@ fn state_folder() -> Result<PathBuf, Failure> {
 pub(crate) fn require_persistent(store: &Profile) -> Result<(), Failure> {
     if store.store_url()?.scheme() == "memory" {
         return Err(Failure::config(
-            "the store memory: ends with each command, so that it excludes nobody; use another, such as sqlite:/PATH",
+            "the memory: store is private to one process and cannot exclude other commands; use another, such as sqlite:/PATH",
         ));
     }
     Ok(())
@@ -105,6 +110,6 @@ pub(crate) fn require_persistent(store: &Profile) -> Result<(), Failure> {
 pub(crate) fn name(text: &OsStr) -> Result<LockName, Failure> {
     match text.to_str() {
         Some(text) => Ok(LockName::new(text)?),
-        None => Err(Failure::usage(format!("the lock name {text:?} is not accepted: it is no UTF-8"))),
+        None => Err(Failure::usage(format!("the lock name {text:?} is not valid UTF-8"))),
     }
 }

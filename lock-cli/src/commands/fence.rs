@@ -78,11 +78,11 @@ fn leases(args: &FenceRun) -> Result<Vec<(LockName, FencingToken)>, Failure> {
 fn warning(fence: &Fence) -> Option<String> {
     match fence.filesystem()? {
         Filesystem::Memory => Some(
-            "is in memory, or in a container's own layers: if the power fails it forgets, and admits old holders; put it on a disk"
+            "is in memory or in a container layer, and would admit stale tokens after a power loss; move it to a local disk"
                 .to_owned(),
         ),
         Filesystem::Shared(name) => {
-            Some(format!("is on {name}: two machines may not exclude each other there; put it on a local disk"))
+            Some(format!("is on {name}, where file locks may not work across machines; move it to a local disk"))
         }
         Filesystem::Disk => None,
     }
@@ -111,12 +111,12 @@ async fn enter(
             pass = &mut entering => return Ok(pass?),
             () = &mut limit => {
                 let waited = output::format_duration(wait.unwrap_or_default());
-                let text = format!("the fence {} was not free within {waited}: another writes", file.display());
+                let text = format!("the fence {} was not free within {waited}: another process is writing; retry, or raise --wait", file.display());
                 return Err(Failure::new(status::NOT_FREE, text));
             }
             () = &mut announce_after, if !is_announced => {
                 is_announced = true;
-                output::print_notice(&format!("waiting for the fence {}: another writes", file.display()));
+                output::print_notice(&format!("waiting for the fence {}: another process is writing", file.display()));
             }
         }
     }
@@ -140,9 +140,9 @@ fn raise(args: FenceRaise) -> Result<(), Failure> {
 fn realm_of(realm: Option<OsString>, fence: &Fence) -> Result<Realm, Failure> {
     match realm.or_else(|| std::env::var_os(environment::REALM)) {
         Some(realm) => Ok(Realm::new(utf8(&realm)?)),
-        None => fence.realm()?.ok_or_else(|| {
-            Failure::usage("the fence has seen no token, and so has no realm: name the token's with --realm")
-        }),
+        None => fence
+            .realm()?
+            .ok_or_else(|| Failure::usage("the fence has no realm yet; give the token's realm with --realm")),
     }
 }
 
@@ -158,9 +158,9 @@ fn check_height(fence: &Fence, name: &LockName, token: &FencingToken) -> Result<
     if number / 10 < highest || number - highest <= 1_000 {
         return Ok(());
     }
-    let of = if of == *name { String::new() } else { format!(", of \"{of}\"") };
+    let of = if of == *name { String::new() } else { format!(" for \"{of}\"") };
     Err(Failure::usage(format!(
-        "{number} is far above the highest token that the fence has seen, {highest}{of}: every holder below it would be refused for ever; if it is right, say --force"
+        "{number} is far above the fence's highest token ({highest}{of}), and raising cannot be undone; use --force if it is correct"
     )))
 }
 
@@ -188,15 +188,19 @@ fn show(args: FenceShow) -> Result<(), Failure> {
 
 fn variable(option: &str, env: &str) -> Result<OsString, Failure> {
     std::env::var_os(env).ok_or_else(|| {
-        Failure::usage(format!("{option} is missing, and {env} is not set: is this run under a lock that fences?"))
+        Failure::usage(format!("{option} is missing and {env} is not set; pass {option}, or run this under \"leasehold run\" on a store with fencing tokens"))
     })
 }
 
 fn parse_token(text: &OsStr) -> Result<u64, Failure> {
     let number = text.to_str().and_then(|text| text.parse().ok());
-    number.ok_or_else(|| Failure::usage(format!("LEASEHOLD_TOKEN={} is no token's number", text.display())))
+    number.ok_or_else(|| {
+        Failure::usage(format!("LEASEHOLD_TOKEN={} is not a number; pass a full token with --token", text.display()))
+    })
 }
 
 fn utf8(text: &OsStr) -> Result<&str, Failure> {
-    text.to_str().filter(|text| !text.is_empty()).ok_or_else(|| Failure::usage(format!("{text:?} is no realm")))
+    text.to_str()
+        .filter(|text| !text.is_empty())
+        .ok_or_else(|| Failure::usage(format!("invalid realm {text:?}; use the output of \"leasehold realm\"")))
 }

@@ -99,7 +99,7 @@ fn a_writer_that_waits_for_a_fence_says_so_unless_it_is_quiet() {
     let mut told = writer(&place, "6", &[], "true");
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(told.stderr.take().unwrap()), &mut line).unwrap();
-    assert_eq!(line, "leasehold: waiting for the fence f: another writes\n");
+    assert_eq!(line, "leasehold: waiting for the fence f: another process is writing\n");
     std::fs::write(place.path("go"), "").unwrap();
     assert!(first.wait_with_output().unwrap().status.success());
     assert!(told.wait().unwrap().success());
@@ -185,6 +185,6 @@ fn a_fence_in_memory_is_not_taken_without_a_word() {
     };
     let say = |args: [String; 13]| place.say(&args.each_ref().map(String::as_str));
     let said = say(args("--wait=1m"));
-    assert!(said.code == Some(0) && said.err.contains("if the power fails it forgets"), "{said:?}");
+    assert!(said.code == Some(0) && said.err.contains("stale tokens after a power loss"), "{said:?}");
     assert_eq!(say(args("--quiet")).err, "");
 }

@@ -21,7 +21,7 @@ fn a_name_that_is_no_text_is_refused() {
     let output = command.arg(OsStr::from_bytes(b"a\xff")).args(["--", "true"]).output().unwrap();
     assert_eq!(output.status.code(), Some(64));
     let text = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(text, "leasehold: the lock name \"a\\xFF\" is not accepted: it is no UTF-8\n");
+    assert_eq!(text, "leasehold: the lock name \"a\\xFF\" is not valid UTF-8\n");
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn a_store_that_ends_with_the_command_is_refused() {
     let args =
         [&["run", "demo", "--", "touch", "bad"][..], &["status", "demo"], &["list"], &["break", "demo"], &["realm"]];
     for args in args {
-        refused(&place.say(&[&["--store", "memory:"][..], args].concat()), 78, "it excludes nobody");
+        refused(&place.say(&[&["--store", "memory:"][..], args].concat()), 78, "cannot exclude other commands");
     }
     assert!(!place.path("bad").exists());
 }
@@ -76,7 +76,7 @@ fn a_home_that_is_no_text_is_refused_with_the_way_out() {
     let output = command.env_remove("LEASEHOLD_STORE").env_remove("XDG_STATE_HOME").env("HOME", home).output().unwrap();
     assert_eq!(output.status.code(), Some(78), "{output:?}");
     let text = String::from_utf8(output.stderr).unwrap();
-    assert!(text.contains("is no UTF-8; name a store with --store") && text.lines().count() == 1, "{text}");
+    assert!(text.contains("is not valid UTF-8; set --store") && text.lines().count() == 1, "{text}");
 }
 
 #[test]

@@ -136,7 +136,7 @@ fn a_wrong_command_line() {
             (
                 &["fence", "run", "--file", "f", "--", "true"],
                 64,
-                "…LEASEHOLD_NAME is not set: is this run under a lock",
+                "…LEASEHOLD_NAME is not set; pass --name, or run this under",
             ),
             (
                 &["status", "--store", "sqlite:x.db", "demo"],
@@ -195,7 +195,7 @@ fn a_wrong_url() {
             ("rediss://h?ca=ca.pem", "ca=ca.pem is invalid: cannot read the file: No such file"),
             ("rediss://h?certificate=c.pem", "certificate=c.pem requires key; set both or neither"),
             // A file.
-            ("memory:", "the store memory: ends with each command, so that it excludes nobody; use another"),
+            ("memory:", "the memory: store is private to one process and cannot exclude other commands; use another"),
             ("memory:?colour=red", "unknown parameter \"colour\" in a memory: URL"),
             ("sqlite:", "…needs the path"),
             ("sqlite://locks.db", "sqlite://locks.db is not accepted: …write sqlite:locks.db"),
@@ -223,18 +223,18 @@ fn a_wrong_configuration() {
     are_told(
         &place,
         &[
-            (&["--config", "missing", "list"], 78, "the configuration missing: No such file"),
+            (&["--config", "missing", "list"], 78, "configuration file missing: No such file"),
             (
                 &["--config", "two", "list"],
                 78,
-                "the configuration two: which profile is meant? Name it with --profile; there are ledger, reports",
+                "configuration file two: several profiles are defined (ledger, reports); choose one with --profile",
             ),
             (
                 &["--config", "two", "--profile", "raports", "list"],
                 78,
-                "the configuration two: unknown lock profile \"raports\"; available profiles: ledger, reports",
+                "configuration file two: unknown lock profile \"raports\"; available profiles: ledger, reports",
             ),
-            (&["--profile", "reports", "list"], 64, "--profile needs the file that has it: name it with --config"),
+            (&["--profile", "reports", "list"], 64, "--profile needs a configuration file; set --config"),
             (
                 &["--config", "two", "--store", "sqlite:x", "list"],
                 64,
@@ -243,28 +243,28 @@ fn a_wrong_configuration() {
             (
                 &["--config", "key", "list"],
                 78,
-                "the configuration key: line 3: unknown field `pasword`, expected one of `url`",
+                "configuration file key: line 3: unknown field `pasword`, expected one of `url`",
             ),
             (
                 &["--config", "time", "list"],
                 78,
-                "the configuration time: line 3: invalid type: integer `30`, expected a duration with a unit, such as",
+                "configuration file time: line 3: invalid type: integer `30`, expected a duration with a unit, such as",
             ),
             (
                 &["--config", "unit", "list"],
                 78,
-                "the configuration unit: line 3: invalid value: string \"30\", expected a duration with a unit, \
+                "configuration file unit: line 3: invalid value: string \"30\", expected a duration with a unit, \
                  such as",
             ),
             (
                 &["--config", "section", "list"],
                 78,
-                "the configuration section: it has no profile: write its settings below [locks.NAME]",
+                "configuration file section: no profile is defined; add a [locks.NAME] section",
             ),
             (
                 &["--config", "flat", "list"],
                 78,
-                "the configuration flat: line 2: …expected a table of profile settings under [locks.NAME]",
+                "configuration file flat: line 2: …expected a table of profile settings under [locks.NAME]",
             ),
             (
                 &["--config", "variable", "list"],
