@@ -58,6 +58,10 @@ struct Diagnose {
 impl Op for Diagnose {
     type Outcome = Vec<Finding>;
 
+    fn may_write(&self) -> bool {
+        false
+    }
+
     fn read_only(&mut self, tables: &mut Tables<'_>) -> Result<Option<Self::Outcome>, OpError> {
         self.apply(tables).map(Some)
     }
@@ -83,6 +87,10 @@ struct BeginWrite;
 
 impl Op for BeginWrite {
     type Outcome = ();
+
+    fn may_write(&self) -> bool {
+        false
+    }
 
     fn may_read_only(&self) -> bool {
         false

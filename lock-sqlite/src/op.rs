@@ -24,6 +24,11 @@ pub(crate) trait Op: Send + 'static {
         true
     }
 
+    /// False if it never changes the file, and so needs no migration.
+    fn may_write(&self) -> bool {
+        true
+    }
+
     /// True if a power loss may undo it, so that its answer waits for no sync. A later sync covers
     /// it too.
     fn may_be_lost_with_power(&self) -> bool {

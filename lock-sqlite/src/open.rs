@@ -31,19 +31,21 @@ impl SqliteStore {
         Faults::of(&[Fault::Crash, Fault::FailOver, Fault::ClockStep, Fault::Pause]),
     );
 
-    /// Opens the file, and creates it if it does not exist.
+    /// Opens the lock file, creating it if it does not exist.
+    ///
+    /// A file with layout 1 is migrated by the first write. Opening and reading leave it unchanged.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](ErrorKind::InvalidConfig) for a path that is no lock file and cannot
-    /// become one, a file of a newer program or of another machine, a file system or time namespace
-    /// that cannot be used; [`Denied`](ErrorKind::Denied) if this user may not write to it;
-    /// [`Unavailable`](ErrorKind::Unavailable) if the disk is full, or other processes kept it busy
-    /// for the whole `busy_timeout`.
+    /// [`InvalidConfig`](ErrorKind::InvalidConfig) if the path cannot be used as a lock file, the
+    /// file is from a newer version or another machine, or the file system or time namespace is
+    /// unsupported. [`Denied`](ErrorKind::Denied) without write permission.
+    /// [`Unavailable`](ErrorKind::Unavailable) if the disk is full or the file stays busy for
+    /// `busy_timeout`.
     ///
     /// # Cancel safety
     ///
-    /// An opening that has begun is finished, and the file is then closed.
+    /// If the future is dropped, the file is still opened in the background and then closed.
     pub async fn open(config: SqliteConfig) -> Result<SqliteStore> {
         config.check()?;
         let (path, poll_interval) = (config.path.clone(), config.poll_interval());
@@ -62,7 +64,7 @@ impl SqliteStore {
                 });
             })
             .map_err(|error| {
-                let text = format!("{}: no thread for it could be started", path.display());
+                let text = format!("cannot start the worker thread for {}; check the thread limit", path.display());
                 Error::refused(ErrorKind::Unavailable, text).with_source(error)
             })?;
         let opened = opening.await.map_err(|_| worker_ended(&path, Effect::None))??;

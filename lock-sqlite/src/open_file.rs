@@ -26,6 +26,8 @@ pub(crate) struct OpenFile {
     presence: Presence,
     file: LockFile,
     pub(crate) machine: Machine,
+    /// The file had the previous layout when it was opened.
+    pub(crate) was_old: bool,
 }
 
 impl OpenFile {
@@ -59,9 +61,9 @@ impl OpenFile {
         if before.is_some_and(|before| before != wal_files) || !presence.announce(&file, &wal_files)? {
             return Err(OpenError::OtherLog);
         }
-        schema::initialize(file.path(), &connection, &machine, config.adopt, deadline)?;
+        let was_old = schema::initialize(file.path(), &connection, &machine, config.adopt, deadline)?;
         file.check_in_place(&wal_files)?;
-        Ok(OpenFile { connection, wal_files, presence, file, machine })
+        Ok(OpenFile { connection, wal_files, presence, file, machine, was_old })
     }
 
     pub(crate) fn path(&self) -> &Path {

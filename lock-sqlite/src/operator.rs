@@ -15,6 +15,10 @@ pub(crate) struct Inspect(pub(crate) Key);
 impl Op for Inspect {
     type Outcome = Vec<HeldBy>;
 
+    fn may_write(&self) -> bool {
+        false
+    }
+
     fn read_only(&mut self, tables: &mut Tables<'_>) -> Result<Option<Vec<HeldBy>>, OpError> {
         self.apply(tables).map(Some)
     }
@@ -36,6 +40,10 @@ pub(crate) struct List {
 
 impl Op for List {
     type Outcome = Vec<(LockName, Vec<HeldBy>)>;
+
+    fn may_write(&self) -> bool {
+        false
+    }
 
     fn read_only(&mut self, tables: &mut Tables<'_>) -> Result<Option<Self::Outcome>, OpError> {
         self.apply(tables).map(Some)

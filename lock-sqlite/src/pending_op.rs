@@ -23,6 +23,9 @@ pub(crate) trait ErasedOp: Send {
     /// True if reading is likely to be enough.
     fn may_read_only(&self) -> bool;
 
+    /// False if it never changes the file.
+    fn may_write(&self) -> bool;
+
     /// True if its answer waits for no sync.
     fn may_be_lost_with_power(&self) -> bool;
 
@@ -76,6 +79,10 @@ impl<O: Op> ErasedOp for PendingOp<O> {
 
     fn may_read_only(&self) -> bool {
         self.op.may_read_only()
+    }
+
+    fn may_write(&self) -> bool {
+        self.op.may_write()
     }
 
     fn may_be_lost_with_power(&self) -> bool {

@@ -15,6 +15,10 @@ pub(crate) const WRITES: i64 = 2;
 /// The flag of a name that may have rows in `share` or `mark`. Most names have neither, and nothing
 /// more is looked up for them.
 pub(crate) const SHARED: i64 = 4;
+/// All flags that this version knows. A row with any other flag is held until an operator breaks it.
+pub(crate) const KNOWN_FLAGS: i64 = VACANT | WRITES | SHARED;
+/// The remaining time that such a row reports, after which a waiter looks again.
+const UNKNOWN_LEASE_TIME: Duration = Duration::from_secs(10);
 
 /// The columns of a [`Row`].
 pub(crate) const ROW_COLUMNS: &str = "token, holder, expires_at, since, info, flags, value";
@@ -67,6 +71,8 @@ impl Row {
         };
         let token = row.get(at)?;
         let held = LiveLease::read(row, at, share, now)?;
+        let unknown = || (flags & !KNOWN_FLAGS != 0).then(|| LiveLease::unknown(token, share, now));
+        let held = held.map(|held| held.or_else(unknown));
         Ok(held.map(|held| Row { token, held, is_shared: flags & SHARED != 0, mark: None }))
     }
 
@@ -108,6 +114,20 @@ impl Mark {
 }
 
 impl LiveLease {
+    /// Stands in for a lease that a newer version keeps in a way that this one cannot read.
+    fn unknown(token: i64, share: Share, now: i64) -> LiveLease {
+        LiveLease {
+            token,
+            holder: Holder::from_u128(0),
+            share,
+            expires_at: deadline_after(now, UNKNOWN_LEASE_TIME),
+            since: now,
+            info: Some(HolderInfo::new("", 0, "unknown flags, written by a newer version")),
+            value: None,
+            vacant: false,
+        }
+    }
+
     /// Reads the columns of a lease, from `at` on; `None` for a lease that has ended, or no holder.
     fn read(
         row: &Columns<'_>,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use lock_core::{Error, Realm, Result};
 use rusqlite::{Connection, params};
 
-use crate::error;
+use crate::error::{self, OpError};
 use crate::machine::Machine;
 
 /// The `application_id` of our files: "leas".
@@ -88,6 +88,23 @@ const MIGRATE_LEASES: &str = "
     drop table old_lease;
 ";
 
+/// Presents the version before in today's layout, to this connection only: temporary objects shadow
+/// those of the file. The triggers let statements that write be prepared; they run only after
+/// [`migrate`].
+const OLD_VIEW: &str = "
+    pragma temp_store = memory;
+    create temp view lease as
+        select name, 0 as space, token, iif(boot = '{boot}', holder, null) as holder, expires_at, since, info,
+            revoked as flags, null as value
+        from main.lease;
+    create temp trigger no_insert instead of insert on lease begin select raise(abort, 'not migrated'); end;
+    create temp trigger no_update instead of update on lease begin select raise(abort, 'not migrated'); end;
+    create temp trigger no_delete instead of delete on lease begin select raise(abort, 'not migrated'); end;
+    create temp table mark (name, space, holder, until);
+    create temp table share (name, space, holder, token, most, expires_at, since, info, flags, value);
+";
+const DROP_OLD_VIEW: &str = "drop view temp.lease; drop table temp.mark; drop table temp.share";
+
 /// Ends all leases. Those of an earlier boot ended with it, and their times are of another clock.
 const END_LEASES: &str = "
     delete from share;
@@ -119,7 +136,10 @@ pub(crate) fn open_log(path: &Path, db: &Connection, deadline: Instant) -> Resul
         read_kind(path, db)?;
         let mode: String = sql(path, db.query_row("pragma journal_mode = wal", [], |row| row.get(0)))?;
         if mode != "wal" {
-            let text = format!("{} cannot have a write-ahead log on this file system ({mode})", path.display());
+            let text = format!(
+                "cannot enable the write-ahead log for {} (journal mode is {mode}); move it to a local disk",
+                path.display()
+            );
             return Err(RetryError::Final(Error::invalid_config(text)));
         }
         // A commit is on the disk before it is answered.
@@ -129,8 +149,11 @@ pub(crate) fn open_log(path: &Path, db: &Connection, deadline: Instant) -> Resul
     })
 }
 
-/// Creates the tables if the file is empty, migrates those of the version before, and records this
-/// machine, boot and place. Waits for other processes until `deadline`.
+/// Creates the tables if the file is empty, and records this machine, boot and place. Waits for
+/// other processes until `deadline`.
+///
+/// A file of the version before stays unchanged, since migrating locks out the programs that still
+/// use it. It is read through a view, and `true` is returned.
 ///
 /// # Errors
 ///
@@ -142,10 +165,16 @@ pub(crate) fn initialize(
     machine: &Machine,
     adopt: bool,
     deadline: Instant,
-) -> Result<()> {
+) -> Result<bool> {
     retry_while_busy(deadline, || {
-        if matches!(read_kind(path, db)?, FileKind::Ours) && is_recorded(path, db, machine)? {
-            return Ok(());
+        match read_kind(path, db)? {
+            FileKind::Ours if is_recorded(path, db, machine)? => return Ok(false),
+            // Otherwise it is refused below, or adopted on request.
+            FileKind::Old if machine.shares_clock_with(&last_used(path, db)?) => {
+                let view = OLD_VIEW.replace("{boot}", &machine.boot.replace('\'', "''"));
+                return sql(path, db.execute_batch(&view)).map(|()| true);
+            }
+            _ => {}
         }
         sql(path, db.execute_batch("begin immediate"))?;
         let initialized = record(path, db, machine, adopt);
@@ -154,8 +183,24 @@ pub(crate) fn initialize(
         if ended.is_err() && !db.is_autocommit() {
             let _ = db.execute_batch("rollback");
         }
-        initialized.and(ended)
+        initialized.and(ended).map(|()| false)
     })
+}
+
+/// True if the file still has the version before, inside a transaction.
+pub(crate) fn is_old(db: &Connection) -> rusqlite::Result<bool> {
+    db.query_row("pragma user_version", [], |row| Ok(row.get::<_, i64>(0)? == MIGRATED_VERSION))
+}
+
+/// Removes the view of the version before, inside a transaction.
+pub(crate) fn drop_old_view(db: &Connection) -> rusqlite::Result<()> {
+    db.execute_batch(DROP_OLD_VIEW)
+}
+
+/// Migrates a file that was opened with the version before, inside a write transaction.
+pub(crate) fn migrate(path: &Path, db: &Connection, machine: &Machine) -> Result<(), OpError> {
+    drop_old_view(db)?;
+    record(path, db, machine, false).map_err(|(RetryError::Busy(error) | RetryError::Final(error))| error.into())
 }
 
 /// The kind of the file, read in a transaction of its own. It only reads: the file may be another
@@ -180,14 +225,14 @@ fn kind_in_transaction(path: &Path, db: &Connection) -> Result<FileKind, RetryEr
         return Ok(FileKind::Old);
     } else if application == APPLICATION_ID && version > SCHEMA_VERSION {
         format!(
-            "has the newer layout {version}, and this program knows {SCHEMA_VERSION}; use a newer program, or another file"
+            "has the newer layout {version}, but this version supports layout {SCHEMA_VERSION}; upgrade leasehold, or use another file"
         )
     } else if application == APPLICATION_ID {
-        format!("has the unknown layout {version}, and this program knows {SCHEMA_VERSION}; use another file")
+        format!("has the unknown layout {version} (expected {SCHEMA_VERSION}); use another file")
     } else if application == 0 && version == 0 && number("select count(*) from sqlite_schema")? == 0 {
         return Ok(FileKind::Empty);
     } else {
-        "is a database of another program; give the path of a lock file, or of one that does not exist yet".to_owned()
+        "is a database of another program; give the path of a lock file or of a new file".to_owned()
     };
     Err(RetryError::Final(Error::invalid_config(format!("{} {mismatch}", path.display()))))
 }
@@ -209,7 +254,8 @@ fn last_used(path: &Path, db: &Connection) -> Result<Machine, RetryError> {
         let (id, boot, place): (Option<String>, String, Option<String>) = row.try_into()?;
         Ok(Machine { id: id.map(Into::into), boot: boot.into(), place: place.map(Into::into) })
     };
-    sql(path, db.query_row("select machine, boot, place from meta where id = 1", [], read))
+    let place = if has_place_column(path, db)? { "place" } else { "null" };
+    sql(path, db.query_row(&format!("select machine, boot, {place} from meta where id = 1"), [], read))
 }
 
 /// Creates or migrates the tables, and records this machine, boot and place, inside a write
@@ -224,7 +270,7 @@ fn record(path: &Path, db: &Connection, machine: &Machine, adopt: bool) -> Resul
             sql(path, db.execute(meta, params![Realm::fresh("sqlite").as_str(), id, boot, place]))?;
             return set_version(path, db);
         }
-        FileKind::Old => migrate(path, db)?,
+        FileKind::Old => migrate_tables(path, db)?,
         FileKind::Ours => {}
     }
     let last = last_used(path, db)?;
@@ -240,14 +286,14 @@ fn record(path: &Path, db: &Connection, machine: &Machine, adopt: bool) -> Resul
     if !adopt {
         return Err(RetryError::Final(Error::invalid_config(foreign_machine(path, machine, &last))));
     }
-    tracing::warn!(path = %path.display(), "adopting the lock file of another machine: a new realm begins, and all its leases end");
+    tracing::warn!(path = %path.display(), "adopting a lock file from another machine: ending all its leases and starting a new realm");
     let meta = "update meta set realm = ?1, machine = ?2, boot = ?3, place = ?4";
     sql(path, db.execute(meta, params![Realm::fresh("sqlite").as_str(), id, boot, place]))?;
     Ok(())
 }
 
 /// Migrates the tables of the version before. If it is rolled back, nothing was changed.
-fn migrate(path: &Path, db: &Connection) -> Result<(), RetryError> {
+fn migrate_tables(path: &Path, db: &Connection) -> Result<(), RetryError> {
     if !has_place_column(path, db)? {
         sql(path, db.execute_batch("alter table meta add column place text"))?;
     }
@@ -269,7 +315,7 @@ fn foreign_machine(path: &Path, here: &Machine, last: &Machine) -> String {
         _ => ", or is a copy from before a reboot",
     };
     format!(
-        "{} was last used on another machine (machine id {}, here {}){copied}, whose leases cannot be judged here; if no process uses it there any more, open it once with ?machine=adopt, which begins a new realm and ends all its leases",
+        "{} was last used on another machine (machine id {}, here {}){copied}, so its lease times are not valid here; stop all processes that use it there, then open it once with ?machine=adopt to end its leases and start a new realm",
         path.display(),
         id_text(last),
         id_text(here)

@@ -2,7 +2,7 @@
 
 use rusqlite::{Connection, Statement};
 
-use crate::row::{ROW_COLUMNS, SHARED};
+use crate::row::{KNOWN_FLAGS, ROW_COLUMNS, SHARED};
 
 /// The statements on the rows of names, prepared once for a connection. The first two parameters of
 /// those on one name are the name and its space.
@@ -38,9 +38,6 @@ const EXTEND: &str = "update lease set expires_at = ?4
     where name = ?1 and space = ?2 and holder = ?3 and expires_at > ?5";
 const PUBLISH: &str = "update lease set value = ?4
     where name = ?1 and space = ?2 and holder = ?3 and expires_at > ?5";
-const FREE: &str = "update lease set holder = null, value = null, token = ?3 where name = ?1 and space = ?2";
-const VACATE: &str = "update lease set token = ?3, holder = ?4, expires_at = ?5, flags = flags | ?6, value = null
-    where name = ?1 and space = ?2";
 const COUNT_ROW: &str =
     "update lease_floor set rows = rows + 1 where id = 1 and floor between 0 and 9223372036854775806
     returning floor, rows, swept";
@@ -52,7 +49,7 @@ impl<'c> Statements<'c> {
         let list = format!(
             "select name, {ROW_COLUMNS} from lease
             where name > ?1 and space = ?2
-                and (holder is not null and expires_at > ?3 or flags & {SHARED} and exists (
+                and (holder is not null and expires_at > ?3 or flags & ~{KNOWN_FLAGS} or flags & {SHARED} and exists (
                     select 1 from share where name = lease.name and space = ?2 and expires_at > ?3))
             order by name limit ?4"
         );
@@ -63,6 +60,15 @@ impl<'c> Statements<'c> {
                 or exists (select 1 from mark where name = lease.name and space = lease.space and until > ?3)
             ), {ROW_COLUMNS}
             from lease where name >= ?1 order by name, space limit ?2"
+        );
+        let free = format!(
+            "update lease set holder = null, value = null, token = ?3, flags = flags & {KNOWN_FLAGS}
+            where name = ?1 and space = ?2"
+        );
+        let vacate = format!(
+            "update lease set token = ?3, holder = ?4, expires_at = ?5, since = coalesce(since, 0),
+                flags = flags & {KNOWN_FLAGS} | ?6, value = null
+            where name = ?1 and space = ?2"
         );
         Ok(Statements {
             begin_read: db.prepare("begin")?,
@@ -78,8 +84,8 @@ impl<'c> Statements<'c> {
             grant: db.prepare(GRANT)?,
             extend: db.prepare(EXTEND)?,
             publish: db.prepare(PUBLISH)?,
-            free: db.prepare(FREE)?,
-            vacate: db.prepare(VACATE)?,
+            free: db.prepare(&free)?,
+            vacate: db.prepare(&vacate)?,
             raise: db.prepare("update lease set token = ?3 where name = ?1 and space = ?2")?,
             count_row: db.prepare(COUNT_ROW)?,
             sweep: db.prepare(&sweep)?,

@@ -10,8 +10,10 @@ use rusqlite::{Connection, OptionalExtension, params};
 
 use crate::error::{OpError, corrupt};
 use crate::key::{Key, space_number};
-use crate::machine::{Machine, boot_time};
+use crate::machine::boot_time;
+use crate::open_file::OpenFile;
 use crate::row::{LiveLease, Row, VACANT, WRITES, deadline_after};
+use crate::schema;
 use crate::share_statements::ShareStatements;
 use crate::shared::Shared;
 use crate::statements::Statements;
@@ -34,7 +36,9 @@ const SYNC_MERGES: &str = "pragma synchronous = normal";
 /// [`begin_write`](Tables::begin_write).
 pub(crate) struct Tables<'c> {
     db: &'c Connection,
-    boot: Arc<str>,
+    file: &'c OpenFile,
+    /// The file has the previous layout, and is read through a view.
+    is_old: bool,
     shared: Arc<Shared>,
     /// The start of this transaction, on the boot-time clock.
     now: i64,
@@ -62,10 +66,12 @@ pub(crate) struct TableFacts {
 }
 
 impl<'c> Tables<'c> {
-    pub(crate) fn new(db: &'c Connection, machine: &Machine, shared: Arc<Shared>) -> rusqlite::Result<Tables<'c>> {
+    pub(crate) fn new(file: &'c OpenFile, shared: Arc<Shared>) -> rusqlite::Result<Tables<'c>> {
+        let db = &file.connection;
         Ok(Tables {
             db,
-            boot: machine.boot.clone(),
+            file,
+            is_old: file.was_old,
             shared,
             now: 0,
             realm: Realm::new(""),
@@ -83,8 +89,20 @@ impl<'c> Tables<'c> {
         self.roll_back();
         // For a diagnosis, which looks at the settings.
         self.sync_commits(true)?;
-        self.statements.begin_read.execute([])?;
-        self.read_meta()
+        self.begin(false)
+    }
+
+    /// Migrates a file of the previous layout, in a transaction of its own.
+    pub(crate) fn migrate(&mut self) -> Result<(), OpError> {
+        if self.is_old {
+            self.begin_write(true)?;
+            if self.is_old {
+                schema::migrate(self.file.path(), self.db, &self.file.machine)?;
+            }
+            self.statements.commit.execute([])?;
+            self.is_old = false;
+        }
+        Ok(())
     }
 
     /// Begins a transaction that writes; no other process writes meanwhile. Its commit is on the disk
@@ -92,7 +110,18 @@ impl<'c> Tables<'c> {
     pub(crate) fn begin_write(&mut self, is_synced: bool) -> Result<(), OpError> {
         self.roll_back();
         self.sync_commits(is_synced)?;
-        self.statements.begin_write.execute([])?;
+        self.begin(true)
+    }
+
+    fn begin(&mut self, writes: bool) -> Result<(), OpError> {
+        if writes { &mut self.statements.begin_write } else { &mut self.statements.begin_read }.execute([])?;
+        if self.is_old && !schema::is_old(self.db)? {
+            // Another process has migrated the file.
+            schema::drop_old_view(self.db)?;
+            self.statements.commit.execute([])?;
+            self.is_old = false;
+            return self.begin(writes);
+        }
         self.read_meta()
     }
 
@@ -108,14 +137,15 @@ impl<'c> Tables<'c> {
         self.lets_in = false;
         self.sweep_from = None;
         let known = &self.realm;
-        let boot = &*self.boot;
+        let boot = &*self.file.machine.boot;
         let meta = self.statements.meta.query_row([], |row| {
             let realm = row.get_ref(0)?.as_str()?;
             let is_this_boot = row.get_ref(1)?.as_str()? == boot;
             Ok(((realm != known.as_str()).then(|| Realm::new(realm)), is_this_boot))
         });
         let (realm, is_this_boot) = meta?;
-        if !is_this_boot {
+        // The previous layout has a boot in each row.
+        if !is_this_boot && !self.is_old {
             let text = "the lock file was taken over by another machine; nothing was changed; reconnect";
             return Err(Error::invalid_config(text).into());
         }

@@ -74,8 +74,8 @@ enum TransactionError {
 
 impl<'c> Worker<'c> {
     pub(crate) fn start(context: &'c Context, open: &'c OpenFile) -> Result<Worker<'c>> {
-        let tables = Tables::new(&open.connection, &open.machine, context.shared.clone())
-            .map_err(|failed| error::classify_open(open.path(), failed))?;
+        let tables =
+            Tables::new(open, context.shared.clone()).map_err(|failed| error::classify_open(open.path(), failed))?;
         let mut worker = Worker {
             context,
             open,
@@ -279,7 +279,8 @@ impl<'c> Worker<'c> {
         self.check_in_place().map_err(TransactionError::Refused)?;
         let rows_written = self.tables.rows_written();
         let is_synced = !ops.iter().all(|op| op.may_be_lost_with_power());
-        match self.tables.begin_write(is_synced) {
+        let migrated = if ops.iter().any(|op| op.may_write()) { self.tables.migrate() } else { Ok(()) };
+        match migrated.and_then(|()| self.tables.begin_write(is_synced)) {
             Ok(()) => {}
             Err(OpError::Sqlite(error)) if error::is_busy(&error) => return Err(TransactionError::Busy),
             Err(failure) => {

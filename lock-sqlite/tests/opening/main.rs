@@ -143,7 +143,7 @@ async fn a_file_of_a_newer_layout_is_refused_and_left_as_it_is() {
     folder.write("pragma user_version = 3");
     let error = refusal(&folder.path()).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
-    assert!(error.to_string().contains("newer layout 3") && error.to_string().contains("knows 2"), "{error}");
+    assert!(error.to_string().contains("newer layout 3") && error.to_string().contains("supports layout 2"), "{error}");
     assert_eq!(folder.number("pragma user_version"), 3);
 }
 

@@ -54,6 +54,15 @@ async fn leases_and_tokens_of_the_first_layout_are_taken_over() {
         stores.push(store.await.unwrap().unwrap());
     }
     let store = &stores[0];
+    assert_eq!(holders(store, &held).await[0].holder, Some(held.holder()));
+    assert_eq!(folder.number("pragma user_version"), 1, "opening and reading do not migrate");
+    let names = [0, 1, 2].map(|_| claim("held"));
+    tokio::join!(
+        expect_held(&stores[1], &names[0]),
+        expect_held(&stores[2], &names[1]),
+        expect_held(&stores[3], &names[2])
+    );
+    assert_eq!(holders(store, &held).await[0].holder, Some(held.holder()), "a reader follows the migration");
     assert_eq!(folder.number("pragma user_version"), 2);
     assert_eq!(folder.number("select count(*) from sqlite_schema where name = 'old_lease'"), 0);
     assert_eq!(folder.number("select rows from lease_floor"), folder.number("select count(*) from lease"));
@@ -85,6 +94,7 @@ async fn a_lease_of_the_first_layout_from_before_a_reboot_has_ended() {
     // A program of the first layout has opened the file since.
     folder.write("update lease set boot = 'earlier' where name = 'ended'");
     let store = folder.open().await;
+    assert!(holders(&store, &ended).await.is_empty());
     assert!(token(&store, &claim("ended")).await > last);
     expect_held(&store, &claim("held")).await;
 }
@@ -100,8 +110,8 @@ async fn the_first_files_did_not_know_their_place() {
     folder.write(MAKE_OLD);
     folder.write("alter table meta drop column place");
     let store = folder.open().await;
-    assert_eq!(folder.number("select count(*) from meta where place is not null"), 1);
     assert_eq!(token(&store, &mine).await, first);
+    assert_eq!(folder.number("select count(*) from meta where place is not null"), 1);
 }
 
 /// A program of the first layout does not know of readers: it must not take a lock beside them.
@@ -123,6 +133,7 @@ async fn a_program_that_runs_during_the_migration_can_renew_and_do_nothing_else(
         .unwrap();
     assert!(find.exists(["x"]).unwrap());
     let store = folder.open().await;
+    acquire(&store, &claim("migrates")).await;
     let holder = mine.holder().as_u128().to_be_bytes();
     assert_eq!(extend.execute(rusqlite::params!["x", holder]).unwrap(), 1);
     assert!(find.exists(["x"]).unwrap_err().to_string().contains("revoked"));
