@@ -95,7 +95,9 @@ impl SharerView {
                 let counted = count_ahead(keys);
                 self.ahead = if is_placed { counted } else { self.ahead };
                 let ahead = self.ahead.unwrap_or(u32::MAX);
-                let limits = keys.kvs().iter().filter_map(|kv| limit_of_folder(&entry.range, kv.key()));
+                // A key of an unknown kind admits nobody beside it.
+                let seen = head.kvs().iter().chain(keys.kvs());
+                let limits = seen.map(|kv| limit_of_folder(&entry.range, kv.key()).unwrap_or(1));
                 self.is_admitted = ahead < limits.fold(permits.get(), u32::min);
                 let in_the_way = u32::try_from(keys.kvs().len()).unwrap_or(u32::MAX).max(self.ahead.unwrap_or(0));
                 self.awaited_changes = in_the_way.saturating_sub(permits.get() - 1).max(1);

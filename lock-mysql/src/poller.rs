@@ -54,7 +54,7 @@ struct Standing {
 const MAX_NAMES: usize = 256;
 
 /// The standing of the names `{names}`. A name without a row is free.
-const POLL: &str = "select l.name, l.state in ('held', 'vacant') and l.expires_at > utc_timestamp(6) as taken,
+const POLL: &str = "select l.name, l.state not in ('free', 'shared') and l.expires_at > utc_timestamp(6) as taken,
         if(l.wanted_until > utc_timestamp(6), l.wanted_by, null) as marked_by,
         if(l.state = 'shared', (
             select count(*) from {s} h where h.name = l.name and h.expires_at > utc_timestamp(6)), 0) as sharers,

@@ -47,7 +47,7 @@ impl Row {
         let micros = |column| Some(Duration::from_micros(u64::try_from(number::<i64>(row, column)?).unwrap_or(0)));
         Some(Some(Row {
             name: name_of_row(text(row, "name")??)?,
-            state: State::parse(state)?,
+            state: State::parse(state),
             holder: Holder::from_u128(u128::from_be_bytes(holder)),
             token: number(row, "token")?,
             // One that cannot be parsed is left out, and the holder taken for that of a plain lock.
@@ -86,14 +86,14 @@ impl Row {
 }
 
 impl State {
-    fn parse(text: &str) -> Option<State> {
-        Some(match text {
+    /// A state that only a newer version knows counts as held, here and in every statement.
+    fn parse(text: &str) -> State {
+        match text {
             "free" => State::Free,
-            "held" => State::Held,
             "vacant" => State::Vacant,
             "shared" => State::Shared,
-            _ => return None,
-        })
+            _ => State::Held,
+        }
     }
 }
 

@@ -106,7 +106,7 @@ const INSPECT: &str = concat!(
     "select ",
     row_columns!(),
     " from {m} m join {t} l on l.name = $1
-      where m.id = 1 and l.state in ('held', 'vacant') and l.expires_at > utc_timestamp(6)
+      where m.id = 1 and l.state not in ('free', 'shared') and l.expires_at > utc_timestamp(6)
       union all
       select ",
     row_columns!(),
@@ -118,16 +118,16 @@ const LIST: &str = concat!(
     "select ",
     row_columns!(),
     " from (select n.name from {t} n where n.name > $1 and {of_space} and n.expires_at > utc_timestamp(6)
-              and (n.state in ('held', 'vacant') or n.state = 'shared' and exists (
+              and (n.state not in ('free', 'shared') or n.state = 'shared' and exists (
                   select 1 from {s} h where h.name = n.name and h.expires_at > utc_timestamp(6)))
               order by n.name limit $2) n
       join {m} m on m.id = 1 join {t} l on l.name = n.name
-      where l.state in ('held', 'vacant') and l.expires_at > utc_timestamp(6)
+      where l.state not in ('free', 'shared') and l.expires_at > utc_timestamp(6)
       union all
       select ",
     row_columns!(),
     " from (select n.name from {t} n where n.name > $1 and {of_space} and n.expires_at > utc_timestamp(6)
-              and (n.state in ('held', 'vacant') or n.state = 'shared' and exists (
+              and (n.state not in ('free', 'shared') or n.state = 'shared' and exists (
                   select 1 from {s} h where h.name = n.name and h.expires_at > utc_timestamp(6)))
               order by n.name limit $2) n
       join {m} m on m.id = 1 join {s} l on l.name = n.name
@@ -142,10 +142,10 @@ const EVICT: &str = concat!(
      select count(*) into @found from {t} where name = $1 for update;
      select ",
     row_columns!(),
-    " from {m} m join {t} l on l.name = $1 where m.id = 1 and l.holder = $2 and l.state in ('held', 'vacant')
+    " from {m} m join {t} l on l.name = $1 where m.id = 1 and l.holder = $2 and l.state not in ('free', 'shared')
          and l.expires_at > utc_timestamp(6);
      update {t} set token = token + 1, {change}, value = null
-         where name = $1 and holder = $2 and state in ('held', 'vacant') and expires_at > utc_timestamp(6);
+         where name = $1 and holder = $2 and state not in ('free', 'shared') and expires_at > utc_timestamp(6);
      commit"
 );
 

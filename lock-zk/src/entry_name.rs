@@ -19,6 +19,8 @@ pub(crate) struct EntryName {
     /// many there are: it admits any number.
     pub(crate) share: Share,
     pub(crate) form: Form,
+    /// False for an unknown kind of entry whose place cannot be told. It is ahead of all others.
+    pub(crate) is_numbered: bool,
     /// The word before the number.
     word: &'static str,
 }
@@ -55,6 +57,9 @@ const PERMIT_WORDS: [(&str, Share); 1] = [("lease-", Share::Permit(NonZeroU32::M
 /// The length of a GUID as text.
 const GUID_LENGTH: usize = 36;
 
+/// The number of digits that ZooKeeper appends to the name of a sequential node.
+const SEQUENCE_LENGTH: usize = 10;
+
 /// The start of the name of a vacancy. Curator sorts the nodes of a lock by the text after its own
 /// word, or by the whole name if that does not have the word; and looks at those before its own.
 /// So this must come after every number, and the name must have no word of a lock in it: a node
@@ -63,14 +68,36 @@ const VACANCY_PREFIX: &str = "vacant_";
 
 impl EntryName {
     /// Parses the name of a node; `None` if it is no entry of a queue in this space.
+    ///
+    /// An unknown kind of entry excludes all others. A node counts as an entry if its name begins
+    /// like one of ours, or ends in a sequence number. Other nodes are directories, such as Curator's
+    /// `leases` and `locks`, or the nodes of nested locks.
     pub(crate) fn parse(node: String, space: Space) -> Option<EntryName> {
         if let Some(rest) = node.strip_prefix(VACANCY_PREFIX) {
-            let (rest, digits) = rest.rsplit_once('_')?;
-            let (sequence, share) = (digits.parse().ok()?, parse_share(rest.rsplit_once('_')?.1)?);
+            let Some((share, sequence)) = parse_vacancy(rest) else {
+                // Vacancies of both spaces share a directory, so its number may be of either queue.
+                return Some(EntryName::unknown(node, space, Form::Vacancy, None));
+            };
             let (word, _) = word_of(share);
-            let entry = EntryName { node, sequence, share, form: Form::Vacancy, word };
+            let entry = EntryName { node, sequence, share, form: Form::Vacancy, is_numbered: true, word };
             return Some(entry).filter(|entry| entry.share.space() == space);
         }
+        if let Some((sequence, share, form, word)) = EntryName::parse_known(&node, space) {
+            return Some(EntryName { node, sequence, share, form, is_numbered: true, word });
+        }
+        let digits = node.len().checked_sub(SEQUENCE_LENGTH).filter(|at| *at > 0).and_then(|at| node.get(at..));
+        let digits = digits.filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
+        let sequence = digits.and_then(|digits| digits.parse().ok());
+        (sequence.is_some() || node.starts_with("_c_")).then(|| EntryName::unknown(node, space, Form::Record, sequence))
+    }
+
+    fn unknown(node: String, space: Space, form: Form, sequence: Option<i32>) -> EntryName {
+        let share = exclusive(space);
+        let (word, _) = word_of(share);
+        EntryName { node, sequence: sequence.unwrap_or(0), share, form, is_numbered: sequence.is_some(), word }
+    }
+
+    fn parse_known(node: &str, space: Space) -> Option<(i32, Share, Form, &'static str)> {
         let words: &[_] = match space {
             Space::Locks => &LOCK_WORDS,
             Space::Permits => &PERMIT_WORDS,
@@ -81,9 +108,11 @@ impl EntryName {
         let before = |word: &str| text.strip_suffix(word).or_else(|| text.strip_suffix('-')?.strip_suffix(word));
         let (start, (word, share)) = words.iter().find_map(|found| Some((before(found.0)?, *found)))?;
         let sequence = node[start.len() + word.len()..].parse().ok()?;
-        let (form, own_share) = parse_form(start);
-        let share = own_share.unwrap_or(share);
-        Some(EntryName { node, sequence, share, form, word })
+        let Some((form, own_share)) = parse_form(start) else {
+            // The word stays, so that other programs see a replacement of this entry.
+            return Some((sequence, exclusive(space), Form::Record, word));
+        };
+        Some((sequence, own_share.unwrap_or(share), form, word))
     }
 
     /// The holder in the name. An entry of Curator has one too: its GUID is as random.
@@ -154,6 +183,20 @@ fn word_of(share: Share) -> (&'static str, Option<NonZeroU32>) {
     }
 }
 
+/// The share that admits nobody beside it.
+fn exclusive(space: Space) -> Share {
+    match space {
+        Space::Locks => Share::Lock,
+        Space::Permits => Share::Permit(NonZeroU32::MIN),
+    }
+}
+
+/// The share and the number in the name of a vacancy, after its prefix.
+fn parse_vacancy(text: &str) -> Option<(Share, i32)> {
+    let (rest, digits) = text.rsplit_once('_')?;
+    Some((parse_share(rest.rsplit_once('_')?.1)?, digits.parse().ok()?))
+}
+
 /// The share in the name of a vacancy.
 fn parse_share(text: &str) -> Option<Share> {
     match text {
@@ -165,23 +208,23 @@ fn parse_share(text: &str) -> Option<Share> {
 }
 
 /// The form in the name of an entry before its word, and the share of a permit that says how many
-/// there are.
-fn parse_form(start: &str) -> (Form, Option<Share>) {
+/// there are; `None` for an unknown form.
+fn parse_form(start: &str) -> Option<(Form, Option<Share>)> {
     // Most have none, and a crowd's queue is long.
-    if start.len() <= "_c_".len() + GUID_LENGTH + "-".len() {
-        return (Form::Record, None);
+    if start.len() <= "_c_".len() + GUID_LENGTH + "-".len() || !start.starts_with("_c_") {
+        return Some((Form::Record, None));
     }
-    let form = start.strip_prefix("_c_").and_then(|text| text.get(GUID_LENGTH..)).unwrap_or_default();
+    let form = start.get("_c_".len() + GUID_LENGTH..)?;
     let number = |prefix: &str| form.strip_prefix(prefix)?.strip_suffix('-');
-    if form == "-held-" {
+    Some(if form == "-held-" {
         (Form::Held, None)
-    } else if let Some(attempt) = number("-upgrade-").and_then(|attempt| u32::from_str_radix(attempt, 16).ok()) {
-        (Form::Upgrade(attempt), None)
-    } else if let Some(millis) = number("-value-").and_then(|millis| millis.parse().ok()) {
-        (Form::Value(Duration::from_millis(millis)), None)
+    } else if let Some(attempt) = number("-upgrade-") {
+        (Form::Upgrade(u32::from_str_radix(attempt, 16).ok()?), None)
+    } else if let Some(millis) = number("-value-") {
+        (Form::Value(Duration::from_millis(millis.parse().ok()?)), None)
     } else {
-        (Form::Record, number("-of-").and_then(|permits| permits.parse().ok()).map(Share::Permit))
-    }
+        (Form::Record, Some(Share::Permit(number("-of-")?.parse().ok()?)))
+    })
 }
 
 /// The holder as Curator writes a GUID.
@@ -204,9 +247,8 @@ mod tests {
     }
 
     fn parse(node: &str) -> Option<EntryName> {
-        let [lock, permit] = [Space::Locks, Space::Permits].map(|space| EntryName::parse(node.to_owned(), space));
-        assert!(lock.is_none() || permit.is_none(), "{node} is in two spaces");
-        lock.or(permit)
+        let space = if node.contains("lease-") || node.contains("_of") { Space::Permits } else { Space::Locks };
+        EntryName::parse(node.to_owned(), space)
     }
 
     #[test]
@@ -233,6 +275,8 @@ mod tests {
                 let vacancy = parse(&entry.vacancy(Holder::from_u128(7))).unwrap();
                 assert_eq!((vacancy.sequence, vacancy.share, vacancy.form), (sequence, share, Form::Vacancy));
                 assert_eq!(vacancy.holder(), Some(Holder::from_u128(7)));
+                let other = if share.space() == Space::Locks { Space::Permits } else { Space::Locks };
+                assert_eq!(EntryName::parse(vacancy.node, other), None);
             }
         }
     }
@@ -251,7 +295,7 @@ mod tests {
             let replacement = entry.replacement(Holder::fresh());
             assert!(replacement.ends_with(&format!("{}0000000007", entry.word)), "{replacement}");
         }
-        for node in ["leases", "locks", "lock-", "lock-x", "latch-0000000007", "vacant_x_lock_7x", "0000000007"] {
+        for node in ["leases", "locks", "lock-", "lock-x", "order-42", "0000000007"] {
             assert_eq!(parse(node), None, "{node}");
         }
         assert_eq!(holder_of("_c_nonsense-lock-0000000007"), None);

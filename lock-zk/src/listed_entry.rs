@@ -37,6 +37,8 @@ impl ListedEntry {
         match self.record() {
             Some(record) => Some(record.holder),
             None if self.is_own_value() || is_revocation_request(&self.data) => self.entry_name.holder(),
+            // So that an operator can break a vacancy of an unknown kind, which is in both spaces.
+            None if self.entry_name.form == Form::Vacancy => self.entry_name.holder(),
             None => None,
         }
     }
@@ -80,8 +82,9 @@ impl ListedEntry {
 
     /// The time for which it still keeps the name blocked at `now`, by the servers' clock in
     /// milliseconds. It is never longer than at the beginning, also if that clock was set back.
+    /// A vacancy with an unknown record never ends.
     pub(crate) fn vacant_for(&self, now: i64) -> Duration {
-        let time = self.record().map(|record| record.extra.ttl()).unwrap_or_default();
+        let Some(time) = self.record().map(|record| record.extra.ttl()) else { return Duration::MAX };
         let passed = u64::try_from(now - self.stat.mtime).unwrap_or_default();
         time.saturating_sub(Duration::from_millis(passed))
     }

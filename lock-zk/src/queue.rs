@@ -30,9 +30,9 @@ impl Queue {
         // There are far fewer entries than half of all numbers, so that the difference of two
         // numbers tells which is older, also where the count has overflowed. Curator compares the
         // texts, and loses the order there.
-        if let Some(base) = entries.first().map(|entry| entry.sequence) {
+        if let Some(base) = entries.iter().find(|entry| entry.is_numbered).map(|entry| entry.sequence) {
             entries.sort_unstable_by(|a, b| {
-                let distance = |entry: &EntryName| entry.sequence.wrapping_sub(base);
+                let distance = |entry: &EntryName| entry.is_numbered.then(|| entry.sequence.wrapping_sub(base));
                 distance(a).cmp(&distance(b)).then_with(|| a.node.cmp(&b.node))
             });
         }

@@ -51,7 +51,7 @@ const MARIADB_MAX_NAME_BYTES: usize = 192;
 
 /// The rows of those names that are taken.
 const TAKEN: &str = "select name, if(state = 'held', holder, null) as holder from {t}
-    where name in ({names}) and state in ('held', 'vacant') and expires_at > utc_timestamp(6)";
+    where name in ({names}) and state not in ('free', 'shared') and expires_at > utc_timestamp(6)";
 
 impl NamedLocks {
     pub(super) fn new(database: &Arc<Database>) -> NamedLocks {

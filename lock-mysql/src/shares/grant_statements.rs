@@ -27,7 +27,7 @@ pub(crate) struct GrantStatements {
 /// lease already, as `@whole` or `@shared`. Without a row all are 0 or null, and nothing is granted.
 const LOCK_NAME: &str = "set @taken = null, @marked = 0, @whole = 0, @shared = 0, @others = 0, @least = null;
     start transaction;
-    select state in ('held', 'vacant') and expires_at > utc_timestamp(6),
+    select state not in ('free', 'shared') and expires_at > utc_timestamp(6),
             coalesce(wanted_by <> $2 and wanted_until > utc_timestamp(6), 0),
             state = 'held' and holder = $2 and expires_at > utc_timestamp(6)
         into @taken, @marked, @whole from {t} where name = $1 for update;

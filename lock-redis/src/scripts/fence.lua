@@ -10,7 +10,11 @@ if not mode then
   return redis.error_reply('BADTOKEN this is no fencing token: ' .. ARGV[1])
 end
 local alone, sharing = nil, mode == 's' and number
-for seen_mode, seen, seen_realm in string.gmatch(redis.call('GET', KEYS[2]) or '', '([xs])%.(%d+)%.(%S+)') do
+for mark in string.gmatch(redis.call('GET', KEYS[2]) or '', '%S+') do
+  local seen_mode, seen, seen_realm = string.match(mark, '^([xs])%.(%d+)%.(%S+)$')
+  if not seen_mode then
+    return redis.error_reply('FENCED the fence has the unknown mark ' .. mark .. '; upgrade this script')
+  end
   if seen_realm ~= realm then
     return redis.error_reply('FENCED the token is of another realm than the fence, which has seen ' .. seen_realm)
   end

@@ -2,7 +2,7 @@
 -- and its limit.
 -- KEYS: lock, shares.
 local lock, shares = unpack(KEYS)
-if redis.call('TYPE', lock).ok ~= 'zset' then
+if redis.call('TYPE', lock).ok ~= 'zset' or redis.call('EXISTS', shares) == 0 then
   -- It is of another program, or has changed meanwhile.
   local value = read(lock)
   return value and {value, redis.call('PTTL', lock), '1'} or {}

@@ -101,6 +101,10 @@ local function count_sharers(lock, shares)
   if kind ~= 'zset' then
     return kind == 'none' and 0 or nil
   end
+  -- Without the hash, the scores are not known to be lease ends.
+  if redis.call('EXISTS', shares) == 0 then
+    return nil
+  end
   local now = clock()
   repeat
     local ended = redis.call('ZRANGEBYSCORE', lock, '-inf', now, 'LIMIT', 0, 1000)
