@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Builds the `leasehold` command of each released commit, unless it is cached, and prints the
+# directory that holds them as COMMIT/leasehold. The compatibility tests of the full tier read that
+# directory from LEASEHOLD_RELEASES.
+set -euo pipefail
+
+repository=$(cd "$(dirname "$0")/.." && pwd)
+releases=${XDG_CACHE_HOME:-$HOME/.cache}/leasehold/releases
+# Kept after a failure, so that the next run resumes.
+build=$releases/build
+
+mkdir -p "$releases"
+exec 9>"$releases/lock"
+flock 9
+
+for commit in df70faf 13a0f63; do
+    [ -x "$releases/$commit/leasehold" ] && continue
+    if ! git -C "$repository" cat-file -e "$commit^{commit}" 2>/dev/null; then
+        echo "commit $commit is not in $repository; use a full clone, or run: git fetch --unshallow" >&2
+        exit 1
+    fi
+    features=etcd,postgres,redis,zk
+    [ "$commit" = df70faf ] || features+=,consul,mysql,torture
+    echo "building the command of $commit" >&2
+    rm -rf "$build/source"
+    mkdir -p "$build/source" "$releases/$commit"
+    # Both commits share one target directory. With the commit's file times instead of -m, Cargo
+    # would take the other commit's artifacts for fresh.
+    git -C "$repository" archive "$commit" | tar -x -m -C "$build/source"
+    (
+        cd "$build/source"
+        cargo build --locked --package lock-cli --features "$features" --target-dir "$build/target" \
+            --config 'profile.dev.debug=false' --config 'profile.dev.incremental=false' \
+            --config 'profile.dev.opt-level=0' --config 'profile.dev.package."*".opt-level=0' >&2
+    )
+    mv "$build/target/debug/leasehold" "$releases/$commit/leasehold"
+done
+
+rm -rf "$build"
+echo "$releases"
