@@ -139,3 +139,25 @@ async fn an_object_keeps_its_other_metadata() {
         assert_eq!(marks.map(|marks| &**marks), Some("x.7.test:one"));
     }
 }
+
+/// The metadata is what release 13a0f63 wrote for the tokens `x.7` and `s.9`.
+#[tokio::test]
+async fn the_stored_metadata_is_that_of_the_last_release() {
+    let (store, released, written) = (Arc::new(InMemory::new()), Path::from("report"), Path::from("new"));
+    let [marks, write] = ["leasehold", "leaseholdwrite"].map(|key| Attribute::Metadata(key.into()));
+    let attributes =
+        [(marks.clone(), "x.7.test:one s.9.test:one"), (write.clone(), "000000000000000000000000000000ab")];
+    let attributes = object_store::Attributes::from_iter(attributes);
+    let options = PutOptions { attributes: attributes.clone(), ..PutOptions::default() };
+    store.put_opts(&released, "".into(), options).await.unwrap();
+    let objects = FencedObjects::new(store.clone());
+    assert_fenced(objects.put(&released, &token(8), "").await, Effect::None);
+    assert_fenced(objects.put(&released, &shared(6), "").await, Effect::None);
+    objects.put(&released, &shared(8), "").await.unwrap();
+
+    objects.put(&written, &token(7), "").await.unwrap();
+    objects.put(&written, &shared(9), "").await.unwrap();
+    let stored = store.get(&written).await.unwrap().attributes;
+    assert_eq!((stored.len(), stored.get(&marks)), (2, attributes.get(&marks)));
+    assert_eq!(stored.get(&write).unwrap().len(), 32);
+}

@@ -1,0 +1,88 @@
+//! etcd, without a realm mark (df70faf) and with one (13a0f63).
+
+use lock_testkit::Etcd;
+use serde_json::{Value, json};
+
+use crate::program::{FIRST, SECOND, stdout};
+use crate::side_by_side::{after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude};
+use crate::stored::{Store, assert_taken, store_tests};
+use crate::text::{pinned, replace};
+
+fn etcdctl(etcd: &Etcd, args: &[&str]) -> String {
+    stdout(etcd.etcdctl().arg("--command-timeout=30s").args(args))
+}
+
+fn header(etcd: &Etcd, field: &str) -> u64 {
+    let reply: Value = serde_json::from_str(&etcdctl(etcd, &["get", "none", "-w", "json"])).unwrap();
+    reply["header"][field].as_u64().unwrap()
+}
+
+impl Store for Etcd {
+    const NAME: &str = "etcd";
+
+    fn start() -> Etcd {
+        Etcd::start(1)
+    }
+
+    fn url(&self) -> String {
+        format!("etcd://{}/app", self.endpoints().join(","))
+    }
+
+    /// One key per line in the order of creation, with its value and whether it has a lease.
+    fn dump(&self) -> String {
+        let fields = etcdctl(self, &["get", "--prefix", "", "--sort-by=CREATE", "-w", "fields"]);
+        let all = |name: &'static str| fields.lines().filter_map(move |line| line.strip_prefix(name));
+        let text = |quoted| pinned(&serde_json::from_str::<String>(quoted).unwrap());
+        let keys = all("\"Key\" : ").zip(all("\"Value\" : ")).zip(all("\"Lease\" : "));
+        keys.map(|((key, value), lease)| format!("{}\n", json!([text(key), text(value), lease != "0"]))).collect()
+    }
+
+    fn load(&self, dump: &str) {
+        etcdctl(self, &["del", "--prefix", ""]);
+        let granted = etcdctl(self, &["lease", "grant", "600"]);
+        for line in dump.lines() {
+            let (key, value, is_leased): (String, String, bool) = serde_json::from_str(line).unwrap();
+            let lease = if is_leased { granted.split(' ').nth(1).unwrap() } else { "0" };
+            etcdctl(self, &["put", "--lease", lease, &key, &value]);
+        }
+    }
+
+    fn server_id(&self) -> Option<String> {
+        Some(format!("{:x}", header(self, "cluster_id")))
+    }
+
+    fn last_transaction(&self) -> Option<u64> {
+        Some(header(self, "revision"))
+    }
+
+    fn check_upgraded_realm(first: &str, today: &str) {
+        assert!(today.starts_with(&format!("{first}-")), "{today} after {first}");
+    }
+
+    fn mask(dump: &str) -> String {
+        replace(dump, r"/[0-9a-f]{12,16}\b", |_| "/LEASE".to_owned())
+    }
+}
+
+store_tests!(Etcd, &[FIRST, SECOND]);
+
+#[test]
+fn an_unknown_kind_of_key_holds_the_name() {
+    let store = <Etcd as Store>::start();
+    let record = r#"{"holder":"000000000000000000000000000000ab","share":"future"}"#;
+    let keys = ["app/folder/future/1", "app/record/1", "app/%permits/pool/future/1"];
+    store.load(&keys.map(|key| json!([key, record, true]).to_string()).join("\n"));
+    assert_taken(&store, "folder", &["--read", ""]);
+    assert_taken(&store, "record", &["--read", ""]);
+    assert_taken(&store, "pool", &["--slots 2"]);
+}
+
+#[test]
+#[ignore = "full tier"]
+fn upgrade_from_the_first_release() {
+    let store = <Etcd as Store>::start();
+    let (old, today) = after_first_release(&store);
+    exclude_each_other(&old, &today, &[("", "")]);
+    new_kinds_exclude(&old, &today);
+    fences_adopt_the_new_realm(&old, &today);
+}

@@ -1,0 +1,27 @@
+//! Compatibility with the released commits, df70faf and 13a0f63.
+//!
+//! The files in `fixtures` were written by those commits. Never edit one to make a test pass: a new
+//! format gets a new version and a new fixture.
+//!
+//! The ignored tests run the released commands themselves:
+//!
+//! ```sh
+//! LEASEHOLD_RELEASES=$(scripts/build-releases.sh) cargo test --all-features -p lock-cli --test compat -- --ignored
+//! ```
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
+
+mod command_lines;
+mod consul;
+mod etcd;
+mod fence;
+mod mysql;
+mod postgres;
+mod program;
+mod redis;
+mod redlock;
+mod side_by_side;
+mod sqlite;
+mod stored;
+mod text;
+mod zk;

@@ -1,0 +1,112 @@
+//! PostgreSQL: layout 1 (df70faf) and layout 2 (13a0f63).
+
+use std::path::Path;
+use std::process::Command;
+
+use lock_testkit::PostgresServer;
+
+use crate::program::{FIRST, Program, SECOND, stdout};
+use crate::side_by_side::{after_first_release, exclude_each_other};
+use crate::stored::{Store, assert_taken, load, store_tests};
+use crate::text::fixture;
+
+struct Postgres {
+    server: PostgresServer,
+    mode: &'static str,
+}
+
+impl Postgres {
+    fn with_mode(mode: &'static str) -> Postgres {
+        Postgres { mode, ..Postgres::start() }
+    }
+}
+
+impl Store for Postgres {
+    const NAME: &str = "postgres";
+
+    fn start() -> Postgres {
+        Postgres { server: PostgresServer::start(&[]), mode: "rows" }
+    }
+
+    fn url(&self) -> String {
+        format!("{}?mode={}&connect_timeout=30s&response_timeout=30s", self.server.url(), self.mode)
+    }
+
+    fn dump(&self) -> String {
+        let mut pg_dump = Command::new(Path::new(self.server.psql_command().get_program()).with_file_name("pg_dump"));
+        let dump = stdout(pg_dump.args(["--inserts", "--no-owner", &self.server.url()]).env("PGTZ", "UTC"));
+        let is_setup = |line: &str| ["--", "SET ", "SELECT ", "\\"].iter().any(|start| line.starts_with(start));
+        dump.lines().filter(|line| !line.is_empty() && !is_setup(line)).map(|line| format!("{line}\n")).collect()
+    }
+
+    fn load(&self, dump: &str) {
+        self.server.psql(&format!("drop schema public cascade; create schema public; {dump}"));
+    }
+
+    fn init(&self, program: &Program) {
+        program.ok("init");
+    }
+
+    fn upgrade(&self, today: &Program) {
+        let before = self.dump();
+        assert!(today.expect(78, "status released").stderr.contains("leasehold init"));
+        assert_eq!(self.dump(), before, "a read-only command has migrated the tables");
+        self.server.psql(&today.ok("init --print"));
+    }
+
+    fn server_id(&self) -> Option<String> {
+        Some(self.server.psql("select system_identifier from pg_control_system()"))
+    }
+}
+
+store_tests!(Postgres, &[FIRST, SECOND]);
+
+#[test]
+fn an_unknown_kind_of_lease_holds_the_name() {
+    let store = Postgres::start();
+    load(&store, SECOND);
+    store.server.psql(r#"update leasehold set info = '{"share":"future"}' where name = 'writer'"#);
+    assert_taken(&store, "writer", &["", "--read"]);
+}
+
+#[test]
+fn fence_marks_are_kept() {
+    let server = PostgresServer::start(&[]);
+    let enter = |token: &str| server.try_psql(&format!("select enter_fence('a', '{token}')")).is_ok();
+    server.psql(&fixture("fence-marks-postgres-13a0f63.txt"));
+    server.psql(leasehold::postgres::FENCE_SQL);
+    crate::fence::check_marks(
+        enter,
+        || server.psql("select * from fence_marks"),
+        || {
+            server.psql("drop table fence_marks");
+            server.psql(leasehold::postgres::FENCE_SQL);
+        },
+    );
+}
+
+#[test]
+#[ignore = "full tier"]
+fn advisory_locks_of_the_last_release_and_this_version_exclude_each_other() {
+    let store = Postgres::with_mode("advisory&key_form=sqlx");
+    let old = Program::released(SECOND, &store.url());
+    store.init(&old);
+    exclude_each_other(&old, &Program::today(&store.url()), &[("", "")]);
+}
+
+#[test]
+#[ignore = "full tier"]
+fn upgrade_from_the_first_release() {
+    for store in [Postgres::start(), Postgres::with_mode("advisory&key=sqlx")] {
+        let (old, today) = after_first_release(&store);
+        let (realm, token) = (old.ok("realm"), old.token("name"));
+        let held = old.hold(&["run name"]);
+        today.expect(78, "run --try name -- true");
+        today.ok("init");
+        today.expect(75, "run --try name -- true");
+        drop(held);
+        assert!(today.token("name") > token);
+        assert_eq!(today.ok("realm"), realm);
+        assert!(old.expect(78, "run name -- true").stderr.contains("newer layout 2"));
+    }
+}

@@ -1,0 +1,67 @@
+//! Redlock, without a membership record (df70faf) and with one (13a0f63).
+
+use std::collections::BTreeSet;
+
+use crate::program::{FIRST, SECOND};
+use crate::redis::Redis;
+use crate::side_by_side::{after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude};
+use crate::stored::{Store, assert_taken, store_tests};
+use crate::text::replace;
+
+struct Redlock([Redis; 3]);
+
+impl Store for Redlock {
+    const NAME: &str = "redlock";
+    const HAS_PERMITS: bool = false;
+    const HAS_ELECTIONS: bool = false;
+
+    fn start() -> Redlock {
+        Redlock([(); 3].map(|()| Redis::start()))
+    }
+
+    fn url(&self) -> String {
+        let hosts = self.0.each_ref().map(|member| format!("127.0.0.1:{}", member.0.port())).join(",");
+        format!("redlock://{hosts}?longest_ttl=10m&member_timeout=4s&connect_timeout=30s&response_timeout=30s")
+    }
+
+    fn dump(&self) -> String {
+        self.0.iter().map(|member| format!("-- member\n{}", member.dump())).collect()
+    }
+
+    fn load(&self, dump: &str) {
+        let mut dumps = dump.split("-- member\n").skip(1);
+        self.0.iter().for_each(|member| member.load(dumps.next().unwrap_or_default()));
+    }
+
+    /// A majority is enough for each step, so members may differ in their keys and tokens.
+    fn mask(dump: &str) -> String {
+        let dump = replace(dump, r#"\.\d+\.|ID","\d+""#, |token| replace(token, r"\d+", |_| "N".to_owned()));
+        let lines: BTreeSet<_> = dump.lines().filter(|line| !line.contains("withdrawn:")).collect();
+        Vec::from_iter(lines).join("\n")
+    }
+
+    fn check_upgraded_realm(first: &str, today: &str) {
+        assert!(today.starts_with("quorum:") && today != first, "{today} after {first}");
+    }
+}
+
+store_tests!(Redlock, &[FIRST, SECOND]);
+
+#[test]
+fn an_unknown_kind_of_value_holds_the_name() {
+    let store = Redlock::start();
+    for member in &store.0 {
+        member.0.cli(&["ZADD", "lock:set", "1", "future"]);
+    }
+    assert_taken(&store, "set", &["--read", ""]);
+}
+
+#[test]
+#[ignore = "full tier"]
+fn upgrade_from_the_first_release() {
+    let store = Redlock::start();
+    let (old, today) = after_first_release(&store);
+    exclude_each_other(&old, &today, &[("", "")]);
+    new_kinds_exclude(&old, &today);
+    fences_adopt_the_new_realm(&old, &today);
+}

@@ -1,0 +1,149 @@
+//! SQLite: layout 1 (df70faf) and layout 2 (13a0f63).
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::PathBuf;
+
+use rusqlite::Connection;
+use rusqlite::types::Value;
+
+use crate::program::{FIRST, Program, SECOND};
+use crate::side_by_side::after_first_release;
+use crate::stored::{Store, assert_taken, load, store_tests};
+
+struct Sqlite(tempfile::TempDir);
+
+impl Sqlite {
+    fn path(&self) -> PathBuf {
+        self.0.path().join("leasehold/locks.db")
+    }
+
+    fn connect(&self) -> Connection {
+        Connection::open(self.path()).unwrap()
+    }
+}
+
+fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap().trim().to_owned()
+}
+
+/// A value as SQL, without what ties it to this machine and boot.
+fn literal(column: &str, value: Value) -> String {
+    const HOUR: i64 = 3_600_000_000_000;
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    let now = time.tv_sec * 1_000_000_000 + time.tv_nsec;
+    match (column, value) {
+        ("machine" | "place", _) | (_, Value::Null) => "null".to_owned(),
+        ("since", Value::Integer(time)) if (now - HOUR..now).contains(&time) => "1".to_owned(),
+        ("expires_at", Value::Integer(time)) if (now..now + HOUR).contains(&time) => (1_i64 << 62).to_string(),
+        (_, Value::Integer(number)) => number.to_string(),
+        (_, Value::Real(number)) => number.to_string(),
+        (_, Value::Text(text)) => format!("'{}'", text.replace(&boot_id(), "BOOT")),
+        (_, Value::Blob(bytes)) => format!("x'{}'", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
+    }
+}
+
+impl Store for Sqlite {
+    const NAME: &str = "sqlite";
+
+    fn start() -> Sqlite {
+        let store = Sqlite(tempfile::tempdir().unwrap());
+        store.load("");
+        store
+    }
+
+    fn url(&self) -> String {
+        format!("sqlite:{}", self.path().display())
+    }
+
+    fn dump(&self) -> String {
+        let (db, mut dump) = (self.connect(), String::new());
+        for pragma in ["journal_mode", "application_id", "user_version"] {
+            let value = db.query_row(&format!("pragma {pragma}"), [], |row| row.get(0)).unwrap();
+            writeln!(dump, "pragma {pragma} = {};", literal(pragma, value)).unwrap();
+        }
+        let mut objects = db.prepare("select type, name, sql from sqlite_schema where sql is not null").unwrap();
+        for object in objects.query_map([], |row| <(String, String, String)>::try_from(row)).unwrap() {
+            let (kind, name, sql) = object.unwrap();
+            writeln!(dump, "{};", sql.split_whitespace().collect::<Vec<_>>().join(" ")).unwrap();
+            if kind != "table" {
+                continue;
+            }
+            let mut select = db.prepare(&format!("select * from {name}")).unwrap();
+            let columns: Vec<_> = select.column_names().into_iter().map(str::to_owned).collect();
+            let mut rows = select.query([]).unwrap();
+            while let Some(row) = rows.next().unwrap() {
+                let values: Vec<_> = columns.iter().map(|column| literal(column, row.get_unwrap(&**column))).collect();
+                writeln!(dump, "insert into {name} values ({});", values.join(", ")).unwrap();
+            }
+        }
+        dump
+    }
+
+    fn load(&self, dump: &str) {
+        let directory = self.0.path().join("leasehold");
+        let _ = fs::remove_dir_all(&directory);
+        fs::create_dir(directory).unwrap();
+        if !dump.is_empty() {
+            self.connect().execute_batch(&dump.replace("BOOT", &boot_id())).unwrap();
+        }
+    }
+}
+
+store_tests!(Sqlite, &[FIRST, SECOND]);
+
+#[test]
+fn read_only_commands_show_layout_1_and_leave_it_unchanged() {
+    let store = Sqlite::start();
+    let (realm, _) = load(&store, FIRST);
+    let (today, before) = (Program::today(&store.url()), fs::read(store.path()).unwrap());
+    assert!(today.ok("status plain/%").contains("fixture"));
+    assert_eq!(today.ok("status released"), "free");
+    assert!(today.ok("list").starts_with("plain/%"));
+    assert_eq!(today.ok("realm"), realm);
+    today.expect(75, "wait --wait 50ms plain/%");
+    today.expect(1, "leader released");
+    assert!(today.run("doctor").stdout.contains(&realm));
+    let mut default_store = today.shell("unset LEASEHOLD_STORE; leasehold realm");
+    assert_eq!(crate::program::stdout(default_store.env("XDG_STATE_HOME", store.0.path())).trim(), realm);
+    assert!(fs::read(store.path()).unwrap() == before, "the file was changed:\n{}", store.dump());
+
+    today.token("released");
+    assert!(store.dump().contains("user_version = 2"));
+}
+
+#[test]
+fn an_unavailable_store_exits_with_69() {
+    let store = Sqlite::start();
+    let today = Program::today(&format!("{}?busy_timeout=1s", store.url()));
+    today.token("a");
+    let writer = store.connect();
+    writer.execute_batch("begin immediate").unwrap();
+    today.expect(69, "run --try a -- true");
+}
+
+#[test]
+fn an_unknown_flag_holds_the_name_until_it_is_broken() {
+    let store = Sqlite::start();
+    load(&store, SECOND);
+    store.connect().execute_batch("update lease set flags = 64 where name = 'released'").unwrap();
+    assert_taken(&store, "released", &["", "--read"]);
+    let today = Program::today(&store.url());
+    assert!(today.ok("list released").starts_with("released"));
+    today.ok("break --now released");
+    today.token("released");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn upgrade_from_the_first_release() {
+    let store = Sqlite::start();
+    let (old, today) = after_first_release(&store);
+    let (realm, token) = (old.ok("realm"), old.token("name"));
+    let held = old.hold(&["run other"]);
+    assert_ne!(today.ok("status other"), "free");
+    drop(held);
+    assert!(today.token("name") > token);
+    assert_eq!(today.ok("realm"), realm);
+    old.expect(78, "run name -- true");
+}

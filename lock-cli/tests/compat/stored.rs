@@ -1,0 +1,217 @@
+//! What every store must do with the data of a release, and with data of a future version.
+
+use serde_json::Value;
+
+use crate::program::{FIRST, Program, SECOND};
+use crate::text::{fixture, fixture_path, pinned, without_ids};
+
+/// A store whose data can be dumped as text and loaded again.
+pub(crate) trait Store {
+    /// The start of the names of its fixtures.
+    const NAME: &str;
+    const HAS_READERS: bool = true;
+    const HAS_PERMITS: bool = true;
+    const HAS_ELECTIONS: bool = true;
+    /// Options for the locks in a fixture.
+    const TTL: &str = "--ttl 10m";
+
+    fn start() -> Self;
+    fn url(&self) -> String;
+    fn dump(&self) -> String;
+    /// Replaces all data by a dump.
+    fn load(&self, dump: &str);
+
+    /// Prepares an empty store for use.
+    fn init(&self, _program: &Program) {}
+
+    /// Upgrades the data of the first release, where that takes a step.
+    fn upgrade(&self, _today: &Program) {}
+
+    /// The part of the realm that identifies the server, and so cannot be loaded.
+    fn server_id(&self) -> Option<String> {
+        None
+    }
+
+    /// The server's last transaction, where tokens are transaction numbers.
+    fn last_transaction(&self) -> Option<u64> {
+        None
+    }
+
+    /// Checks today's realm for the data of the first release.
+    fn check_upgraded_realm(first: &str, today: &str) {
+        assert_eq!(today, first);
+    }
+
+    /// Hides the values in a dump that differ between runs, besides IDs and times.
+    fn mask(dump: &str) -> String {
+        dump.to_owned()
+    }
+}
+
+/// A held name in a fixture.
+struct Name {
+    name: &'static str,
+    /// The commands that hold it.
+    holders: &'static [&'static str],
+    /// The options of `run` that it keeps out.
+    excludes: &'static [&'static str],
+}
+
+fn names<S: Store>(release: &str) -> Vec<Name> {
+    let all = if S::HAS_READERS { &["", "--read"][..] } else { &[""] };
+    let mut names = vec![Name { name: "plain/%", holders: &["run"], excludes: all }];
+    if release != FIRST {
+        if S::HAS_ELECTIONS {
+            names.push(Name { name: "leader", holders: &["elect --value 10.0.0.7"], excludes: &[""] });
+        }
+        if S::HAS_READERS {
+            names.push(Name { name: "writer", holders: &["run --write"], excludes: all });
+            names.push(Name { name: "readers", holders: &["run --read", "run --read"], excludes: &["", "--write"] });
+        }
+        if S::HAS_PERMITS {
+            let holders = &["run --slots 2", "run --slots 2"];
+            names.push(Name { name: "permits", holders, excludes: &["--slots 2", "--slots 3"] });
+        }
+    }
+    names
+}
+
+/// Lets `program` write what a fixture of this release has, and returns the fixture.
+fn record<S: Store>(store: &S, program: &Program, release: &str) -> String {
+    store.load("");
+    store.init(program);
+    let token = [(); 3].map(|()| program.token("released"))[2];
+    if release != FIRST {
+        program.ok(&format!("run {} --hold-at-least 10m lingering -- true", S::TTL));
+    }
+    let commands = names::<S>(release).into_iter().flat_map(|Name { name, holders, .. }| {
+        holders.iter().map(move |holder| format!("{holder} {} --wait 60s --info fixture {name}", S::TTL))
+    });
+    let mut realm = program.ok("realm");
+    if let Some(id) = store.server_id() {
+        realm = realm.replace(&id, "SERVER");
+    }
+    let _held = program.hold(&commands.collect::<Vec<_>>());
+    format!("-- realm {realm}\n-- token {token}\n{}", pinned(&store.dump()))
+}
+
+/// Loads a fixture, and returns its realm and the last token of the name `released`.
+pub(crate) fn load<S: Store>(store: &S, release: &str) -> (String, u64) {
+    let text = fixture(&format!("{}-{release}.txt", S::NAME));
+    let [realm, token, dump] = text.splitn(3, '\n').collect::<Vec<_>>()[..] else { panic!("no header: {text}") };
+    store.load(dump);
+    let realm = realm.strip_prefix("-- realm ").unwrap().replace("SERVER", &store.server_id().unwrap_or_default());
+    (realm, token.strip_prefix("-- token ").unwrap().parse().unwrap())
+}
+
+/// Checks that `program` stores the same as the release did.
+fn check_writer<S: Store>(store: &S, program: &Program, release: &str) {
+    let lines = |dump: &str| {
+        let masked = S::mask(&without_ids(dump));
+        let lines = masked.lines().filter(|line| !line.starts_with("-- "));
+        let mut lines: Vec<_> = lines.map(|line| line.trim().to_owned()).collect();
+        lines.sort();
+        lines
+    };
+    // Through the server, whose version decides how a schema is printed.
+    load(store, release);
+    let (released, written) = (lines(&pinned(&store.dump())), lines(&record(store, program, release)));
+    let only = |these: &[String], others: &[String]| -> String {
+        these.iter().filter(|line| !others.contains(line)).map(|line| format!("  {line}\n")).collect()
+    };
+    assert!(
+        released == written,
+        "the stored format has changed\nonly in {release}:\n{}only written now:\n{}",
+        only(&released, &written),
+        only(&written, &released)
+    );
+}
+
+fn check_reader<S: Store>(store: &S, release: &str) {
+    let (realm, token) = load(store, release);
+    let today = Program::today(&store.url());
+    if release == FIRST {
+        store.upgrade(&today);
+        S::check_upgraded_realm(&realm, &today.ok("realm"));
+    } else {
+        assert_eq!(today.ok("realm"), realm);
+    }
+    let stored = fixture(&format!("{}-{release}.txt", S::NAME)).replace('-', "");
+    let listed: Vec<Value> = serde_json::from_str(&today.ok("list --json")).unwrap();
+    for Name { name, holders, excludes } in names::<S>(release) {
+        let shown: Vec<_> = listed.iter().filter(|by| by["name"] == name).collect();
+        assert_eq!(shown.len(), holders.len(), "{name} of {release}: {listed:?}");
+        for by in shown {
+            assert!(by["held"] == true && (by["info"] == "fixture" || name == "leader"), "{by}");
+            assert!(stored.contains(by["holder"].as_str().unwrap()), "{by}");
+        }
+        for options in excludes {
+            today.expect(75, &format!("run --try {options} {name} -- true"));
+        }
+    }
+    if release != FIRST {
+        if S::HAS_ELECTIONS {
+            assert_eq!(today.ok("leader leader"), "10.0.0.7");
+        }
+        today.expect(75, "run --try lingering -- true");
+        if S::HAS_READERS {
+            today.ok("run --try --read readers -- true");
+        }
+    }
+    let last = store.last_transaction().unwrap_or(token);
+    assert!(today.token("released") > last, "tokens of {release} do not rise");
+}
+
+/// The fixtures of these releases open, and today's version writes what the last release wrote.
+pub(crate) fn formats_are_kept<S: Store>(releases: &[&str]) {
+    let store = S::start();
+    releases.iter().for_each(|release| check_reader(&store, release));
+    check_writer(&store, &Program::today(&store.url()), SECOND);
+}
+
+/// The fixtures are what these releases write. A missing fixture is recorded.
+pub(crate) fn fixtures_are_genuine<S: Store>(releases: &[&str]) {
+    let store = S::start();
+    for release in releases {
+        let program = Program::released(release, &store.url());
+        let path = fixture_path(&format!("{}-{release}.txt", S::NAME));
+        if !path.exists() {
+            std::fs::write(path, record(&store, &program, release)).unwrap();
+        }
+        check_writer(&store, &program, release);
+    }
+}
+
+/// Checks that `name` is shown as taken, and is refused to `run` with each of these options.
+#[track_caller]
+pub(crate) fn assert_taken(store: &impl Store, name: &str, options: &[&str]) {
+    let today = Program::today(&store.url());
+    for options in options {
+        today.expect(75, &format!("run --try {options} {name} -- true"));
+    }
+    today.expect(75, &format!("run --wait 100ms {} {name} -- true", options[0]));
+    assert_ne!(today.ok(&format!("status {name}")), "free");
+}
+
+/// Defines the tests that every store has, for the releases that had this store.
+macro_rules! store_tests {
+    ($store:ty, $releases:expr) => {
+        #[test]
+        fn stored_formats_are_kept() {
+            $crate::stored::formats_are_kept::<$store>($releases);
+        }
+
+        #[test]
+        #[ignore = "full tier"]
+        fn fixtures_are_what_the_releases_write() {
+            $crate::stored::fixtures_are_genuine::<$store>($releases);
+        }
+
+        #[test]
+        #[ignore = "full tier"]
+        fn the_last_release_and_this_version_exclude_each_other() {
+            $crate::side_by_side::with_second_release::<$store>();
+        }
+    };
+}
+pub(crate) use store_tests;
