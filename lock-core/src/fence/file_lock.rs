@@ -17,7 +17,7 @@ use crate::words::Result;
 /// The lock of the file, held while this handle has passes: it ends when the last pass is dropped.
 pub(super) struct FileLock {
     // The locked file. It is replaced when the fence is rewritten to a new file.
-    file: Mutex<Locked>,
+    pub(super) file: Mutex<Locked>,
     _sidecar: Option<Locked>,
 }
 
@@ -89,7 +89,7 @@ fn create_sidecar(fence: &fs::Metadata, path: &Path) -> io::Result<File> {
 }
 
 /// A file that is locked until this is dropped.
-struct Locked(File);
+pub(super) struct Locked(pub(super) File);
 
 impl Locked {
     fn take(file: File, path: &Path, wait: bool) -> Result<Option<Locked>> {

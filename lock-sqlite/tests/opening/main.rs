@@ -269,7 +269,7 @@ async fn a_log_with_two_names_or_that_is_a_link_is_refused() {
     assert!(refusal(&log.with_extension("db")).await.to_string().contains("hard links"));
     std::fs::remove_file(&log).unwrap();
     std::os::unix::fs::symlink(log.with_extension("copy"), &log).unwrap();
-    assert!(refusal(&log.with_extension("db")).await.to_string().contains("is not a file"));
+    assert!(refusal(&log.with_extension("db")).await.to_string().contains("is not a regular file"));
 }
 
 #[tokio::test]

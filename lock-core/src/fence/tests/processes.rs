@@ -102,7 +102,7 @@ fn a_process_that_is_being_started_does_not_keep_the_lock() {
     Fence::open(&path).unwrap();
     let file_lock = FileLock::begin(&path, false).unwrap().unwrap();
     // Such a process has a copy of every open file, until its own program runs.
-    let copy = locked(&file_lock.file).try_clone().unwrap();
+    let copy = locked(&file_lock.file).0.try_clone().unwrap();
     drop(file_lock);
     File::open(&path).unwrap().try_lock().unwrap();
     drop(copy);
