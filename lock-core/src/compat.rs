@@ -6,9 +6,6 @@
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
-// A trait cannot have a deprecated alias.
-#[doc(hidden)]
-pub use crate::contract::TokenRaiser as Raise;
 use crate::contract::{
     BreakMode, Claim, Contention, Eviction, PendingSession, RaiseOutcome, ReleaseOutcome, Renewal, RenewalBatch,
     RenewalOutcome, Retention, Session,

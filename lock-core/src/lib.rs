@@ -107,6 +107,9 @@ pub use async_trait::async_trait;
 
 #[doc(hidden)]
 pub use self::compat::*;
+// The old name. Not hidden, because cargo-semver-checks reports a trait with any hidden path as sealed.
+#[doc(no_inline)]
+pub use self::contract::TokenRaiser as Raise;
 pub use self::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, HandOver, Lease, LockStore, PendingSession,
     PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal, RenewalBatch, RenewalOutcome,
