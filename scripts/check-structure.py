@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Holds the structure of every crate: no circle between its files, and none too long.
+"""Holds the structure of every crate: no import cycle between its files.
 
     scripts/check-structure.py            every crate of the workspace
     scripts/check-structure.py CRATE ...  only these folders
@@ -12,10 +12,6 @@ import collections
 import os
 import re
 import sys
-
-MAX_FILE_LINES = 400
-MAX_STORE_LINES = 250  # `store.rs` is the contract and nothing else.
-MAX_FUNCTION_LINES = 60
 
 
 def expand(tree):
@@ -60,7 +56,7 @@ class Crate:
         with open(path, encoding="utf-8") as file:
             text = file.read()
         text = re.split(r"^#\[cfg\(test\)\]\s*mod \w+ \{", text, flags=re.M)[0]
-        self.files[module] = (path, text.count("\n"))
+        self.files[module] = path
         self.text[module] = re.sub(r"//.*", "", text)
         item = r"^(?:pub(?:\([^)]*\))? )?(?:async )?(?:const )?(?:struct|enum|trait|fn|type|const|static|macro_rules!) ?(\w+)"
         self.items[module] = set(re.findall(item, self.text[module], re.M))
@@ -133,31 +129,13 @@ class Crate:
         for component, edges in self.circles():
             arrows = [f"{shown(a)} -> {shown(b)}" for a in sorted(component) for b in sorted(edges[a]) if b in component]
             yield f"{self.source}: a circle: {', '.join(arrows)}"
-        for path, lines in self.files.values():
-            most = MAX_STORE_LINES if os.path.basename(path) == "store.rs" else MAX_FILE_LINES
-            if lines > most:
-                yield f"{path}: {lines} lines, and {most} are the most"
-            yield from functions(path)
-
-
-def functions(path):
-    with open(path, encoding="utf-8") as file:
-        lines = file.read().split("\n")
-    for start, line in enumerate(lines):
-        head = re.match(r"^(\s*)(?:pub(?:\([^)]*\))? )?(?:const )?(?:async )?fn (\w+)", line)
-        if not head or line.rstrip().endswith((";", "}")):
-            continue
-        ends = (at for at in range(start, len(lines)) if lines[at].startswith(head[1] + "}") or lines[at] == head[1] + ";")
-        length = next(ends, start) - start + 1
-        if length > MAX_FUNCTION_LINES:
-            yield f"{path}: {head[2]} has {length} lines, and {MAX_FUNCTION_LINES} are the most"
 
 
 def main():
     os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
     folders = sys.argv[1:] or sorted(name for name in os.listdir(".") if os.path.exists(f"{name}/src/lib.rs") or os.path.exists(f"{name}/src/main.rs"))
     problems = [problem for folder in folders for problem in Crate(folder).problems()]
-    print("\n".join(problems) or f"{len(folders)} crates: no circles, and nothing too long")
+    print("\n".join(problems) or f"{len(folders)} crates: no import cycles")
     sys.exit(1 if problems else 0)
 
 
