@@ -154,7 +154,11 @@ fn explained(leases: &[ObservedLease], free_from: u64, free_for_sharers: u64) ->
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100_000))]
+    #![proptest_config(ProptestConfig {
+        cases: if lock_testkit::is_full_tier() { 100_000 } else { 10_000 },
+        rng_seed: proptest::test_runner::RngSeed::Fixed(0),
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn the_pass_agrees_with_trying_every_moment(

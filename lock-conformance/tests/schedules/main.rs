@@ -16,12 +16,11 @@ mod stores;
 mod world;
 
 use std::num::NonZeroU32;
-use std::sync::Mutex;
+use std::panic::catch_unwind;
 use std::time::Duration;
 
+use lock_conformance::Random;
 use lock_core::{Clock, MemoryStore, Share};
-use proptest::prelude::*;
-use proptest::test_runner::TestRunner;
 
 use crate::resource::Harms;
 use crate::schedule::run_schedule;
@@ -30,30 +29,36 @@ use crate::stores::Stores;
 const TTL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_millis(250);
 const MAX_DELAY: Duration = Duration::from_millis(1500);
-/// Number of schedules of one test.
-const SCHEDULES: u32 = 250;
+/// Schedules per test: fixed seeds by default, fresh ones in the full tier.
+const QUICK_SCHEDULES: usize = 25;
+const FULL_SCHEDULES: usize = 250;
 
-/// Runs random schedules; returns the harm that was done behind other fences than that of the
-/// product. `LEASEHOLD_SCHEDULES` sets their number, `LEASEHOLD_SEED` repeats a single one.
-fn check_schedules(stores: fn(u64) -> Stores) -> Harms {
-    let harms = Mutex::new(Harms::default());
-    let cases =
-        std::env::var("LEASEHOLD_SCHEDULES").map_or(SCHEDULES, |n| n.parse().expect("LEASEHOLD_SCHEDULES is a number"));
-    let config = ProptestConfig { cases, failure_persistence: None, max_shrink_iters: 0, ..Default::default() };
-    let only = std::env::var("LEASEHOLD_SEED").ok().map(|seed| seed.parse().expect("LEASEHOLD_SEED is a number"));
-    let seeds = only.map_or(any::<u64>().boxed(), |seed: u64| Just(seed).boxed());
-    let run = TestRunner::new(config).run(&seeds, |seed| {
-        let harm = run_schedule(stores(seed), seed);
-        harms.lock().unwrap().add(harm);
-        Ok(())
-    });
-    if let Err(failure) = run {
-        panic!("{failure}");
+/// The seeds to run. `LEASEHOLD_SCHEDULES` asks for that many fresh ones, `LEASEHOLD_SEED` for a
+/// single one.
+fn seeds() -> Vec<u64> {
+    let variable = |name| std::env::var(name).ok().map(|value| value.parse::<u64>().expect(name));
+    if let Some(seed) = variable("LEASEHOLD_SEED") {
+        return vec![seed];
     }
-    let harms = harms.into_inner().unwrap();
+    let fresh = variable("LEASEHOLD_SCHEDULES").map(|count| count as usize);
+    let (mut random, count) = match fresh.or(lock_testkit::is_full_tier().then_some(FULL_SCHEDULES)) {
+        Some(count) => (Random::new(lock_core::random::bits128() as u64), count),
+        None => (Random::new(0), QUICK_SCHEDULES),
+    };
+    (0..count).map(|_| random.next_u64()).collect()
+}
+
+/// Runs random schedules, and returns the harm that was done behind the weaker fences.
+fn check_schedules(stores: fn(u64) -> Stores) -> Harms {
+    let (seeds, mut harms) = (seeds(), Harms::default());
+    for &seed in &seeds {
+        let outcome = catch_unwind(|| run_schedule(stores, seed));
+        harms.add(outcome.unwrap_or_else(|_| panic!("repeat this schedule with LEASEHOLD_SEED={seed}")).harms);
+    }
+    let cases = seeds.len();
     println!("no violation in {cases} schedules; {} conflicts without a fence", harms.no_fence.conflicts);
     // Checks the harness itself: pauses that never do harm would prove nothing.
-    assert!(harms.no_fence.conflicts > 0 || only.is_some(), "without a fence there was no conflict");
+    assert!(harms.no_fence.conflicts > 0 || cases == 1, "without a fence there was no conflict");
     harms
 }
 
@@ -122,17 +127,33 @@ fn leases_of_permits_stay_lawful() {
 }
 
 #[test]
+fn a_seed_repeats_its_schedule_exactly() {
+    let kinds: [fn(u64) -> Stores; 3] = [
+        |seed| any_form(seed).shared_by(READERS_AND_WRITERS),
+        |_| Stores::quorum(3).shared_by(READERS_AND_WRITERS),
+        |_| Stores::quorum(5).forgetful(),
+    ];
+    for (kind, stores) in kinds.into_iter().enumerate() {
+        for seed in seeds().into_iter().step_by(3) {
+            let [first, second] = [(); 2].map(|()| run_schedule(stores, seed).trace);
+            assert!(!first.is_empty());
+            assert!(format!("{first:?}") == format!("{second:?}"), "kind {kind}: the runs of seed {seed} differ");
+        }
+    }
+}
+
+#[test]
 fn schedules_that_once_failed_stay_lawful() {
-    let sessions = || Stores::one(MemoryStore::with_sessions(Clock::system()));
+    let sessions = |_| Stores::one(MemoryStore::with_sessions(Clock::system()));
     // A lease was moved to another session than the one that its holder relied on.
     for seed in [1_500_203_307_265_195_755, 15_468_278_663_270_634_671] {
-        run_schedule(sessions(), seed);
+        run_schedule(sessions, seed);
     }
     // A duplicate release took a vote of the same holder's next attempt.
     for seed in [263_482_651_582_979_545, 2_418_416_672_431_013_704] {
-        run_schedule(Stores::quorum(3), seed);
+        run_schedule(|_| Stores::quorum(3), seed);
     }
     for seed in [13_214_049_733_422_684_750, 11_888_731_574_986_417_156] {
-        run_schedule(Stores::quorum(3).forgetful(), seed);
+        run_schedule(|_| Stores::quorum(3).forgetful(), seed);
     }
 }

@@ -7,9 +7,8 @@ use lock_conformance::Random;
 use lock_conformance::contention::Client;
 use lock_core::{Attempt, Claim, LockName, Locks};
 
-use crate::resource::Harms;
 use crate::stores::Stores;
-use crate::world::World;
+use crate::world::{Outcome, World};
 use crate::{CALL_TIMEOUT, MAX_DELAY, TTL};
 
 const CLIENTS: u64 = 4;
@@ -18,15 +17,15 @@ const ROUNDS: u64 = 6;
 /// Limit of a schedule, in its own time: most take a minute.
 const MAX_DURATION: Duration = Duration::from_secs(3_600);
 
-/// Runs one schedule in paused time; returns the harm that was done behind other fences than
-/// that of the product.
-pub(crate) fn run_schedule(stores: Stores, seed: u64) -> Harms {
+/// Runs and checks one schedule in paused time. Everything random comes from `seed`.
+pub(crate) fn run_schedule(stores: fn(u64) -> Stores, seed: u64) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
-    let ended = runtime.block_on(async { tokio::time::timeout(MAX_DURATION, schedule(stores, seed)).await });
+    let run = async { tokio::time::timeout(MAX_DURATION, schedule(stores(seed), seed)).await };
+    let ended = Random::new(!seed).supply(|| runtime.block_on(run));
     ended.unwrap_or_else(|_| panic!("the schedule of the seed {seed} does not end"))
 }
 
-async fn schedule(stores: Stores, seed: u64) -> Harms {
+async fn schedule(stores: Stores, seed: u64) -> Outcome {
     let world = Arc::new(World::new());
     let mut random = Random::new(seed);
     let mut clients = tokio::task::JoinSet::new();

@@ -25,6 +25,15 @@ pub(crate) struct World {
     /// The accesses that the fence of the product admitted, by the realm of their tokens.
     admitted: Mutex<HashMap<Realm, Vec<Access>>>,
     resource: Mutex<Resource>,
+    trace: Mutex<Vec<Observation>>,
+}
+
+/// The result of a schedule.
+pub(crate) struct Outcome {
+    /// The harm that was done behind the weaker fences.
+    pub(crate) harms: Harms,
+    /// Everything that the clients observed, in order.
+    pub(crate) trace: Vec<Observation>,
 }
 
 impl World {
@@ -32,8 +41,8 @@ impl World {
         let clock = Clock::system();
         let start = clock.now();
         let resource = Mutex::new(Resource::new());
-        let (validities, observations, admitted) = Default::default();
-        World { clock, start, validities, observations, admitted, resource }
+        let (validities, observations, admitted, trace) = Default::default();
+        World { clock, start, validities, observations, admitted, resource, trace }
     }
 
     /// Checks that now no more guards are valid than the smallest limit among them.
@@ -44,9 +53,8 @@ impl World {
         assert!(valid.len() <= limit as usize, "at {:?} these are valid at once: {valid:?}", self.time());
     }
 
-    /// Checks every history and the fence, after all clients have ended. Returns the harm that was
-    /// done behind the other fences.
-    pub(crate) fn check(&self) -> Harms {
+    /// Checks every history and the fence, after all clients have ended.
+    pub(crate) fn check(&self) -> Outcome {
         let mut admitted = self.admitted.lock().unwrap();
         for (subject, mut history) in self.observations.lock().unwrap().histories() {
             history.admitted = admitted.remove(&subject.realm).unwrap_or_default();
@@ -54,7 +62,7 @@ impl World {
         }
         let harms = self.resource.lock().unwrap().harms();
         assert_eq!(harms.two_marks, Harm::default(), "behind the fence there was harm");
-        harms
+        Outcome { harms, trace: self.trace.lock().unwrap().clone() }
     }
 }
 
@@ -66,6 +74,7 @@ impl Witness for World {
 
     fn note(&self, observation: &Observation) {
         self.assert_lawful();
+        self.trace.lock().unwrap().push(observation.clone());
         self.observations.lock().unwrap().note(observation.clone());
     }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::words::random::REPLACEMENT;
+
 /// A seeded random number generator (SplitMix64) for repeatable runs. It is not cryptographically secure.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
@@ -10,6 +12,23 @@ impl Random {
     /// A generator with this seed.
     pub fn new(seed: u64) -> Random {
         Random(seed)
+    }
+
+    /// Runs `test` with this thread's holders, realms and jitter drawn from this generator instead
+    /// of the operating system.
+    ///
+    /// On a current-thread runtime with paused time, a test then repeats exactly. Do not use it with
+    /// a store that other threads or processes share: equal seeds give equal holders.
+    pub fn supply<T>(mut self, test: impl FnOnce() -> T) -> T {
+        struct Restore(Option<Box<dyn FnMut() -> u128>>);
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                REPLACEMENT.set(self.0.take());
+            }
+        }
+        let source = move || u128::from(self.next_u64()) << 64 | u128::from(self.next_u64());
+        let _restore = Restore(REPLACEMENT.replace(Some(Box::new(source))));
+        test()
     }
 
     /// The next number.

@@ -8,6 +8,10 @@ use std::cell::RefCell;
 ///
 /// If the operating system has no random source.
 pub fn bits128() -> u128 {
+    #[cfg(feature = "test-util")]
+    if let Some(bits) = REPLACEMENT.with_borrow_mut(|source| source.as_mut().map(|next| next())) {
+        return bits;
+    }
     POOL.with(|pool| u128::from_be_bytes(pool.borrow_mut().take()))
 }
 
@@ -22,6 +26,12 @@ pub fn hex128() -> String {
 
 thread_local! {
     static POOL: RefCell<Pool> = const { RefCell::new(Pool { process: 0, bytes: [0; POOL_BYTES], left: 0 }) };
+}
+
+#[cfg(feature = "test-util")]
+thread_local! {
+    /// Replaces the operating system's source on this thread, so that a seeded test repeats exactly.
+    pub(crate) static REPLACEMENT: RefCell<Option<Box<dyn FnMut() -> u128>>> = const { RefCell::new(None) };
 }
 
 const POOL_BYTES: usize = 512;
