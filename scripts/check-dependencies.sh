@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Holds the crates against the table of who may import whom (docs/internals/design.md, "Who may import whom?").
+# Holds the crates against the table "Crates" in ARCHITECTURE.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -34,7 +34,7 @@ measure() {
     type -P "${pair%%:*}" >/dev/null || missing+=("${pair##*:}")
   done
   [ ${#missing[@]} -eq 0 ] || echo "some peers will be missing: as root, run apt-get install ${missing[*]}"
-  ./test.sh --install
+  ./test.sh --install --full
   benches/peers/build
   # On a disk, a store that syncs would show what the disk costs, and little else.
   if [ -w /dev/shm ]; then
@@ -44,7 +44,7 @@ measure() {
     chmod 755 "$folder"
     export TMPDIR=$folder
   fi
-  cargo bench --quiet --locked --all-features --bench stores -- --peers --data "$data" "${options[@]}"
+  cargo bench --quiet --locked --package store-benches -- --peers --data "$data" "${options[@]}"
 }
 
 [ "$measures" = 0 ] || measure

@@ -3,7 +3,7 @@
 #
 #   scripts/fresh-machine.sh             the README's commands, on a clone of the last commit; before a release
 #   scripts/fresh-machine.sh --service   only from a clone to a program of one's own that locks; about 2 minutes
-#   scripts/fresh-machine.sh --install   only that test.sh installs what the tests need, without Rust; about 3 minutes
+#   scripts/fresh-machine.sh --install   only that test.sh installs what every tier needs, without Rust
 #   scripts/fresh-machine.sh --image     the steps of docs/deploy/Dockerfile, without Docker; FEATURES is its argument
 #
 # It needs root, and Debian's debootstrap, which it installs. Certificates, the settings of Go and the Rust toolchain are
@@ -151,7 +151,7 @@ trap remove EXIT
 step "a bare root of Debian 12" bootstrap
 step "a clone" clone
 if [ "$what" = --install ]; then
-  step "./test.sh --install" inside "./test.sh --install"
+  step "./test.sh --install --full" inside "./test.sh --install --full"
   step "every program that tests start is there" programs
 else
   step "the Rust toolchain of this machine" toolchain

@@ -36,7 +36,7 @@ impl Contender {
     /// Starts it, and waits until it is connected.
     pub(crate) fn start(client: Client, deployment: &Deployment, ttl: Duration) -> Result<Contender, Reason> {
         let mut command = if client.is_peer {
-            processors::client(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("benches/peers/start"))
+            processors::client(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("peers/start"))
         } else {
             let mut command = processors::client(std::env::current_exe().map_err(|error| error.to_string())?);
             command.arg("worker");

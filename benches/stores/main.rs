@@ -1,6 +1,6 @@
 //! What a lock costs on each store, beside the bare client of the same server and beside other locks.
 //!
-//! `cargo bench --all-features --bench stores` measures all stores, and with `-- STORE …` some of
+//! `cargo bench -p store-benches` measures all stores, and with `-- STORE …` some of
 //! them. `scripts/compare.sh` does the same with the peers in other languages, and makes
 //! `docs/reference/performance.md` of it. Every client works in a process of its own, by the orders of
 //! `benches/peers/README.md`. Clients take turns, in both orders. Figures are printed and none is

@@ -2,10 +2,6 @@
 //! readers that overlap for ever, and the next leader after one that resigned or was killed. Each of
 //! them has a client of its own, as if it were another process.
 
-#[allow(dead_code, clippy::unwrap_used, reason = "it is a part of tests, which use more of it")]
-#[path = "../../tests/semantics/fixture.rs"]
-mod fixture;
-
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -13,9 +9,9 @@ use std::time::{Duration, Instant};
 use leasehold::{Locks, Offer};
 use lock_testkit::Process;
 
-use self::fixture::{FIXTURES, Fixture, Needs};
 use crate::results::median;
 use crate::worker::Result;
+use store_tests::fixture::{FIXTURES, Fixture, Needs};
 
 const WORKERS: u32 = 10;
 const PERMITS: u32 = 3;

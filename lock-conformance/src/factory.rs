@@ -41,7 +41,7 @@ pub trait Factory: Send + Sync + 'static {
     }
 
     /// The faults that its deployments can [inflict](Deployment::inflict). Cases for other faults
-    /// are shown as ignored.
+    /// do not apply.
     fn faults(&self) -> Faults {
         Faults::NONE
     }

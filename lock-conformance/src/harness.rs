@@ -11,9 +11,10 @@ use crate::cases;
 use crate::factory::Factory;
 use crate::suite::Suite;
 
-/// Runs every case as a named trial. It takes the arguments that `cargo test` passes (filters,
-/// `--list`, `--exact`, `--test-threads`). Without `--test-threads` four cases run at the same
-/// time.
+/// Runs every case that applies to the store as a named test, and prints how many do not apply.
+///
+/// It takes the arguments that `cargo test` passes (filters, `--list`, `--exact`, `--test-threads`).
+/// The number of cases that run at a time is `--test-threads`, or `RUST_TEST_THREADS`, or four.
 pub fn run(factory: impl Factory) -> ExitCode {
     run_trials(trials("", Arc::new(factory)))
 }
@@ -26,7 +27,8 @@ pub fn run_each(configurations: impl IntoIterator<Item = (&'static str, Arc<dyn 
 
 fn run_trials(trials: Vec<Trial>) -> ExitCode {
     let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(4);
+    let from_environment = std::env::var("RUST_TEST_THREADS").ok().and_then(|threads| threads.parse().ok());
+    arguments.test_threads.get_or_insert(from_environment.unwrap_or(4));
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
@@ -44,18 +46,15 @@ fn trials(configuration: &str, factory: Arc<dyn Factory>) -> Vec<Trial> {
             return vec![Trial::test(named("deployment"), failed)];
         }
     };
-    let trial = |case: &'static Case| match case.skip_reason(&capabilities) {
-        Some(why) => {
-            let message = format!("the store rules this case out: {why}");
-            Trial::test(named(case.name), move || Err(message.into())).with_kind(why).with_ignored_flag(true)
-        }
-        None => {
-            let suite = suite.clone();
-            Trial::test(named(case.name), move || {
-                let result = suite.run_case(case, &capabilities, &AtomicBool::new(false));
-                result.unwrap_or_else(|| Err("it was stopped".to_owned())).map_err(Into::into)
-            })
-        }
+    let (cases, inapplicable): (Vec<_>, Vec<_>) =
+        cases::all().partition(|case| case.skip_reason(&capabilities).is_none());
+    eprintln!("{}: {} cases do not apply to this store", named("conformance"), inapplicable.len());
+    let trial = |case: &'static Case| {
+        let suite = suite.clone();
+        Trial::test(named(case.name), move || {
+            let result = suite.run_case(case, &capabilities, &AtomicBool::new(false));
+            result.unwrap_or_else(|| Err("it was stopped".to_owned())).map_err(Into::into)
+        })
     };
-    cases::all().map(trial).collect()
+    cases.into_iter().map(trial).collect()
 }

@@ -40,9 +40,9 @@
 //! }
 //! ```
 //!
-//! A case that the store's [guarantees](lock_core::Guarantees) rule out is shown as *ignored*, with
-//! the reason; it never counts as passed. [`Suite`] runs the same cases inside a program and gives
-//! a [`Report`]. [`faults`] has the wrappers that delay, lose and repeat what a store does;
+//! A case that the store's [guarantees](lock_core::Guarantees) rule out is not run or counted.
+//! [`Suite`] runs the same cases inside a program and gives a [`Report`], which has the reason for
+//! each case that does not apply. [`faults`] has the wrappers that delay, lose and repeat what a store does;
 //! [`history`] decides whether a history of acquisitions was lawful; [`contention`] has clients that
 //! make one, [`steps`] are those of tests on real servers, and [`survive_rotation`] changes a password.
 //! [`try_fence`] tries a fence of your own.

@@ -135,5 +135,9 @@ fn inflict(consul: &mut Consul, fault: Fault) {
 
 fn main() -> ExitCode {
     let brief = Some(Duration::from_millis(500));
-    lock_conformance::run_each([("one", Datacenter::factory(1, brief)), ("three", Datacenter::factory(3, None))])
+    let mut deployments = vec![("one", Datacenter::factory(1, brief))];
+    if lock_testkit::is_full_tier() {
+        deployments.push(("three", Datacenter::factory(3, None)));
+    }
+    lock_conformance::run_each(deployments)
 }

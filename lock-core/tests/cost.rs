@@ -54,6 +54,7 @@ fn an_uncontended_lock_needs_four_allocations() {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn an_uncontended_lock_needs_few_instructions() {
     if let Ok(count) = std::env::var(CYCLES_VARIABLE) {
         return Cycles::new().run(count.parse().unwrap());

@@ -137,10 +137,11 @@ fn main() -> ExitCode {
     let of = |members, open: Open| {
         Arc::new(Cluster { members, open, etcd: OnceLock::new(), cases: AtomicU32::new(0) }) as Arc<dyn Factory>
     };
-    lock_conformance::run_each([
-        ("one", of(1, directly)),
-        ("three", of(3, directly)),
+    let mut deployments = vec![("one", of(1, directly))];
+    if lock_testkit::is_full_tier() {
+        deployments.push(("three", of(3, directly)));
         #[cfg(feature = "etcd-client")]
-        ("own client", of(1, over_client)),
-    ])
+        deployments.push(("own client", of(1, over_client)));
+    }
+    lock_conformance::run_each(deployments)
 }

@@ -71,5 +71,9 @@ impl Deployment for Tables {
 
 fn main() -> ExitCode {
     let rows = Rows { server: Arc::new(MariaDb::start(&[])), deployments: AtomicU32::new(0) };
-    lock_conformance::run_each([("rows", Arc::new(rows) as _), ("advisory", Arc::new(Advisory) as _)])
+    let mut deployments = vec![("rows", Arc::new(rows) as _)];
+    if lock_testkit::is_full_tier() {
+        deployments.push(("advisory", Arc::new(Advisory) as _));
+    }
+    lock_conformance::run_each(deployments)
 }

@@ -141,6 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn a_power_loss_leaves_what_was_synced_and_nothing_else() {
         let mut disk = Disk::new();
         for (name, is_synced) in [("synced", true), ("unsynced", false)] {
@@ -157,6 +158,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_full_disk_takes_nothing_until_there_is_room() {
         let disk = Disk::new();
         disk.fill();

@@ -6,6 +6,7 @@
 //! | file | content |
 //! |---|---|
 //! | `until.rs` | waiting for a condition |
+//! | `tier.rs` | the test tier that is running |
 //! | `port.rs` | private ports |
 //! | `process.rs`, `kill_on_exit.rs` | a child process; its end when the test program exits early |
 //! | `go.rs` | programs in Go, which use other clients |
@@ -33,6 +34,7 @@ mod process;
 mod proxy;
 mod redis;
 mod server;
+mod tier;
 mod until;
 mod zookeeper;
 
@@ -55,5 +57,6 @@ pub use self::redis::{
     RedisCluster, RedisSentinels, RedisServer, ReplicatedRedis, SlotMigration, redlock_url, unique_prefix,
 };
 pub use self::server::Server;
+pub use self::tier::{is_full_tier, may_use_root};
 pub use self::until::{WAIT_TIMEOUT, until};
 pub use self::zookeeper::{ZooKeeper, ZooKeeperServer};

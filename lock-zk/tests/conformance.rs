@@ -89,5 +89,9 @@ fn main() -> ExitCode {
         let (zookeeper, deployed, cases) = Default::default();
         Arc::new(Ensemble { count, zookeeper, deployed, cases }) as Arc<dyn Factory>
     };
-    lock_conformance::run_each([("one", of(1)), ("three", of(3))])
+    let mut deployments = vec![("one", of(1))];
+    if lock_testkit::is_full_tier() {
+        deployments.push(("three", of(3)));
+    }
+    lock_conformance::run_each(deployments)
 }

@@ -3,12 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::consul_http::ConsulHttp;
 use super::bare::{Bare, Requests};
 use crate::worker::{Result, serve};
-
-#[path = "../../../tests/load/bare/consul_http.rs"]
-mod consul_http;
+use store_tests::consul_http::ConsulHttp;
 
 /// The requests of one lock. A session that has a key is given it again, so that each lock has a
 /// session of its own.

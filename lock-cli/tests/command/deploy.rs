@@ -15,6 +15,7 @@ fn files(endings: &[&str]) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn systemd_accepts_its_units() {
     let place = Place::new();
     let mut verify = Command::new("systemd-analyze");
@@ -33,6 +34,7 @@ fn systemd_accepts_its_units() {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn the_others_are_yaml() {
     let read = "import sys, yaml; [list(yaml.safe_load_all(open(file))) for file in sys.argv[1:]]";
     let said = Command::new("/usr/bin/python3").args(["-c", read]).args(files(&["yaml"])).output().unwrap();

@@ -141,6 +141,7 @@ fn a_server_that_could_take_over_and_lacks_the_last_locks_is_found() {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn an_even_number_of_voters_is_found() {
     // Two servers stand still with the loss of one, as one does, and there are more to lose.
     let (etcd, consul, zk) = (Etcd::start(2), Consul::start(2), ZooKeeper::start(2));

@@ -139,6 +139,7 @@ fn a_realm_that_is_adopted_again_still_refuses_its_late_holders() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_fence_is_shown_to_whoever_may_only_read_it() {
     use std::os::unix::fs::PermissionsExt;
     let place = Place::new();

@@ -33,6 +33,7 @@ fn a_lease_whose_file_is_taken_away_is_lost_at_the_next_renewal_with_the_cause()
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_lease_that_a_full_disk_ends_is_lost_with_the_cause() {
     let place = Place::new();
     let disk = place.path("disk");

@@ -49,6 +49,7 @@ fn a_command_is_taken_without_dashes_and_a_name_may_begin_with_one() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_file_that_this_user_may_not_use_is_a_matter_of_configuration() {
     use std::os::unix::fs::PermissionsExt as _;
     let place = Place::used();

@@ -81,6 +81,7 @@ fn a_store_that_does_not_answer_ends_the_command_before_its_lease_ends() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_is_named_as_the_reason_of_the_loss() {
     let full = Place::new();
     let disk = full.path("disk");

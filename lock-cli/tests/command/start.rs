@@ -87,6 +87,7 @@ fn closed_standard_streams_are_no_failure() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_first_process_of_a_container_reaps_orphans_and_gives_back_the_status() {
     let place = Place::new();
     let script = "(sleep 0.05 &); (setsid sleep 0.05 &); echo > ready; while ! test -e go; do sleep 0.01; done; exit 3";
@@ -117,6 +118,7 @@ fn the_first_process_of_a_container_reaps_orphans_and_gives_back_the_status() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn signals_end_the_first_process_of_a_container() {
     let place = Place::new();
     let args = ["run", "demo", "--", "sh", "-c", "echo > ready; exec sleep 600"];

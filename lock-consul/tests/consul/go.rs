@@ -34,6 +34,7 @@ impl GoLock {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn gos_lock_waits_for_ours_and_ours_for_gos_lock() {
     let (consul, name) = (shared_server(), unique_name("go"));
     let locks = locks(consul.endpoints(), secs(60)).await;
@@ -56,6 +57,7 @@ async fn gos_lock_waits_for_ours_and_ours_for_gos_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn the_tokens_of_forty_holders_of_ours_and_of_go_rise_strictly() {
     let (consul, name) = (shared_server(), unique_name("go-many"));
     let locks = locks(consul.endpoints(), secs(60)).await;

@@ -138,12 +138,14 @@ fn the_dashboard_and_the_alerts_use_metrics_that_there_are() {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn the_alerts_fire_when_they_should() {
     promtool("check", &docs().join("dashboards/alerts.yml"));
     promtool("test", &docs().join("dashboards/alerts.test.yml"));
 }
 
 #[test]
+#[ignore = "full tier"]
 fn prometheus_understands_every_query_of_the_dashboard() {
     let dashboard: serde_json::Value = serde_json::from_str(&read("dashboards/grafana.json")).unwrap();
     let targets = dashboard["panels"].as_array().unwrap().iter().flat_map(|panel| panel["targets"].as_array().unwrap());

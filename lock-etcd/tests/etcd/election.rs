@@ -29,6 +29,7 @@ async fn other_process(etcd: &Etcd) -> Locks {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn go_and_ours_lead_by_turns_and_observe_each_others_values() {
     let (etcd, name) = (shared_server(), unique_name("election"));
     let name = name.as_str();

@@ -36,6 +36,7 @@ impl GoMutex {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn gos_mutex_waits_for_ours_and_ours_for_gos_mutex_in_the_order_of_their_coming() {
     let (etcd, name) = (shared_server(), unique_name("go-fifo"));
     let locks = locks(etcd.endpoints(), secs(60)).await;
@@ -70,6 +71,7 @@ async fn gos_mutex_waits_for_ours_and_ours_for_gos_mutex_in_the_order_of_their_c
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn the_tokens_of_a_hundred_holders_of_ours_of_etcdctl_and_of_go_rise_strictly() {
     let (etcd, name) = (shared_server(), unique_name("three-kinds"));
     let folder = tempfile::tempdir().unwrap();

@@ -91,6 +91,7 @@ async fn a_replica_that_is_away_is_not_forgotten_and_what_an_operator_declares_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn a_server_of_a_galera_cluster_is_refused_for_correctness_and_grants_locks() {
     const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
     assert!(Path::new(PROVIDER).exists(), "{PROVIDER} is missing; ./test.sh installs what the tests need");

@@ -9,12 +9,14 @@ use std::sync::Arc;
 use self::deployment::PostgresFactory;
 
 fn main() -> ExitCode {
-    let configurations = [
-        ("rows", PostgresFactory::directly("")),
-        ("pooled", PostgresFactory::pooled("")),
-        #[cfg(feature = "sqlx-pool")]
-        ("own pool", PostgresFactory::over_pool()),
-        ("advisory", PostgresFactory::directly("&mode=advisory&key_form=sqlx")),
-    ];
-    lock_conformance::run_each(configurations.map(|(name, factory)| (name, Arc::new(factory) as _)))
+    let mut deployments = vec![("rows", PostgresFactory::directly(""))];
+    if lock_testkit::is_full_tier() {
+        deployments.extend([
+            ("pooled", PostgresFactory::pooled("")),
+            #[cfg(feature = "sqlx-pool")]
+            ("own pool", PostgresFactory::over_pool()),
+            ("advisory", PostgresFactory::directly("&mode=advisory&key_form=sqlx")),
+        ]);
+    }
+    lock_conformance::run_each(deployments.into_iter().map(|(name, factory)| (name, Arc::new(factory) as _)))
 }

@@ -15,23 +15,25 @@ use self::single::Single;
 const SYNCED: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
 fn main() -> ExitCode {
+    let members: Vec<_> = (0..5).map(|_| RedisServer::start(SYNCED)).collect();
+    let mut deployments =
+        vec![("single", Arc::new(Single) as _), ("redlock", Shared::at(&redlock_url(&members), "member_timeout=30s&"))];
+    if !lock_testkit::is_full_tier() {
+        return lock_conformance::run_each(deployments);
+    }
     #[cfg(feature = "redis-connection")]
     let single = RedisServer::start(SYNCED);
     let master = RedisServer::start(SYNCED);
-    let replica = RedisServer::replica_of(&master, &[]);
+    let _replica = RedisServer::replica_of(&master, &[]);
     let sentinels = RedisSentinels::start(&[]);
     let cluster = RedisCluster::start(&[]);
-    let members: Vec<_> = (0..5).map(|_| RedisServer::start(SYNCED)).collect();
-    let code = lock_conformance::run_each([
-        ("single", Arc::new(Single) as _),
+    deployments.extend([
         // The replica must acknowledge every grant and renewal.
         ("replicated", Shared::at(&master.url(), "wait=1&wait_timeout=30s&")),
         ("sentinel", Shared::at(&sentinels.url(), "")),
         ("cluster", Shared::at(&cluster.url(), "")),
         #[cfg(feature = "redis-connection")]
         ("own connection", Shared::over_connection(&single.url())),
-        ("redlock", Shared::at(&redlock_url(&members), "member_timeout=30s&")),
     ]);
-    drop((master, replica, sentinels, cluster, members));
-    code
+    lock_conformance::run_each(deployments)
 }

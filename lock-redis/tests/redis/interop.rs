@@ -72,6 +72,7 @@ async fn a_lock_that_has_no_end_is_not_revoked_without_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn the_lock_of_redis_py_excludes_and_is_excluded() {
     let server = server();
     let store = open(&server.url()).await;

@@ -1,8 +1,7 @@
 //! Several processes on one file: real ones, killed, stopped, with a stepped wall clock, on a full
 //! disk, after a power loss.
 //!
-//! Needs root and the programs `mount`, `mkfs.ext4`, `unshare` and `faketime`; a missing one fails
-//! its test.
+//! The tests that need root, `mount`, `mkfs.ext4`, `unshare` or `faketime` run under `./test.sh`.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -39,7 +38,7 @@ fn main() -> ExitCode {
         runtime().block_on(child::run(rest));
         return ExitCode::SUCCESS;
     }
-    let trials = trials![
+    let mut trials = trials![
         a_killed_holder_loses_its_lease_at_its_end_and_nothing_else,
         what_was_acknowledged_survives_a_kill_at_any_moment,
         processes_can_make_the_same_file_at_once,
@@ -49,6 +48,9 @@ fn main() -> ExitCode {
         terms::a_job_that_two_processes_start_runs_once_also_when_the_one_that_ran_it_is_gone,
         a_waiter_wakes_when_another_process_releases,
         a_process_that_is_stopped_inside_its_transaction_is_in_the_way_until_it_ends,
+        paths::processes_that_end_leave_no_log_behind,
+    ];
+    let privileged = trials![
         disk::what_was_acknowledged_survives_a_power_loss,
         disk::a_full_disk_is_unavailable_loses_nothing_and_passes,
         disk::a_read_only_file_system_is_denied,
@@ -60,10 +62,10 @@ fn main() -> ExitCode {
         paths::whoever_comes_by_a_new_name_of_a_file_in_use_is_refused,
         paths::a_log_that_is_taken_away_from_a_holder_lets_nobody_else_in,
         paths::a_folder_that_is_renamed_takes_its_leases_along_and_its_old_users_touch_nothing_new,
-        paths::processes_that_end_leave_no_log_behind,
         paths::an_overlay_promises_what_its_upper_layer_does,
         paths::a_machine_without_an_id_knows_its_file_again_after_a_reboot,
     ];
+    trials.extend(privileged.into_iter().map(|trial| trial.with_ignored_flag(!lock_testkit::may_use_root())));
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
 

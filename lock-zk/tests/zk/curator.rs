@@ -7,6 +7,7 @@ use crate::contender::Contender;
 use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, unique_name, until, within_bound};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn curator_waits_for_ours_and_ours_for_curator_in_the_order_of_their_coming() {
     let (zookeeper, name) = (shared_server(), unique_name("fifo"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(60)).await, client(zookeeper).await);
@@ -44,6 +45,7 @@ async fn curator_waits_for_ours_and_ours_for_curator_in_the_order_of_their_comin
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn the_tokens_of_two_hundred_holders_of_both_kinds_rise_strictly() {
     let (zookeeper, name) = (shared_server(), unique_name("mixed"));
     let folder = tempfile::tempdir().unwrap();
@@ -74,6 +76,7 @@ async fn the_tokens_of_two_hundred_holders_of_both_kinds_rise_strictly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_holder_of_another_program_can_be_broken_and_no_other() {
     let (zookeeper, name) = (shared_server(), unique_name("foreign"));
     let locks = locks(zookeeper.endpoints(), secs(60)).await;

@@ -19,6 +19,7 @@ async fn wait_for_entries(folder: &str, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn curators_readers_hold_beside_ours_and_writers_of_both_wait_in_one_line() {
     let name = unique_name("rw");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
@@ -53,6 +54,7 @@ async fn curators_readers_hold_beside_ours_and_writers_of_both_wait_in_one_line(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_writer_of_curator_that_waits_is_not_let_in_beside_ours_that_becomes_a_reader() {
     let name = unique_name("downgrade");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
@@ -73,6 +75,7 @@ async fn a_writer_of_curator_that_waits_is_not_let_in_beside_ours_that_becomes_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn permits_of_curators_semaphore_are_counted_with_ours() {
     let name = unique_name("semaphore");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
@@ -99,6 +102,7 @@ async fn permits_of_curators_semaphore_are_counted_with_ours() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_leader_of_curators_selector_and_ours_exclude_and_see_each_other() {
     let name = unique_name("leader");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
@@ -130,6 +134,7 @@ async fn a_leader_of_curators_selector_and_ours_exclude_and_see_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_name_that_lingers_is_blocked_for_ours_and_keeps_nobody_of_curator_out_for_ever() {
     let name = unique_name("linger");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
@@ -216,12 +221,14 @@ async fn run_load(what: &str, shares: &'static [Share], kinds: &str) -> (usize, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn readers_and_writers_of_both_under_load_never_break_the_limit_rule() {
     let (count, most) = run_load("load", &[Share::Write, Share::Read, Share::Read], "write read read").await;
     assert!(count == 240 && most > 1, "{count} held a share, {most} at once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn permits_of_both_under_load_never_break_the_limit_rule() {
     const THREE: Share = Share::Permit(std::num::NonZeroU32::new(3).unwrap());
     let (count, most) = run_load("permits", &[THREE], "3").await;

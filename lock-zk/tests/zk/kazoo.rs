@@ -7,6 +7,7 @@ use crate::fixture::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_lock_of_kazoo_and_ours_exclude_each_other() {
     let (name, locks) = (unique_name("kazoo"), locks(shared_server().endpoints(), secs(60)).await);
     let mut kazoo = Contender::kazoo();
@@ -27,6 +28,7 @@ async fn a_lock_of_kazoo_and_ours_exclude_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_reader_of_kazoo_holds_beside_ours_and_keeps_writers_out() {
     let (name, locks) = (unique_name("kazoo"), locks(shared_server().endpoints(), secs(60)).await);
     let mut kazoo = Contender::kazoo();

@@ -13,16 +13,16 @@ use tempfile::TempDir;
 
 /// A kind of deployment, by its name in the table.
 #[derive(Debug)]
-pub(crate) struct Fixture {
-    pub(crate) name: &'static str,
+pub struct Fixture {
+    pub name: &'static str,
     /// True for another configuration of a store that has a row already.
-    pub(crate) is_variant: bool,
+    pub is_variant: bool,
     make: fn(Needs) -> Deployment,
 }
 
 /// What a scenario needs besides a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub enum Needs {
     Nothing,
     /// The servers have a disk of their own.
     Disk,
@@ -30,7 +30,7 @@ pub(crate) enum Needs {
     Clock,
 }
 
-pub(crate) const FIXTURES: &[Fixture] = &[
+pub const FIXTURES: &[Fixture] = &[
     store("memory", |_| Deployment::of(Store::Memory(MemoryStore::new()))),
     store("consul", |_| consul(1)),
     variant("consul, 3 servers", |_| consul(3)),
@@ -127,7 +127,7 @@ fn zk_ensemble(ensemble: ZooKeeper) -> Deployment {
 }
 
 /// A store with its own data.
-pub(crate) struct Deployment {
+pub struct Deployment {
     store: Store,
     disk: Option<Disk>,
 }
@@ -139,7 +139,12 @@ enum Store {
 }
 
 impl Fixture {
-    pub(crate) fn make(&self, needs: Needs) -> Deployment {
+    /// The usual deployment of a store, such as `redlock`.
+    pub fn of(store: &str) -> &'static Fixture {
+        FIXTURES.iter().find(|fixture| !fixture.is_variant && fixture.name.starts_with(store)).expect("a known store")
+    }
+
+    pub fn make(&self, needs: Needs) -> Deployment {
         match needs {
             Needs::Disk => {
                 let disk = Disk::new();
@@ -153,9 +158,9 @@ impl Fixture {
 
 impl Deployment {
     /// The short TTL: long compared to one call to any of these stores on a busy machine.
-    pub(crate) const TTL: Duration = Duration::from_secs(1);
+    pub const TTL: Duration = Duration::from_secs(1);
     /// The TTL of a lock that must still be held after a while.
-    pub(crate) const LONG_TTL: Duration = Duration::from_secs(3);
+    pub const LONG_TTL: Duration = Duration::from_secs(3);
 
     fn of(store: Store) -> Deployment {
         Deployment { store, disk: None }
@@ -166,7 +171,7 @@ impl Deployment {
     }
 
     /// Opens a handle on the same data, as another process would.
-    pub(crate) async fn open(&self) -> Arc<dyn LockStore> {
+    pub async fn open(&self) -> Arc<dyn LockStore> {
         let Some(url) = self.url() else {
             let Store::Memory(store) = &self.store else { unreachable!("only memory has no URL") };
             return Arc::new(store.clone());
@@ -176,7 +181,7 @@ impl Deployment {
     }
 
     /// Initializes the store (`leasehold init`).
-    pub(crate) async fn init(&self) {
+    pub async fn init(&self) {
         if let Some(url) = self.url() {
             registry().init(&url.parse().unwrap()).await.unwrap();
         }
@@ -185,7 +190,7 @@ impl Deployment {
     }
 
     /// The URL by which another process opens the store; `None` if it cannot.
-    pub(crate) fn url(&self) -> Option<String> {
+    pub fn url(&self) -> Option<String> {
         match &self.store {
             Store::Memory(_) => None,
             Store::File(folder) => Some(format!("sqlite:{}/locks.db", folder.path().display())),
@@ -194,7 +199,7 @@ impl Deployment {
     }
 
     /// The URL of the store behind proxies, and the proxies.
-    pub(crate) fn proxied(&self) -> (String, Vec<Proxy>) {
+    pub fn proxied(&self) -> (String, Vec<Proxy>) {
         let Store::Served { url, server } = &self.store else { panic!("it has no server") };
         let proxies: Vec<_> = server.ports().into_iter().map(|port| (port, Proxy::to(port))).collect();
         let through =
@@ -203,17 +208,17 @@ impl Deployment {
         (url, proxies.into_iter().map(|(_, proxy)| proxy).collect())
     }
 
-    pub(crate) fn server(&mut self) -> &mut dyn Server {
+    pub fn server(&mut self) -> &mut dyn Server {
         let Store::Served { server, .. } = &mut self.store else { panic!("it has no server") };
         &mut **server
     }
 
-    pub(crate) fn disk(&self) -> &Disk {
+    pub fn disk(&self) -> &Disk {
         self.disk.as_ref().expect("the scenario needs a disk")
     }
 
     /// The machine loses its power, and starts again.
-    pub(crate) fn lose_power(&mut self) {
+    pub fn lose_power(&mut self) {
         if let Store::Served { server, .. } = &mut self.store {
             server.crash();
         }
@@ -224,7 +229,7 @@ impl Deployment {
     }
 
     /// Starts the servers again, if it has any.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         if let Store::Served { server, .. } = &mut self.store {
             server.restart();
         }
@@ -232,7 +237,7 @@ impl Deployment {
 }
 
 /// The answer of a store that may have none for a while, as during an election.
-pub(crate) async fn answered<T>(mut ask: impl AsyncFnMut() -> leasehold::Result<T>) -> T {
+pub async fn answered<T>(mut ask: impl AsyncFnMut() -> leasehold::Result<T>) -> T {
     let asking = async {
         loop {
             match ask().await {

@@ -2,7 +2,7 @@
 //! give up, convert, renew, are paused and killed, and lose connections and replies. The checker of
 //! histories finds nothing. It does find an operator who takes locks away behind the holders' backs.
 //!
-//! `cargo test --all-features --test histories`. `LEASEHOLD_HISTORY_SECONDS=60` lets each run go on for
+//! `cargo test -p store-tests --test histories`. `LEASEHOLD_HISTORY_SECONDS=60` lets each run go on for
 //! that long. A run that breaks a law leaves a page that shows it.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]

@@ -1,7 +1,7 @@
 //! Thousands of waiters, holders and tries at once, on real servers: no held lock is lost, every
 //! release takes effect, every waiter is served or ends by its own limit, and the log stays short.
 //!
-//! `cargo test --features consul,etcd,mysql,postgres,redis,zk --test load`. Cases that load the
+//! `cargo test -p store-tests --test load`. Cases that load the
 //! machine run one at a time. They print their figures. Where one fails, or
 //! `LEASEHOLD_LOAD_BARE=1` is set, the bare client of the same server does the same beside it.
 

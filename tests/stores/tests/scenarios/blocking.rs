@@ -1,53 +1,25 @@
-//! Threads without a runtime, on every store that is compiled in.
-//!
-//! `cargo test --features blocking,redis --test blocking`
+//! Threads without a runtime, on every store.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
-
-#[allow(dead_code, reason = "the scenarios use more of it")]
-#[path = "semantics/fixture.rs"]
-mod fixture;
-
-use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use leasehold::ErrorKind;
 use leasehold::blocking::{self, Cancellation};
-use libtest_mimic::{Arguments, Failed, Trial};
 use lock_testkit::WAIT_TIMEOUT;
+use store_tests::fixture::{Deployment, Fixture, Needs};
 
-use crate::fixture::{Deployment, FIXTURES, Fixture, Needs};
+per_store!(
+    #[ignore = "full tier"]
+    a_thread_that_computes_for_ten_ttls_keeps_its_lock: consul, etcd, memory, mysql, postgres, redis, redlock, sqlite, zk
+);
 
-fn main() -> ExitCode {
-    let mut arguments = Arguments::from_args();
-    // All at the same time, since each only waits for its leases.
-    arguments.test_threads = Some(FIXTURES.len());
-    let trials = FIXTURES.iter().filter(|fixture| !fixture.is_variant).map(|fixture| {
-        let title = format!("{}: a thread that computes for ten TTLs keeps its lock", fixture.name);
-        Trial::test(title, || holds_for_ten_ttls(fixture)).with_ignored_flag(!is_compiled_in(fixture.name))
-    });
-    libtest_mimic::run(&arguments, trials.collect()).exit_code()
+async fn a_thread_that_computes_for_ten_ttls_keeps_its_lock(store: &str) {
+    let fixture = Fixture::of(store);
+    // A new thread, because the test's own is inside a runtime.
+    thread::spawn(|| holds_for_ten_ttls(fixture).unwrap()).join().unwrap();
 }
 
-/// Stores that are a feature, and if it is on.
-const FEATURES: [(&str, bool); 8] = [
-    ("consul", cfg!(feature = "consul")),
-    ("etcd", cfg!(feature = "etcd")),
-    ("mysql", cfg!(feature = "mysql")),
-    ("postgres", cfg!(feature = "postgres")),
-    ("redis", cfg!(feature = "redis")),
-    ("redlock", cfg!(feature = "redis")),
-    ("sqlite", cfg!(feature = "sqlite")),
-    ("zk", cfg!(feature = "zk")),
-];
-
-fn is_compiled_in(store: &str) -> bool {
-    // A name may go on after its store, such as "redlock, 5 members".
-    FEATURES.iter().all(|(name, is_on)| !store.starts_with(name) || *is_on)
-}
-
-fn holds_for_ten_ttls(fixture: &'static Fixture) -> Result<(), Failed> {
+fn holds_for_ten_ttls(fixture: &'static Fixture) -> Result<(), Box<dyn std::error::Error>> {
     let deployment = fixture.make(Needs::Nothing);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(deployment.init());

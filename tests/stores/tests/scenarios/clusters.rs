@@ -1,13 +1,10 @@
 //! Stores whose servers vote, through the facade: what must hold on each of them is written once.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
-
 use std::time::Duration;
 
 use leasehold::{BreakMode, ErrorKind, Fence, Guarantees, LockGuard, Locks, WaitStyle};
 use lock_testkit::{Cluster, Consul, Etcd, WAIT_TIMEOUT, ZooKeeper};
 
-const SCHEMES: [&str; 3] = ["consul", "etcd", "zk"];
 const TTL: Duration = Duration::from_secs(100);
 
 /// A cluster of this number of servers.
@@ -56,33 +53,33 @@ async fn release(locks: &Locks, guard: LockGuard) {
     tokio::time::timeout(TTL / 2, given_back).await.expect("the lock is given back");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares() {
-    for scheme in SCHEMES {
-        let cluster = start(scheme, 1);
-        let waiting = if scheme == "consul" { WaitStyle::Notified } else { WaitStyle::Queued };
-        let least = Guarantees::NONE.waiting(waiting);
-        let locks = leasehold::connect(url(scheme, &*cluster)).require(least).for_correctness().await.unwrap();
-        let fence = Fence::in_memory();
+per_store!(a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares: consul, etcd, zk);
 
-        let first = locks.lock("invoice/42").ttl(Duration::from_secs(5)).acquire().await.unwrap();
-        drop(fence.enter(first.name(), first.token()).await.unwrap());
-        let seen = locks.inspect("invoice/42").await.unwrap().pop().unwrap();
-        let broken = locks.break_lock("invoice/42", &seen, BreakMode::Now).await.unwrap().unwrap();
-        fence.raise(first.name(), broken.token.as_ref().expect("a token is used up")).unwrap();
-        let error = fence.enter(first.name(), first.token()).await.expect_err("the evicted holder is refused");
-        assert_eq!(error.kind(), ErrorKind::Fenced);
+async fn a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares(scheme: &str) {
+    let cluster = start(scheme, 1);
+    let waiting = if scheme == "consul" { WaitStyle::Notified } else { WaitStyle::Queued };
+    let least = Guarantees::NONE.waiting(waiting);
+    let locks = leasehold::connect(url(scheme, &*cluster)).require(least).for_correctness().await.unwrap();
+    let fence = Fence::in_memory();
 
-        let second = locks.lock("invoice/42").acquire().await.unwrap();
-        assert!(*second.token() > *first.token());
-        drop(fence.enter(second.name(), second.token()).await.expect("the new holder is admitted"));
-        second.release().await.unwrap();
-    }
+    let first = locks.lock("invoice/42").ttl(Duration::from_secs(5)).acquire().await.unwrap();
+    drop(fence.enter(first.name(), first.token()).await.unwrap());
+    let seen = locks.inspect("invoice/42").await.unwrap().pop().unwrap();
+    let broken = locks.break_lock("invoice/42", &seen, BreakMode::Now).await.unwrap().unwrap();
+    fence.raise(first.name(), broken.token.as_ref().expect("a token is used up")).unwrap();
+    let error = fence.enter(first.name(), first.token()).await.expect_err("the evicted holder is refused");
+    assert_eq!(error.kind(), ErrorKind::Fenced);
+
+    let second = locks.lock("invoice/42").acquire().await.unwrap();
+    assert!(*second.token() > *first.token());
+    drop(fence.enter(second.name(), second.token()).await.expect("the new holder is admitted"));
+    second.release().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall() {
-    for (scheme, servers) in SCHEMES.into_iter().flat_map(|scheme| [(scheme, 1), (scheme, 3)]) {
+per_store!(killing_all_servers_loses_no_lock_and_lets_no_token_fall: consul, etcd, zk);
+
+async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall(scheme: &str) {
+    for servers in [1, 3] {
         let mut cluster = start(scheme, servers);
         let url = url(scheme, &*cluster);
         let (ours, theirs) = (locks(&url).await, locks(&url).await);
@@ -105,32 +102,30 @@ async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_killed_costs_no_lock_and_the_next_holder_gets_in() {
-    for scheme in SCHEMES {
-        let mut cluster = start(scheme, 3);
-        let url = url(scheme, &*cluster);
-        let (ours, theirs) = (locks(&url).await, locks(&url).await);
-        let held = ours.lock("job").acquire().await.unwrap();
-        let killed = cluster.leader();
-        cluster.kill(killed);
-        retry(async || held.renew().await).await;
-        assert_ne!(cluster.leader(), killed, "{scheme}");
-        let waiting = tokio::spawn(theirs.lock("job").wait(WAIT_TIMEOUT).acquire());
-        retry(async || held.renew().await).await;
-        release(&ours, held).await;
-        let next = waiting.await.unwrap().unwrap_or_else(|error| panic!("{scheme}: {error:?}"));
-        cluster.start_all();
-        release(&theirs, next).await;
-    }
+per_store!(a_leader_that_is_killed_costs_no_lock_and_the_next_holder_gets_in: consul, etcd, zk);
+
+async fn a_leader_that_is_killed_costs_no_lock_and_the_next_holder_gets_in(scheme: &str) {
+    let mut cluster = start(scheme, 3);
+    let url = url(scheme, &*cluster);
+    let (ours, theirs) = (locks(&url).await, locks(&url).await);
+    let held = ours.lock("job").acquire().await.unwrap();
+    let killed = cluster.leader();
+    cluster.kill(killed);
+    retry(async || held.renew().await).await;
+    assert_ne!(cluster.leader(), killed, "{scheme}");
+    let waiting = tokio::spawn(theirs.lock("job").wait(WAIT_TIMEOUT).acquire());
+    retry(async || held.renew().await).await;
+    release(&ours, held).await;
+    let next = waiting.await.unwrap().unwrap_or_else(|error| panic!("{scheme}: {error:?}"));
+    cluster.start_all();
+    release(&theirs, next).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_closed_port_is_unavailable_and_nothing_was_changed() {
-    for scheme in SCHEMES {
-        let port = lock_testkit::free_port();
-        let error = leasehold::connect(format!("{scheme}://127.0.0.1:{port}")).await.expect_err("nobody listens there");
-        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
-        assert!(!error.may_have_taken_effect(), "{error:?}");
-    }
+per_store!(a_closed_port_is_unavailable_and_nothing_was_changed: consul, etcd, zk);
+
+async fn a_closed_port_is_unavailable_and_nothing_was_changed(scheme: &str) {
+    let port = lock_testkit::free_port();
+    let error = leasehold::connect(format!("{scheme}://127.0.0.1:{port}")).await.expect_err("nobody listens there");
+    assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
+    assert!(!error.may_have_taken_effect(), "{error:?}");
 }

@@ -178,8 +178,8 @@ async fn an_interface_that_remembers_nothing() -> Result {
 
 #[test]
 fn the_page_about_fencing_shows_what_is_run() {
-    let page = include_str!("../docs/guides/fencing.md");
-    let run = concat!(include_str!("fencing.rs"), include_str!("../examples/http_fence.rs"));
+    let page = include_str!("../../../../docs/guides/fencing.md");
+    let run = concat!(include_str!("fencing.rs"), include_str!("../../../../examples/http_fence.rs"));
     let blocks: Vec<_> = page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert!(blocks.len() > 5, "the page has few examples");
     for block in blocks {

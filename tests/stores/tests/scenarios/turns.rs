@@ -1,11 +1,5 @@
 //! Processes that want the same lock take turns, on every store.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
-
-#[allow(dead_code, reason = "the scenarios use more of it")]
-#[path = "semantics/fixture.rs"]
-mod fixture;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -14,19 +8,20 @@ use leasehold::Locks;
 use lock_testkit::WAIT_TIMEOUT;
 use tokio::task::JoinSet;
 
-use crate::fixture::{FIXTURES, Fixture, Needs};
+use store_tests::fixture::{Fixture, Needs};
 
 const TASKS: usize = 8;
 /// Number of grants that each of the two must have had: more than in one turn.
 const GRANTS: usize = 1_000;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn two_processes_that_want_one_lock_take_turns() {
-    for fixture in FIXTURES.iter().filter(|fixture| !fixture.is_variant && fixture.name != "memory") {
-        let (less, more) = share(fixture).await;
-        println!("{}: {less} and {more}", fixture.name);
-        assert!(more < 10 * less, "{}: one has {less} grants, and the other {more}", fixture.name);
-    }
+per_store!(
+    #[ignore = "full tier"]
+    two_processes_that_want_one_lock_take_turns: consul, etcd, mysql, postgres, redis, redlock, sqlite, zk
+);
+
+async fn two_processes_that_want_one_lock_take_turns(store: &str) {
+    let (less, more) = share(Fixture::of(store)).await;
+    assert!(more < 10 * less, "one has {less} grants, and the other {more}");
 }
 
 /// The grants of two processes, once each has had enough.

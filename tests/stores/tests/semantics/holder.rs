@@ -9,7 +9,7 @@ use std::time::Duration;
 use leasehold::{FencingToken, LockGuard, Locks, Realm};
 use lock_testkit::{Process, WallClock};
 
-use crate::fixture::Deployment;
+use store_tests::fixture::Deployment;
 
 const NAME: &str = "the lock";
 const URL: &str = "LEASEHOLD_SEMANTICS_HOLDER";

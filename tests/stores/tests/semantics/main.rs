@@ -1,12 +1,11 @@
 //! Runs the scenarios of `docs/reference/semantics.md` on every store, and compares the outcomes with the
 //! table there: the comparison of the stores is executable, and cannot drift.
 //!
-//! `cargo test --all-features --test semantics`; with `-- --include-ignored` also what takes long: every
+//! `cargo test -p store-tests --test semantics`; with `-- --include-ignored` also what takes long: every
 //! scenario on every configuration of a store.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
-mod fixture;
 mod holder;
 mod scenarios;
 mod table;
@@ -15,9 +14,9 @@ use std::process::ExitCode;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 
-use crate::fixture::{FIXTURES, Fixture};
 use crate::scenarios::{SCENARIOS, Scenario};
 use crate::table::Table;
+use store_tests::fixture::{FIXTURES, Fixture, Needs};
 
 /// The outcome of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,15 +65,12 @@ fn main() -> ExitCode {
             }
             let title = format!("{} on {}: {}", scenario.number, fixture.name, scenario.what);
             let trial = Trial::test(title, move || run(scenario, fixture, expected.as_deref()));
-            // The other configurations take long, and differ where servers fail.
-            trials.push(trial.with_ignored_flag(fixture.is_variant && scenario.number != FAIL_OVER));
+            let lacks_root = scenario.needs == Needs::Disk && !lock_testkit::may_use_root();
+            trials.push(trial.with_ignored_flag(fixture.is_variant || lacks_root));
         }
     }
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
-
-/// The scenario that runs on every configuration by default.
-const FAIL_OVER: u32 = 15;
 
 fn run(scenario: &Scenario, fixture: &Fixture, expected: Option<&str>) -> Result<(), Failed> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;

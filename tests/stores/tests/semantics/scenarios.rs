@@ -11,8 +11,8 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_testkit::{Proxy, until};
 
 use crate::Verdict;
-use crate::fixture::{Deployment, Needs, answered};
 use crate::holder::Holder;
+use store_tests::fixture::{Deployment, Needs, answered};
 
 pub(crate) type Run = fn(Deployment) -> Pin<Box<dyn Future<Output = Verdict>>>;
 

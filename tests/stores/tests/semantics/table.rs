@@ -24,7 +24,7 @@ struct Row {
 
 impl Table {
     pub(crate) fn read() -> Table {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/semantics.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/semantics.md");
         let text = std::fs::read_to_string(path).unwrap();
         let deployments: Vec<_> = rows(&text, "| Deployment |").flat_map(|cells| quoted(cells[0])).collect();
         let scenarios = rows(&text, "| Scenario |").map(|cells| Row::parse(&cells, &deployments)).collect();

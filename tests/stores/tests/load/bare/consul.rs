@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::consul_http::ConsulHttp;
 use super::{Bare, Result};
+use store_tests::consul_http::ConsulHttp;
 
 pub(crate) struct Consul {
     http: Arc<ConsulHttp>,

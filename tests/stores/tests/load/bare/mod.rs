@@ -1,7 +1,6 @@
 //! The same loads with the bare client of each server, for comparison.
 
 mod consul;
-mod consul_http;
 mod etcd;
 mod mysql;
 mod postgres;

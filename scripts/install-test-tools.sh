@@ -1,0 +1,105 @@
+#!/usr/bin/env bash
+# Installs the servers and tools that `./test.sh` needs. With --full, also those of the full tier.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
+
+# Each entry is a command or a file pattern, and the Debian package that has it. Where Debian splits a server, the
+# package is the one that does not start a service.
+needed=(
+  cc:gcc
+  python3:python3
+  protoc:protobuf-compiler
+  /usr/include/google/protobuf/descriptor.proto:libprotobuf-dev
+  faketime:faketime
+  unshare:util-linux
+  setpriv:util-linux
+  mount:mount
+  kill:procps
+  timeout:coreutils
+  mkfs.ext4:e2fsprogs
+  openssl:openssl
+  redis-server:redis-server
+  redis-sentinel:redis-sentinel
+  redis-cli:redis-tools
+  etcd:etcd-server
+  etcdctl:etcd-client
+  '/usr/lib/postgresql/*/bin/postgres:postgresql'
+  psql:postgresql-client
+  pgbouncer:pgbouncer
+  mariadbd:mariadb-server-core
+  mariadb-install-db:mariadb-server-core
+  mariadb:mariadb-client-core
+  java:default-jre-headless
+  /usr/share/java/zookeeper.jar:libzookeeper-java
+  /usr/share/java/netty-codec.jar:libnetty-java
+  /usr/share/java/slf4j-nop.jar:libslf4j-java
+  go:golang-go
+)
+needed_by_full=(
+  promtool:prometheus
+  systemd-analyze:systemd
+  valgrind:valgrind
+  /usr/lib/galera/libgalera_smm.so:galera-4
+  # Other clients, which must exclude our locks.
+  javac:default-jdk-headless
+  /usr/share/java/curator-recipes.jar:libcurator-recipes-java
+  /usr/lib/python3/dist-packages/redis:python3-redis
+  /usr/lib/python3/dist-packages/kazoo:python3-kazoo
+  /usr/lib/python3/dist-packages/yaml:python3-yaml
+)
+
+case $* in
+  "") ;;
+  --full) needed+=("${needed_by_full[@]}") ;;
+  *) fail "unknown argument \"$*\" for --install; give --full or nothing" ;;
+esac
+
+is_present() {
+  case $1 in
+    /*) compgen -G "$1" >/dev/null ;;
+    # `type -P` ignores builtins such as `kill`.
+    *) type -P "$1" >/dev/null ;;
+  esac
+}
+
+install_packages() {
+  local packages=() sudo=() entry
+  for entry in "${needed[@]}"; do
+    is_present "${entry%:*}" || packages+=("${entry##*:}")
+  done
+  [ ${#packages[@]} -gt 0 ] || return 0
+  command -v apt-get >/dev/null || fail "install the equivalents of these Debian packages: ${packages[*]}"
+  if [ "$(id -u)" != 0 ]; then
+    sudo -n true 2>/dev/null || fail "packages are missing; as root, run: apt-get install ${packages[*]}"
+    sudo=(sudo -n)
+  fi
+  echo "installing ${packages[*]}"
+  "${sudo[@]}" apt-get -qq update >/dev/null
+  "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -y --no-install-recommends install "${packages[@]}" >/dev/null
+}
+
+# Debian has no Consul, so it is built once into the user's cache, where lock-testkit looks for it.
+build_consul() {
+  local version folder build
+  version=$(sed -n 's|^require github.com/hashicorp/consul v||p' scripts/consul/go.mod)
+  folder=${XDG_CACHE_HOME:-$HOME/.cache}/leasehold/consul-$version
+  if command -v consul >/dev/null || [ -x "$folder/consul" ]; then return; fi
+  echo "building Consul $version (once, a few minutes)"
+  mkdir -p "$folder"
+  # Go updates go.mod and go.sum, so it works on a copy.
+  build=$(mktemp -d "$folder/build.XXXXXX")
+  cp -r scripts/consul/. "$build"
+  # Skipping optimisation and debug information shortens the build.
+  if ! (cd "$build" && CGO_ENABLED=0 GOGC=400 go build -mod=mod -buildvcs=false -gcflags='all=-N -l -dwarf=false' \
+    -ldflags='-s -w' -o consul github.com/hashicorp/consul) >"$folder/build.log" 2>&1; then
+    tail -n 20 "$folder/build.log" >&2
+    fail "Consul could not be built; see $folder/build.log"
+  fi
+  mv "$build/consul" "$folder/consul"
+  rm -rf "$build"
+}
+
+install_packages
+build_consul

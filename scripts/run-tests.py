@@ -1,0 +1,213 @@
+#!/usr/bin/env python3
+"""Builds the test programs and runs several at a time. `./test.sh` calls this after installing the servers.
+
+cargo-nextest would start a process for each test, and so a server for each conformance case; the cases of one
+program share their server.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+import uuid
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from dataclasses import dataclass, field
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "test-logs"
+STORES = ["consul", "etcd", "mysql", "postgres", "redis", "sqlite", "zk"]
+CARGO_TEST = ["cargo", "test", "--workspace", "--all-features", "--locked"]
+
+# Packages whose tests name the store that they use.
+CROSS_STORE = {"leasehold", "lock-cli", "stores"}
+# The slowest programs start first, so that none is left running alone at the end.
+SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "lock-postgres", "lock-mysql"]
+# These load the whole machine, and run alone.
+EXCLUSIVE = {"stores/load", "stores/histories", "models/search", "models/places"}
+
+PROGRESS_SECONDS = 30
+TIMEOUT_SECONDS = 3600
+# Every process of a program inherits this variable, which is how one that outlives it is found.
+MARKER = "LEASEHOLD_TEST_RUN"
+
+
+@dataclass
+class Job:
+    """A command to run, and its outcome."""
+
+    name: str
+    command: list[str]
+    directory: Path = ROOT
+    # Runs only the tests that have this word in their name.
+    word: str = ""
+    marker: str = field(default_factory=lambda: uuid.uuid4().hex)
+    running: bool = False
+    ok: bool = False
+    passed: int = 0
+    failed: int = 0
+    ignored: int = 0
+
+    @property
+    def package(self) -> str:
+        return self.name.split("/")[0]
+
+    @property
+    def title(self) -> str:
+        return f"{self.name} {self.word}".strip()
+
+    @property
+    def log(self) -> Path:
+        return LOGS / re.sub("[/ ]", "-", self.title)
+
+    def execute(self, *arguments: str) -> tuple[bool, str]:
+        """Runs the command with more arguments. Returns whether it succeeded, and the whole log."""
+        limit = ["timeout", "--foreground", "--verbose", "--kill-after=5", str(TIMEOUT_SECONDS)]
+        with self.log.open("a") as log:
+            status = subprocess.call(
+                [*limit, *self.command, *arguments],
+                cwd=self.directory,
+                env={**os.environ, MARKER: self.marker},
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
+        return status == 0, self.log.read_text(errors="replace")
+
+    def run(self) -> None:
+        started, self.running = time.monotonic(), True
+        self.log.unlink(missing_ok=True)
+        self.ok, output = self.execute(*self.word.split())
+        privileged = re.findall(r"^test (\S+) \.\.\. ignored, needs root$", output, re.MULTILINE)
+        if privileged and os.geteuid() == 0:
+            ok, output = self.execute("--ignored", "--exact", *privileged)
+            self.ok &= ok
+            self.ignored -= len(privileged)
+        self.running = False
+        results = re.findall(r"^test result: \S+ (\d+) passed; (\d+) failed; (\d+) ignored", output, re.MULTILINE)
+        # An example or a script counts as one test.
+        for passed, failed, ignored in results or [(self.ok, not self.ok, 0)]:
+            self.passed += int(passed)
+            self.failed += int(failed)
+            self.ignored += int(ignored)
+        self.failed = max(self.failed, not self.ok)
+        verdict, seconds = "ok" if self.ok else "FAILED", time.monotonic() - started
+        print(f"{verdict:6} {self.title:34} {self.passed:5} passed {seconds:5.0f} s", flush=True)
+
+    def failures(self) -> str:
+        """What the failed tests printed, or else the end of the output."""
+        output = self.log.read_text(errors="replace")
+        _, found, failures = output.partition("\nfailures:\n")
+        return failures if found else "\n".join(output.splitlines()[-60:])
+
+
+def build(*targets: str) -> dict[str, Job]:
+    """Builds the tests, with cargo's progress on the terminal, and returns the programs by name."""
+    command = [*CARGO_TEST, "--no-run", "--message-format=json-render-diagnostics", *targets]
+    built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    if built.returncode != 0:
+        sys.exit("test.sh: the tests do not compile")
+    jobs = {}
+    for message in map(json.loads, built.stdout.splitlines()):
+        if not message.get("executable"):
+            continue
+        directory, target = Path(message["manifest_path"]).parent, message["target"]
+        package = "leasehold" if directory == ROOT else directory.name
+        if target["kind"] == ["example"]:
+            name = f"examples/{target['name']}"
+        elif message["profile"]["test"]:
+            name = f"{package}/{target['name'] if target['kind'] == ['test'] else 'unit'}"
+        else:
+            continue
+        jobs[name] = Job(name, [message["executable"]], directory)
+    return jobs
+
+
+def plan(full: bool, store: str | None) -> list[Job]:
+    """The jobs of this tier and store, in the order in which they start."""
+    programs = build() | (build("--test", "*") if full else {})
+    jobs = []
+    for job in programs.values():
+        if job.package != "examples" and full:
+            job.command.append("--include-ignored")
+        if store in (None, job.package.removeprefix("lock-")):
+            jobs.append(job)
+        elif store and job.package in CROSS_STORE:
+            for word in [store, "redlock"] if store == "redis" else [store]:
+                jobs.append(Job(job.name, job.command, job.directory, word))
+    if not store:
+        jobs.append(Job("doctests", [*CARGO_TEST, "--doc"]))
+    rank = {package: at for at, package in enumerate(SLOWEST_FIRST)}
+    return sorted(jobs, key=lambda job: (rank.get(job.package, len(rank)), job.name))
+
+
+def run(jobs: list[Job], at_a_time: int) -> None:
+    with ThreadPoolExecutor(at_a_time) as pool:
+        futures = [pool.submit(job.run) for job in jobs]
+        try:
+            while pending := wait(futures, PROGRESS_SECONDS).not_done:
+                running = ", ".join(job.name for job in jobs if job.running)
+                print(f"       {len(jobs) - len(pending)} of {len(jobs)} done; running {running}", flush=True)
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)
+    for future in futures:
+        future.result()
+
+
+def processes_of(jobs: list[Job]) -> Iterator[tuple[Job, int, str]]:
+    """The processes that these jobs have started: job, process ID and command line."""
+    marked = {f"{MARKER}={job.marker}".encode(): job for job in jobs}
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            for marker in marked.keys() & (process / "environ").read_bytes().split(b"\0"):
+                command = (process / "cmdline").read_text(errors="replace").replace("\0", " ")
+                yield marked[marker], int(process.name), command
+
+
+def kill_leftovers(jobs: list[Job]) -> list[str]:
+    """Kills and describes the processes that the jobs left behind, after giving servers time to stop."""
+    deadline = time.monotonic() + 10
+    while (left := list(processes_of(jobs))) and time.monotonic() < deadline:
+        time.sleep(0.1)
+    for _, pid, _ in left:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    return [f"{job.name} left a process behind: {command}" for job, _, command in left]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="./test.sh")
+    parser.add_argument("--full", action="store_true")
+    parser.add_argument("store", nargs="?", choices=STORES)
+    arguments = parser.parse_args()
+    started = time.monotonic()
+    jobs = plan(arguments.full, arguments.store)
+    built = time.monotonic()
+    LOGS.mkdir(parents=True, exist_ok=True)
+    try:
+        # Most tests wait for a server or a TTL, so more programs run than there are CPUs.
+        run([job for job in jobs if job.name not in EXCLUSIVE], len(os.sched_getaffinity(0)) + 1)
+        run([job for job in jobs if job.name in EXCLUSIVE], 1)
+    finally:
+        leftovers = kill_leftovers(jobs)
+
+    for job in jobs:
+        if not job.ok:
+            print(f"\n== {job.name} failed; its whole output is in {job.log}\n{job.failures()}")
+    print(*leftovers, sep="\n")
+    passed, failed = sum(job.passed for job in jobs), sum(job.failed for job in jobs) + len(leftovers)
+    print(f"built in {built - started:.0f} s, tested in {time.monotonic() - built:.0f} s")
+    if ignored := sum(job.ignored for job in jobs):
+        print(f"{ignored} more tests run with --full" + (", or as root" if os.geteuid() else ""))
+    print(f"{passed} passed, {failed} failed")
+    return 1 if failed or not passed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
