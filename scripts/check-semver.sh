@@ -51,9 +51,8 @@ if [ ! -f "$baseline/${crates[-1]}.json" ]; then
   git archive "$release" | tar -x -C "$source"
   # With the same version, cargo would take the artifacts of one commit for those of the other. The dependencies'
   # artifacts are shared only under the same profile.
-  sed -i -e 's/^version = "\(.*\)"$/version = "\1+released"/' -e 's/^\[profile\.test/[profile.dev/' \
-    -e '/^opt-level = 1$/d' "$source/Cargo.toml"
-  (cd "$source" && document "$baseline")
+  sed -i 's/^version = "\(.*\)"$/version = "\1+released"/' "$source/Cargo.toml"
+  (cd "$source" && CARGO_PROFILE_DEV_DEBUG=false document "$baseline")
 fi
 document "$out/current" --locked
 

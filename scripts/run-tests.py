@@ -30,7 +30,7 @@ CROSS_STORE = {"leasehold", "lock-cli", "stores"}
 # The slowest programs start first, so that none is left running alone at the end.
 SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "lock-postgres", "lock-mysql"]
 # These load the whole machine, and run alone.
-EXCLUSIVE = {"stores/load", "stores/histories", "models/search", "models/places"}
+EXCLUSIVE = {"stores/load", "stores/histories", "models/search", "models/places", "semver"}
 
 PROGRESS_SECONDS = 30
 TIMEOUT_SECONDS = 3600
@@ -143,6 +143,9 @@ def plan(full: bool, store: str | None) -> list[Job]:
                 jobs.append(Job(job.name, job.command, job.directory, word))
     if not store:
         jobs.append(Job("doctests", [*CARGO_TEST, "--doc"]))
+        jobs.append(Job("links", ["scripts/check-links.py"]))
+    if full and not store:
+        jobs.append(Job("semver", ["scripts/check-semver.sh"]))
     rank = {package: at for at, package in enumerate(SLOWEST_FIRST)}
     return sorted(jobs, key=lambda job: (rank.get(job.package, len(rank)), job.name))
 

@@ -294,7 +294,5 @@ pub mod zk {
     pub use lock_zk::*;
 }
 
-/// The examples of the README are run as tests.
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-mod readme {}
+mod manual;

@@ -1,7 +1,7 @@
 //! Compiles the Rust snippets of the README and the manual as doctests.
 //!
 //! `scripts/check-links.py` fails if a page with snippets is not named here. The snippets of
-//! "../docs/guides/fencing.md" have no imports, so `tests/fencing.rs` compiles and runs them instead.
+//! "../docs/guides/fencing.md" have no imports, so `tests/stores` compiles and runs them instead.
 
 #[doc = include_str!("../README.md")]
 mod readme {}
