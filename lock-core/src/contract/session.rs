@@ -1,6 +1,6 @@
 //! [`Session`]: the liveness link that carries leases.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,7 +53,7 @@ struct Shared {
 /// session stays until the next sweep, so that a claim needs no reference to its session.
 #[derive(Default)]
 struct Carried {
-    claims: HashMap<Holder, WeakClaim>,
+    claims: BTreeMap<Holder, WeakClaim>,
     sweep_at: usize,
 }
 
@@ -188,6 +188,7 @@ impl Session {
                 return reason;
             }
             tokio::select! {
+                biased;
                 () = changed => {}
                 () = self.0.clock.sleep_until(self.0.deadline.moment()) => {}
             }

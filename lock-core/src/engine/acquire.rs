@@ -202,11 +202,12 @@ impl<'e> WaitingAcquire<'e> {
                 self.report_wait(by);
             }
             tokio::select! {
+                biased;
+                () = self.engine.closing() => return Err(closed()),
+                () = self.wait_over() => return Err(self.contended(claim, by())),
                 () = ticket.woken() => {}
                 () = holder_lost(holder.as_ref()) => {}
                 () = self.sleep_until(held_back) => {}
-                () = self.engine.closing() => return Err(closed()),
-                () = self.wait_over() => return Err(self.contended(claim, by())),
             }
         }
     }
@@ -245,12 +246,13 @@ impl<'e> WaitingAcquire<'e> {
         };
         let retry_at = self.engine.clock.now().after(retry_after);
         tokio::select! {
+            biased;
+            () = self.engine.closing() => return Err(closed()),
+            () = self.wait_over() => return Err(self.contended(claim, held.by.clone())),
             () = hint => {}
             () = woken(ticket.as_ref()) => {}
             () = self.engine.clock.sleep_until(retry_at) => {}
             () = session_lost(held.session.as_ref()) => {}
-            () = self.engine.closing() => return Err(closed()),
-            () = self.wait_over() => return Err(self.contended(claim, held.by.clone())),
         }
         Ok(held.session.as_ref().is_none_or(Session::is_valid))
     }
@@ -270,8 +272,9 @@ impl<'e> WaitingAcquire<'e> {
         let pause = backoff.delay + backoff.delay * jitter as u32 / 512;
         backoff.delay = (backoff.delay * 2).min(Duration::from_secs(1));
         tokio::select! {
-            () = self.engine.clock.sleep_until(now.after(pause).min(patience)) => Ok(()),
+            biased;
             () = self.engine.closing() => Err(closed()),
+            () = self.engine.clock.sleep_until(now.after(pause).min(patience)) => Ok(()),
         }
     }
 

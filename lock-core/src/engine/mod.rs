@@ -1,5 +1,7 @@
 //! The engine: one loop that acquires, and one task that renews and withdraws, for every store.
 //!
+//! Each `select!` is biased, so that a seeded test repeats exactly.
+//!
 //! | file | contents |
 //! |---|---|
 //! | `shared` | [`Engine`]: state that all locks of one `Locks` share |

@@ -50,9 +50,10 @@ impl EngineTask {
             let next = locked(&self.engine.timers).next(self.engine.clock.now());
             let next = next.into_iter().chain(locked(&self.engine.limits).next()).min();
             tokio::select! {
+                biased;
+                Some(_) = tasks.join_next(), if !tasks.is_empty() => {}
                 () = self.engine.work.notified() => {}
                 () = self.sleep_until(next) => {}
-                Some(_) = tasks.join_next(), if !tasks.is_empty() => {}
             }
         }
     }

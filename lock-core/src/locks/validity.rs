@@ -131,6 +131,7 @@ impl Validity {
                 return reason;
             }
             tokio::select! {
+                biased;
                 () = own => {}
                 _ = self.session.lost() => {}
                 () = self.session.sleep_until(self.claim.deadline().moment()) => {}
@@ -158,8 +159,9 @@ impl Validity {
                     return Ok(());
                 }
                 tokio::select! {
-                    () = changed => {}
+                    biased;
                     reason = self.lost() => return Err(reason),
+                    () = changed => {}
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! [`MemorySession`]: a session of a [`MemoryStore`](super::MemoryStore).
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -91,8 +91,9 @@ impl SessionBackend for Memory {
     async fn delete_orphans(&self, handle: &Arc<MemorySession>, entries: &HashSet<Self::Entry>) -> Result<()> {
         let mut state = locked(&self.state);
         let owners: HashSet<Holder> = handle.session.claims().iter().map(Claim::holder).collect();
-        let orphans = entries.iter().filter(|(_, holder)| !owners.contains(holder));
-        orphans.for_each(|(key, holder)| state.delete_entry(key, *holder, handle.id, self.clock.now()));
+        // Sorted, so that waiters wake in the same order in every run of a seeded test.
+        let orphans: BTreeSet<_> = entries.iter().filter(|(_, holder)| !owners.contains(holder)).collect();
+        orphans.into_iter().for_each(|(key, holder)| state.delete_entry(key, *holder, handle.id, self.clock.now()));
         Ok(())
     }
 }
