@@ -63,6 +63,11 @@ class Job:
         return f"{self.name} {self.word}".strip()
 
     @property
+    def threads(self) -> int:
+        """Tests to run at a time. Conformance cases share one server and mostly wait for a TTL."""
+        return 10 if self.name.endswith("/conformance") else 4
+
+    @property
     def log(self) -> Path:
         return LOGS / re.sub("[/ ]", "-", self.title)
 
@@ -73,7 +78,7 @@ class Job:
             status = subprocess.call(
                 [*limit, *self.command, *arguments],
                 cwd=self.directory,
-                env={**os.environ, MARKER: self.marker},
+                env={"RUST_TEST_THREADS": str(self.threads), **os.environ, MARKER: self.marker},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
