@@ -1,7 +1,6 @@
-//! Money moves between accounts, in all directions at once: each transfer holds both of its accounts, and none blocks
-//! another for ever.
+//! Concurrent transfers between accounts. Each transfer locks both of its accounts, without deadlock.
 //!
-//! Run it with `cargo run --example accounts`; it needs nothing but this process's memory.
+//! Run with `cargo run --example accounts`.
 
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 

@@ -1,6 +1,6 @@
-//! Three hosts start the same job each night at about the same time, and it runs once.
+//! Three hosts start the same nightly job at about the same time, and it runs once.
 //!
-//! Run it with `cargo run --example cron`; it needs nothing but this process's memory.
+//! Run with `cargo run --example cron`.
 
 use std::time::Duration;
 

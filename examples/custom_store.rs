@@ -1,7 +1,9 @@
-//! A store of your own, all of it: leases in one JSON file that the processes of a machine share.
+//! A complete custom store, which keeps leases in a JSON file shared by the processes of one machine.
 //!
-//! It writes single steps only; acquiring, renewing, waiting, retrying and giving back are the core's. Run it with
-//! `cargo run --example custom_store`. A real one runs the suite of `lock-conformance`; see `docs/guides/writing-a-store.md`.
+//! The store implements only single operations; the core handles waiting, retries and renewal scheduling. A
+//! real store should also run the `lock-conformance` suite; see `docs/guides/writing-a-store.md`.
+//!
+//! Run with `cargo run --example custom_store`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,9 +1,9 @@
-//! A holder is paused past its lease and writes all the same: first without a fence, and then with one.
+//! A holder is paused past its lease and then writes, first without a fence and then with one.
 //!
-//! This is the broken program of Martin Kleppmann's "How to do distributed locking" (2016). The pause comes between
-//! the last look at the lease and the write, where no look can help; only the resource can tell.
+//! This is the broken program from Martin Kleppmann's "How to do distributed locking" (2016). The pause falls
+//! between the last lease check and the write, so only the resource can reject the write.
 //!
-//! Run it with `cargo run --example fenced_write --features sqlite`; it needs a folder that it makes and removes.
+//! Run with `cargo run --example fenced_write --features sqlite`. It uses a temporary directory.
 
 use std::time::Duration;
 

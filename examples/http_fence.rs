@@ -1,9 +1,9 @@
-//! A service refuses a write that comes after the lease of its client.
+//! An axum service rejects a write from a stale lock holder.
 //!
-//! The service is axum. A client sends the proof of its lease with each write, and a layer holds it against a fence before
-//! the handler runs.
+//! The client sends its sequencer with each write, and a layer checks it against a fence before the handler
+//! runs.
 //!
-//! Run it with `cargo run --example http_fence --features http,sqlite`. The store is SQLite, in a temporary file.
+//! Run with `cargo run --example http_fence --features http,sqlite`. It uses a temporary SQLite file.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,7 +15,7 @@ use leasehold::http::{FenceLayer, set_sequencer};
 use leasehold::{Fence, FencedGuard};
 use tokio::net::TcpListener;
 
-/// Only the last holder of the lock "ledger" comes as far as this.
+/// Only the latest holder of the lock "ledger" reaches this handler.
 async fn write(State(ledger): State<Arc<Mutex<String>>>, text: String) {
     *ledger.lock().expect("nobody panics") = text;
 }
@@ -26,7 +26,7 @@ fn service(fence: Fence, ledger: Arc<Mutex<String>>) -> Router {
     Router::new().route("/ledger", put(write)).layer(fenced).with_state(ledger)
 }
 
-/// The request of a holder, with the proof of its lease.
+/// Builds a request that carries the holder's sequencer.
 fn request(guard: &FencedGuard, url: &str, text: &'static str) -> reqwest::RequestBuilder {
     let mut headers = HeaderMap::new();
     set_sequencer(&mut headers, &guard.sequencer());
@@ -35,7 +35,7 @@ fn request(guard: &FencedGuard, url: &str, text: &'static str) -> reqwest::Reque
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    // Beside this program, on a disk: where the temporary folder is in memory, the store is refused for correctness.
+    // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
     let program = std::env::current_exe()?;
     let folder = tempfile::tempdir_in(program.parent().ok_or("the executable has no parent directory")?)?;
 
@@ -48,12 +48,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
 
     let locks = leasehold::connect(format!("sqlite:{}/locks.db", folder.path().display())).for_correctness().await?;
     let first = locks.lock("ledger").acquire().await?;
-    let slow = request(&first, &url, "of the first"); // it is held up on its way, and meanwhile …
+    let slow = request(&first, &url, "of the first"); // delayed in transit
     first.release().await?;
     let second = locks.lock("ledger").acquire().await?;
     assert_eq!(request(&second, &url, "of the second").send().await?.status(), StatusCode::OK);
 
-    let late = slow.send().await?; // … and comes now
+    let late = slow.send().await?; // the delayed request arrives
     assert_eq!(late.status(), StatusCode::PRECONDITION_FAILED, "the late write was admitted");
     println!("The late write was rejected: {}", late.text().await?.trim_end());
     println!("The ledger is {}.", ledger.lock().expect("nobody panics"));

@@ -1,6 +1,6 @@
-//! A queue delivers some orders more than once, and to several workers: each order is shipped once.
+//! A queue delivers some orders to several workers, but each order is shipped once.
 //!
-//! Run it with `cargo run --example job_queue`; it needs nothing but this process's memory.
+//! Run with `cargo run --example job_queue`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 

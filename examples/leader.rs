@@ -1,6 +1,6 @@
-//! Two schedulers, of which one leads. It ends, the other takes over, and a client always knows where to go.
+//! Two schedulers elect a leader. When it stops, the other takes over, and a client follows the change.
 //!
-//! Run it with `cargo run --example leader`; it needs nothing but this process's memory.
+//! Run with `cargo run --example leader`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 

@@ -1,6 +1,6 @@
-//! Work stops by itself when its lease is lost: here because an operator breaks the lock.
+//! Work is cancelled when its lease is lost, here because an operator breaks the lock.
 //!
-//! Run it with `cargo run --example lost_lock`; it needs nothing but this process's memory.
+//! Run with `cargo run --example lost_lock`.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Locks whose metrics Prometheus reads: how many are held and waited for, for how long, and which were lost.
+//! Exports lock metrics to Prometheus: holders, waiters, durations and lost leases.
 //!
-//! Run it with `cargo run --example metrics --features metrics`; it needs nothing but this process's memory. With a number
-//! of seconds it goes on for that long, at port 9184; with a URL after it, on that store.
+//! Run with `cargo run --example metrics --features metrics`. An optional first argument serves the metrics
+//! on port 9184 for that many seconds, and a second one is the store URL.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};

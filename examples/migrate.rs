@@ -1,6 +1,6 @@
-//! Four workers move from one store to another while they work, one after the other, and never are two at work at once.
+//! Four workers move to another store one at a time, without downtime and without losing mutual exclusion.
 //!
-//! Run it with `cargo run --example migrate`; it needs nothing but this process's memory.
+//! Run with `cargo run --example migrate`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 

@@ -1,8 +1,8 @@
-//! A service that has a pool of `sqlx` locks over it, and writes in one transaction with the fence: a worker that
-//! comes too late is refused by the database itself.
+//! Locks through the application's `sqlx` pool and fences a transaction, so the database rejects a stale
+//! worker.
 //!
-//! Run it with `cargo run --example own_pool --features postgres,sqlx-pool`. It uses the database at `DATABASE_URL`; if
-//! there is none it starts a PostgreSQL of its own, which must be installed.
+//! Run with `cargo run --example own_pool --features postgres,sqlx-pool`. It uses `DATABASE_URL` if set, and
+//! otherwise starts a temporary PostgreSQL server, which must be installed.
 
 use std::env;
 

@@ -1,7 +1,7 @@
-//! A service's own configuration file names the stores of its locks: the program says what it needs, and the file says
-//! where it is.
+//! Selects stores in the service's configuration file. The program states the guarantees it needs, and the
+//! file names the store.
 //!
-//! Run it with `cargo run --example profiles --features sqlite`; it needs a folder that it makes and removes.
+//! Run with `cargo run --example profiles --features sqlite`. It uses a temporary directory.
 
 use leasehold::{Config, ErrorKind, FencedGuard};
 use serde::Deserialize;

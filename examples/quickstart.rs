@@ -1,7 +1,7 @@
-//! One lock from acquiring to releasing, and somebody else who wants it meanwhile.
+//! Acquires and releases a lock while a second client competes for it.
 //!
-//! Run it with `cargo run --example quickstart`; it needs nothing but this process's memory. Give it a URL, such as
-//! `sqlite:/tmp/locks.db` with `--features sqlite`, and it runs on that store.
+//! Run with `cargo run --example quickstart`. To use another store, pass its URL, such as
+//! `sqlite:/tmp/locks.db` with `--features sqlite`.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let guard = waiter.await??;
     println!("The waiter now holds {:?} with token {:?}.", guard.name(), guard.token_if_any());
     drop(guard);
-    locks.close().await; // what was dropped is given back before the process ends
+    locks.close().await; // waits until the locks of dropped guards are released
     assert!(locks.inspect("nightly-report").await?.is_empty(), "still held after everything was released");
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! Many read a configuration of two parts, and one writes it: nobody ever reads half of a change.
+//! Several readers and one writer share a two-part configuration. Readers never see a partial update.
 //!
-//! Run it with `cargo run --example read_write`; it needs nothing but this process's memory.
+//! Run with `cargo run --example read_write`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 

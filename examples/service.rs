@@ -1,7 +1,7 @@
-//! A service is told to stop while it works: what can end in time ends, the rest is left to the next start, and all
-//! locks are free at once.
+//! Graceful shutdown: running jobs get a grace period, the rest are left for the next start, and all locks
+//! are released immediately.
 //!
-//! Run it with `cargo run --example service`; it needs nothing but this process's memory.
+//! Run with `cargo run --example service`.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use tokio::sync::mpsc::{self, Receiver};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Time for the work that is under way. The service manager waits a little longer before it kills this process.
+/// The grace period for running jobs. The service manager must wait longer before it kills the process.
 const GRACE: Duration = Duration::from_secs(2);
 
 async fn work(locks: Locks, job: &'static str, time: Duration) -> Result<()> {
     let guard = locks.lock(job).acquire().await?;
     guard.while_held(sleep(time)).await?;
-    println!("Done: {job}."); // here the job leaves the queue, and not before: what is stopped in the middle stays there
+    println!("Done: {job}."); // dequeue the job only now, so that a cancelled job stays queued
     guard.release().await
 }
 
-/// Works until somebody stops the service. The result is the number of jobs that are left to its next start.
+/// Runs jobs until SIGTERM, and returns the number left for the next start.
 async fn serve(locks: Locks, mut jobs: Receiver<(&'static str, Duration)>) -> std::io::Result<usize> {
     let (mut stop, mut at_work) = (signal(SignalKind::terminate())?, JoinSet::new());
     loop {
@@ -33,8 +33,8 @@ async fn serve(locks: Locks, mut jobs: Receiver<(&'static str, Duration)>) -> st
     }
     let _ = timeout(GRACE, async { while at_work.join_next().await.is_some() {} }).await;
     let left = at_work.len();
-    at_work.shutdown().await; // the rest is dropped where it awaits, and its guards with it
-    locks.close().await; // what was dropped is given back before the process ends
+    at_work.shutdown().await; // cancels the remaining jobs and drops their guards
+    locks.close().await; // waits until the locks of dropped guards are released
     Ok(left)
 }
 
@@ -49,7 +49,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     while locks.inspect("export").await?.is_empty() {
         sleep(Duration::from_millis(1)).await;
     }
-    // Both are under way, and somebody stops the service.
+    // Stop the service while both jobs are running.
     std::process::Command::new("kill").arg(std::process::id().to_string()).status()?;
     let left = service.await??;
 

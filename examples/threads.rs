@@ -1,7 +1,7 @@
-//! Threads and no async: each computes for longer than its lease lasts, and keeps it.
+//! The blocking API: each thread computes for longer than the TTL and keeps its lease.
 //!
-//! Run it with `cargo run --example threads --features blocking`; it needs nothing but this process's memory. Give it a
-//! URL, such as `redis://localhost` with `--features blocking,redis`, and the threads of other machines are excluded too.
+//! Run with `cargo run --example threads --features blocking`. To exclude threads on other machines too, pass
+//! a URL, such as `redis://localhost` with `--features blocking,redis`.
 
 use std::thread;
 use std::time::{Duration, Instant};

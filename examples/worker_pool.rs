@@ -1,7 +1,6 @@
-//! Ten jobs and three licences: no more than three jobs run at the same time, whoever starts them. And two machines,
-//! where it matters which one a job gets.
+//! A semaphore limits ten jobs to three licences. A second part assigns each job one of two machines.
 //!
-//! Run it with `cargo run --example worker_pool`; it needs nothing but this process's memory.
+//! Run with `cargo run --example worker_pool`.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 

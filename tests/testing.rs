@@ -7,7 +7,7 @@ use leasehold::{ErrorKind, Fence, FencedLocks, LossReason, Result};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// The program. It is given its locks, so that a test can give it others.
+/// The code under test. It takes its locks as a parameter, so tests can substitute them.
 async fn export(locks: &FencedLocks) -> Result<u32> {
     let guard = locks.lock("export").acquire().await?;
     let work = async {
@@ -30,7 +30,7 @@ async fn work_stops_when_an_operator_breaks_its_lock() {
     let store = TestStore::new();
     let locks = store.locks();
     let exported = tokio::spawn(async move { export(&locks).await });
-    tokio::time::sleep(HOUR / 2).await; // it is at work
+    tokio::time::sleep(HOUR / 2).await; // the export is running
     assert!(store.lose("export", LossReason::NotHeld));
     let error = exported.await.expect("it does not panic").expect_err("it stopped");
     assert_eq!(error.loss(), Some(LossReason::NotHeld));
@@ -41,7 +41,7 @@ async fn work_outlives_a_short_outage_and_no_long_one() -> Result<()> {
     let store = TestStore::new();
     store.script(Call::Renew, [Disturbance::Fail, Disturbance::Hang]); // the next two renewals
     assert_eq!(export(&store.locks()).await?, 1000);
-    store.always(Call::Renew, Disturbance::Hang); // all from now on
+    store.always(Call::Renew, Disturbance::Hang); // every later renewal
     let error = export(&store.locks()).await.expect_err("it stopped");
     assert_eq!(error.loss(), Some(LossReason::Expired));
     Ok(())

@@ -1,12 +1,10 @@
-//! The conformance suite of leasehold: what every store must do, as named cases that one short test
-//! file runs.
+//! The conformance suite for leasehold stores.
 //!
-//! A store that passes keeps the promises that users of a lock rely on: exclusion, true validity,
-//! rising fencing tokens, single steps on the server, cancel safety, honest guarantees. The suite
-//! uses only the public interface of `lock-core`, so that a store outside this workspace runs the
-//! same cases as those inside.
+//! It checks mutual exclusion, lease validity, increasing fencing tokens, atomic operations, cancel safety
+//! and the accuracy of a store's guarantees. It uses only the public API of `lock-core`, so third-party
+//! stores run the same cases as the built-in ones.
 //!
-//! A store's whole test file, with `harness = false` in its manifest:
+//! A complete test file, with `harness = false` in the manifest:
 //!
 //! ```no_run
 //! use std::{process::ExitCode, sync::Arc, time::Duration};
@@ -40,12 +38,12 @@
 //! }
 //! ```
 //!
-//! A case that the store's [guarantees](lock_core::Guarantees) rule out is not run or counted.
-//! [`Suite`] runs the same cases inside a program and gives a [`Report`], which has the reason for
-//! each case that does not apply. [`faults`] has the wrappers that delay, lose and repeat what a store does;
-//! [`history`] decides whether a history of acquisitions was lawful; [`contention`] has clients that
-//! make one, [`steps`] are those of tests on real servers, and [`survive_rotation`] changes a password.
-//! [`try_fence`] tries a fence of your own.
+//! Cases that the store's [guarantees](lock_core::Guarantees) rule out are not run or counted. [`Suite`] runs
+//! the same cases from a program and returns a [`Report`], which says why each such case does not apply.
+//!
+//! The crate also has tools for other tests. [`faults`] delays, drops and repeats store calls. [`contention`]
+//! generates histories of acquisitions, and [`history`] checks them. [`steps`] has helpers for tests on real
+//! servers, [`survive_rotation`] tests a password change, and [`try_fence`] tests a custom fence.
 
 mod case;
 mod cases;

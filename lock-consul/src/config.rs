@@ -75,9 +75,9 @@ impl ConsulConfig {
         self
     }
 
-    /// Parses a URL: `consul://[token@]host[:port],host/prefix`, or `consuls://` for TLS, with the
-    /// keys `dc`, `lock_delay`, `connect_timeout` and `response_timeout`, and for TLS the files
-    /// `ca`, `certificate` and `key`.
+    /// Parses a URL: `consul://[token@]host[:port],host/prefix`, or `consuls://` for TLS. The parameters are
+    /// `dc`, `lock_delay`, `connect_timeout` and `response_timeout`, and the TLS files `ca`, `certificate`
+    /// and `key`.
     ///
     /// # Errors
     ///

@@ -43,8 +43,8 @@
 //! | file | content |
 //! |---|---|
 //! | `store` | [`ConsulStore`]: the contract |
-//! | `driver`, `config`, `connect` | URLs and settings, and the first questions |
-//! | `promises`, `ttl_range`, `agent_facts` | what follows from the answers |
+//! | `driver`, `config`, `connect` | URLs, settings and connection checks |
+//! | `promises`, `ttl_range`, `agent_facts` | the guarantees and limits that those checks imply |
 //! | `backend` | the state of one handle, and the calls that every operation uses |
 //! | `request` | requests for locks, and waiting for them |
 //! | `release` | releases, and names that stay blocked after them |
@@ -56,7 +56,7 @@
 //! | `holder_record`, `key_layout`, `realm_mark` | the value of a key, its name, and the realm |
 //! | `fence_condition` | fenced writes inside Consul |
 //! | `api`, `kv` | the requests to Consul, and its entries |
-//! | `batches`, `watches` | transactions of the same time travel in one; waiting for changes |
+//! | `batches`, `watches` | batching of concurrent transactions; waiting for changes |
 //! | `client`, `connection`, `tls`, `error` | HTTP requests to the agents, and their failures |
 
 mod agent_facts;

@@ -14,7 +14,7 @@
 //! # }
 //! ```
 //!
-//! Data travels one way: configuration → [`LockStore`] → [`Lock`] → [`Lease`] and [`LockGuard`] →
+//! Data flows one way: configuration → [`LockStore`] → [`Lock`] → [`Lease`] and [`LockGuard`] →
 //! [`FencingToken`] → fence.
 //!
 //! # Limits
@@ -34,7 +34,7 @@
 //! | `words/` | names, holders, tokens, guarantees, errors, the clock |
 //! | `contract/` | [`LockStore`], and the types that pass between the core and a store: claims, sessions, batches of renewals |
 //! | `engine/` | the loop that acquires, and the task that renews and withdraws; the same for every store |
-//! | `kit/` | for stores: sessions driven by one protocol, operations that travel in batches, single flight, names and records in a server, checks of settings |
+//! | `kit/` | for stores: sessions driven by one protocol, batched operations, single flight, names and records in a server, checks of settings |
 //! | `locks/` | [`Locks`], [`Lock`], guards and [`Validity`] |
 //! | `open/` | URLs, configuration, and the registry of stores |
 //! | `blocking/` | the same without async, for threads |
@@ -48,40 +48,40 @@
 //! | `block_on.rs` | waiting for a future on a thread |
 //! | `filesystem.rs` | [`Filesystem`]: how durable a file is |
 //!
-//! # The words
+//! # Glossary
 //!
 //! | word | meaning |
 //! |---|---|
 //! | **store** | the system that decides who holds a lock |
 //! | **holder** | a random 128-bit identity, fresh for every acquisition |
-//! | **claim** | the wish of one holder to have one name for a TTL |
+//! | **claim** | one holder's request for one name and TTL |
 //! | **ticket** | a place in this process's queue of waiters for one name |
 //! | **entry** | one of a batch, or a claim's place in a store's queue or on a session |
 //! | **contention** | the answer that another holder has the lock, and when to retry |
 //! | **share** | the part of a name that a claim asks for: all of it, as a reader, or one permit of several |
-//! | **limit** | of a share: the number of holders that it accepts, itself counted |
-//! | **mark** | what a waiting exclusive claim leaves in a store without a queue, so that no new sharer gets in |
+//! | **limit** | of a share: the maximum number of holders, including this one |
+//! | **mark** | a waiting exclusive claim's record in a store without a queue, which blocks new shared holders |
 //! | **lease** | the store's grant of a claim |
 //! | **TTL** | how long the store keeps an unrenewed lease |
-//! | **validity** | how long the holder may believe in its lease: TTL minus the time since the request was *sent* minus a margin |
+//! | **validity** | how long the holder may rely on its lease: TTL minus the time since the request was *sent* minus a margin |
 //! | **renewal** | extending a lease that is still held; never a re-acquisition |
-//! | **batch** | what travels to the store in one call, such as renewals |
-//! | **session** | a liveness link that carries leases; a lease with a TTL of its own is a session of one |
+//! | **batch** | operations sent to the store in one call, such as renewals |
+//! | **session** | a unit of renewal that owns leases; a lease with an individual TTL has a single-lease session |
 //! | **orphan** | an entry that a session has at the server for a claim that is neither wanted nor withdrawn any more |
-//! | **in doubt** | a request was cut off, so that it may still be applied |
+//! | **in doubt** | a request was interrupted and may still be applied |
 //! | **retired** | of a claim: no retry with it; the core continues with a fresh holder |
 //! | **retention** | how far back a store remembers its grants |
 //! | **fencing token** | a number, greater for every later acquisition of the same name |
 //! | **realm** | the identity of the store's data; tokens compare only within one realm |
 //! | **fence** | the protected resource's memory of the highest token it has seen; it refuses a smaller one |
-//! | **finding** | one fact of a diagnosis: severity, code, subject and text |
+//! | **finding** | the result of one diagnostic check: severity, code, subject and text |
 //! | **guarantees** | the promises of a store as configured |
 //! | **purpose** | why the caller locks: *efficiency* (a double run costs money) or *correctness* (a double run is a bug) |
 //! | **lock-delay** | how long a name stays blocked after a lease that ended without a release |
 //! | **linger** | a released name stays blocked for a while; it is *vacant* then, as after a revoked lease |
 //! | **sequencer** | the proof of a lease as a value: name, token and holder |
 //! | **epoch** | the fencing token of a leader |
-//! | **lost** | the holder may no longer believe; final |
+//! | **lost** | the lease is no longer valid; this is final |
 
 mod block_on;
 #[cfg(feature = "blocking")]

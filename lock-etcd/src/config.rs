@@ -61,9 +61,8 @@ impl EtcdConfig {
         self
     }
 
-    /// Parses a URL: `etcd://[user:password@]host[:port],host/prefix`, or `etcds://` for TLS, with
-    /// the keys `connect_timeout` and `response_timeout`, and for TLS the files `ca`, `certificate`
-    /// and `key`.
+    /// Parses a URL: `etcd://[user:password@]host[:port],host/prefix`, or `etcds://` for TLS. The parameters
+    /// are `connect_timeout` and `response_timeout`, and the TLS files `ca`, `certificate` and `key`.
     ///
     /// # Errors
     ///

@@ -69,7 +69,7 @@
 //! | `realm_mark`, `fence_condition` | realm, fenced writes inside etcd |
 //! | `lease_grant`, `shared_lease`, `heartbeat` | the etcd leases of locks, and their renewal |
 //! | `watches` | the watches of the names that this process waits for |
-//! | `txn_sender`, `txn_reply` | requests and releases that travel together, and their replies |
+//! | `txn_sender`, `txn_reply` | batched requests and releases, and their replies |
 //! | `members`, `fail_over` | calls to the members, and their attempts |
 //! | `call`, `reply`, `error` | the outcome of a call, of a reply, and of a failed attempt |
 //! | `identity` | the cluster that a handle belongs to |

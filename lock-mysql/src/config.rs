@@ -28,7 +28,7 @@ pub struct MySqlConfig {
     pub password: Option<String>,
     /// Supplies the credentials for each new connection, instead of the password.
     pub credentials: Option<CredentialsProvider>,
-    /// The level of TLS that is required. In a URL: `sslmode`.
+    /// The TLS mode (`sslmode` in a URL).
     pub tls_mode: TlsMode,
     /// The TLS files. Without a CA file, the system's CAs are trusted.
     pub tls: Tls,
@@ -64,7 +64,7 @@ pub enum Mode {
     /// Lease rows.
     #[default]
     Rows,
-    /// Lease rows and the locks of `GET_LOCK`, to exclude existing code that uses these.
+    /// Lease rows plus `GET_LOCK` locks, to exclude existing code that uses `GET_LOCK`.
     Advisory,
 }
 
@@ -122,12 +122,12 @@ impl MySqlConfig {
         }
     }
 
-    /// The configuration that `url` describes.
+    /// Parses a store URL.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a part that is missing, an unknown
-    /// key or a value out of range.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a missing URL part, an unknown parameter or
+    /// a value out of range.
     pub fn from_url(url: &StoreUrl) -> Result<MySqlConfig> {
         let url = &with_own_keys(url, &SYNONYMS)?;
         url.only_keys(&Self::KEYS)?;

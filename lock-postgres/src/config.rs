@@ -37,12 +37,12 @@ pub struct PostgresConfig {
     pub tls_mode: Option<TlsMode>,
     /// The TLS files. Without a CA file, libpq's default CAs are trusted.
     pub tls: Tls,
-    /// The name of the connections, by default `leasehold` and the table.
+    /// The connections' application name, by default `leasehold` and the table name.
     pub application_name: Option<String>,
     /// The table of leases, by default [`Table::DEFAULT`], or [`Table::DEFAULT_ADVISORY`] with
     /// advisory locks.
     pub table: Table,
-    /// The form in which locks are kept.
+    /// Whether locks are lease rows or advisory locks.
     pub mode: Mode,
     /// Whether connections go through a transaction pooler, or `None` to detect it when connecting.
     pub pooler: Option<bool>,
@@ -55,7 +55,7 @@ pub struct PostgresConfig {
     /// Time limit for connecting, by default
     /// [`DEFAULT_CONNECT_TIMEOUT`](PostgresConfig::DEFAULT_CONNECT_TIMEOUT).
     pub connect_timeout: Duration,
-    /// Time limit for the reply to one step, by default
+    /// Time limit for the reply to one operation, by default
     /// [`DEFAULT_RESPONSE_TIMEOUT`](PostgresConfig::DEFAULT_RESPONSE_TIMEOUT).
     pub response_timeout: Duration,
     /// Poll interval of a waiter that cannot be notified of a release, by default
@@ -67,14 +67,13 @@ pub struct PostgresConfig {
     pub prune_after: Duration,
 }
 
-/// The form in which locks are kept.
+/// How locks are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mode {
     /// Lease rows in a table.
     Rows,
-    /// Advisory locks on a connection, for programs that must exclude existing code that uses
-    /// these: `mode=advisory`.
+    /// Advisory locks on a connection (`mode=advisory`), to exclude existing code that uses advisory locks.
     Advisory(KeyForm),
 }
 
@@ -133,7 +132,7 @@ impl PostgresConfig {
         }
     }
 
-    /// The configuration that `url` describes.
+    /// Parses a store URL.
     ///
     /// # Errors
     ///

@@ -80,7 +80,7 @@ impl RedisConfig {
         }
     }
 
-    /// The settings of a URL.
+    /// Parses a store URL.
     ///
     /// # Errors
     ///

@@ -44,11 +44,11 @@
 //! | `keys`, `value`, `tokens` | the layout in Redis, and the tokens known here |
 //! | `claim_state` | the store's part of a claim |
 //! | `script`, `script_call`, `reply` | the Lua scripts of `scripts/`, their calls and replies |
-//! | `slot_batcher` | requests and releases of the same time, sent in one call |
+//! | `slot_batcher` | batching of concurrent requests and releases |
 //! | `router`, `routed`, `cluster`, `slot_map` | from a slot to the node that owns it |
 //! | `connections` | router, batcher and acknowledgement of one runtime |
 //! | `node`, `connection`, `handle` | one server and its connection |
-//! | `own_connection` | a store over a connection of the program |
+//! | `own_connection` | a store on the application's connection |
 //! | `connector`, `endpoint` | opening a connection, by sentinels too |
 //! | `subscribing`, `subscriptions` | channels on which releases are published |
 //! | `detached` | work that outlives its caller |

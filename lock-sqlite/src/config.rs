@@ -24,8 +24,8 @@ pub struct SqliteConfig {
     /// [`DEFAULT_POLL_INTERVAL`](SqliteConfig::DEFAULT_POLL_INTERVAL). A poll reads shared memory,
     /// not the disk.
     pub poll_interval: Duration,
-    /// Adopt a file of another machine: this begins a new realm and ends all its leases. It has no
-    /// effect on a file of this machine. In a URL: `machine=adopt`.
+    /// Take over a file from another machine, which starts a new realm and ends all its leases. It has no
+    /// effect on a file from this machine. In a URL: `machine=adopt`.
     pub adopt: bool,
     /// Fail if the file does not exist, for read-only tools where a mistyped path would show all locks as
     /// free. It is false by default and cannot be set in a URL.
@@ -56,12 +56,12 @@ impl SqliteConfig {
         PollInterval::new(MIN_POLL_INTERVAL, self.poll_interval)
     }
 
-    /// The configuration that `url` describes.
+    /// Parses a store URL.
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a host, a user, an unknown key, a
-    /// value out of range or no path.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if the URL has a host, a user, an unknown
+    /// parameter, a value out of range or no path.
     pub fn from_url(url: &StoreUrl) -> Result<SqliteConfig> {
         url.only_keys(&Self::KEYS)?;
         if !url.hosts().is_empty() || url.user().is_some() {

@@ -1,9 +1,8 @@
-//! Puts the promises of a lock store to the test, and shows what happened.
+//! Fault-injection testing for lock stores, with an HTML report.
 //!
-//! Several processes take locks of all kinds on a few names, and count at a resource that the locks
-//! protect. Meanwhile they are paused and killed, servers and connections fail, and all of that is
-//! drawn from a seed. What the processes observed is checked against the laws of locks, and one HTML
-//! page shows who held what when.
+//! Several processes take locks of every kind on a few names and increment counters that the locks protect.
+//! Meanwhile, a seeded schedule pauses and kills them and disrupts servers and connections. The recorded
+//! history is checked for violations, and the report shows who held each lock and when.
 //!
 //! ```no_run
 //! use std::process::ExitCode;

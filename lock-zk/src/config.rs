@@ -39,9 +39,9 @@ pub struct ZkConfig {
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum Login {
-    /// The scheme `digest`: a user and a password, which the servers need not know.
+    /// The `digest` scheme, with a user and password that need not be configured on the servers.
     Digest(String, String),
-    /// SASL with DIGEST-MD5: a user and a password that the servers know.
+    /// SASL with DIGEST-MD5, with a user and password that are configured on the servers.
     Sasl(String, String),
 }
 
@@ -68,9 +68,9 @@ impl ZkConfig {
         }
     }
 
-    /// The settings in a URL: `zk://[user:password@]host[:port],host/prefix`, or `zks://` for TLS,
-    /// with the keys `auth` (`digest` or `sasl`), `connect_timeout`, `response_timeout` and `tick`,
-    /// and for TLS the files `ca`, `certificate` and `key`.
+    /// Parses a URL: `zk://[user:password@]host[:port],host/prefix`, or `zks://` for TLS. The parameters are
+    /// `auth` (`digest` or `sasl`), `connect_timeout`, `response_timeout` and `tick`, and the TLS files `ca`,
+    /// `certificate` and `key`.
     ///
     /// # Errors
     ///

@@ -1,14 +1,12 @@
-//! The model of the tokens that a quorum gives, to be searched in full.
+//! An exhaustively checked model of a quorum's fencing tokens.
 //!
-//! Three members vote on one name. Clients ask them, choose a token, let a majority raise its own
-//! to it, hold, ask again, and give back. Messages are lost, repeated and late; leases end early,
-//! as they do when a clock steps or a member forgets them; members may lose all their data. The
-//! search asks for two tokens that are equal, and for one that is not greater than a token that was
-//! given out before its holder began to ask.
+//! Three members vote on one name. Clients request the lock, choose a token, raise a majority to it, hold the
+//! lock, retry and release. Messages are lost, duplicated and delayed. Leases end early, as after a clock
+//! step or data loss, and members may lose all their data. The checker looks for duplicate tokens, and for a
+//! token that is not greater than one issued before its request began.
 //!
-//! What a message does when it never arrives is what the search sees while it has not arrived yet;
-//! a member that is restarted and keeps its data, or is gone for good, is one whose messages were
-//! lost.
+//! A lost message is modelled as one that has not arrived yet. A member that restarts with its data, or never
+//! returns, is modelled as one whose messages were lost.
 
 mod model;
 pub mod places;

@@ -10,16 +10,16 @@ use crate::words::{FencingToken, HeldBy, Realm};
 /// The record that a store keeps for a [`Quorum`](crate::Quorum), with the realm of its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredRecord {
-    /// The realm of the data that the record is a part of.
+    /// The realm of the store's data.
     pub realm: Realm,
     /// The text; `None` if nothing is stored yet.
     pub text: Option<String>,
 }
 
-/// Outcome of a raise.
+/// The outcome of raising a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RaiseOutcome {
-    /// The lease has this token now, and every later lease of this name gets a greater one.
+    /// The lease now has this token, and every later lease on the name gets a greater one.
     Raised,
     /// Nothing changed: this holder does not have the lock, or its token is greater.
     Refused,
@@ -38,23 +38,23 @@ pub enum Attempt {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Lease {
-    /// Time for which the store keeps the lease if it is not renewed, counted from this request.
+    /// How long the store keeps the lease without a renewal, measured from this request.
     pub ttl: Duration,
-    /// Its fencing token, where the store issues one.
+    /// The fencing token, if the store issues tokens.
     pub token: Option<FencingToken>,
-    /// The session that carries it; `None` for a lease with a TTL of its own.
+    /// The session that owns the lease, or `None` if the lease has an individual TTL.
     pub session: Option<Session>,
-    /// Retention of the store that granted it, read in the same step.
+    /// The store's retention, read atomically with the grant.
     pub retention: Retention,
 }
 
 impl Lease {
-    /// A lease with a TTL of its own.
+    /// Creates a lease with an individual TTL.
     pub fn new(ttl: Duration, token: Option<FencingToken>, retention: Retention) -> Lease {
         Lease { ttl, token, session: None, retention }
     }
 
-    /// A lease that a session carries.
+    /// Creates a lease that belongs to a session.
     pub fn on_session(session: Session, token: Option<FencingToken>, retention: Retention) -> Lease {
         Lease { ttl: session.ttl(), token, session: Some(session), retention }
     }
@@ -64,28 +64,27 @@ impl Lease {
 /// [`Quorum`](crate::Quorum): a server that lost its leases could grant a lock that is still held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
-    /// It has forgotten nothing: every write survives whatever ends the server.
+    /// Nothing was forgotten: every write survives a crash or power loss.
     Complete,
-    /// It may have forgotten grants that are older than this: a server that does not persist every
-    /// write, and was started this long ago. Zero if it may forget at any time.
+    /// Grants older than this may have been forgotten. For a server that does not persist every write, this
+    /// is its uptime. Zero means that it may forget at any time.
     Since(Duration),
 }
 
-/// Answer that another holder has the lock, with the details that a waiter needs.
+/// The response when another holder has the lock, with the details that a waiter needs.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Contention {
-    /// The holder that has the lock.
+    /// The current holder.
     pub by: HeldBy,
-    /// Time after which to retry without a hint: the current lease can have ended by then.
+    /// When to retry if no notification arrives, because the current lease may have ended by then.
     pub retry_after: Duration,
-    /// The store's own version of the state that it saw, so that its `wait` misses no later change.
+    /// A store-defined version of the observed state, so that `wait` does not miss later changes.
     pub version: u64,
-    /// The session that carries the waiter's entry in the queue.
+    /// The session that owns the waiter's queue entry.
     pub session: Option<Session>,
-    /// For a store whose [`wait`](crate::LockStore::wait) polls: the bounds of its [`PollInterval`]. A
-    /// process that had the lock for a while then leaves it to others for that long, and not for
-    /// `retry_after`.
+    /// The bounds of the [`PollInterval`], if the store's [`wait`](crate::LockStore::wait) polls. A process
+    /// that has held the lock for a while yields it to others for this long instead of `retry_after`.
     pub poll_interval: Option<PollInterval>,
 }
 
@@ -95,21 +94,21 @@ impl Contention {
         Contention { by, retry_after, version: 0, session: None, poll_interval: None }
     }
 
-    /// With the store's own version of the state that it saw.
+    /// Sets the version of the observed state.
     #[must_use]
     pub fn with_version(mut self, version: u64) -> Contention {
         self.version = version;
         self
     }
 
-    /// With the interval at which waiters poll for a release.
+    /// Sets the interval at which waiters poll for a release.
     #[must_use]
     pub fn polled_every(mut self, interval: PollInterval) -> Contention {
         self.poll_interval = Some(interval);
         self
     }
 
-    /// With the session that carries the waiter's entry in the queue.
+    /// Sets the session that owns the waiter's queue entry.
     #[must_use]
     pub fn on_session(mut self, session: Session) -> Contention {
         self.session = Some(session);
@@ -145,12 +144,12 @@ pub struct Eviction {
     pub evicted: HeldBy,
     /// The token that was consumed. Raising a fence to it rejects the evicted holder.
     pub token: Option<FencingToken>,
-    /// Time for which the name stays blocked.
+    /// How long the name stays blocked.
     pub free_in: Duration,
 }
 
 impl Eviction {
-    /// Eviction of this holder.
+    /// Creates an eviction of this holder.
     pub fn new(evicted: HeldBy, token: Option<FencingToken>, free_in: Duration) -> Eviction {
         Eviction { evicted, token, free_in }
     }

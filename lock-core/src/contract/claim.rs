@@ -1,4 +1,4 @@
-//! [`Claim`]: the wish of one holder to have one name for a TTL.
+//! [`Claim`]: one holder's request for a name.
 
 use std::any::Any;
 use std::fmt;
@@ -21,11 +21,11 @@ use crate::words::{Clock, Holder, HolderInfo, LockName, LossReason, Moment, Shar
 ///
 /// | flag | set | cleared | meaning |
 /// |---|---|---|---|
-/// | in doubt | by the core, when a request is cut off | by the store in a release, with [`clear_doubt`](Claim::clear_doubt) | a request may still be applied: a release is repeated until one TTL has passed |
-/// | settled | by the core, when its withdrawal has ended | never | nothing is withdrawn any more: an entry that a session still has for it is an orphan |
-/// | shared | by the core, with a share that others can hold too, or a conversion to one | never | its lease may be that of a sharer: [`may_be_shared`](Claim::may_be_shared) |
-/// | retired | by the store, with [`retire`](Claim::retire) | never | a retry takes a claim of a fresh holder |
-/// | deadline | over when its lease is lost or released | never: over is final | the holder may no longer believe; the deadline of its session bounds it as well |
+/// | in doubt | by the core, when a request is interrupted | by the store in a release, with [`clear_doubt`](Claim::clear_doubt) | a request may still be applied: a release is repeated until one TTL has passed |
+/// | settled | by the core, when its withdrawal has ended | never | any entry that a session still has for the claim is an orphan |
+/// | shared | by the core, with a share that others can hold too, or a conversion to one | never | the lease may be non-exclusive: [`may_be_shared`](Claim::may_be_shared) |
+/// | retired | by the store, with [`retire`](Claim::retire) | never | a retry uses a new claim and holder |
+/// | deadline | over when its lease is lost or released | never: over is final | the end of the lease's validity, which the session's deadline also limits |
 #[derive(Clone)]
 pub struct Claim(Arc<Inner>);
 
@@ -72,13 +72,13 @@ impl Inner {
 }
 
 impl Claim {
-    /// A claim of a fresh holder whose lease is renewed, and which enters no queue. The core makes
-    /// the claims of its users; tests of a store make their own.
+    /// Creates a claim with a new holder, for a renewed lease, that does not queue. Use it to test a store;
+    /// the core creates the claims of applications.
     pub fn new(name: LockName, ttl: Duration) -> Claim {
         Claim::of(Holder::fresh(), name, ttl, false, false, Arc::default(), ClassMeter::none())
     }
 
-    /// A claim that enters the store's queue, if the store has one.
+    /// Creates a claim that waits in the store's queue, if the store has one.
     pub fn queueing(name: LockName, ttl: Duration) -> Claim {
         Claim::of(Holder::fresh(), name, ttl, false, true, Arc::default(), ClassMeter::none())
     }
@@ -125,11 +125,11 @@ impl Claim {
         }))
     }
 
-    /// This claim with another share. Call it before the claim is cloned or asked with.
+    /// Sets the share. Call this before the claim is cloned or used in a request.
     ///
     /// # Panics
     ///
-    /// If the claim was cloned before.
+    /// If the claim has been cloned.
     #[must_use]
     pub fn with_share(self, share: Share) -> Claim {
         self.described(|inner| {
@@ -138,12 +138,12 @@ impl Claim {
         })
     }
 
-    /// This claim with a value that it publishes from its grant on. Call it before the claim is
-    /// cloned or asked with.
+    /// Sets the value to publish when the claim is granted. Call this before the claim is cloned or used in a
+    /// request.
     ///
     /// # Panics
     ///
-    /// If the claim was cloned before.
+    /// If the claim has been cloned.
     #[must_use]
     pub fn with_value(self, value: impl Into<Arc<[u8]>>) -> Claim {
         self.described(|inner| *locked(&inner.extras().value) = Some(value.into()))
@@ -176,77 +176,77 @@ impl Claim {
         self.0.holder
     }
 
-    /// The part of the name that it asks for. The core asks no store for a share that its
-    /// guarantees do not [offer](crate::Guarantees::offers).
+    /// The requested share of the name. The core never requests a share that the store does not
+    /// [offer](crate::Guarantees::offers).
     pub fn share(&self) -> Share {
         Share::from_bits(self.0.share.load(Ordering::Acquire))
     }
 
-    /// False if its lease is certainly that of a lock or writer. True if it asked for a share that
-    /// others can hold too, or may have been [converted](crate::Converter) to one: the answer may
-    /// have been lost. A renewal or release must then find the lease whichever share it has.
+    /// Returns true if the claim requested a non-exclusive share, or may have been
+    /// [converted](crate::Converter) to one by a call whose response was lost. A renewal or release must then
+    /// find the lease under either share. If false, the lease is certainly exclusive.
     pub fn may_be_shared(&self) -> bool {
         self.0.shared.load(Ordering::Acquire)
     }
 
-    /// Time for which the store shall keep the lease if it is not renewed. It includes the
+    /// How long the store should keep the lease without a renewal, including the
     /// [lock-delay](Claim::lock_delay).
     pub fn ttl(&self) -> Duration {
         self.0.ttl
     }
 
-    /// The last part of the TTL, in which the holder no longer believes in the lease, and nobody
-    /// else gets it. A session that carries the claim is opened with it.
+    /// The final part of the TTL, during which the lease is no longer valid but the name stays blocked. The
+    /// claim's session is opened with this delay.
     pub fn lock_delay(&self) -> Duration {
         self.0.extras.get().map(|extras| extras.lock_delay).unwrap_or_default()
     }
 
-    /// The value that this claim publishes from its grant on, if it has one. A store that offers
-    /// [`Publish`](crate::Offer::Publish) writes it with the lease.
+    /// The value to publish, if any. A store that offers [`Publish`](crate::Offer::Publish) writes it with
+    /// the lease.
     pub fn value(&self) -> Option<Arc<[u8]>> {
         locked(&self.0.extras.get()?.value).clone()
     }
 
-    /// True if the lease is never renewed. Where sessions carry leases, it gets a session of its
-    /// own.
+    /// Returns true if the lease is never renewed. In a session-based store, it gets a dedicated session.
     pub fn is_fixed(&self) -> bool {
         self.0.fixed
     }
 
-    /// True if the claim waits when the lock is held: it enters the store's queue or, in a store
-    /// without one, leaves a mark that keeps later sharers from starving it, if it is exclusive and
-    /// sharers are in its way. Otherwise a request for a held lock must write nothing.
+    /// Returns true if the claim waits when the lock is held.
+    ///
+    /// Such a claim enters the store's queue. In a store without a queue, an exclusive claim that is blocked
+    /// by shared holders leaves a mark, so that later ones cannot starve it. If this is false, a request for
+    /// a held lock must write nothing.
     pub fn queues(&self) -> bool {
         self.0.queues
     }
 
-    /// Description of the holder for people.
+    /// A human-readable description of the holder.
     pub fn info(&self) -> &HolderInfo {
         &self.0.info
     }
 
-    /// The same description, shared.
+    /// The holder's description, as a shared pointer.
     pub(crate) fn shared_info(&self) -> Arc<HolderInfo> {
         self.0.info.clone()
     }
 
-    /// True if a request for this claim was cut off before its answer came, so that it may be
-    /// applied later. A store that can leave a mark which stops such a late request leaves it when
-    /// it releases a claim in doubt.
+    /// Returns true if a request for this claim was interrupted before its response, and may still be
+    /// applied. When releasing such a claim, a store should leave a mark that rejects the late request, if it
+    /// can.
     pub fn is_in_doubt(&self) -> bool {
         self.0.in_doubt_since.load(Ordering::Acquire) != 0
     }
 
-    /// Declares that no request for this claim can be applied any more, not even one that was cut
-    /// off: the mark of the release stops it, or the release was ordered after it. A store calls
-    /// this in a release, and the release is then not repeated.
+    /// Declares that no earlier request for this claim can still be applied, because the release left a mark
+    /// that rejects it or was ordered after it. Call this during a release, so that the core does not repeat
+    /// the release.
     pub fn clear_doubt(&self) {
         self.0.in_doubt_since.store(0, Ordering::Release);
     }
 
-    /// Retires this holder: an earlier call for it, such as a release, may still be applied, or be
-    /// applied twice, and would undo a retry. The core continues with another claim, of a fresh
-    /// holder.
+    /// Retires this holder, so that the core retries with a new claim and holder. Call this if an earlier
+    /// call, such as a release, may still be applied or be applied twice, and would undo a retry.
     pub fn retire(&self) {
         self.0.retired.store(true, Ordering::Release);
     }
@@ -256,8 +256,8 @@ impl Claim {
         self.0.retired.load(Ordering::Acquire)
     }
 
-    /// State that the store keeps with this claim, made at the first call: a key, a vote, a
-    /// connection.
+    /// Returns the store's state for this claim, such as a key or a connection, creating it on the first
+    /// call.
     ///
     /// # Panics
     ///
@@ -270,8 +270,8 @@ impl Claim {
             .expect("BUG: the notes of a claim have one type, that of its store")
     }
 
-    /// State that the store keeps with this claim, if [`store_state`](Claim::store_state) has made
-    /// it: a claim that needs none stays small.
+    /// Returns the store's state for this claim, if [`store_state`](Claim::store_state) has created it. This
+    /// does not allocate.
     pub fn store_state_if_any<T: Send + Sync + 'static>(&self) -> Option<&T> {
         self.0.store_state.get()?.downcast_ref()
     }

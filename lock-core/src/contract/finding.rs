@@ -25,7 +25,7 @@ use crate::words::Guarantees;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
     /// The name of the check, in kebab case. Codes are stable, so scripts can match on them. Each store's
     /// page lists its codes.
@@ -64,7 +64,7 @@ pub enum Severity {
 }
 
 impl Finding {
-    /// A finding of this severity.
+    /// Creates a finding with this severity.
     pub fn new(severity: Severity, code: &'static str, text: impl Into<String>) -> Finding {
         Finding { severity, code, subject: None, text: text.into(), ttl_limit: None }
     }
@@ -98,7 +98,7 @@ impl Finding {
         }
     }
 
-    /// The finding `quorum` of a store that decides by a majority of this number of voting servers.
+    /// Creates the `quorum` finding for a store with this many voting servers.
     pub fn quorum(voters: usize) -> Finding {
         let text = format!("voting servers: {voters}, required: {}", voters / 2 + 1);
         match voters.is_multiple_of(2) {
@@ -112,21 +112,21 @@ impl Finding {
         }
     }
 
-    /// The finding `shortest-ttl` of a store that raises shorter TTLs to this one, by this setting.
+    /// Creates the `shortest-ttl` finding for a store whose `setting` raises shorter TTLs to this one.
     pub fn shortest_ttl(shortest: Duration, setting: &'static str) -> Finding {
         let limit = TtlLimit { kept: shortest..=Duration::MAX, setting, severity: Severity::Warning };
         let text = format!("{shortest:?}; shorter TTLs are raised to it");
         Finding { ttl_limit: Some(Box::new(limit)), ..Finding::info("shortest-ttl", text) }
     }
 
-    /// The finding `longest-ttl` of a store that lowers longer TTLs to this one, by this setting.
+    /// Creates the `longest-ttl` finding for a store whose `setting` lowers longer TTLs to this one.
     pub fn longest_ttl(longest: Duration, setting: &'static str) -> Finding {
         let limit = TtlLimit { kept: Duration::ZERO..=longest, setting, severity: Severity::Warning };
         let text = format!("{longest:?}; longer TTLs are lowered to it");
         Finding { ttl_limit: Some(Box::new(limit)), ..Finding::info("longest-ttl", text) }
     }
 
-    /// The finding `longest-ttl` of a store that refuses longer TTLs than this one, by this setting.
+    /// Creates the `longest-ttl` finding for a store whose `setting` rejects TTLs above this one.
     pub fn longest_accepted_ttl(longest: Duration, setting: &'static str) -> Finding {
         let limit = TtlLimit { kept: Duration::ZERO..=longest, setting, severity: Severity::Error };
         let text = format!("{longest:?}; longer TTLs are rejected");

@@ -1,4 +1,4 @@
-//! [`HandOver`]: gives a lock to the next holder in one step.
+//! [`HandOver`]: passes a lock to the next holder atomically.
 
 use async_trait::async_trait;
 
@@ -6,13 +6,14 @@ use super::answer::Lease;
 use super::claim::Claim;
 use crate::words::Result;
 
-/// Gives a lock to the next holder in one step. The waiters of one process then need one call for each
-/// change of holder, instead of a release and a request.
+/// Passes a lock to the next holder atomically. Waiters in one process then need one call per handover,
+/// instead of a release and a request.
 #[async_trait]
 pub trait HandOver: Send + Sync {
-    /// Ends the lease of `from`, and grants the lock to `to` with a fresh token. It is one step on the
-    /// server: nobody comes in between. `None` if `from` does not have the lock, or `to` was withdrawn:
-    /// nothing changed. Both claims are for the whole name ([`Share::Lock`](crate::Share::Lock)).
+    /// Ends the lease of `from` and grants the lock to `to` with a new token, atomically on the server.
+    ///
+    /// Returns `None` and changes nothing if `from` does not hold the lock or `to` was withdrawn. Both claims
+    /// are exclusive ([`Share::Lock`](crate::Share::Lock)).
     ///
     /// If it is applied twice, the second time changes nothing. After an unknown outcome the core
     /// releases `from` and requests the lock for `to`.

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-/// The interval at which a waiter polls for changes: a tenth of the time since the last one, within
-/// bounds. So it learns soon of a change where many come, and costs little where none does.
+/// An adaptive poll interval: a tenth of the time since the last change, within bounds.
+///
+/// A waiter notices changes to a busy lock quickly, and polls an idle one rarely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PollInterval {
     shortest: Duration,
@@ -14,17 +15,17 @@ pub struct PollInterval {
 const FRACTION: u32 = 10;
 
 impl PollInterval {
-    /// An interval within these bounds. If they contradict each other, the longest one counts.
+    /// Creates an interval with these bounds. If they conflict, the upper bound wins.
     pub const fn new(shortest: Duration, longest: Duration) -> PollInterval {
         PollInterval { shortest, longest }
     }
 
-    /// Always the same interval.
+    /// Creates a constant interval.
     pub const fn constant(interval: Duration) -> PollInterval {
         PollInterval::new(interval, interval)
     }
 
-    /// The interval when the last change was so long ago.
+    /// Returns the interval for the given time since the last change.
     pub fn after(self, since_change: Duration) -> Duration {
         (since_change / FRACTION).max(self.shortest).min(self.longest)
     }

@@ -9,9 +9,10 @@ use super::session::Session;
 use crate::sync::locked;
 use crate::words::{Clock, Error, LossReason, Moment};
 
-/// A batch of renewals, one entry per session. A store answers each entry as soon as it knows the
-/// answer, so that a call that hangs loses no earlier answer. An entry without an answer is
-/// unknown: it neither extends nor ends a lease, and is retried.
+/// A batch of renewals, with one entry per session.
+///
+/// A store should answer each entry as soon as it knows the result, so that a call that hangs does not lose
+/// earlier results. An unanswered entry neither extends nor ends its lease, and is retried.
 pub struct RenewalBatch {
     sent: Moment,
     clock: Clock,
@@ -29,12 +30,12 @@ pub struct Renewal {
 /// A store's answer to one renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RenewalOutcome {
-    /// It is held, and kept for this long after this batch was sent.
+    /// The lease is held, and the store keeps it for this long after the batch was sent.
     HeldFor(Duration),
-    /// It is held, and kept for this long after an earlier moment, which was read from the clock
-    /// before the heartbeat was sent.
+    /// The lease is held, and the store keeps it for this long after an earlier time, which was read from the
+    /// clock before the heartbeat was sent.
     HeldSince(Moment, Duration),
-    /// The holder does not hold it. This is final.
+    /// The lease is no longer held. This is final.
     NotHeld,
 }
 
@@ -46,24 +47,24 @@ impl RenewalBatch {
         RenewalBatch { sent, clock: clock.clone(), entries, failure: Mutex::default() }
     }
 
-    /// A batch of leases with TTLs of their own, sent now; for tests of a store.
+    /// Creates a batch of leases with individual TTLs, sent now. Use it to test a store.
     pub fn new(clock: &Clock, claims: impl IntoIterator<Item = Claim>) -> RenewalBatch {
         let of_one = |claim: Claim| Session::single(claim.clone(), clock, clock.now(), claim.ttl());
         RenewalBatch::of_sessions(clock, claims.into_iter().map(of_one))
     }
 
-    /// The entries.
+    /// Returns all entries.
     pub fn iter(&self) -> std::slice::Iter<'_, Renewal> {
         self.entries.iter()
     }
 
-    /// The entries of leases with TTLs of their own.
+    /// Returns the entries for leases with individual TTLs.
     pub fn leases(&self) -> impl Iterator<Item = (&Renewal, &Claim)> {
         self.iter().filter_map(|entry| entry.session.only_claim().map(|claim| (entry, claim)))
     }
 
-    /// The entries of sessions that carry leases: [`kit::Sessions`](crate::kit::Sessions) answers
-    /// them, in the only order that is safe. A store without sessions has none.
+    /// Returns the entries for shared sessions. Pass them to [`kit::Sessions`](crate::kit::Sessions), which
+    /// answers them in a safe order. A store without sessions has none.
     pub fn sessions(&self) -> impl Iterator<Item = (&Renewal, &Session)> {
         self.iter().filter(|entry| entry.session.only_claim().is_none()).map(|entry| (entry, &entry.session))
     }
@@ -78,7 +79,7 @@ impl RenewalBatch {
         self.entries.is_empty()
     }
 
-    /// Moment at which this batch was sent: before it was given to the store.
+    /// Returns the batch's send time, which was read before the store was called.
     pub fn sent(&self) -> Moment {
         self.sent
     }
@@ -88,7 +89,7 @@ impl RenewalBatch {
         &self.clock
     }
 
-    /// Notes why entries stay unanswered, for people. The first reason stays.
+    /// Records why entries are unanswered, for error messages. Only the first reason is kept.
     pub(crate) fn note_failure(&self, error: Error) {
         for entry in self.entries.iter().filter(|entry| entry.outcome().is_none()) {
             entry.session.schedule().note_failure(error.clone());
@@ -96,7 +97,7 @@ impl RenewalBatch {
         locked(&self.failure).get_or_insert(error);
     }
 
-    /// Reason why entries stayed unanswered, if there is one.
+    /// Returns the recorded reason for unanswered entries, if any.
     #[doc(hidden)] // Public since the first release.
     pub fn failure(&self) -> Option<Error> {
         locked(&self.failure).clone()
@@ -130,13 +131,13 @@ impl Renewal {
         }
     }
 
-    /// Answers that the holder does not hold it, with the reason for people.
+    /// Answers that the lease is no longer held, with a human-readable reason.
     pub fn lost(&self, why: Error) {
         self.session.schedule().note_failure(why);
         self.answer(RenewalOutcome::NotHeld);
     }
 
-    /// Reports that the session no longer has the entry of this claim: that one lease is lost.
+    /// Reports that the session no longer has this claim's entry. Only that lease is lost.
     pub fn not_held(&self, claim: &Claim) {
         claim.lose(LossReason::NotHeld);
     }

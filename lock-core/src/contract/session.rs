@@ -1,4 +1,4 @@
-//! [`Session`]: the liveness link that carries leases.
+//! [`Session`]: a unit of renewal that owns leases.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -64,7 +64,7 @@ static BY_NUMBER: Mutex<BTreeMap<u64, Weak<Inner>>> = Mutex::new(BTreeMap::new()
 /// them.
 const MIN_SWEEP_ENTRIES: usize = 64;
 
-/// A session that is being opened. It has the moment at which the request for it was sent.
+/// A session that is being opened. It records when the request was sent.
 #[derive(Debug)]
 pub struct PendingSession {
     clock: Clock,
@@ -72,7 +72,7 @@ pub struct PendingSession {
 }
 
 impl Session {
-    /// Starts to open a session. Call it *before* the request is sent.
+    /// Starts opening a session. Call this *before* sending the request.
     pub fn start(clock: &Clock) -> PendingSession {
         PendingSession { clock: clock.clone(), sent: clock.now() }
     }
@@ -97,7 +97,7 @@ impl Session {
         }))
     }
 
-    /// Number that the store gave this session; 0 for a session of one.
+    /// The ID that the store assigned to this session, or 0 for a single-lease session.
     pub fn key(&self) -> u64 {
         match &self.0.kind {
             Kind::Single(_) => 0,
@@ -110,7 +110,7 @@ impl Session {
         self.0.ttl
     }
 
-    /// The TTL without the lock-delay: the time for which a holder believes if it is not renewed.
+    /// The TTL minus the lock-delay: how long leases stay valid without a renewal.
     pub(crate) fn validity_ttl(&self) -> Duration {
         self.0.ttl.saturating_sub(self.lock_delay())
     }
@@ -140,7 +140,7 @@ impl Session {
         self.loss().is_none()
     }
 
-    /// Puts a claim on this session: from now on an entry that the store has for it is no orphan.
+    /// Adds a claim to this session, so that its entry in the store is not treated as an orphan.
     pub fn carry(&self, claim: &Claim) {
         if let Kind::Shared(shared) = &self.0.kind
             && !claim.is_settled()
@@ -159,8 +159,8 @@ impl Session {
         }
     }
 
-    /// The claims on this session that are still wanted or being withdrawn. Any other entry that
-    /// the store has on the session is an orphan, to be deleted in the next renewal round.
+    /// Returns the claims on this session that are active or being withdrawn. Any other entry that the store
+    /// has on the session is an orphan, to be deleted in the next renewal round.
     pub fn claims(&self) -> Vec<Claim> {
         match &self.0.kind {
             Kind::Single(claim) => vec![claim.clone()],
@@ -168,19 +168,19 @@ impl Session {
         }
     }
 
-    /// Ends the session and notifies every guard and waiter on it at once. A store calls this as
-    /// soon as it knows that the session is gone. The first reason stays.
+    /// Ends the session and immediately notifies its guards and waiters. Call this as soon as the session is
+    /// known to be gone. Only the first reason is kept.
     pub fn end(&self, why: LossReason) {
         if self.0.deadline.end(why) {
             self.report_loss(why);
         }
     }
 
-    /// Completes when the session has ended or its validity is over, with the reason.
+    /// Waits until the session ends or expires, and returns the reason.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost when the future is dropped.
+    /// This method is cancel safe.
     pub async fn lost(&self) -> LossReason {
         loop {
             let changed = self.0.deadline.changed();
@@ -337,8 +337,7 @@ impl fmt::Debug for Session {
 }
 
 impl PendingSession {
-    /// The session that the store opened: `key` is the number that the store gave it, `ttl` the TTL
-    /// that it granted.
+    /// Returns the opened session. `key` is the ID that the store assigned, and `ttl` is the granted TTL.
     pub fn established(self, key: u64, ttl: Duration) -> Session {
         let shared = Shared::new(key);
         let number = shared.number;

@@ -37,47 +37,53 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// The realm of its tokens.
     fn realm(&self) -> Realm;
 
-    /// Requests the lock, or the [share](Claim::share) of it that the claim asks for: granted if and
-    /// only if the holders of the name, this one counted, are no more than the smallest of their
-    /// [limits](Share::limit). For a lock that means: if nobody else holds it. The core never asks
-    /// for a share that the store does not [offer](Guarantees::offers).
+    /// Requests the lock, or the [share](Claim::share) of it that the claim asks for.
     ///
-    /// It is idempotent by holder: a retry gives the same lease with the same
-    /// token and a full TTL, and never blocks itself. A claim stays on the session that carries it
-    /// for as long as that session is valid, since the holder's belief rests on it. If the lock is
-    /// held, the claim enters the store's queue if and only if [`claim.queues()`](Claim::queues)
-    /// and the store has a queue; otherwise nothing is written.
+    /// Grant it if and only if the number of holders, including this one, does not exceed the smallest of
+    /// their [limits](Share::limit). For an exclusive lock, that means there is no other holder. The core
+    /// never requests a share that the store does not [offer](Guarantees::offers).
+    ///
+    /// This method must be idempotent per holder: a retry returns the same lease and token with a full TTL,
+    /// and is never blocked by its earlier attempt. A claim must stay on its session while that session is
+    /// valid, because the lease's validity depends on it. If the lock is held, the claim is enqueued if and
+    /// only if [`claim.queues()`](Claim::queues) is true and the store has a queue; otherwise nothing is
+    /// written.
     ///
     /// # Errors
     ///
-    /// Unavailable, timed out, denied, or a protocol error; contention is no error.
+    /// The store is unavailable, times out, denies access or sends an unexpected response. Contention is not
+    /// an error.
     async fn request(&self, claim: &Claim) -> Result<Attempt>;
 
-    /// Waits for a hint that a new request may succeed. It writes nothing, may return early, may be
-    /// dropped, and may pend for ever: the core retries after [`Contention::retry_after`] anyway.
+    /// Waits for a hint that a new request may succeed.
+    ///
+    /// It must not write. It may return early, be dropped or never complete, because the core retries after
+    /// [`Contention::retry_after`] in any case.
     ///
     /// # Errors
     ///
-    /// Any; the core then retries after a while.
+    /// Any error makes the core retry after a delay.
     async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()>;
 
-    /// Renews leases and sessions that are still held; it never acquires. Each entry is answered as
-    /// soon as its answer is known, and one failure must not keep the others from an answer. An
-    /// entry without an answer is unknown.
+    /// Renews leases and sessions that are still held. It must never acquire a lock.
+    ///
+    /// Answer each entry as soon as its result is known, and do not let one failure prevent the other
+    /// answers. The outcome of an unanswered entry is unknown.
     ///
     /// # Errors
     ///
-    /// Any: the reason why entries stay unanswered, for people.
+    /// Any error is reported as the reason for the unanswered entries.
     async fn renew(&self, batch: &RenewalBatch) -> Result<()>;
 
-    /// Gives back the lease of this claim, and its entry in the queue. It changes nothing of
-    /// another holder, and must succeed if the lock is not held. Afterwards nobody holds it; for
-    /// `linger` nobody gets it either, and [`inspect`](LockStore::inspect) shows it as vacant. The core passes zero to a store that does not offer
-    /// [`Linger`](crate::Offer::Linger).
+    /// Releases the claim's lease and removes its queue entry.
+    ///
+    /// It must not affect other holders, and must succeed if the lock is not held. The name then stays
+    /// blocked for `linger`, during which [`inspect`](LockStore::inspect) shows it as vacant. The core passes
+    /// zero to a store that does not offer [`Linger`](crate::Offer::Linger).
     ///
     /// # Errors
     ///
-    /// Unavailable, timed out, denied, or a protocol error.
+    /// As for [`request`](LockStore::request).
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome>;
 
     /// Raises the token of a lease, so that the members of a [`Quorum`](crate::Quorum) can agree on
@@ -103,24 +109,25 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Gives locks to the next holder in one step. `None` for a store that does so by a release and a
-    /// request, which is right and takes longer, or has a queue of its own.
+    /// Returns the atomic handover operation, if the store has one. With `None`, the core uses a release and
+    /// a request, which is correct but slower. A store with a queue does not need it.
     fn hand_over(&self) -> Option<&dyn HandOver> {
         None
     }
 
-    /// The holders of this name; empty if it is free. A name that is blocked although nobody holds
-    /// it has one that is [vacant](HeldBy::vacant). The core asks for the space of permits only
-    /// where they are [offered](crate::Offer::Permits), here and in [`list`](LockStore::list).
+    /// Returns the holders of this name, or an empty list if it is free.
+    ///
+    /// A name that is blocked without a holder has one [vacant](HeldBy::vacant) entry. Here and in
+    /// [`list`](LockStore::list), the core passes the permit space only if permits are
+    /// [offered](crate::Offer::Permits).
     ///
     /// # Errors
     ///
     /// As for [`request`](LockStore::request).
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>>;
 
-    /// The claims that wait for this name in the store's queue, first come first, each with the
-    /// number of those [ahead](HeldBy::ahead). Empty in a store without a queue, which does not know
-    /// them.
+    /// Returns the claims waiting for this name in queue order, each with the number of claims
+    /// [ahead](HeldBy::ahead) of it. A store without a queue returns an empty list.
     ///
     /// # Errors
     ///
@@ -129,16 +136,16 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Up to `limit` held names of this space that come after `after`, in their byte order, with
-    /// their holders.
+    /// Returns up to `limit` held names in this space that sort after `after`, in byte order, with their
+    /// holders.
     ///
     /// # Errors
     ///
     /// As for [`request`](LockStore::request).
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>>;
 
-    /// Ends the lease of the holder that was `seen`, and of no other; `None` if that holder no
-    /// longer has it.
+    /// Ends the lease of the holder in `seen`, and no other. Returns `None` if that holder no longer has the
+    /// lock.
     ///
     /// # Errors
     ///
@@ -149,42 +156,40 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Invalid configuration where the server itself decides the realm, which then changes by
-    /// itself at a restore.
+    /// Invalid configuration if the server determines the realm, in which case a restore changes it
+    /// automatically.
     async fn new_realm(&self) -> Result<Realm>;
 
-    /// Looks at the server, its settings and its data, as they are now, for an operator: a
-    /// [`Finding`] for each fact that the store knows to look at, also if it is as it should be. It
-    /// changes no lock.
+    /// Checks the server's current state, settings and data, and returns a [`Finding`] for every check,
+    /// including those that pass. It does not change any lock.
     ///
-    /// A part that does not answer, such as one of several servers, is a finding. The servers are
-    /// asked at the same time, since the core limits the whole call.
+    /// Report an unreachable component, such as one of several servers, as a finding. Query servers
+    /// concurrently, because the core applies one timeout to the whole call.
     ///
     /// # Errors
     ///
-    /// As for [`request`](LockStore::request), only if nothing answers at all.
+    /// As for [`request`](LockStore::request), but only if no server responds.
     ///
     /// # Cancel safety
     ///
-    /// It leaves at most a session without a lease, which ends by itself.
+    /// Dropping the future leaves at most an empty session, which expires.
     async fn diagnose(&self) -> Result<Vec<Finding>> {
         Ok(Vec::new())
     }
 
-    /// Closes what the store has open, since no further calls are expected: a file is closed, so
-    /// that it is complete by itself. [`Locks::close`](crate::Locks::close) calls it last. It ends
-    /// no lease, and forbids nothing: others may share this store, and a later call opens again
-    /// what it needs.
+    /// Closes the store's open resources, for example so that a database file is self-contained.
+    ///
+    /// [`Locks::close`](crate::Locks::close) calls this last. It must not end leases or reject later calls:
+    /// the store may be shared, and a later call reopens what it needs.
     async fn close(&self) {}
 
-    /// [`request`](LockStore::request) as a call that owns its data: the core makes this one, since a
-    /// request outlives a caller that is dropped. A store that answers from memory saves an
-    /// allocation with a method of its own.
+    /// Like [`request`](LockStore::request), but the future owns its data, so it can outlive a cancelled
+    /// caller. The core calls this version. An in-memory store can override it to save an allocation.
     fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
         Box::pin(async move { self.request(&claim).await })
     }
 
-    /// [`release`](LockStore::release) as a call that owns its data, as
+    /// Like [`release`](LockStore::release), but the future owns its data. See
     /// [`request_owned`](LockStore::request_owned).
     fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
         Box::pin(async move { self.release(&claim, linger).await })
@@ -198,17 +203,16 @@ pub type StoreCall<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 /// Converts a holder's share to another one, such as a writer's to a reader's.
 #[async_trait]
 pub trait Converter: Send + Sync {
-    /// Converts the share of this claim's lease to `to`: a writer to a reader, or a reader that is
-    /// the only holder to a writer. It is one step on the server, and never
-    /// waits. `None` if other holders are in the way, or the claim does not hold the name: nothing
-    /// changed.
+    /// Converts the claim's lease to the share `to`: a writer to a reader, or the only reader to a writer.
     ///
-    /// A downgrade keeps the token's number and the place in the queue. An upgrade takes a fresh
-    /// number, since others had greater ones meanwhile.
+    /// The conversion must be atomic on the server and never wait. It returns `None` and changes nothing if
+    /// other holders conflict or the claim does not hold the name.
     ///
-    /// `token` is the number of the token under which the holder has the lease. It is idempotent by
-    /// holder and `to`; applied late, after another conversion, it finds another token and changes
-    /// nothing.
+    /// A downgrade keeps the token number and the queue position. An upgrade takes a new number, because
+    /// other holders may have had greater ones in the meantime.
+    ///
+    /// `token` is the lease's current token number. The call must be idempotent per holder and `to`. If it is
+    /// applied late, after another conversion, the token does not match and nothing changes.
     ///
     /// # Errors
     ///
@@ -216,7 +220,7 @@ pub trait Converter: Send + Sync {
     async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>>;
 }
 
-/// Publishes values of holders: what a holder shows to everybody, for as long as it holds.
+/// Publishes a holder's value, which all clients can read while the lease is held.
 #[async_trait]
 pub trait Publisher: Send + Sync {
     /// Replaces the value of this claim's lease, as [`HeldBy::value`] shows it. Returns false if
@@ -228,12 +232,13 @@ pub trait Publisher: Send + Sync {
     /// As for [`LockStore::request`].
     async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool>;
 
-    /// Waits for a hint that a holder or its value may differ from those that were `seen`, as
-    /// [`inspect`](LockStore::inspect) gave them ([`kit::has_news`](crate::kit::has_news) compares). It writes nothing,
-    /// may return early, may be dropped, and may pend for ever, as [`LockStore::wait`].
+    /// Waits for a hint that the holders or their values differ from `seen`, an earlier result of
+    /// [`inspect`](LockStore::inspect). Use [`kit::has_news`](crate::kit::has_news) to compare them.
+    ///
+    /// Like [`LockStore::wait`], it must not write, and may return early, be dropped or never complete.
     ///
     /// # Errors
     ///
-    /// Any; the core then looks again after a while.
+    /// Any error makes the core inspect the name again after a delay.
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()>;
 }

@@ -10,44 +10,42 @@ use crate::words::Result;
 /// one.
 #[async_trait]
 pub trait TokenRaiser: Send + Sync {
-    /// Raises the token of this claim's lease to `number`. It is one step on the server: if this
-    /// holder has the lock, and the token of its lease is not greater than `number`, then its token
-    /// becomes `number`, and every later lease of this name gets a greater one. Otherwise nothing
-    /// changes.
+    /// Raises the token of the claim's lease to `number`, atomically on the server.
+    ///
+    /// If this holder has the lock and its token is at most `number`, the token becomes `number` and every
+    /// later lease on the name gets a greater one. Otherwise nothing changes.
     ///
     /// It does not extend the lease, and is idempotent: a retry with the same number gives the same
     /// answer.
     ///
     /// # Errors
     ///
-    /// As for [`LockStore::request`](crate::LockStore::request); a protocol error for a number that no
-    /// greater one can follow.
+    /// As for [`LockStore::request`](crate::LockStore::request), and a protocol error if `number` leaves no
+    /// room for a greater token.
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome>;
 
-    /// The record that this store keeps for a quorum that it is a member of; `None` if it cannot
-    /// keep one. A quorum whose members all keep a record can be opened by any majority of them;
-    /// without it, all of them must be up.
+    /// Returns the storage for the quorum's membership record, or `None` if the store has none. If all
+    /// members have it, any majority can open the quorum; otherwise all members must be reachable.
     fn record_store(&self) -> Option<&dyn RecordStore> {
         None
     }
 }
 
-/// Record that a store keeps for a [`Quorum`](crate::Quorum): a text that names its members.
+/// Storage for the text record that lists the members of a [`Quorum`](crate::Quorum).
 ///
 /// The record is a part of the store's data: it lives as long as the data, survives the same
 /// faults, and is lost or replaced together with them.
 #[async_trait]
 pub trait RecordStore: Send + Sync {
-    /// The current record. The realm and the text are read in one step on the server.
+    /// Reads the realm and the record atomically.
     ///
     /// # Errors
     ///
     /// As for [`LockStore::request`](crate::LockStore::request).
     async fn read_record(&self) -> Result<StoredRecord>;
 
-    /// Replaces the record by `text`, if the record and the realm are still those of `before`: one
-    /// step on the server. Returns true if the record is `text` afterwards, also if it was already,
-    /// as after a lost reply.
+    /// Atomically replaces the record with `text`, if the record and the realm still match `before`. Returns
+    /// true if the record is `text` afterwards, even if it already was, as after a lost reply.
     ///
     /// # Errors
     ///

@@ -23,13 +23,13 @@ pub struct HeldBy {
     /// The holder's published value, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<Vec<u8>>,
-    /// Its fencing token, where the store issues one.
+    /// The fencing token, if the store issues tokens.
     pub token: Option<FencingToken>,
-    /// Time for which it has held the lock.
+    /// How long the lock has been held.
     pub held_for: Option<Duration>,
     /// Time until its lease ends if it is not renewed.
     pub remaining: Option<Duration>,
-    /// For a waiter in the store's queue: number of those ahead of it, including the holder.
+    /// For a queued waiter, the number of claims ahead of it, including the holder.
     pub ahead: Option<u32>,
     /// True if the lock has no holder but stays blocked for `remaining`, because the lease was revoked or
     /// was released before its minimum hold time.
@@ -38,7 +38,7 @@ pub struct HeldBy {
 }
 
 impl HeldBy {
-    /// Held by this holder; everything else is unknown.
+    /// Creates a snapshot in which only the holder is known.
     pub fn holder(holder: Holder) -> HeldBy {
         HeldBy { holder: Some(holder), ..HeldBy::default() }
     }
@@ -51,8 +51,8 @@ impl HeldBy {
 }
 
 impl fmt::Display for HeldBy {
-    /// One line for people, such as `build-7 pid 4711 (nightly) for 2m 5s`. It stands after "is held
-    /// by", or "was held by" if the name is vacant.
+    /// Formats one line, such as `build-7 pid 4711 (nightly) for 2m 5s`, to follow "is held by" (or "was held
+    /// by" if the name is vacant).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.info, self.holder) {
             (Some(info), _) => write!(f, "{info}")?,

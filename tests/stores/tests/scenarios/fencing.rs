@@ -17,7 +17,7 @@ use sqlx::{Connection, MySqlConnection, PgConnection};
 type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
 async fn add_line(fence: &Fence, ledger: &Path, guard: &FencedGuard, line: &str) -> Result {
-    let pass = fence.enter(guard.name(), guard.token()).await?; // refused if a later holder was here
+    let pass = fence.enter(guard.name(), guard.token()).await?; // fails if the token is stale
     let text = fs::read_to_string(ledger)? + line;
     fs::write(ledger.with_extension("new"), text)?;
     fs::rename(ledger.with_extension("new"), ledger)?;
@@ -28,14 +28,14 @@ async fn add_line(fence: &Fence, ledger: &Path, guard: &FencedGuard, line: &str)
 async fn pay(database: &mut PgConnection, guard: &FencedGuard) -> Result {
     let mut transaction = database.begin().await?;
     let enter = sqlx::query("select enter_fence($1, $2)").bind(guard.name().as_str()).bind(guard.token().to_string());
-    enter.execute(&mut *transaction).await?; // fails if a later holder was here
+    enter.execute(&mut *transaction).await?; // fails if the token is stale
     sqlx::query("update invoice set payments = payments + 1").execute(&mut *transaction).await?;
     Ok(transaction.commit().await?)
 }
 
 async fn set_stock(redis: &mut MultiplexedConnection, guard: &FencedGuard, stock: u32) -> Result {
     let fence = redis::Script::new(leasehold::redis::FENCE_SCRIPT);
-    let keys = ["stock", "stock:fence"]; // in a cluster "{stock}:fence", for the same slot
+    let keys = ["stock", "stock:fence"]; // on a cluster, use "{stock}:fence" to share the slot
     Ok(fence.key(&keys).arg(guard.token().to_string()).arg("SET").arg(stock).invoke_async(redis).await?)
 }
 
@@ -46,24 +46,24 @@ async fn publish(store: Arc<dyn ObjectStore>, guard: &FencedGuard, rows: u32) ->
 
 #[derive(Serialize, Deserialize)]
 struct Order {
-    lease: Sequencer, // of the sender: guard.sequencer()
+    lease: Sequencer, // the sender's guard.sequencer()
     amount: u32,
 }
 
 async fn consume(fence: &Fence, message: &str, book: impl AsyncFnOnce(u32) -> Result) -> Result {
     let order: Order = serde_json::from_str(message)?;
-    let _pass = fence.admit(&order.lease).await?; // refused if a later holder was here
+    let _pass = fence.admit(&order.lease).await?; // fails if the token is stale
     book(order.amount).await
 }
 
 struct Record {
     version: u64,
-    fence: String, // empty at first
+    fence: String, // initially empty
     value: String,
 }
 
 fn replace(record: &Record, guard: &FencedGuard, value: &str) -> Result<Record> {
-    let fence = record.fence.parse::<FenceMarks>()?.admit(guard.token())?; // refused if a later holder was here
+    let fence = record.fence.parse::<FenceMarks>()?.admit(guard.token())?; // fails if the token is stale
     Ok(Record { version: record.version + 1, fence: fence.to_string(), value: value.to_owned() })
 }
 
