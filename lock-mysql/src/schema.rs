@@ -84,8 +84,8 @@ pub(crate) fn check_version(table: &Table, found: u32) -> Result<()> {
     match found == VERSION {
         true => Ok(()),
         false => Err(Error::invalid_config(format!(
-            "the table {table} has the layout {found}, and this program knows {VERSION}; use the program of that \
-             layout, or another table"
+            "the table {table} has the layout {found}, but this version supports layout {VERSION}; use a \
+             matching version of leasehold, or another table"
         ))),
     }
 }

@@ -110,16 +110,16 @@ pub(crate) fn mode(mode: Mode) -> &'static str {
 pub(crate) fn mismatch(table: &Table, wanted: Mode, version: i32, found: &str) -> Option<String> {
     if version > VERSION {
         return Some(format!(
-            "the table {table} has the newer layout {version}, and this program knows {VERSION}; use a newer program, or another table"
+            "the table {table} has the newer layout {version}, but this version supports layout {VERSION}; upgrade leasehold, or use another table"
         ));
     }
     if version < VERSION {
         return Some(format!(
-            "the table {table} has the older layout {version}: `leasehold init URL` brings it up to date, and keeps what is in it"
+            "the table {table} has the older layout {version}; run `leasehold init URL` to migrate it, which keeps its leases and tokens"
         ));
     }
     let wanted = mode(wanted);
     (wanted != found).then(|| {
-        format!("the table {table} is for mode={found}, and would not exclude in mode={wanted}; use another table")
+        format!("the table {table} is for mode={found} and cannot be used with mode={wanted}; use another table")
     })
 }

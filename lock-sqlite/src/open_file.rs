@@ -92,7 +92,7 @@ impl OpenFile {
             .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
             .and_then(|_| connection.execute_batch("pragma wal_checkpoint(full)"));
         if let Err(error) = left {
-            tracing::warn!(%error, "what was written last could not be merged into the lock file that was moved");
+            tracing::warn!(%error, "could not checkpoint the latest writes into the moved lock file");
         }
         drop(connection);
         drop(presence);

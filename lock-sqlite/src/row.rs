@@ -93,7 +93,7 @@ impl Row {
 
     /// The token after this one.
     pub(crate) fn next_token(&self) -> Result<i64, Error> {
-        self.token.checked_add(1).ok_or_else(|| corrupt("a token that no other can follow"))
+        self.token.checked_add(1).ok_or_else(|| corrupt("an exhausted token counter"))
     }
 }
 
@@ -102,7 +102,7 @@ impl Mark {
     pub(crate) fn read(row: &Columns<'_>) -> rusqlite::Result<Result<Mark, Error>> {
         let until = row.get(1)?;
         let holder = holder_of(row.get_ref(0)?.as_blob()?);
-        Ok(holder.map(|holder| Mark { holder, until }).ok_or_else(|| corrupt("a holder that has not 16 bytes")))
+        Ok(holder.map(|holder| Mark { holder, until }).ok_or_else(|| corrupt("a holder ID that is not 16 bytes")))
     }
 
     /// The claim that waits, for those whom it keeps out while nobody holds the name.
@@ -141,11 +141,11 @@ impl LiveLease {
         }
         let Some(holder) = row.get_ref(at + 1)?.as_blob_or_null()? else { return Ok(Ok(None)) };
         let Some(holder) = holder_of(holder) else {
-            return Ok(Err(corrupt("a holder that has not 16 bytes")));
+            return Ok(Err(corrupt("a holder ID that is not 16 bytes")));
         };
         let (Some(expires_at), Some(since)) = (row.get::<_, Option<i64>>(at + 2)?, row.get::<_, Option<i64>>(at + 3)?)
         else {
-            return Ok(Err(corrupt("a holder without its times")));
+            return Ok(Err(corrupt("a holder without timestamps")));
         };
         if expires_at < 0 || since < 0 {
             return Ok(Err(corrupt("a time below 0")));
@@ -172,7 +172,7 @@ impl LiveLease {
         let share = match (space, u32::try_from(most).ok().and_then(NonZeroU32::new)) {
             (Space::Locks, _) => Share::Read,
             (Space::Permits, Some(permits)) => Share::Permit(permits),
-            (Space::Permits, None) => return Ok(Err(corrupt("a number of permits that is none"))),
+            (Space::Permits, None) => return Ok(Err(corrupt("an invalid permit count"))),
         };
         // The statements find only those that have not ended.
         let lease = LiveLease::read(row, 0, share, 0)?;

@@ -34,7 +34,7 @@ impl Verdict {
     pub(crate) fn conclusion(self, figures: &Figures, promised: &Guarantees) -> String {
         let mut text = match self {
             Verdict::Void => {
-                return "The run had too few leases or faults to draw a conclusion. Increase --duration, or check why \
+                return "The run had too few leases or faults to draw a conclusion. Increase --for, or check why \
                      the workers cannot acquire locks."
                     .to_owned();
             }
