@@ -280,7 +280,7 @@ async fn a_member_that_was_restarted_has_no_vote_for_the_longest_ttl() {
     fixture.memory[1].forget();
     fixture.always([0], ALL, Disturbance::Fail);
     let error = fixture.quorum.request(&claim()).await.unwrap_err();
-    assert!(error.to_string().contains("member 2 cannot vote: it restarted"), "{error}");
+    assert!(error.to_string().contains("member 2 cannot vote: it has just restarted"), "{error}");
     tokio::time::sleep(Quorum::DEFAULT_LONGEST_TTL).await;
     granted(&*fixture.quorum, &claim()).await;
 }

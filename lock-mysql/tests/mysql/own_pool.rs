@@ -94,7 +94,7 @@ async fn what_a_pool_cannot_do_is_refused_in_plain_words() {
         assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
         error.to_string()
     };
-    assert!(refusal(pool(&table, 2).await, config(&table)).await.contains("3 or more"));
+    assert!(refusal(pool(&table, 2).await, config(&table)).await.contains("a pool of at least 3"));
     let mut with_user = config(&table);
     with_user.user = Some("app".to_owned());
     assert!(refusal(pool(&table, 4).await, with_user).await.contains("user cannot be set when using your own pool"));

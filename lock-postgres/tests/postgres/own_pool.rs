@@ -138,7 +138,7 @@ async fn what_a_pool_cannot_do_is_refused_in_plain_words() {
         error.to_string()
     };
     let small = pool(&table, 2).await;
-    assert!(refusal(small, config(&table)).await.contains("3 or more"));
+    assert!(refusal(small, config(&table)).await.contains("a pool of at least 3"));
     let good = pool(&table, 4).await;
     let mut with_user = config(&table);
     with_user.user = Some("app".to_owned());
