@@ -64,8 +64,10 @@ class Job:
 
     @property
     def threads(self) -> int:
-        """Tests to run at a time. Conformance cases share one server and mostly wait for a TTL."""
-        return 10 if self.name.endswith("/conformance") else 4
+        """Tests to run at a time. Conformance cases mostly wait for a TTL; load tests need the CPUs."""
+        if "conformance" in self.name:
+            return 10
+        return 2 if "--include-ignored" in self.command and self.name != "stores/semantics" else 4
 
     @property
     def log(self) -> Path:
@@ -200,7 +202,7 @@ def main() -> int:
     LOGS.mkdir(parents=True, exist_ok=True)
     try:
         # Most tests wait for a server or a TTL, so more programs run than there are CPUs.
-        run([job for job in jobs if job.name not in EXCLUSIVE], len(os.sched_getaffinity(0)) + 1)
+        run([job for job in jobs if job.name not in EXCLUSIVE], len(os.sched_getaffinity(0)) + (1 if arguments.full else 2))
         run([job for job in jobs if job.name in EXCLUSIVE], 1)
     finally:
         leftovers = kill_leftovers(jobs)

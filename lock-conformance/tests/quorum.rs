@@ -31,8 +31,9 @@ impl Deployment for Members {
 }
 
 fn main() -> ExitCode {
-    lock_conformance::run_each([
-        ("three", Arc::new(Of(3)) as Arc<dyn Factory>),
-        ("five", Arc::new(Of(5)) as Arc<dyn Factory>),
-    ])
+    let mut deployments = vec![("three", Arc::new(Of(3)) as Arc<dyn Factory>)];
+    if lock_testkit::is_full_tier() {
+        deployments.push(("five", Arc::new(Of(5))));
+    }
+    lock_conformance::run_each(deployments)
 }

@@ -64,6 +64,7 @@ fn an_uncontended_lock_needs_few_instructions() {
     let least = |cycles| (0..3).map(|_| instructions_of(cycles)).min().expect("three runs");
     let instructions = (least(2 * COUNT) - least(COUNT)) / COUNT;
     println!("{instructions} instructions");
+    assert!(instructions > 1_000, "the counted process ran no cycles");
     assert!(
         instructions <= MAX_INSTRUCTIONS,
         "an acquire and a release take {instructions} instructions; {MAX_INSTRUCTIONS} are accepted"
@@ -76,7 +77,7 @@ fn instructions_of(cycles: u64) -> u64 {
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
         .arg(std::env::current_exe().expect("this program has a path"))
-        .args(["--exact", "an_uncontended_lock_needs_few_instructions", "--test-threads=1"])
+        .args(["--include-ignored", "--exact", "an_uncontended_lock_needs_few_instructions", "--test-threads=1"])
         .env(CYCLES_VARIABLE, cycles.to_string())
         .output()
         .expect("valgrind counts instructions; ./test.sh --install installs it");

@@ -251,6 +251,7 @@ fn every_mode_of_tls_of_etcd_works_beside_the_other_stores() {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn every_mode_of_tls_of_zookeeper_works_beside_the_other_stores() {
     let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
     let both = ["server.pem", "server.key"].map(|file| std::fs::read_to_string(ours.file(file)).unwrap());

@@ -14,6 +14,7 @@ fn torture(place: &Place, words: &[&str]) -> (crate::place::Said, String) {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_sound_store_keeps_its_locks_among_faults_and_the_page_shows_them() {
     let place = Place::new();
     let history = place.path("history.jsonl");
@@ -33,13 +34,14 @@ fn a_sound_store_keeps_its_locks_among_faults_and_the_page_shows_them() {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_store_that_forgets_at_a_fail_over_is_caught() {
     let place = Place::new();
     // Each run has some fail-overs; how they meet the holders is up to the machine.
     for _ in 0..10 {
         let (said, page) = torture(&place, &["--serve", "redis-replica", "--for", "10s"]);
         if said.code == Some(1) && said.out.starts_with("locks were held twice") {
-            assert!(said.out.contains("efficiency only"), "{said:?}");
+            assert!(said.out.contains("for efficiency locks only"), "{said:?}");
             return assert!(page.contains("Notable events"));
         }
     }
@@ -47,6 +49,7 @@ fn a_store_that_forgets_at_a_fail_over_is_caught() {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_store_that_runs_is_only_used_and_left_as_it_was() {
     let server = RedisServer::start(&["--appendonly", "yes"]);
     server.cli(&["SET", "other", "1"]);

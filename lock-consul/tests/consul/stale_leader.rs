@@ -71,6 +71,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
     let (consul, mut random) = (Arc::new(Consul::start(3)), Random::new(7));
     let (mut answered, mut fooled, mut latest) = (0, 0, Duration::ZERO);

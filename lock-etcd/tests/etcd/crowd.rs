@@ -43,6 +43,7 @@ async fn acquire_many(locks: &Locks, prefix: &str, count: usize) -> Vec<LockGuar
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn fifteen_hundred_waiters_for_one_name_cost_their_process_no_lock() {
     const WAITERS: usize = 1_500;
     let etcd = Etcd::start(1);
@@ -83,6 +84,7 @@ async fn fifteen_hundred_waiters_for_one_name_cost_their_process_no_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn three_thousand_names_are_released_at_once() {
     let etcd = Etcd::start(1);
     let locks = locks(&etcd, 20).await;
@@ -101,6 +103,7 @@ async fn three_thousand_names_are_released_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn five_thousand_guards_are_dropped_at_once() {
     let etcd = Etcd::start(1);
     let locks = locks(&etcd, 20).await;
@@ -114,6 +117,7 @@ async fn five_thousand_guards_are_dropped_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn what_still_runs_at_a_slow_member_is_not_asked_again() {
     let etcd = Etcd::start(1);
     let mut config = EtcdConfig::new(etcd.proxy_endpoints());
@@ -128,6 +132,7 @@ async fn what_still_runs_at_a_slow_member_is_not_asked_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn callers_who_stopped_polling_hold_nobody_up_for_ever() {
     let etcd = Etcd::start(1);
     let mut config = EtcdConfig::new(etcd.proxy_endpoints());

@@ -53,6 +53,7 @@ async fn a_session_that_somebody_revoked_is_lost_with_all_its_leases_and_a_new_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn many_locks_cost_one_heartbeat() {
     let (etcd, prefix) = (shared_server(), unique_name("many"));
     let locks = locks(etcd.endpoints(), secs(60)).await;

@@ -160,6 +160,7 @@ async fn finish(mut tasks: JoinSet<()>, observed: &Mutex<Observed>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "full tier"]
 async fn nobody_ever_holds_beside_more_others_than_it_was_told() {
     let (etcd, name) = (shared_server(), unique_name("load"));
     let (observed, mut tasks) = (Arc::new(Mutex::new(Observed::default())), JoinSet::new());
@@ -182,6 +183,7 @@ async fn nobody_ever_holds_beside_more_others_than_it_was_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "full tier"]
 async fn nobody_does_when_leaders_are_killed_meanwhile() {
     let mut etcd = Etcd::start(3);
     let (observed, mut tasks) = (Arc::new(Mutex::new(Observed::default())), JoinSet::new());

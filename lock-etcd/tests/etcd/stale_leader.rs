@@ -62,6 +62,7 @@ async fn expect_fenced(name: &LockName, old: &FencingToken, new: &FencingToken) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
     let etcd = Arc::new(Etcd::start_linked(3));
     let name = LockName::new("job").unwrap();
@@ -122,6 +123,7 @@ async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn what_an_old_server_revokes_early_is_seen_and_its_holder_fenced() {
     let etcd = Arc::new(Etcd::start(3));
     let name = LockName::new("job").unwrap();

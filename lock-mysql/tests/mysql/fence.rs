@@ -165,6 +165,7 @@ fn committed(added: Result<bool, sqlx::Error>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn no_update_is_lost_behind_the_fence_in_a_thousand_schedules() {
     let resource = Resource::new().await;
     let ([first, second], value) = resource.run(None).await;
@@ -177,6 +178,7 @@ async fn no_update_is_lost_behind_the_fence_in_a_thousand_schedules() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn without_the_fence_the_same_schedules_lose_updates() {
     let resource = Resource::new().await;
     let ([first, second], value) = resource.run(Some(FencePoint::Never)).await;

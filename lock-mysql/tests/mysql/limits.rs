@@ -25,6 +25,7 @@ async fn prune(store: Arc<MySqlStore>, is_over: Arc<AtomicBool>) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn nobody_holds_beside_more_others_than_the_limits_admit_while_rows_are_removed() {
     // The log decides on the isolation level of the sessions.
     for options in [&[][..], &["--log-bin=binlog", "--binlog-format=statement", "--sync-binlog=1"]] {
@@ -42,6 +43,7 @@ async fn nobody_holds_beside_more_others_than_the_limits_admit_while_rows_are_re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn the_same_load_breaks_the_limits_where_the_tables_know_no_transactions() {
     let table = Table::new().await;
     let stores: [Arc<dyn LockStore>; 3] = [table.open().await, table.open().await, table.open().await];

@@ -13,6 +13,7 @@ use crate::fixture::{LONG, Table, name, open};
 use crate::rows::RowLock;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn renewals_wait_for_nobody_however_many_ask() {
     const TTL: Duration = Duration::from_secs(3);
     let table = Table::new().await;
@@ -47,6 +48,7 @@ async fn renewals_wait_for_nobody_however_many_ask() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn all_of_many_that_are_given_back_at_once_are_given_back() {
     const MANY: usize = 2_000;
     let table = Table::new().await;
@@ -81,6 +83,7 @@ async fn request_all(store: &Arc<MySqlStore>, claims: &[Claim]) -> Vec<lock_core
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_who_it_is() {
     let table = Table::new().await;
     let store = open(&table.url("&connections=2")).await;
@@ -116,6 +119,7 @@ async fn of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_w
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn one_that_fails_harms_no_other_that_goes_along() {
     let table = Table::new().await;
     let store = open(&table.url("&connections=2")).await;
@@ -149,6 +153,7 @@ async fn one_that_fails_harms_no_other_that_goes_along() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn a_caller_that_is_not_polled_keeps_nobody_else_from_the_server() {
     for keys in ["", "&connections=2"] {
         leave_a_request_unpolled(keys).await;

@@ -233,6 +233,7 @@ async fn of_many_that_ask_for_one_key_at_once_one_gets_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn a_server_whose_lock_table_is_full_refuses_more_and_keeps_what_is_held() {
     let server = PostgresServer::start(&["max_locks_per_transaction=10", "max_connections=20"]);
     let url = format!("{}?mode=advisory&key_form=sqlx", server.url());
@@ -266,6 +267,7 @@ async fn a_server_whose_lock_table_is_full_refuses_more_and_keeps_what_is_held()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn ten_thousand_locks_of_one_process_are_kept_listed_and_released() {
     let server = PostgresServer::start(&["max_locks_per_transaction=256"]);
     let url = format!("{}?mode=advisory&key_form=sqlx", server.url());

@@ -59,7 +59,7 @@ async fn take_locks(url: &str) -> ! {
 fn start_child(url: &str, done: &mpsc::UnboundedSender<()>) -> Process {
     let mut command = Command::new(std::env::current_exe().unwrap());
     let test = std::thread::current().name().unwrap().to_owned();
-    command.args(["--exact", "--nocapture", &test]).env(CHILD, url).stdout(Stdio::piped());
+    command.args(["--include-ignored", "--exact", "--nocapture", &test]).env(CHILD, url).stdout(Stdio::piped());
     let mut process = Process::start(&mut command);
     let (lines, done) = (BufReader::new(process.child().stdout.take().unwrap()).lines(), done.clone());
     std::thread::spawn(move || {
@@ -71,6 +71,7 @@ fn start_child(url: &str, done: &mpsc::UnboundedSender<()>) -> Process {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn eleven_busy_processes_use_three_connections_each() {
     if let Ok(url) = std::env::var(CHILD) {
         take_locks(&url).await;

@@ -131,6 +131,7 @@ async fn a_server_clock_that_is_set_back_keeps_a_lease_for_longer_and_never_for_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_frees_no_lease() {
     let mut server = PostgresServer::start(&[]);
     init(&server.url()).await.unwrap();

@@ -30,6 +30,7 @@ async fn open_all(table: &Table, pooler: &PgBouncer) -> Vec<Arc<dyn LockStore>> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn nobody_holds_beside_more_others_than_the_limits_admit_at_any_isolation_while_rows_are_removed() {
     let table = Table::new().await;
     let pooler = PgBouncer::start(&table.server);
@@ -55,6 +56,7 @@ async fn nobody_holds_beside_more_others_than_the_limits_admit_at_any_isolation_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn the_same_load_breaks_the_limits_where_a_grant_does_not_see_those_that_came_in_between() {
     let table = Table::new().await;
     // The statements compare the token of a name's row, which rises with each grant. This hides

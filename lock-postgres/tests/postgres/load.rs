@@ -22,6 +22,7 @@ async fn open_slow(table: &Table, delay: Duration, keys: &str) -> (Proxy, Arc<Po
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn renewals_wait_for_nobody_however_many_ask() {
     const TTL: Duration = Duration::from_secs(3);
     let table = Table::new().await;
@@ -55,6 +56,7 @@ async fn renewals_wait_for_nobody_however_many_ask() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn all_of_many_that_are_given_back_at_once_are_given_back() {
     const MANY: usize = 2_000;
     let table = Table::new().await;
@@ -106,6 +108,7 @@ async fn request_all(store: &Arc<PostgresStore>, claims: &[Claim]) -> Vec<lock_c
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_who_it_is() {
     let table = Table::new().await;
     let pooler = PgBouncer::start(&table.server);
@@ -149,6 +152,7 @@ async fn of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_w
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn one_that_fails_harms_no_other_that_goes_along() {
     let table = Table::new().await;
     let store = open(&table.url("&connections=1")).await;
@@ -188,6 +192,7 @@ async fn one_that_fails_harms_no_other_that_goes_along() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn a_crowd_shares_its_transactions() {
     const TASKS: usize = 64;
     const CYCLES: usize = 20;
@@ -215,6 +220,7 @@ async fn a_crowd_shares_its_transactions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn a_caller_that_is_not_polled_keeps_nobody_else_from_the_server() {
     let table = Table::new().await;
     let store = open(&table.url("&connections=1")).await;
@@ -234,6 +240,7 @@ async fn a_caller_that_is_not_polled_keeps_nobody_else_from_the_server() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn a_server_without_another_connection_serves_a_crowd_over_those_that_are_open() {
     let table = Table::new().await;
     let schema = table.name.split('.').next().unwrap();

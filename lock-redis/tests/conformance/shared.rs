@@ -68,8 +68,9 @@ impl Factory for Shared {
         Ok(Arc::new(Prefix { url, open: self.open }))
     }
 
+    /// Long compared with a sync of a shared disk.
     fn ttl(&self) -> Duration {
-        Duration::from_millis(400)
+        Duration::from_millis(1_500)
     }
 
     fn finding_codes(&self) -> &'static [&'static str] {

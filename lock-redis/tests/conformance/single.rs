@@ -22,8 +22,9 @@ impl Factory for Single {
         Ok(Arc::new(Server(Mutex::new(server))))
     }
 
+    /// Long compared with a sync of a shared disk.
     fn ttl(&self) -> Duration {
-        Duration::from_millis(400)
+        Duration::from_millis(1_500)
     }
 
     fn finding_codes(&self) -> &'static [&'static str] {

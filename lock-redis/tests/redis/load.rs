@@ -30,6 +30,7 @@ fn max_in_flight(proxy: &CountingProxy) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn however_long_a_server_takes_only_so_much_is_under_way_there() {
     let server = server();
     let proxy = CountingProxy::to(&server);
@@ -71,6 +72,7 @@ async fn however_long_a_server_takes_only_so_much_is_under_way_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn withdrawals_that_leave_a_mark_travel_together() {
     const COUNT: usize = 300;
     let server = server();
@@ -93,6 +95,7 @@ async fn withdrawals_that_leave_a_mark_travel_together() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn a_crowd_that_finds_the_server_dead_is_told_together() {
     let mut server = server();
     let store = open(&format!("{}?connect_timeout=500ms&response_timeout=500ms", server.url())).await;
@@ -119,6 +122,7 @@ async fn a_crowd_that_finds_the_server_dead_is_told_together() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn many_locks_of_a_distant_cluster_are_listed() {
     const HELD: usize = 1_000;
     let mut cluster = RedisCluster::start_without_replicas(&[]);

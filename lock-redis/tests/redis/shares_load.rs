@@ -167,6 +167,7 @@ fn leases_left(server: &RedisServer) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn readers_writers_and_plain_clients_never_hold_against_the_rule() {
     let server = server();
     let shown = Shown::default();
@@ -183,6 +184,7 @@ async fn readers_writers_and_plain_clients_never_hold_against_the_rule() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
 async fn permits_of_different_numbers_never_hold_against_the_rule() {
     let server = server();
     let shown = Shown::default();

@@ -30,6 +30,7 @@ async fn acquire_many(locks: &Locks, count: usize) -> Vec<LockGuard> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn fifteen_hundred_waiters_for_one_name_cost_its_holder_nothing() {
     let zookeeper = ZooKeeper::start(1);
     let locks = locks(zookeeper.endpoints(), TTL).await;
@@ -54,6 +55,7 @@ async fn fifteen_hundred_waiters_for_one_name_cost_its_holder_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn releasing_three_thousand_locks_at_once_costs_another_nothing() {
     let zookeeper = ZooKeeper::start(1);
     let locks = locks(zookeeper.endpoints(), TTL).await;
@@ -71,6 +73,7 @@ async fn releasing_three_thousand_locks_at_once_costs_another_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn dropping_four_thousand_guards_at_once_costs_another_nothing() {
     let zookeeper = ZooKeeper::start(1);
     let locks = locks(zookeeper.endpoints(), TTL).await;

@@ -24,6 +24,7 @@ async fn diagnosis(locks: &Locks) -> Vec<Finding> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_diagnosis_tells_servers_versions_quorum_and_limits() {
     let mut zookeeper = ZooKeeper::start(3);
     // Without a configured tick.
@@ -52,6 +53,7 @@ async fn a_diagnosis_tells_servers_versions_quorum_and_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn an_ensemble_without_a_quorum_is_an_error_and_its_last_server_is_still_looked_at() {
     let mut zookeeper = ZooKeeper::start(3);
     let store = store(zookeeper.endpoints()).await;

@@ -52,6 +52,7 @@ async fn a_session_whose_own_node_was_deleted_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn many_locks_cost_one_heartbeat() {
     let (zookeeper, prefix) = (ZooKeeper::start(1), unique_name("many"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(60)).await, client(&zookeeper).await);

@@ -69,21 +69,25 @@ async fn assert_goes_on(fault: Fault) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn with_one_of_three_servers_killed_all_goes_on() {
     assert_goes_on(Fault::Killed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn with_one_of_three_servers_paused_all_goes_on() {
     assert_goes_on(Fault::Paused).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn with_one_of_three_servers_silent_all_goes_on() {
     assert_goes_on(Fault::Silent).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_waiter_whose_server_was_killed_is_served() {
     let mut zookeeper = ZooKeeper::start(3);
     let follower = (zookeeper.leader() + 1) % 3;
@@ -99,6 +103,7 @@ async fn a_waiter_whose_server_was_killed_is_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn while_two_of_three_are_gone_nothing_is_granted_and_the_guard_is_lost_on_time() {
     let mut zookeeper = ZooKeeper::start(3);
     let locks = locks(zookeeper.endpoints(), secs(4)).await;

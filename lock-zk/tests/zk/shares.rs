@@ -28,6 +28,7 @@ async fn readers_writers_and_permits_are_named_as_curator_names_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn two_hundred_that_wait_for_three_permits_are_all_served_and_never_four_at_once() {
     let name = unique_name("permits");
     let (inside, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));

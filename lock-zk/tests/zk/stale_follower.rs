@@ -51,6 +51,7 @@ async fn acquire(locks: Locks, name: LockName) -> LockGuard {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_follower_that_is_cut_off_makes_no_guard_believe_past_the_next_grant() {
     let zookeeper = Arc::new(ZooKeeper::start_linked(3));
     let (mut stale_readings, mut caught) = (0, 0);

@@ -85,7 +85,7 @@ fn a_fence_that_is_mounted_by_itself_is_refused_before_it_becomes_two() {
         .args(["-m", "--propagation", "unchanged", "sh", "-ec", script])
         .arg(std::env::current_exe().unwrap())
         .args([&path, &inside])
-        .args(["--exact", thread::current().name().unwrap()])
+        .args(["--include-ignored", "--exact", thread::current().name().unwrap()])
         .env(INSIDE, &inside)
         .stdout(Stdio::null())
         .status()

@@ -76,7 +76,10 @@ async fn a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares(sch
     second.release().await.unwrap();
 }
 
-per_store!(killing_all_servers_loses_no_lock_and_lets_no_token_fall: consul, etcd, zk);
+per_store!(
+    #[ignore = "full tier"]
+    killing_all_servers_loses_no_lock_and_lets_no_token_fall: consul, etcd, zk
+);
 
 async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall(scheme: &str) {
     for servers in [1, 3] {

@@ -2,7 +2,7 @@
 //! table there: the comparison of the stores is executable, and cannot drift.
 //!
 //! `cargo test -p store-tests --test semantics`; with `-- --include-ignored` also what takes long: every
-//! scenario on every configuration of a store.
+//! scenario on every deployment.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
@@ -45,6 +45,10 @@ impl Verdict {
     }
 }
 
+/// The scenarios that run on every server outside the full tier: a paused, a killed and a cut-off
+/// holder, a lost reply, and a restart.
+const CORE_SCENARIOS: [u32; 5] = [1, 6, 7, 12, 14];
+
 fn main() -> ExitCode {
     if holder::is_child() {
         return holder::child();
@@ -66,7 +70,8 @@ fn main() -> ExitCode {
             let title = format!("{} on {}: {}", scenario.number, fixture.name, scenario.what);
             let trial = Trial::test(title, move || run(scenario, fixture, expected.as_deref()));
             let lacks_root = scenario.needs == Needs::Disk && !lock_testkit::may_use_root();
-            trials.push(trial.with_ignored_flag(fixture.is_variant || lacks_root));
+            let is_quick = CORE_SCENARIOS.contains(&scenario.number) || ["memory", "sqlite"].contains(&fixture.name);
+            trials.push(trial.with_ignored_flag(fixture.is_variant || !is_quick || lacks_root));
         }
     }
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
