@@ -70,7 +70,7 @@ impl Store for Sqlite {
                 continue;
             }
             let mut select = db.prepare(&format!("select * from {name}")).unwrap();
-            let columns: Vec<_> = select.column_names().into_iter().map(str::to_owned).collect();
+            let columns: Vec<_> = select.column_names().map(str::to_owned).collect();
             let mut rows = select.query([]).unwrap();
             while let Some(row) = rows.next().unwrap() {
                 let values: Vec<_> = columns.iter().map(|column| literal(column, row.get_unwrap(&**column))).collect();
