@@ -8,9 +8,8 @@ use tokio::runtime::Runtime;
 
 /// An acquire and a release in the memory store: the claim, its session, and the two calls.
 const MAX_ALLOCATIONS: u64 = 4;
-/// The same in instructions of a test build, with metrics, and some room for other machines. An incremental build, the
-/// default, has a fifth more of them than one that is not.
-const MAX_INSTRUCTIONS: u64 = 11_800;
+/// The same in instructions of an unoptimised test build with all features, plus a tenth for other machines.
+const MAX_INSTRUCTIONS: u64 = 48_000;
 
 /// Set for the process whose instructions are counted: the number of cycles that it runs.
 const CYCLES_VARIABLE: &str = "LEASEHOLD_TEST_CYCLES";
