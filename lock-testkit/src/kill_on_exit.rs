@@ -21,6 +21,16 @@ impl KillOnExit {
         KillOnExit::start(&["read _; kill -9 \"$1\"", "kill-on-exit", &pid.to_string()], None)
     }
 
+    /// Kills the guarded process, and waits until it has ended.
+    ///
+    /// The signal is sent while it is still guarded, because the program may exit while another thread
+    /// drops a server. It is reaped last, because its id can then be reused.
+    pub(crate) fn kill_now(self, mut process: Process) {
+        drop(process.child().kill());
+        drop(self);
+        process.wait();
+    }
+
     /// Asks the process with this id to quit, and removes its folder a second later.
     #[track_caller]
     pub(crate) fn quit_and_remove(pid: u32, folder: &Path) -> KillOnExit {

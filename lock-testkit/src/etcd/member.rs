@@ -55,10 +55,8 @@ impl EtcdMember {
 
     /// Kills it (`kill -9`).
     pub fn kill(&mut self) {
-        // First: later the process id may belong to another process.
-        self.kill_on_exit = None;
-        if let Some(mut process) = self.process.take() {
-            process.kill();
+        if let Some((process, kill_on_exit)) = self.process.take().zip(self.kill_on_exit.take()) {
+            kill_on_exit.kill_now(process);
         }
     }
 
