@@ -23,30 +23,46 @@ pub(crate) fn named(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
     if let Some(url) = &args.url {
         return Ok(Some(Profile::at(url)));
     }
-    let file = args.config.clone().or_else(|| variable("LEASEHOLD_CONFIG").map(PathBuf::from));
-    if args.config.is_none() && args.profile.is_none() {
-        match variable("LEASEHOLD_STORE").map(OsString::into_string) {
-            Some(Ok(url)) => return Ok(Some(Profile::at(url))),
-            Some(Err(_)) => return Err(Failure::config("LEASEHOLD_STORE is not valid UTF-8; percent-encode the URL")),
-            None => {}
-        }
+    if args.config.is_none()
+        && args.profile.is_none()
+        && let Some(url) = variable("LEASEHOLD_STORE")?
+    {
+        let not_text = |_| Failure::config("LEASEHOLD_STORE is not valid UTF-8; percent-encode the URL");
+        return Ok(Some(Profile::at(url.into_string().map_err(not_text)?)));
     }
-    match file {
-        Some(file) => profile(&file, args.profile.as_deref()).map(Some),
-        None if args.profile.is_some() => {
+    let file = match &args.config {
+        Some(file) => Some(file.clone()),
+        None => variable("LEASEHOLD_CONFIG")?.map(PathBuf::from),
+    };
+    let name = match &args.profile {
+        Some(name) => Some(name.clone()),
+        None => variable("LEASEHOLD_PROFILE")?.map(|name| name.to_string_lossy().into_owned()),
+    };
+    match (file, name) {
+        (Some(file), name) => profile(&file, name).map(Some),
+        (None, Some(_)) if args.profile.is_some() => {
             Err(Failure::usage("--profile needs a configuration file; set --config or LEASEHOLD_CONFIG"))
         }
-        None => Ok(None),
+        (None, Some(name)) => Err(Failure::config(format!(
+            "LEASEHOLD_PROFILE is {name:?}, but there is no configuration file; set --config or LEASEHOLD_CONFIG"
+        ))),
+        (None, None) => Ok(None),
     }
 }
 
-/// A variable that is not empty.
-fn variable(name: &str) -> Option<OsString> {
-    std::env::var_os(name).filter(|value| !value.is_empty())
+/// Reads a variable that selects the store. An empty one is usually a missing secret, and falling back
+/// to another store would not exclude the holders on other hosts.
+fn variable(name: &str) -> Result<Option<OsString>, Failure> {
+    match std::env::var_os(name) {
+        Some(value) if value.as_encoded_bytes().trim_ascii().is_empty() => {
+            Err(Failure::config(format!("{name} is empty; give it a value, or unset it")))
+        }
+        value => Ok(value),
+    }
 }
 
-/// This profile of a file, else that of LEASEHOLD_PROFILE, else the only one.
-fn profile(file: &Path, name: Option<&str>) -> Result<Profile, Failure> {
+/// This profile of a file, else the only one.
+fn profile(file: &Path, name: Option<String>) -> Result<Profile, Failure> {
     let refused = |why: String| Failure::config(format!("configuration file {}: {why}", file.display()));
     let text = std::fs::read_to_string(file).map_err(|error| refused(error.to_string()))?;
     // Without the line that it is about, which may have a password.
@@ -57,8 +73,7 @@ fn profile(file: &Path, name: Option<&str>) -> Result<Profile, Failure> {
     if config.locks.is_empty() {
         return Err(refused("no profile is defined; add a [locks.NAME] section".to_owned()));
     }
-    let from_environment = variable("LEASEHOLD_PROFILE").and_then(|name| name.into_string().ok());
-    let name = match name.map(str::to_owned).or(from_environment) {
+    let name = match name {
         Some(name) => name,
         None if config.locks.len() == 1 => config.locks.keys().next().cloned().unwrap_or_default(),
         None => {

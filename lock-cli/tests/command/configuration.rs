@@ -50,3 +50,25 @@ fn the_only_profile_need_not_be_named() {
     assert_eq!((said.code, said.out.as_str()), (Some(0), "held\n"), "{said:?}");
     assert!(place.path("reports.db").exists());
 }
+
+#[test]
+fn an_empty_variable_or_a_profile_without_a_file_never_selects_the_local_store() {
+    let place = configured();
+    for (name, value) in [("STORE", ""), ("STORE", " "), ("CONFIG", ""), ("PROFILE", ""), ("PROFILE", "reports")] {
+        let name = format!("LEASEHOLD_{name}");
+        for args in [&["run", "job", "--", "echo", "ran"][..], &["status", "job"], &["doctor"]] {
+            let said = say(leasehold(&place, args).env(&name, value).env("XDG_STATE_HOME", place.path("state")));
+            assert_eq!((said.code, said.out.as_str()), (Some(78), ""), "{name}={value:?} {args:?}: {said:?}");
+            assert!(said.err.contains(&name) && said.err.lines().count() == 1, "{said:?}");
+        }
+    }
+    assert!(!place.path("state").exists());
+    // Nor does it fall through to another source.
+    let said = say(leasehold(&place, &["list"]).env("LEASEHOLD_STORE", "").env("LEASEHOLD_CONFIG", "service.toml"));
+    assert!(said.code == Some(78) && said.err.contains("LEASEHOLD_STORE"), "{said:?}");
+    // A variable that is overridden is not read.
+    let mut run = leasehold(&place, &["--store", "sqlite:a.db", "run", "job", "--", "true"]);
+    assert_eq!(say(run.env("LEASEHOLD_STORE", "")).code, Some(0));
+    let mut run = leasehold(&place, &["run", "job", "--", "true"]);
+    assert_eq!(say(run.env("LEASEHOLD_STORE", "sqlite:a.db").env("LEASEHOLD_CONFIG", "")).code, Some(0));
+}
