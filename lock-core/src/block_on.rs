@@ -24,7 +24,8 @@ impl Wake for ThreadWaker {
 /// Waits for `future` by parking this thread. The future must need no runtime; waiting for a mutex
 /// of tokio needs none. Tokio's own blocking calls are not used, since they panic inside a runtime.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
-    let mut future = pin!(future);
+    // A task that calls this cannot yield, so its cooperative budget would never be refilled.
+    let mut future = pin!(tokio::task::coop::unconstrained(future));
     let wakeup = Arc::new(ThreadWaker { thread: thread::current(), woken: AtomicBool::new(false) });
     let waker = Waker::from(wakeup.clone());
     let mut context = Context::from_waker(&waker);

@@ -272,3 +272,22 @@ fn a_token_is_in_the_file_before_its_pass_is_given_out_and_a_known_one_costs_no_
     drop(fence.enter_blocking(&name("a"), &token(5)).unwrap());
     assert_eq!(fs::read(&path).unwrap(), before);
 }
+
+#[test]
+fn blocking_calls_in_a_task_outlast_its_cooperative_budget() {
+    let (_directory, path) = place();
+    let (done, is_done) = std::sync::mpsc::channel();
+    thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let task = runtime.spawn(async move {
+            for fence in [Fence::in_memory(), Fence::open(&path).unwrap()] {
+                for _ in 0..300 {
+                    fence.raise(&name("a"), &token(1)).unwrap();
+                    drop(fence.enter_blocking(&name("a"), &token(1)).unwrap());
+                }
+            }
+        });
+        done.send(runtime.block_on(task).is_ok())
+    });
+    assert_eq!(is_done.recv_timeout(std::time::Duration::from_secs(20)), Ok(true));
+}
