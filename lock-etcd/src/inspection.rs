@@ -21,6 +21,12 @@ use crate::lock_key::LockKey;
 const MAX_KEYS_PER_PAGE: i64 = 1_000;
 const MAX_ENTRIES_PER_PAGE: i64 = 250;
 
+pub(crate) struct LeaseTimes {
+    /// An upper bound: etcd rounds down to whole seconds.
+    pub(crate) remaining: Duration,
+    pub(crate) granted: Duration,
+}
+
 impl Backend {
     /// The holders of a name, with the time for which their leases last.
     pub(crate) async fn read_holders(&self, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
@@ -33,12 +39,12 @@ impl Backend {
         let keys = try_join_all(names.iter().map(|name| self.read_holder_keys(space, name))).await?;
         let leases = keys.iter().flat_map(|(_, keys)| keys).map(|key| key.lease_id).filter(|lease_id| *lease_id != 0);
         let leases: BTreeSet<_> = leases.collect();
-        let remaining = try_join_all(leases.iter().map(|lease_id| self.read_remaining(*lease_id))).await?;
+        let remaining = try_join_all(leases.iter().map(|lease_id| self.read_lease_times(*lease_id))).await?;
         let remaining: HashMap<_, _> = leases.into_iter().zip(remaining).collect();
         let with_remaining = |(mut by, key): (HeldBy, &LockKey)| {
             if let Some(remaining) = remaining.get(&key.lease_id) {
                 // Without one, the lease has just ended.
-                by.remaining = Some((*remaining)?);
+                by.remaining = Some(remaining.as_ref()?.remaining);
             }
             Some(by)
         };
@@ -106,13 +112,13 @@ impl Backend {
         }
     }
 
-    /// The remaining time of an etcd lease; `None` if there is none. Etcd gives whole seconds,
-    /// rounded down, so that the true time is up to a second longer.
-    pub(crate) async fn read_remaining(&self, lease_id: i64) -> Result<Option<Duration>> {
+    /// The times of an etcd lease; `None` if there is no such lease.
+    pub(crate) async fn read_lease_times(&self, lease_id: i64) -> Result<Option<LeaseTimes>> {
         let read = |client: Arc<Client>| async move { client.lease_client().time_to_live(lease_id, None).await };
         let reply = self.members.call(CallKind::Request, "reading a lease's remaining time", read).await?.value;
-        let at_most = |ttl: i64, granted: i64| Duration::from_secs(ttl.saturating_add(1).min(granted).unsigned_abs());
-        Ok((reply.ttl() >= 0).then(|| at_most(reply.ttl(), reply.granted_ttl())))
+        let granted = Duration::from_secs(reply.granted_ttl().unsigned_abs());
+        let times = |left: u64| LeaseTimes { remaining: Duration::from_secs(left + 1).min(granted), granted };
+        Ok(u64::try_from(reply.ttl()).ok().map(times))
     }
 
     pub(crate) async fn list_held(

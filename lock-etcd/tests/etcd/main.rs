@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
 mod access;
+mod breaking;
 mod cluster;
 mod cost;
 mod crowd;
