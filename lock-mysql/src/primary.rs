@@ -17,13 +17,15 @@ use crate::variables::{Variables, named};
 ///
 /// `sql_mode`: without the modes that change how a statement is read, or the order in which an update
 /// computes its columns. `innodb_lock_wait_timeout`: the time limit for a row, in seconds.
+/// `completion_type`: a commit must not begin another transaction, or later grants stay uncommitted.
 /// `timestamp`: the server's own clock, which a session can replace. The last one is known to MariaDB
 /// alone.
 const SETTINGS: &str = "set @leasehold = '{mark}', session autocommit = 1,
     session sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', session innodb_lock_wait_timeout = 1,
     session time_zone = '+00:00', session timestamp = default, session unique_checks = 1,
     session foreign_key_checks = 1,
-    session sql_safe_updates = 0, session sql_select_limit = default
+    session sql_safe_updates = 0, session sql_select_limit = 18446744073709551615,
+    session completion_type = 'NO_CHAIN'
     /*M! , session max_statement_time = {limit} */;
     set session transaction isolation level read committed, read write";
 

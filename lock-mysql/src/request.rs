@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::kit::Submission;
 use lock_core::kit::sql::Home;
-use lock_core::{Attempt, Claim, HandOver, Lease, Result, Share, async_trait};
+use lock_core::{Attempt, Claim, Effect, Error, ErrorKind, HandOver, Lease, Result, Share, async_trait};
 
 use crate::claim_state::ClaimState;
 use crate::description::{Description, value_of};
@@ -25,7 +25,7 @@ impl HandOver for MySqlStore {
         let mut values = self.values_of(to).to_vec();
         values.push(from.holder().into());
         match self.database.try_run(self.statements.hand_over.with(&values)).await? {
-            Outcome::Done(reply) => Ok(self.granted(&reply, to)),
+            Outcome::Done(reply) => self.granted(&reply, to),
             // Of a transaction that the lease fences.
             Outcome::RowLocked(_) => Ok(None),
         }
@@ -83,7 +83,7 @@ impl MySqlStore {
             Outcome::Done(reply) => reply,
             Outcome::RowLocked(_) => return Ok(Some(busy())),
         };
-        Ok(self.granted(&reply, claim).map(Attempt::Granted))
+        Ok(self.granted(&reply, claim)?.map(Attempt::Granted))
     }
 
     /// The values of a statement that grants a lock to this claim.
@@ -99,8 +99,17 @@ impl MySqlStore {
     }
 
     /// The lease that a statement granted, if it did.
-    fn granted(&self, reply: &Reply, claim: &Claim) -> Option<Lease> {
-        let result = reply.results.last().filter(|result| result.affected == 1)?;
-        Some(self.decoder.lease(claim, result.last_insert_id))
+    fn granted(&self, reply: &Reply, claim: &Claim) -> Result<Option<Lease>> {
+        let Some(result) = reply.results.last().filter(|result| result.affected == 1) else { return Ok(None) };
+        // Tokens start at 1. The server resets the reported value after each statement of a trigger.
+        if result.last_insert_id == 0 {
+            let text = format!(
+                "{}: the server granted \"{}\" without reporting its token; drop the triggers on the lease table",
+                reply.server,
+                claim.name()
+            );
+            return Err(Error::new(ErrorKind::InvalidConfig, Effect::Unknown, text));
+        }
+        Ok(Some(self.decoder.lease(claim, result.last_insert_id)))
     }
 }

@@ -50,3 +50,42 @@ async fn names_that_a_collation_takes_for_one_are_two() {
         grant(&*store, &Claim::new(name(one), LONG)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grants_are_committed_and_listed_whatever_the_global_settings() {
+    for completion in ["CHAIN", "RELEASE"] {
+        let server = MariaDb::start(&[]);
+        let url = server.url();
+        init(&url).await.unwrap();
+        server.sql(&format!("set global completion_type = '{completion}', global sql_select_limit = 1"));
+        let mut tokens = Vec::new();
+        for _ in 0..3 {
+            let (store, claim) = (open(&url).await, Claim::new(name("job"), LONG));
+            tokens.push(grant(&*store, &claim).await);
+            assert_eq!(server.sql("select state from leasehold"), "held", "{completion}");
+            store.release(&claim, Duration::ZERO).await.unwrap();
+        }
+        assert!(tokens.is_sorted_by(|a, b| a < b), "{completion}: {tokens:?}");
+        let store = open(&url).await;
+        for one in ["a", "b"] {
+            grant(&*store, &Claim::new(name(one), LONG)).await;
+        }
+        assert_eq!(store.list(lock_core::Space::Locks, None, 10).await.unwrap().len(), 2, "{completion}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trigger_that_hides_the_token_is_an_error_and_never_token_zero() {
+    let table = crate::fixture::Table::new().await;
+    let locks = crate::fixture::locks(&table.open().await);
+    locks.lock("job").acquire().await.unwrap().release().await.unwrap();
+    let t = &table.name;
+    table.server.sql(&format!(
+        "create table {t}_audit (token bigint);
+         create trigger {t}_audit after update on {t} for each row insert into {t}_audit values (new.token)"
+    ));
+    let error = locks.lock("job").acquire().await.unwrap_err();
+    assert!(error.kind() == lock_core::ErrorKind::InvalidConfig && error.to_string().contains("trigger"), "{error}");
+    let state = format!("select state from {t}");
+    crate::fixture::until("the release of the unusable grant", || table.server.sql(&state) == "free").await;
+}
