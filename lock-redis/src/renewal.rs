@@ -51,7 +51,12 @@ impl RedisStore {
             }
         }
         let call = ScriptCall::new(script, &keys, &arguments);
-        let (answer, connection) = match connections.router.run_splittable(slot, call).await? {
+        // One share has two keys, but cannot be split: the router retries it with pauses.
+        let routed = match entries.len() {
+            1 => connections.router.run(slot, call).await.map(|(answer, connection)| Routed::Done(answer, connection)),
+            _ => connections.router.run_splittable(slot, call).await,
+        };
+        let (answer, connection) = match routed? {
             Routed::Done(answer, connection) => (answer, connection),
             // The slot migrates, and each lock is on one of two nodes.
             Routed::SlotSplit => {

@@ -350,3 +350,24 @@ async fn many_of_a_slot_that_is_on_its_way_are_late_and_no_error() {
     let tokens: BTreeSet<_> = asked.iter().map(token).collect();
     assert_eq!(tokens.len(), 10);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_share_whose_keys_are_on_two_nodes_is_renewed_with_pauses() {
+    let mut cluster = RedisCluster::start_without_replicas(&[]);
+    let store = open(&format!("{}?response_timeout=1s", cluster.url())).await;
+    let reader = Claim::new(name("job"), LONG).with_share(lock_core::Share::Read);
+    grant(&store, &reader).await;
+    let moving = cluster.start_slot_migration(cluster.slot_of("lock:job"));
+    moving.move_key("lock:job");
+    let batch = || lock_core::RenewalBatch::new(&lock_core::Clock::system(), [reader.clone()]);
+    let error = store.renew(&batch()).await.unwrap_err();
+    assert!(error.is_retryable(), "{error}");
+    let errors =
+        cluster.servers().iter().find(|server| server.port() == moving.from).unwrap().cli(&["INFO", "errorstats"]);
+    let tries = errors.lines().find_map(|line| line.trim().strip_prefix("errorstat_TRYAGAIN:count="));
+    assert!(tries.unwrap().parse::<u32>().unwrap() < 100, "{errors}");
+    moving.finish();
+    let batch = batch();
+    store.renew(&batch).await.unwrap();
+    assert_eq!(batch.iter().next().unwrap().outcome(), Some(lock_core::RenewalOutcome::HeldFor(LONG)));
+}
