@@ -5,6 +5,7 @@ use std::path::Path;
 
 use lock_core::{Effect, Error, ErrorKind};
 use rusqlite::ErrorCode;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 
 /// The error of an operation.
 pub(crate) enum OpError {
@@ -117,7 +118,9 @@ pub(crate) fn classify_open(path: &Path, error: rusqlite::Error) -> Error {
              while it is not in use"
         }
         _ => {
-            let denied = std::fs::File::options().read(true).write(true).open(path).err();
+            // Opening and closing the file would drop this process's POSIX locks on it.
+            let denied = accessat(CWD, path, Access::READ_OK | Access::WRITE_OK, AtFlags::EACCESS);
+            let denied = denied.err().map(io::Error::from);
             let denied = denied.filter(|denied| denied.kind() == io::ErrorKind::PermissionDenied);
             return denied
                 .map_or_else(|| classify(path, error), |denied| classify_path(path, &denied, "cannot open the file"));
@@ -160,4 +163,25 @@ pub(crate) fn invalid_file(path: &Path, what: impl std::fmt::Display) -> Error {
 pub(crate) fn worker_ended(path: &Path, effect: Effect) -> Error {
     let text = format!("{}: the worker thread exited; reconnect", path.display());
     Error::new(ErrorKind::Unavailable, effect, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn classifying_an_error_keeps_the_locks_of_this_process() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("locks.db");
+        let connection = rusqlite::Connection::open(&path).unwrap();
+        connection.execute_batch("create table t (a); begin immediate").unwrap();
+        let inode = format!(":{} ", std::fs::metadata(&path).unwrap().ino());
+        let is_locked = || std::fs::read_to_string("/proc/locks").unwrap().contains(&inode);
+        assert!(is_locked());
+        let busy = rusqlite::Error::SqliteFailure(rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_BUSY), None);
+        assert!(classify_open(&path, busy).is_retryable());
+        assert!(is_locked());
+    }
 }
