@@ -49,6 +49,7 @@ async fn readers_and_etcdctl_exclude_each_other_in_the_order_of_their_coming() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_writer_that_becomes_a_reader_lets_readers_in_and_gos_mutex_not() {
     let (etcd, name) = (shared_server(), unique_name("downgrade"));
     let (locks, others) = (locks(etcd.endpoints(), secs(60)).await, locks(etcd.endpoints(), secs(60)).await);
@@ -77,6 +78,7 @@ async fn a_writer_that_becomes_a_reader_lets_readers_in_and_gos_mutex_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_reader_that_becomes_the_writer_is_one_for_all_programs_and_back_again() {
     let (etcd, name) = (shared_server(), unique_name("upgrade"));
     let locks = locks(etcd.endpoints(), secs(9)).await;
@@ -106,10 +108,12 @@ async fn a_reader_that_becomes_the_writer_is_one_for_all_programs_and_back_again
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn a_lock_that_lingers_holds_up_other_programs_too() {
     let (etcd, name) = (shared_server(), unique_name("lingers"));
     let ours = store(etcd.endpoints()).await;
-    let claim = Claim::new(name.clone(), secs(60));
+    // Nothing renews it, and the first start of the Go program builds it.
+    let claim = Claim::new(name.clone(), secs(600));
     assert!(matches!(ours.request(&claim).await.unwrap(), Attempt::Granted(_)));
     let mut go = GoMutex::start(etcd, name.as_str(), 1);
     places(etcd, name.as_str(), 2).await;
