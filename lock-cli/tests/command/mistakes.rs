@@ -147,6 +147,20 @@ fn a_wrong_command_line() {
     );
 }
 
+/// Leaves out the URLs of stores that this build lacks, which are refused for that reason first.
+fn compiled_in<'a>(cases: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
+    let schemes = [
+        ("consul", cfg!(feature = "consul")),
+        ("etcd", cfg!(feature = "etcd")),
+        ("mysql", cfg!(feature = "mysql")),
+        ("postgres", cfg!(feature = "postgres")),
+        ("red", cfg!(feature = "redis")),
+        ("zk", cfg!(feature = "zk")),
+    ];
+    let is_known = |url: &str| schemes.iter().all(|(scheme, is_on)| *is_on || !url.starts_with(scheme));
+    cases.iter().copied().filter(|(url, _)| is_known(url)).collect()
+}
+
 #[test]
 fn a_wrong_url() {
     let place = Place::new();
@@ -155,7 +169,7 @@ fn a_wrong_url() {
     urls_are_told(
         &place,
         78,
-        &[
+        &compiled_in(&[
             // No scheme, or another one.
             ("", "the store URL has no scheme; …such as redis://10.0.0.1"),
             ("hunter2", "the store URL has no scheme; …such as redis://10.0.0.1"),
@@ -204,7 +218,7 @@ fn a_wrong_url() {
             ("sqlite:folder", "…folder is not a file"),
             ("sqlite:no/such/folder/x.db", "…x.db: cannot create the lock file; its directory must exist"),
             ("sqlite:/proc/x.db", "/proc/x.db: cannot create the lock file"),
-        ],
+        ]),
     );
 }
 
