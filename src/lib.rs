@@ -112,13 +112,13 @@ pub use lock_core::{
 };
 pub use lock_core::{Effect, Error, ErrorKind, LossReason, Result};
 pub use lock_core::{Election, FencedLeader, Leader};
+pub use lock_core::{Evidence, Finding, LeaseLimits, Severity};
 pub use lock_core::{Fence, FenceMarks, FencingToken, Filesystem, Pass, Realm, Sequencer};
 pub use lock_core::{
     Fenced, FencedGuard, FencedLocks, Guard, Lock, LockGuard, LockName, Locks, LocksBuilder, Validity,
 };
 pub use lock_core::{FencedPermit, Permit, Semaphore};
 pub use lock_core::{FencedReadGuard, ReadGuard, RwLock};
-pub use lock_core::{Finding, Severity};
 pub use lock_core::{Member, MemoryStore, Quorum};
 
 #[doc(hidden)]
@@ -139,14 +139,14 @@ pub use self::compat::*;
 /// | **retention** | how far back a store remembers its grants |
 pub mod store {
     pub use lock_core::{
-        Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, HandOver, Lease, LockStore,
-        PendingSession, PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal, RenewalBatch,
-        RenewalOutcome, Retention, Session, Severity, StoreCall, StoredRecord, TokenRaiser, async_trait,
+        Attempt, BreakMode, Claim, Contention, Converter, Eviction, Evidence, Fact, Finding, HandOver, Lease,
+        LockStore, PendingSession, PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal,
+        RenewalBatch, RenewalOutcome, Retention, Session, Severity, StoreCall, StoredRecord, TokenRaiser, async_trait,
     };
     pub use lock_core::{
         Clock, ClockKind, Effect, Error, ErrorKind, Expiry, Fault, Faults, FencingToken, Guarantees, HeldBy, Holder,
-        HolderInfo, LockName, Locks, LossReason, Moment, Offer, Offers, ParseHolderError, ParseTokenError, Realm,
-        Result, Share, Space, Suspender, WaitStyle,
+        HolderInfo, LeaseLimits, LockName, Locks, LossReason, Moment, Offer, Offers, ParseHolderError, ParseTokenError,
+        Realm, Result, Share, Space, Suspender, WaitStyle,
     };
     pub use lock_core::{
         Credentials, CredentialsProvider, Driver, KeyValue, MemoryDriver, MissingDriver, PemFile, QuorumDriver,

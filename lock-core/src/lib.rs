@@ -74,6 +74,7 @@
 //! | **fencing token** | a number, greater for every later acquisition of the same name |
 //! | **realm** | the identity of the store's data; tokens compare only within one realm |
 //! | **fence** | the protected resource's memory of the highest token it has seen; it refuses a smaller one |
+//! | **fact** | a property of a deployment on which a guarantee depends: confirmed, declared, refuted or unknown |
 //! | **finding** | the result of one diagnostic check: severity, code, subject and text |
 //! | **guarantees** | the promises of a store as configured |
 //! | **purpose** | why the caller locks: *efficiency* (a double run costs money) or *correctness* (a double run is a bug) |
@@ -111,9 +112,9 @@ pub use self::compat::*;
 #[doc(no_inline)]
 pub use self::contract::TokenRaiser as Raise;
 pub use self::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, HandOver, Lease, LockStore, PendingSession,
-    PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal, RenewalBatch, RenewalOutcome,
-    Retention, Session, Severity, StoreCall, StoredRecord, TokenRaiser,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Evidence, Fact, Finding, HandOver, Lease, LockStore,
+    PendingSession, PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal, RenewalBatch,
+    RenewalOutcome, Retention, Session, Severity, StoreCall, StoredRecord, TokenRaiser,
 };
 pub use self::fence::{Fence, FenceMarks, Pass};
 pub use self::filesystem::Filesystem;
@@ -131,6 +132,6 @@ pub use self::quorum::{Member, Quorum, QuorumDriver};
 pub use self::words::random;
 pub use self::words::{
     Clock, ClockKind, Effect, Error, ErrorKind, Expiry, Fault, Faults, FencingToken, Guarantees, HeldBy, Holder,
-    HolderInfo, LockName, LossReason, Moment, Offer, Offers, ParseHolderError, ParseTokenError, Realm, Result, Share,
-    Shortfall, Space, Suspender, WaitStyle,
+    HolderInfo, LeaseLimits, LockName, LossReason, Moment, Offer, Offers, ParseHolderError, ParseTokenError, Realm,
+    Result, Share, Shortfall, Space, Suspender, WaitStyle,
 };

@@ -50,6 +50,8 @@ struct Inner {
     settled: AtomicBool,
     /// A retry needs another claim.
     retired: AtomicBool,
+    /// The token number of its lease; zero if that is not known.
+    token: AtomicU64,
     deadline: Deadline,
     /// The number of the session that carries it; zero if none does.
     session: AtomicU64,
@@ -119,6 +121,7 @@ impl Claim {
             in_doubt_since: AtomicU64::new(0),
             settled: AtomicBool::new(false),
             retired: AtomicBool::new(false),
+            token: AtomicU64::new(0),
             deadline: Deadline::until(Deadline::NEVER),
             session: AtomicU64::new(0),
             store_state: OnceLock::new(),
@@ -174,6 +177,22 @@ impl Claim {
     /// The holder that claims the lock.
     pub fn holder(&self) -> Holder {
         self.0.holder
+    }
+
+    /// The token number of the claim's lease, or `None` if no grant was seen or an upgrade has an unknown
+    /// outcome.
+    ///
+    /// A holder can acquire a name again with [`as_holder`](crate::Lock::as_holder). A release that arrives
+    /// late must not end that newer lease, so a store with individual TTLs leaves a lease alone if its token
+    /// is greater than this one.
+    pub fn token(&self) -> Option<u64> {
+        Some(self.0.token.load(Ordering::Acquire)).filter(|number| *number != 0)
+    }
+
+    /// Records the [`token`](Claim::token). The core calls this; a store calls it only for claims that it
+    /// passes to other stores.
+    pub fn set_token(&self, number: Option<u64>) {
+        self.0.token.store(number.unwrap_or_default(), Ordering::Release);
     }
 
     /// The requested share of the name. The core never requests a share that the store does not

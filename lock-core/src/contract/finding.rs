@@ -35,6 +35,8 @@ pub struct Finding {
     /// A human-readable line with the observed value, its consequence and the remedy. It never contains a
     /// password.
     pub text: String,
+    /// For the finding of a [`Fact`](crate::Fact), what is known about it.
+    pub evidence: Option<Evidence>,
     /// What a finding about a limit on TTLs is judged by.
     ttl_limit: Option<Box<TtlLimit>>,
 }
@@ -63,10 +65,24 @@ pub enum Severity {
     Error,
 }
 
+/// What is known about a [`Fact`](crate::Fact).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Evidence {
+    /// A probe showed that the fact holds.
+    Confirmed,
+    /// The operator declared that the fact holds, for example with `failover=` or `durable=`.
+    Declared,
+    /// A probe showed, or the operator declared, that the fact does not hold.
+    Refuted,
+    /// The probe failed or was not permitted. This counts as refuted.
+    Unknown,
+}
+
 impl Finding {
     /// Creates a finding with this severity.
     pub fn new(severity: Severity, code: &'static str, text: impl Into<String>) -> Finding {
-        Finding { severity, code, subject: None, text: text.into(), ttl_limit: None }
+        Finding { severity, code, subject: None, text: text.into(), evidence: None, ttl_limit: None }
     }
 
     /// Creates a finding for a check that passed.
@@ -186,6 +202,17 @@ impl fmt::Display for Severity {
             Severity::Info => "info",
             Severity::Warning => "warning",
             Severity::Error => "error",
+        })
+    }
+}
+
+impl fmt::Display for Evidence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Evidence::Confirmed => "confirmed",
+            Evidence::Declared => "declared",
+            Evidence::Refuted => "refuted",
+            Evidence::Unknown => "unknown",
         })
     }
 }

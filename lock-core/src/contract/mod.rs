@@ -3,9 +3,11 @@
 pub(crate) mod answer;
 pub(crate) mod claim;
 pub(crate) mod deadline;
+pub(crate) mod fact;
 pub(crate) mod finding;
 pub(crate) mod hand_over;
 pub(crate) mod poll_interval;
+pub(crate) mod refusal;
 pub(crate) mod renewal_batch;
 pub(crate) mod schedule;
 pub(crate) mod session;
@@ -16,7 +18,8 @@ pub use self::answer::{
     Attempt, BreakMode, Contention, Eviction, Lease, RaiseOutcome, ReleaseOutcome, Retention, StoredRecord,
 };
 pub use self::claim::Claim;
-pub use self::finding::{Finding, Severity};
+pub use self::fact::Fact;
+pub use self::finding::{Evidence, Finding, Severity};
 pub use self::hand_over::HandOver;
 pub use self::poll_interval::PollInterval;
 pub use self::renewal_batch::{Renewal, RenewalBatch, RenewalOutcome};

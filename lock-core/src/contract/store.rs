@@ -10,6 +10,7 @@ use async_trait::async_trait;
 
 use super::answer::{Attempt, BreakMode, Contention, Eviction, Lease, ReleaseOutcome};
 use super::claim::Claim;
+use super::fact::Fact;
 use super::finding::Finding;
 use super::hand_over::HandOver;
 use super::renewal_batch::RenewalBatch;
@@ -34,6 +35,12 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// The guarantees of this store as configured. It must not claim more than the suite can prove.
     fn guarantees(&self) -> Guarantees;
 
+    /// The facts from which [`guarantees`](LockStore::guarantees) was derived, as probed when the store was
+    /// opened. A refusal for a missing guarantee quotes their reasons and remedies.
+    fn facts(&self) -> Vec<Fact> {
+        Vec::new()
+    }
+
     /// The realm of its tokens.
     fn realm(&self) -> Realm;
 
@@ -44,7 +51,8 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// never requests a share that the store does not [offer](Guarantees::offers).
     ///
     /// This method must be idempotent per holder: a retry returns the same lease and token with a full TTL,
-    /// and is never blocked by its earlier attempt. A claim must stay on its session while that session is
+    /// and is never blocked by its earlier attempt. A holder whose lease is shared is not granted an exclusive
+    /// one this way. A claim must stay on its session while that session is
     /// valid, because the lease's validity depends on it. If the lock is held, the claim is enqueued if and
     /// only if [`claim.queues()`](Claim::queues) is true and the store has a queue; otherwise nothing is
     /// written.
@@ -77,7 +85,8 @@ pub trait LockStore: Debug + Send + Sync + 'static {
 
     /// Releases the claim's lease and removes its queue entry.
     ///
-    /// It must not affect other holders, and must succeed if the lock is not held. The name then stays
+    /// It must not affect other holders, nor a lease of this holder with a token above
+    /// [`claim.token()`](Claim::token). It must succeed if the lock is not held. The name then stays
     /// blocked for `linger`, during which [`inspect`](LockStore::inspect) shows it as vacant. The core passes
     /// zero to a store that does not offer [`Linger`](crate::Offer::Linger).
     ///
@@ -143,6 +152,13 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     ///
     /// As for [`request`](LockStore::request).
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>>;
+
+    /// Returns true if [`list`](LockStore::list) and [`new_realm`](LockStore::new_realm) apply a timeout to
+    /// each of their requests. The core then does not limit the whole call, which may have to scan much
+    /// unrelated data.
+    fn bounds_scans(&self) -> bool {
+        false
+    }
 
     /// Ends the lease of the holder in `seen`, and no other. Returns `None` if that holder no longer has the
     /// lock.

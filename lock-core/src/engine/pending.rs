@@ -117,6 +117,7 @@ impl<'e> Pending<'e> {
         }
         self.may_be_known = false;
         self.engine.track(&session);
+        self.claim.set_token(lease.token.as_ref().map(FencingToken::number));
         let token = lease.token.map(|token| token.of_share(self.claim.share()));
         RequestOutcome::Granted(Grant { claim: self.claim.clone(), session, token }, now)
     }

@@ -216,10 +216,19 @@ impl Engine {
 
     /// Makes one store call, within the call time-out, that leaves nothing to give back.
     pub(crate) async fn bounded<T>(&self, verb: Verb, call: impl Future<Output = Result<T>>) -> Result<T> {
+        self.within(self.call_timeout, verb, call).await
+    }
+
+    /// Like [`bounded`](Engine::bounded), for a call whose requests the store may time out one by one.
+    pub(crate) async fn scan<T>(&self, verb: Verb, call: impl Future<Output = Result<T>>) -> Result<T> {
+        self.within(if self.store.bounds_scans() { Duration::MAX } else { self.call_timeout }, verb, call).await
+    }
+
+    async fn within<T>(&self, limit: Duration, verb: Verb, call: impl Future<Output = Result<T>>) -> Result<T> {
         check_call_timeout(self.call_timeout)?;
         runtime::background()?;
         let timer = self.meter.call(verb);
-        let call = async { tokio::time::timeout(self.call_timeout, call).await.ok() };
+        let call = async { tokio::time::timeout(limit, call).await.ok() };
         let answer = runtime::on_any_runtime(call).await;
         timer.ended(answer.as_ref());
         answer.unwrap_or_else(|| Err(self.no_answer(verb.doing())))

@@ -75,13 +75,15 @@ impl Acquisition<'_> {
         let publish = if self.value.is_some() { Offer::Publish.into() } else { Offers::NONE };
         self.owner.require_offers(self.share.needs() | self.terms.needs() | publish)?;
         let engine = self.owner.engine();
-        if self.terms.holder.is_some() && !matches!(engine.store.guarantees().expiry, Some(Expiry::Ttl(_))) {
+        let guarantees = engine.store.guarantees();
+        if self.terms.holder.is_some() && !matches!(guarantees.expiry, Some(Expiry::Ttl(_))) {
             return Err(Error::invalid_config(
                 "this store does not support a caller-supplied holder: its leases end with the session of the \
                  acquiring process",
             ));
         }
         let mut request = self.terms.request(name, self.share, patience, engine.clock.margin(self.terms.ttl))?;
+        guarantees.limits.check(request.ttl, request.lock_delay, request.fixed, self.terms.hold_at_least)?;
         request.value = self.value.clone();
         request.meter = engine.meter.class(self.terms.class);
         Ok(request)

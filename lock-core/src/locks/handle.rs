@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::settings::{Alternatives, Defaults};
+use crate::contract::refusal;
 use crate::engine::Engine;
-use crate::words::{Error, ErrorKind, Guarantees, Offers, Result};
+use crate::words::{Guarantees, Offers, Result};
 
 /// Keeps an engine open for acquisitions. The engine's task ends after the last handle has gone.
 pub(crate) struct EngineHandle {
@@ -28,10 +29,9 @@ impl EngineHandle {
 
     /// Checks that the store promises at least this. The text names stores that do.
     pub(crate) fn require(&self, least: &Guarantees) -> Result<()> {
-        let Err(missing) = self.engine.store.guarantees().require(least, "this store") else { return Ok(()) };
-        let able = self.alternatives.as_ref().map(|Alternatives(able)| able(least));
-        let able = able.map(|able| format!("; suitable stores: {able}")).unwrap_or_default();
-        Err(Error::refused(ErrorKind::TooWeak, format!("{missing}{able}")))
+        let advice = |Alternatives(able): &Alternatives| format!("; suitable stores: {}", able(least));
+        let advice = || self.alternatives.as_ref().map(advice).unwrap_or_default();
+        refusal::require(&*self.engine.store, least, "this store", advice)
     }
 
     /// As [`EngineHandle::require`], for what a request needs; most need nothing.

@@ -133,6 +133,10 @@ impl HeldLease {
         }
         claim.converting_to(to);
         let token = self.token.as_ref().map(FencingToken::number).unwrap_or_default();
+        if to.is_exclusive() {
+            // An upgrade takes a new number, even if its response is lost.
+            claim.set_token(None);
+        }
         let mut delay = RETRY_DELAYS.0;
         let converted = loop {
             self.validity.check()?;
@@ -148,6 +152,7 @@ impl HeldLease {
         self.validity.check()?;
         let Some(lease) = converted else { return Ok(false) };
         claim.converted_to(to);
+        claim.set_token(lease.token.as_ref().map(FencingToken::number));
         self.token = lease.token.map(|token| token.of_share(to));
         engine.queues.wake_head(claim.name(), to.space());
         Ok(true)

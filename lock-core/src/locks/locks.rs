@@ -252,7 +252,7 @@ impl<G: Guard> Locks<G> {
         if !self.has(space) {
             return Ok(Vec::new());
         }
-        let held = self.engine().bounded(Verb::List, self.engine().store.list(space, after, limit)).await?;
+        let held = self.engine().scan(Verb::List, self.engine().store.list(space, after, limit)).await?;
         let of_share = |by: Vec<HeldBy>| by.into_iter().map(HeldBy::with_token_of_share).collect();
         Ok(held.into_iter().map(|(name, by)| (name, of_share(by))).collect())
     }
@@ -291,7 +291,7 @@ impl<G: Guard> Locks<G> {
     ///
     /// If the future is dropped, it may or may not have taken effect.
     pub async fn new_realm(&self) -> Result<Realm> {
-        self.engine().bounded(Verb::NewRealm, self.engine().store.new_realm()).await
+        self.engine().scan(Verb::NewRealm, self.engine().store.new_realm()).await
     }
 
     /// Checks the store's servers, settings and data, and returns a [`Finding`] for each check, including

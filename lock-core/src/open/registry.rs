@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::url::StoreUrl;
-use crate::contract::LockStore;
-use crate::words::{Clock, Error, ErrorKind, Guarantees, Result};
+use crate::contract::{LockStore, refusal};
+use crate::words::{Clock, Error, Guarantees, Result};
 
 /// Opens stores for a set of URL schemes. Each store crate provides one.
 #[async_trait]
@@ -27,9 +27,9 @@ pub trait Driver: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](ErrorKind::InvalidConfig) for a URL or a store that cannot be used;
-    /// [`Unavailable`](ErrorKind::Unavailable), [`TimedOut`](ErrorKind::TimedOut) or
-    /// [`Denied`](ErrorKind::Denied).
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for a URL or a store that cannot be used;
+    /// [`Unavailable`](crate::ErrorKind::Unavailable), [`TimedOut`](crate::ErrorKind::TimedOut) or
+    /// [`Denied`](crate::ErrorKind::Denied).
     async fn open(&self, url: &StoreUrl, all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>>;
 
     /// Like [`open`](Driver::open), but fails if the store does not exist instead of creating it. The
@@ -37,7 +37,7 @@ pub trait Driver: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// As [`open`](Driver::open), and [`InvalidConfig`](ErrorKind::InvalidConfig) for a store that
+    /// As [`open`](Driver::open), and [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for a store that
     /// does not exist.
     async fn open_existing(&self, url: &StoreUrl, all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         self.open(url, all, clock).await
@@ -48,7 +48,7 @@ pub trait Driver: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](ErrorKind::InvalidConfig) for a URL that cannot be used.
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for a URL that cannot be used.
     fn init_script(&self, _url: &StoreUrl) -> Result<Option<String>> {
         Ok(None)
     }
@@ -140,7 +140,7 @@ impl Registry {
     ///
     /// # Errors
     ///
-    /// As [`Driver::open`]; [`InvalidConfig`](ErrorKind::InvalidConfig) for an unknown scheme, with a
+    /// As [`Driver::open`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an unknown scheme, with a
     /// message that lists the known ones.
     pub async fn open(&self, url: &StoreUrl, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         self.driver(url)?.open(url, self, clock).await
@@ -159,7 +159,7 @@ impl Registry {
     ///
     /// # Errors
     ///
-    /// As [`Driver::init_script`]; [`InvalidConfig`](ErrorKind::InvalidConfig) if no store has this
+    /// As [`Driver::init_script`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if no store has this
     /// scheme.
     pub fn init_script(&self, url: &StoreUrl) -> Result<Option<String>> {
         self.driver(url)?.init_script(url)
@@ -170,7 +170,7 @@ impl Registry {
     ///
     /// # Errors
     ///
-    /// As [`Driver::init`]; [`InvalidConfig`](ErrorKind::InvalidConfig) if no store has this
+    /// As [`Driver::init`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if no store has this
     /// scheme.
     ///
     /// # Cancel safety
@@ -189,7 +189,7 @@ impl Registry {
     ///
     /// # Errors
     ///
-    /// As [`Driver::prune`]; [`InvalidConfig`](ErrorKind::InvalidConfig) if no store has this
+    /// As [`Driver::prune`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if no store has this
     /// scheme.
     ///
     /// # Cancel safety
@@ -239,12 +239,12 @@ impl Registry {
 
     /// Checks that `store` promises at least `least`.
     pub(crate) fn require(&self, scheme: &str, store: &dyn LockStore, least: &Guarantees) -> Result<()> {
-        let Err(missing) = store.guarantees().require(least, &format!("the {scheme}: store")) else { return Ok(()) };
-        let is_fixable =
-            self.kinds().any(|kind| kind.schemes.contains(&scheme) && kind.at_best.shortfalls(least).is_empty());
-        let hint = if is_fixable { "; `leasehold doctor` shows which settings to change" } else { "" };
-        let able = self.able(least);
-        Err(Error::refused(ErrorKind::TooWeak, format!("{missing}{hint}; suitable stores: {able}")))
+        refusal::require(store, least, &format!("the {scheme}: store"), || {
+            let is_fixable =
+                self.kinds().any(|kind| kind.schemes.contains(&scheme) && kind.at_best.shortfalls(least).is_empty());
+            let hint = if is_fixable { "; `leasehold doctor` shows which settings to change" } else { "" };
+            format!("{hint}; suitable stores: {}", self.able(least))
+        })
     }
 
     /// The available stores that promise this at best, for people.

@@ -12,7 +12,7 @@ use super::disturbance::{Call, Disturbance, Mix};
 use super::late_calls::{LateCalls, sleep};
 use super::plan::Plan;
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, HandOver, Lease, LockStore, Publisher,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, HandOver, Lease, LockStore, Publisher,
     RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, StoredRecord, TokenRaiser,
 };
 use crate::sync::locked;
@@ -160,6 +160,10 @@ impl Faulty {
 impl LockStore for Faulty {
     fn guarantees(&self) -> Guarantees {
         self.store.guarantees()
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.store.facts()
     }
 
     fn realm(&self) -> Realm {

@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::fault::{Fault, Faults};
+use super::lease_limits::LeaseLimits;
 use super::offer::Offers;
 
 /// How a lease that is not renewed ends, and whose clock decides.
@@ -99,6 +100,10 @@ pub struct Guarantees {
     /// Features that the store supports beyond exclusive locks.
     #[serde(default)]
     pub offers: Offers,
+    /// The lease times that the store can keep. They are checked for each request, not by
+    /// [`shortfalls`](Guarantees::shortfalls).
+    #[serde(default, skip_serializing_if = "LeaseLimits::is_none")]
+    pub limits: LeaseLimits,
 }
 
 impl Guarantees {
@@ -109,6 +114,7 @@ impl Guarantees {
         expiry: None,
         waiting: WaitStyle::Polled,
         offers: Offers::NONE,
+        limits: LeaseLimits::NONE,
     };
 
     /// What a correctness lock requires: tokens that survive a crash, a power loss and a failover. A store
@@ -167,6 +173,13 @@ impl Guarantees {
         self
     }
 
+    /// Sets the limits on lease times.
+    #[must_use]
+    pub const fn limits(mut self, limits: LeaseLimits) -> Self {
+        self.limits = limits;
+        self
+    }
+
     /// Returns the requirements in `least` that these guarantees do not meet.
     pub fn shortfalls(&self, least: &Guarantees) -> Vec<Shortfall> {
         let mut missing = Vec::new();
@@ -191,16 +204,6 @@ impl Guarantees {
             missing.push(Shortfall::Offers(offers));
         }
         missing
-    }
-
-    /// Checks that these guarantees of `whom` are at least `least`. The error text names the
-    /// shortfalls.
-    pub(crate) fn require(&self, least: &Guarantees, whom: &str) -> Result<(), String> {
-        let missing: Vec<_> = self.shortfalls(least).iter().map(ToString::to_string).collect();
-        match missing.is_empty() {
-            true => Ok(()),
-            false => Err(format!("{whom} lacks required guarantees: {}", missing.join("; "))),
-        }
     }
 }
 

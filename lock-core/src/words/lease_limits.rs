@@ -1,0 +1,139 @@
+//! [`LeaseLimits`]: the lease times that a store can keep.
+
+use std::time::Duration;
+
+use humantime::format_duration;
+use serde::{Deserialize, Serialize};
+
+use super::error::{Error, Result};
+
+/// The lease times that a store can keep. `None` means that the store has no such limit, or that the limit
+/// is not known before a lease is granted.
+///
+/// The core refuses a request that a limit would make unsafe, with
+/// [`InvalidConfig`](crate::ErrorKind::InvalidConfig).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LeaseLimits {
+    /// Shorter TTLs are raised to this one.
+    #[serde(rename = "shortest_ttl_ms", with = "millis")]
+    pub shortest_ttl: Option<Duration>,
+    /// The limit on the TTL plus the lock delay.
+    ///
+    /// A fixed lease above it is refused. A renewed lease gets a shorter TTL and is renewed more often, unless
+    /// its lock delay would then take more than half of the limit, in which case it is refused too.
+    #[serde(rename = "longest_ttl_ms", with = "millis")]
+    pub longest_ttl: Option<Duration>,
+    /// The limit on [`hold_at_least`](crate::Lock::hold_at_least).
+    #[serde(rename = "longest_hold_ms", with = "millis")]
+    pub longest_hold: Option<Duration>,
+    /// True if a lease stops excluding some clients when its process exits, whatever its TTL.
+    pub ends_with_process: bool,
+}
+
+impl LeaseLimits {
+    /// No limits.
+    pub const NONE: LeaseLimits =
+        LeaseLimits { shortest_ttl: None, longest_ttl: None, longest_hold: None, ends_with_process: false };
+
+    /// Sets the TTL to which shorter ones are raised.
+    #[must_use]
+    pub const fn shortest_ttl(mut self, ttl: Duration) -> Self {
+        self.shortest_ttl = Some(ttl);
+        self
+    }
+
+    /// Sets the limit on the TTL plus the lock delay.
+    #[must_use]
+    pub const fn longest_ttl(mut self, ttl: Duration) -> Self {
+        self.longest_ttl = Some(ttl);
+        self
+    }
+
+    /// Sets the limit on the minimum hold time.
+    #[must_use]
+    pub const fn longest_hold(mut self, hold: Duration) -> Self {
+        self.longest_hold = Some(hold);
+        self
+    }
+
+    /// Declares that a lease needs its process in order to exclude all clients.
+    #[must_use]
+    pub const fn ends_with_process(mut self) -> Self {
+        self.ends_with_process = true;
+        self
+    }
+
+    pub(crate) fn is_none(&self) -> bool {
+        *self == LeaseLimits::NONE
+    }
+
+    /// Checks the times of one request. `ttl` does not include the lock `delay`.
+    pub(crate) fn check(&self, ttl: Duration, delay: Duration, is_fixed: bool, hold: Option<Duration>) -> Result<()> {
+        if let Some((hold, longest)) = hold.zip(self.longest_hold).filter(|(hold, longest)| hold > longest) {
+            let (hold, longest) = (format_duration(hold), format_duration(longest));
+            let text = format!("the minimum hold time {hold} exceeds this store's limit; use {longest} or less");
+            return Err(Error::invalid_config(text));
+        }
+        let Some(longest) = self.longest_ttl.filter(|longest| ttl + delay > *longest) else { return Ok(()) };
+        if !is_fixed && delay <= longest / 2 {
+            return Ok(());
+        }
+        let (asked, longest) = (format_duration(ttl), format_duration(longest));
+        let asked = match delay.is_zero() {
+            true => format!("the TTL {asked} of a lease that is not renewed"),
+            false => format!("the TTL {asked} plus the lock delay {}", format_duration(delay)),
+        };
+        Err(Error::invalid_config(format!(
+            "{asked} exceeds this store's limit of {longest}; use {longest} or less, or raise the limit that \
+             `leasehold doctor` shows"
+        )))
+    }
+}
+
+/// A time in whole milliseconds, like the other times in the command's JSON.
+mod millis {
+    use std::time::Duration;
+
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(time: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
+        time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+        Ok(Option::deserialize(from)?.map(Duration::from_millis))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_renewed_lease_that_keeps_half_of_the_limit_may_be_shortened() {
+        let limits = LeaseLimits::NONE.longest_ttl(Duration::from_secs(40));
+        for (ttl, delay, is_fixed, is_accepted) in [
+            (40, 0, true, true),
+            (41, 0, true, false),
+            (30, 11, true, false),
+            (1800, 0, false, true),
+            (30, 20, false, true),
+            (30, 21, false, false),
+            (5, 35, false, true),
+        ] {
+            let checked = limits.check(Duration::from_secs(ttl), Duration::from_secs(delay), is_fixed, None);
+            assert_eq!(checked.is_ok(), is_accepted, "{ttl} {delay} {is_fixed}");
+            assert!(checked.err().is_none_or(|error| error.to_string().contains("limit of 40s")));
+        }
+    }
+
+    #[test]
+    fn limits_are_milliseconds_in_json() {
+        let limits = LeaseLimits::NONE.longest_hold(Duration::from_secs(2));
+        let json = serde_json::to_value(limits).unwrap();
+        assert_eq!(json["longest_hold_ms"], 2000);
+        assert_eq!(serde_json::from_value::<LeaseLimits>(json).unwrap(), limits);
+    }
+}
