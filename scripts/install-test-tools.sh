@@ -41,6 +41,7 @@ needed_by_full=(
   promtool:prometheus
   systemd-analyze:systemd
   valgrind:valgrind
+  mvn:maven
   /usr/lib/galera/libgalera_smm.so:galera-4
   # Other clients, which must exclude our locks.
   javac:default-jdk-headless
@@ -103,3 +104,4 @@ build_consul() {
 
 install_packages
 build_consul
+[ "$*" != --full ] || scripts/install-current-servers.sh

@@ -15,6 +15,8 @@
 //! | `authority.rs` | certificates |
 //! | `proxy.rs` | a TCP proxy that holds, cuts, delays and loses replies |
 //! | `server.rs` | operations that all servers share |
+//! | `release.rs` | current server releases |
+//! | `maintenance/` | the scenario that runs during routine operations |
 //! | `redis/`, `etcd/`, `consul/`, `mariadb/`, `postgres/`, `zookeeper/` | the servers |
 
 mod authority;
@@ -27,12 +29,14 @@ mod etcd;
 mod folder;
 mod go;
 mod kill_on_exit;
+mod maintenance;
 mod mariadb;
 mod port;
 mod postgres;
 mod process;
 mod proxy;
 mod redis;
+mod release;
 mod server;
 mod tier;
 mod until;
@@ -48,6 +52,7 @@ pub use self::disk::Disk;
 pub use self::etcd::{Etcd, EtcdMember};
 pub use self::folder::new_folder;
 pub use self::go::{GoProgram, GoPrograms};
+pub use self::maintenance::Maintenance;
 pub use self::mariadb::MariaDb;
 pub use self::port::free_port;
 pub use self::postgres::{PgBouncer, PooledPostgres, PostgresServer, ReplicatedPostgres};
@@ -56,6 +61,7 @@ pub use self::proxy::Proxy;
 pub use self::redis::{
     RedisCluster, RedisSentinels, RedisServer, ReplicatedRedis, SlotMigration, redlock_url, unique_prefix,
 };
+pub use self::release::Release;
 pub use self::server::Server;
 pub use self::tier::{is_full_tier, may_use_root};
 pub use self::until::{WAIT_TIMEOUT, until};
