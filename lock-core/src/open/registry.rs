@@ -310,6 +310,7 @@ mod tests {
     use super::*;
     use crate::memory::{MemoryDriver, MemoryStore};
     use crate::open::{Credentials, CredentialsProvider};
+    use crate::words::ErrorKind;
 
     /// A store that needs a table.
     struct Tables;
