@@ -58,6 +58,10 @@ pub(crate) fn contended(Observed { name, holder, meter }: Observed<'_>) {
     meter.count_contention();
 }
 
+pub(crate) fn ttl_lowered(Observed { name, .. }: Observed<'_>, requested: Duration, granted: Duration) {
+    tracing::warn!(%name, ?requested, ?granted, "the store lowers the TTL");
+}
+
 pub(crate) fn renewed(held: usize, not_held: usize) {
     tracing::trace!(held, not_held, "renewed");
     meter::count_renewal_round("answered");

@@ -32,6 +32,7 @@ pub struct Claim(Arc<Inner>);
 struct Inner {
     name: LockName,
     holder: Holder,
+    reuses_holder: bool,
     /// The bits of the share, which a conversion changes.
     share: AtomicU64,
     /// It asked for a share that others can hold too, or a conversion to one was tried.
@@ -110,6 +111,7 @@ impl Claim {
         Claim(Arc::new(Inner {
             name,
             holder,
+            reuses_holder: false,
             share: AtomicU64::new(Share::Lock.to_bits()),
             shared: AtomicBool::new(false),
             ttl,
@@ -154,7 +156,17 @@ impl Claim {
 
     /// This claim of a known holder, which asks again for the lease that it may still have.
     pub(crate) fn with_holder(self, holder: Holder) -> Claim {
-        self.described(|inner| inner.holder = holder)
+        self.described(|inner| (inner.holder, inner.reuses_holder) = (holder, true))
+    }
+
+    /// True if the caller supplied the holder, which other claims may therefore have too.
+    pub(crate) fn reuses_holder(&self) -> bool {
+        self.0.reuses_holder
+    }
+
+    /// True if both are clones of one claim.
+    pub(crate) fn is(&self, other: &Claim) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
     }
 
     /// This claim with a lock-delay: the part of its TTL in which the holder no longer believes.
@@ -265,7 +277,8 @@ impl Claim {
     }
 
     /// Retires this holder, so that the core retries with a new claim and holder. Call this if an earlier
-    /// call, such as a release, may still be applied or be applied twice, and would undo a retry.
+    /// call, such as a release, may still be applied or be applied twice, and would undo a retry. A
+    /// caller-supplied holder cannot be replaced, so its retry waits for one TTL instead.
     pub fn retire(&self) {
         self.0.retired.store(true, Ordering::Release);
     }
@@ -392,6 +405,10 @@ pub(crate) struct WeakClaim(Weak<Inner>);
 impl WeakClaim {
     pub(crate) fn upgrade(&self) -> Option<Claim> {
         self.0.upgrade().map(Claim)
+    }
+
+    pub(crate) fn is_dropped(&self) -> bool {
+        self.0.strong_count() == 0
     }
 }
 

@@ -15,7 +15,7 @@ use crate::words::{Error, HeldBy, Holder, LockName, Moment, Result, Share, WaitS
 pub(crate) struct AcquireRequest {
     pub(crate) name: LockName,
     pub(crate) share: Share,
-    /// The holder to ask as first; `None` for a fresh one.
+    /// The caller-supplied holder; `None` for a fresh one.
     pub(crate) holder: Option<Holder>,
     /// The value that it publishes.
     pub(crate) value: Option<Arc<[u8]>>,
@@ -36,7 +36,7 @@ pub(crate) enum Patience {
 }
 
 impl AcquireRequest {
-    /// A claim of a fresh holder.
+    /// A new claim, with a fresh holder unless the caller supplied one.
     fn claim(&self, engine: &Engine) -> Claim {
         let (ttl, waits) = (self.ttl + self.lock_delay, self.patience != Patience::None);
         let (info, meter) = (engine.info.clone(), self.meter.clone());
@@ -50,6 +50,9 @@ impl AcquireRequest {
         }
         if let Some(value) = &self.value {
             claim = claim.with_value(value.clone());
+        }
+        if let Some(holder) = self.holder {
+            claim = claim.with_holder(holder);
         }
         claim
     }
@@ -67,15 +70,20 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
     let waits = wanted.patience != Patience::None;
     let queued = waits && engine.store.guarantees().waiting == WaitStyle::Queued;
     let ticket = if waits && !queued { engine.queues.join_existing(&wanted.name, wanted.share) } else { None };
-    let claim = wanted.claim(engine);
-    let claim = match wanted.holder {
-        Some(holder) => claim.with_holder(holder),
-        None => claim,
+    let until = match wanted.patience {
+        Patience::None => Some(started),
+        Patience::For(limit) => Some(started.after(limit)),
+        Patience::Unlimited => None,
     };
-    let mut pending = Pending::new(engine, claim);
+    let mut pending = Pending::new(engine, wanted.claim(engine));
     let mut first = None;
     if ticket.is_none() {
-        match pending.request(started).await {
+        let mut sent = started;
+        if !pending.is_ready() {
+            Box::pin(pending.get_ready(until)).await?;
+            sent = engine.clock.now();
+        }
+        match pending.request(sent).await {
             Ok(RequestOutcome::Granted(grant, now)) => {
                 observe::acquired(grant.claim.observed(), now, now.since(started));
                 return Ok(Some(grant));
@@ -90,10 +98,6 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
             Err(error) => return Err(error),
         }
     }
-    let until = match wanted.patience {
-        Patience::For(limit) => Some(started.after(limit)),
-        Patience::None | Patience::Unlimited => None,
-    };
     let waiter = WaitingAcquire { _counted: wanted.meter.waiter(), engine, wanted, started, until, queued };
     // Boxed, so that the future of a lock that is free stays small.
     Box::pin(waiter.acquire(pending, ticket, first)).await.map(Some)
@@ -133,6 +137,9 @@ impl<'e> WaitingAcquire<'e> {
                     }
                     if pending.claim.is_retired() {
                         pending = self.fresh_request();
+                    }
+                    if !pending.is_ready() {
+                        pending.get_ready(self.until).await?;
                     }
                     let now = self.engine.clock.now();
                     match ticket.as_ref().and_then(Ticket::take_baton) {

@@ -3,42 +3,57 @@
 use std::collections::BTreeMap;
 
 use crate::contract::Claim;
-use crate::words::{Holder, LossReason, Moment};
+use crate::words::{Holder, LockName, LossReason, Moment};
 
 /// Claims whose leases are given back at a moment of their own, in the order of these moments.
 #[derive(Default)]
-pub(super) struct Limits(BTreeMap<(Moment, Holder), Claim>);
+pub(super) struct Limits {
+    held: Claims,
+    /// Leases that have ended, and stay in the store for their lock delay.
+    delayed: Claims,
+}
+
+type Claims = BTreeMap<(Moment, Holder, LockName), Claim>;
+
+fn key(at: Moment, claim: &Claim) -> (Moment, Holder, LockName) {
+    (at, claim.holder(), claim.name().clone())
+}
 
 impl Limits {
     /// Adds a claim whose deadline is its limit. Returns true if no other is earlier.
     pub(super) fn add(&mut self, claim: &Claim) -> bool {
-        let key = (claim.deadline().moment(), claim.holder());
-        self.0.insert(key, claim.clone());
-        self.0.first_key_value().is_some_and(|(first, _)| *first == key)
+        let at = claim.deadline().moment();
+        self.held.insert(key(at, claim), claim.clone());
+        self.next() == Some(at)
     }
 
     /// Removes a claim before its deadline is over.
     pub(super) fn remove(&mut self, claim: &Claim) {
-        if !self.0.is_empty() {
-            self.0.remove(&(claim.deadline().moment(), claim.holder()));
+        if !self.held.is_empty() {
+            self.held.remove(&key(claim.deadline().moment(), claim));
         }
     }
 
-    /// The claims that have reached their limits, which are removed and lost.
+    /// Adds a claim whose lease ended at `now` without a release. It is due after its lock delay, because its
+    /// work may still be running.
+    pub(super) fn delay(&mut self, claim: Claim, now: Moment) {
+        self.delayed.insert(key(now.after(claim.lock_delay()), &claim), claim);
+    }
+
+    /// Ends the leases that have reached their limits, and returns the claims to release now.
     pub(super) fn due(&mut self, now: Moment) -> Vec<Claim> {
-        let mut due = Vec::new();
-        while let Some(first) = self.0.first_entry().filter(|first| first.key().0 <= now) {
-            let claim = first.remove();
+        let pop = |claims: &mut Claims| Some(claims.first_entry().filter(|first| first.key().0 <= now)?.remove());
+        while let Some(claim) = pop(&mut self.held) {
             // One that was lost for another reason is given back by its guard.
             if claim.loss_at(now) == Some(LossReason::Expired) {
-                due.push(claim);
+                self.delay(claim, now);
             }
         }
-        due
+        std::iter::from_fn(|| pop(&mut self.delayed)).collect()
     }
 
-    /// The first limit.
+    /// The first moment at which a claim is due.
     pub(super) fn next(&self) -> Option<Moment> {
-        self.0.first_key_value().map(|((at, _), _)| *at)
+        [&self.held, &self.delayed].into_iter().filter_map(|claims| Some(claims.first_key_value()?.0.0)).min()
     }
 }

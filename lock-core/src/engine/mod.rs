@@ -14,6 +14,7 @@
 //! | `limits` | leases that are given back at a moment of their own |
 //! | `renewal_round` | one renewal call, for one batch |
 //! | `withdrawal` | releasing whatever a claim may hold; `withdrawal_state`: a withdrawal that waits for the task |
+//! | `reused_holders` | the order of the claims of a caller-supplied holder |
 //! | `call` | the limits of a call to the store |
 //! | `progress` | the time limit of a call that waits behind others |
 
@@ -24,6 +25,7 @@ mod limits;
 mod pending;
 mod progress;
 mod renewal_round;
+mod reused_holders;
 mod shared;
 mod stint;
 mod task;

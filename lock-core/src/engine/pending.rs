@@ -1,14 +1,16 @@
 //! [`Pending`]: a claim while it is requested.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::baton::Baton;
 use super::call::answer_within;
-use super::shared::Engine;
+use super::shared::{Engine, closed};
 use crate::contract::{Attempt, Claim, Contention, Lease, Session, StoreCall};
-use crate::observe::Verb;
+use crate::observe::{self, Verb};
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, FencingToken, Moment, Result, WaitStyle};
+use crate::words::{Effect, Error, ErrorKind, FencingToken, LeaseLimits, Moment, Result, WaitStyle};
 
 /// A granted claim, with its session and token.
 pub(crate) struct Grant {
@@ -38,11 +40,45 @@ pub(super) struct Pending<'e> {
     may_be_known: bool,
     /// True if it is registered among the engine's waiters.
     waits: bool,
+    /// True if it may be requested: its holder is fresh, or has no release under way.
+    is_ready: bool,
 }
 
 impl<'e> Pending<'e> {
     pub(super) fn new(engine: &'e Arc<Engine>, claim: Claim) -> Pending<'e> {
-        Pending { engine, claim, request: None, may_be_known: false, waits: false }
+        let is_ready = !claim.reuses_holder();
+        Pending { engine, claim, request: None, may_be_known: false, waits: false, is_ready }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.is_ready
+    }
+
+    /// Waits until no earlier release of a caller-supplied holder can end the lease of this claim. `until` is
+    /// the end of the caller's wait; a release in flight is awaited for the call timeout in any case.
+    pub(super) async fn get_ready(&mut self, until: Option<Moment>) -> Result<()> {
+        let clock = &self.engine.clock;
+        let gives_up = async {
+            match until {
+                Some(until) => clock.sleep_until(until.max(clock.now().after(self.engine.call_timeout))).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.engine.holders.enter(&self.claim) => {}
+            () = self.engine.closing() => return Err(closed()),
+            () = gives_up => {
+                let (name, holder) = (self.claim.name(), self.claim.holder());
+                let text = format!(
+                    "an earlier release of \"{name}\" by holder {holder} may still be applied; retry after one TTL, or \
+                     acquire with a new holder"
+                );
+                return Err(Error::refused(ErrorKind::Unavailable, text));
+            }
+        }
+        self.is_ready = true;
+        Ok(())
     }
 
     /// Registers it, so that closing withdraws it even if its future is neither polled nor dropped.
@@ -74,9 +110,10 @@ impl<'e> Pending<'e> {
             self.engine.outage.store_answered();
         }
         match answer {
-            Some(Ok(Attempt::Granted(lease))) => Ok(self.granted(lease, sent)),
+            Some(Ok(Attempt::Granted(lease))) => self.granted(lease, sent),
             Some(Ok(Attempt::Held(held))) => {
                 self.may_be_known |= self.claim.queues() && self.leaves_trace(&held);
+                held.session.as_ref().map_or(Ok(()), |session| self.check_ttl(session.ttl()))?;
                 Ok(RequestOutcome::Held(Box::new(held)))
             }
             Some(Err(error)) => {
@@ -103,23 +140,38 @@ impl<'e> Pending<'e> {
         self.claim.set_in_doubt();
     }
 
-    fn granted(&mut self, lease: Lease, sent: Moment) -> RequestOutcome {
+    /// Applies the limits to the TTL that the store gave, since not every store knows them in advance.
+    fn check_ttl(&self, given: Duration) -> Result<()> {
+        let (claim, delay) = (&self.claim, self.claim.lock_delay());
+        // Stores count in milliseconds.
+        if claim.ttl().saturating_sub(given) < Duration::from_millis(1) {
+            return Ok(());
+        }
+        LeaseLimits::NONE.longest_ttl(given).check(claim.ttl() - delay, delay, claim.is_fixed(), None)?;
+        if !self.engine.has_reported_ttl.swap(true, Ordering::Relaxed) {
+            observe::ttl_lowered(claim.observed(), claim.ttl(), given);
+        }
+        Ok(())
+    }
+
+    fn granted(&mut self, lease: Lease, sent: Moment) -> Result<RequestOutcome> {
         self.may_be_known = true;
+        self.claim.set_token(lease.token.as_ref().map(FencingToken::number));
+        self.check_ttl(lease.ttl)?;
         let clock = &self.engine.clock;
         let session = lease.session.unwrap_or_else(|| Session::single(self.claim.clone(), clock, sent, lease.ttl));
         session.delay_locks(self.claim.lock_delay());
         let now = clock.now();
         if session.loss_at(now).is_some() || self.claim.deadline().is_over() {
-            return RequestOutcome::TooLate;
+            return Ok(RequestOutcome::TooLate);
         }
         if self.engine.is_closed() {
-            return RequestOutcome::Closed;
+            return Ok(RequestOutcome::Closed);
         }
         self.may_be_known = false;
         self.engine.track(&session);
-        self.claim.set_token(lease.token.as_ref().map(FencingToken::number));
         let token = lease.token.map(|token| token.of_share(self.claim.share()));
-        RequestOutcome::Granted(Grant { claim: self.claim.clone(), session, token }, now)
+        Ok(RequestOutcome::Granted(Grant { claim: self.claim.clone(), session, token }, now))
     }
 }
 
@@ -128,7 +180,7 @@ impl Drop for Pending<'_> {
         if self.waits {
             locked(&self.engine.waiters).remove(&self.claim.holder());
         }
-        if self.request.is_some() || self.may_be_known {
+        if self.request.is_some() || self.may_be_known || self.claim.reuses_holder() && self.claim.is_retired() {
             self.engine.withdraw(self.claim.clone(), self.request.take());
         }
     }

@@ -12,6 +12,7 @@ use tracing::instrument::WithSubscriber as _;
 
 use super::limits::Limits;
 use super::progress::Progress;
+use super::reused_holders::ReusedHolders;
 use super::timers::Timers;
 use super::wait_queue::WaitQueues;
 use super::withdrawal_state::WithdrawalState;
@@ -43,6 +44,9 @@ pub(crate) struct Engine {
     pub(crate) meter: Meter,
     pub(crate) outage: Outage,
     pub(crate) queues: Arc<WaitQueues>,
+    pub(super) holders: Arc<ReusedHolders>,
+    /// A shortened TTL has been logged.
+    pub(super) has_reported_ttl: AtomicBool,
     pub(super) timers: Mutex<Timers>,
     pub(super) limits: Mutex<Limits>,
     pub(super) withdrawals: Mutex<VecDeque<WithdrawalState>>,
@@ -92,6 +96,8 @@ impl Engine {
             outage: Outage::new(meter.clone()),
             meter,
             queues: Arc::default(),
+            holders: Arc::default(),
+            has_reported_ttl: AtomicBool::new(false),
             timers: Mutex::default(),
             limits: Mutex::default(),
             withdrawals: Mutex::default(),
@@ -248,11 +254,19 @@ impl Engine {
         now: Moment,
     ) -> WithdrawalState {
         self.withdrawing.fetch_add(1, Ordering::AcqRel);
-        WithdrawalState::new(claim, request, now)
+        let mut state = WithdrawalState::new(claim, request, now);
+        if state.claim.reuses_holder() && state.claim.is_retired() {
+            state.quiet_at = Some(now.after(state.claim.ttl()));
+        }
+        state
     }
 
     /// Hands a withdrawal to the task.
-    pub(super) fn resume_withdrawal(self: &Arc<Self>, state: WithdrawalState) {
+    pub(super) fn resume_withdrawal(self: &Arc<Self>, mut state: WithdrawalState) {
+        // The caller may acquire as the same holder before the task has started the release.
+        if !state.settled && state.releasing.is_none() {
+            state.releasing = self.holders.begin_release(&state.claim).ok();
+        }
         locked(&self.withdrawals).push_back(state);
         self.work.notify_one();
         self.ensure_running();

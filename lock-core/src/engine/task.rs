@@ -40,9 +40,9 @@ impl EngineTask {
     async fn run(mut self) {
         let mut tasks = JoinSet::new();
         loop {
+            self.start_renewals(&mut tasks);
             self.end_limited();
             self.start_withdrawals(&mut tasks);
-            self.start_renewals(&mut tasks);
             if self.engine.abandoned.load(Ordering::Acquire) && !self.engine.has_work() && tasks.is_empty() {
                 self.finished = true;
                 return;
@@ -68,7 +68,7 @@ impl EngineTask {
     /// Gives back the leases that have reached a limit of their own.
     fn end_limited(&self) {
         let due = locked(&self.engine.limits).due(self.engine.clock.now());
-        due.into_iter().for_each(|claim| self.engine.withdraw(claim, None));
+        due.into_iter().filter(|claim| !claim.is_settled()).for_each(|claim| self.engine.withdraw(claim, None));
     }
 
     fn start_withdrawals(&self, tasks: &mut JoinSet<()>) {
@@ -109,7 +109,7 @@ impl EngineTask {
             if let Some(claim) = session.only_claim().filter(|claim| claim.is_fixed() && reason == LossReason::Expired)
             {
                 // A fixed lease is given back at its end, a margin before the store would end it.
-                engine.withdraw(claim.clone(), None);
+                locked(&engine.limits).delay(claim.clone(), now);
             }
             return false;
         }

@@ -45,7 +45,7 @@ impl Withdrawal {
     pub(crate) async fn try_once(mut self) -> Result<ReleaseOutcome> {
         let released = self.attempt().await;
         self.done = match &released {
-            Ok(_) => !self.state.claim.is_in_doubt(),
+            Ok(_) => !self.state.claim.is_in_doubt() && self.state.quiet_at.is_none(),
             Err(error) => is_final(error),
         };
         released
@@ -81,6 +81,10 @@ impl Withdrawal {
             self.engine.clock.sleep_until(self.engine.clock.now().after(pause).min(until)).await;
             pause = (pause * 2).min(self.state.claim.ttl() / 4).max(MIN_RETRY_DELAY);
         }
+        if let Some(quiet_at) = self.state.quiet_at {
+            self.settle();
+            self.engine.clock.sleep_until(quiet_at).await;
+        }
         self.done = true;
     }
 
@@ -111,7 +115,28 @@ impl Withdrawal {
         self.attempt().await
     }
 
+    /// One attempt, unless the holder has acquired the name again.
     async fn attempt(&mut self) -> Result<ReleaseOutcome> {
+        if self.state.releasing.is_none() && self.engine.holders.is_used() {
+            let Ok(releasing) = self.engine.holders.begin_release(&self.state.claim) else {
+                self.settle();
+                return Ok(ReleaseOutcome::NotHeld);
+            };
+            self.state.releasing = Some(releasing);
+        }
+        let answer = self.release().await;
+        let claim = &self.state.claim;
+        if claim.reuses_holder() && claim.token().is_none() && answer.as_ref().is_err_and(Error::may_have_taken_effect)
+        {
+            self.state.quiet_at = Some(self.engine.clock.now().after(claim.ttl()));
+        }
+        if self.state.settled && self.state.quiet_at.is_none() {
+            self.state.releasing = None;
+        }
+        answer
+    }
+
+    async fn release(&mut self) -> Result<ReleaseOutcome> {
         let claim = &self.state.claim;
         let (engine, is_passed_on) = (&self.engine, &mut self.state.calls.is_passed_on);
         let release = self.state.calls.release.get_or_insert_with(|| {
@@ -175,12 +200,14 @@ impl Drop for Withdrawal {
             }
             calls = Calls::default();
         }
-        let WithdrawalState { claim, began, settled, .. } = &self.state;
+        let WithdrawalState { claim, began, settled, releasing, quiet_at, .. } = &mut self.state;
         self.engine.resume_withdrawal(WithdrawalState {
             claim: claim.clone(),
             calls,
             began: *began,
             settled: *settled,
+            releasing: releasing.take(),
+            quiet_at: *quiet_at,
         });
     }
 }

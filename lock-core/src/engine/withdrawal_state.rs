@@ -1,5 +1,6 @@
 //! [`WithdrawalState`]: a withdrawal that waits in the engine.
 
+use super::reused_holders::Releasing;
 use crate::contract::{Attempt, Claim, ReleaseOutcome, StoreCall};
 use crate::words::{LockName, Moment};
 
@@ -10,6 +11,10 @@ pub(crate) struct WithdrawalState {
     pub(super) began: Moment,
     /// The store has answered, and nobody waits for it: repeats guard only against late requests.
     pub(super) settled: bool,
+    /// Present while a new claim of the same holder must wait.
+    pub(super) releasing: Option<Releasing>,
+    /// Until then, a release that names no token may still be applied, and would end any lease of the holder.
+    pub(super) quiet_at: Option<Moment>,
 }
 
 /// Calls of a withdrawal that are in flight.
@@ -25,7 +30,8 @@ pub(super) struct Calls {
 
 impl WithdrawalState {
     pub(super) fn new(claim: Claim, request: Option<StoreCall<Attempt>>, began: Moment) -> WithdrawalState {
-        WithdrawalState { claim, calls: Calls { request, ..Calls::default() }, began, settled: false }
+        let calls = Calls { request, ..Calls::default() };
+        WithdrawalState { claim, calls, began, settled: false, releasing: None, quiet_at: None }
     }
 
     pub(super) fn name(&self) -> &LockName {

@@ -150,7 +150,15 @@ impl HeldLease {
             }
         };
         self.validity.check()?;
-        let Some(lease) = converted else { return Ok(false) };
+        let Some(lease) = converted else {
+            // The store refuses in the same way if the lease is gone.
+            let holders = engine.bounded(Verb::Inspect, engine.store.inspect(claim.name(), to.space())).await;
+            if holders.is_ok_and(|holders| holders.iter().all(|by| by.vacant || by.holder != Some(claim.holder()))) {
+                claim.lose(LossReason::NotHeld);
+            }
+            self.validity.check()?;
+            return Ok(false);
+        };
         claim.converted_to(to);
         claim.set_token(lease.token.as_ref().map(FencingToken::number));
         self.token = lease.token.map(|token| token.of_share(to));
@@ -166,7 +174,11 @@ impl HeldLease {
         self.claim().publishes(value);
         match self.engine.bounded(Verb::Publish, publisher.publish(self.claim(), value)).await? {
             true => Ok(()),
-            false => Err(self.validity.check().err().unwrap_or(LossReason::NotHeld).into()),
+            false => {
+                let reason = self.validity.check().err().unwrap_or(LossReason::NotHeld);
+                self.claim().lose(reason);
+                Err(reason.into())
+            }
         }
     }
 

@@ -40,7 +40,8 @@ impl<G: Guard> Lock<G> {
         Lock::describe(owner, LockName::new(name), Share::Lock)
     }
 
-    /// Disables renewal. When the TTL ends, the lock is released and the guard reports it as lost.
+    /// Disables renewal. When the TTL ends, the lock is released and the guard reports it as lost. A TTL
+    /// above the store's [limit](crate::LeaseLimits::longest_ttl) is refused.
     #[must_use]
     pub fn fixed(mut self) -> Self {
         self.terms.fixed = true;
@@ -51,6 +52,9 @@ impl<G: Guard> Lock<G> {
     /// returned, so a restarted process that saved its [`holder`](crate::Validity::holder) can resume. The
     /// caller must ensure that two processes never use one holder ID at the same time, since both would hold
     /// the lock.
+    ///
+    /// Within one [`Locks`](crate::Locks), the acquire first waits for any release of this holder that is
+    /// under way, and an earlier guard from `as_holder` is lost.
     ///
     /// Requires a store with a TTL per lease, rather than sessions.
     #[must_use]

@@ -143,8 +143,8 @@ impl<G: Guard> Locks<G> {
         AnyOf::new(names.into_iter().map(|name| self.lock(name)).collect())
     }
 
-    /// Asks the store whether the sequencer's lease is still held. The answer can be stale by the time it
-    /// arrives; only a [`Fence`](crate::Fence) excludes later holders for the duration of a write.
+    /// Asks the store whether the sequencer's lease is still held, with the same token and in the same mode.
+    /// The answer can be stale by the time it arrives; only a [`Fence`](crate::Fence) excludes later holders for the duration of a write.
     ///
     /// # Errors
     ///
@@ -159,9 +159,17 @@ impl<G: Guard> Locks<G> {
             let text = format!("token {token} does not belong to this store's realm, {realm}");
             return Err(Error::refused(ErrorKind::Fenced, text));
         }
+        // A holder keeps its ID when it converts its lease or acquires again.
+        let is_its_lease = |by: &HeldBy| {
+            let has_token = by.token.as_ref().is_none_or(|held| held.number() == token.number());
+            by.holder == Some(sequencer.holder())
+                && !by.vacant
+                && has_token
+                && by.share.is_exclusive() != token.is_shared()
+        };
         for space in [Space::Locks, Space::Permits] {
             let holders = self.inspect_in(space, sequencer.name()).await?;
-            if holders.iter().any(|by| by.holder == Some(sequencer.holder()) && !by.vacant) {
+            if holders.iter().any(is_its_lease) {
                 return Ok(true);
             }
         }

@@ -160,9 +160,11 @@ macro_rules! terms_methods {
 
         /// Keeps the lock unavailable for this long after a lease ends *without* a release. This gives a
         /// paused or partitioned holder time to notice, and its last writes time to arrive. A release frees
-        /// the lock immediately. By default there is no delay.
+        /// the lock immediately. The delay also follows a lease that reaches its maximum hold time or is not
+        /// renewed, until its guard is dropped. By default there is no delay.
         ///
         /// The lease in the store is extended by the delay, while the guard is valid only for the TTL.
+        /// Both count towards the store's [limit](crate::LeaseLimits::longest_ttl).
         #[must_use]
         pub fn lock_delay(mut self, delay: std::time::Duration) -> Self {
             crate::locks::terms::HasTerms::terms_mut(&mut self).lock_delay = delay;

@@ -61,6 +61,10 @@ impl Line {
     pub(super) fn grant(&mut self, ask: &Ask<'_>, last_token: &mut u64) -> Option<u64> {
         let at = self.position(ask.claim.holder());
         if let Some(entry) = at.map(|at| &mut self.entries[at]).filter(|entry| entry.token.is_some()) {
+            // A holder that has downgraded cannot resume its exclusive lease.
+            if ask.claim.share().is_exclusive() && !entry.share.is_exclusive() {
+                return None;
+            }
             entry.until = ask.until;
             return entry.token;
         }
@@ -95,7 +99,9 @@ impl Line {
     /// Extends the claim's place in the line, or adds one if the claim queues; `wakeup` tells it that
     /// it can be granted. Returns the number of entries ahead.
     pub(super) fn enqueue(&mut self, ask: &Ask<'_>, wakeup: &Arc<Notify>) -> Option<usize> {
-        if self.position(ask.claim.holder()).is_none() && !ask.claim.queues() {
+        // A refused request must not extend a shared lease of its holder.
+        let entry = self.position(ask.claim.holder()).map(|at| &self.entries[at]);
+        if entry.map_or(!ask.claim.queues(), |entry| entry.token.is_some()) {
             return None;
         }
         let at = self.enter(ask);
@@ -150,6 +156,12 @@ impl Line {
         }
         entry.share = to;
         entry.token
+    }
+
+    /// True if the claim's holder has acquired the name again since this claim was granted.
+    pub(super) fn has_newer_lease(&self, claim: &Claim) -> bool {
+        let held = self.position(claim.holder()).and_then(|at| self.entries[at].token);
+        held.zip(claim.token()).is_some_and(|(held, own)| held > own)
     }
 
     /// The entry of a claim that holds the name.

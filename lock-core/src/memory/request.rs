@@ -22,6 +22,9 @@ impl HandOver for MemoryStore {
         let ask = Ask { claim: to, now, until: LeaseEnd::Moment(now.after(to.ttl())) };
         let number = self.change(&key(to), |line, last_token| {
             line.held_mut(from)?;
+            if line.has_newer_lease(from) {
+                return None;
+            }
             line.leave(from.holder(), None);
             line.grant(&ask, last_token)
         });
@@ -73,7 +76,9 @@ impl MemoryStore {
     /// Frees the share of this claim, and its place in the line.
     pub(super) fn free(&self, claim: &Claim, linger: Duration) -> ReleaseOutcome {
         let lingers = (!linger.is_zero()).then(|| self.0.clock.now().after(linger));
-        let left = self.change(&key(claim), |line, _| line.leave(claim.holder(), lingers));
+        let left = self.change(&key(claim), |line, _| {
+            if line.has_newer_lease(claim) { None } else { line.leave(claim.holder(), lingers) }
+        });
         let held = left.is_some_and(|left| left.token.is_some());
         if held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld }
     }

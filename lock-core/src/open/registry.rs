@@ -269,7 +269,7 @@ fn check_credentials(url: &StoreUrl, driver: &dyn Driver) -> Result<()> {
 }
 
 /// Schemes of other programs, each with the one that is meant.
-const OTHER_SCHEMES: [(&str, &str); 9] = [
+const OTHER_SCHEMES: [(&str, &str); 10] = [
     ("file", "sqlite"),
     ("http", "etcd: or consul"),
     ("https", "etcds: or consuls"),
@@ -278,6 +278,7 @@ const OTHER_SCHEMES: [(&str, &str); 9] = [
     ("psql", "postgres"),
     ("tcp", "redis"),
     ("valkey", "redis"),
+    ("valkeys", "rediss"),
     ("zookeeper", "zk"),
 ];
 

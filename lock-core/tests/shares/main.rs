@@ -4,6 +4,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
 mod elections;
+mod holders;
+mod limits;
 mod multi;
 mod rw_locks;
 mod semaphores;

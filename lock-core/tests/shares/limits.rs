@@ -1,0 +1,125 @@
+//! What a store cannot keep is refused, and a refusal names its cause.
+
+use std::time::Duration;
+
+use lock_core::*;
+
+use crate::SECOND;
+
+const LONGEST_TTL: Duration = Duration::from_secs(40);
+
+/// A store that shortens TTLs, as a ZooKeeper server does.
+#[derive(Debug)]
+struct Limited {
+    store: MemoryStore,
+    limits: LeaseLimits,
+    facts: Vec<Fact>,
+}
+
+fn limited(limits: LeaseLimits, facts: impl Into<Vec<Fact>>) -> Locks {
+    Locks::new(Limited { store: MemoryStore::new(), limits, facts: facts.into() })
+}
+
+#[async_trait]
+impl LockStore for Limited {
+    fn guarantees(&self) -> Guarantees {
+        self.store.guarantees().tokens_survive(Faults::ALL).limits(self.limits).given(&self.facts)
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.facts.clone()
+    }
+
+    fn realm(&self) -> Realm {
+        self.store.realm()
+    }
+
+    async fn request(&self, claim: &Claim) -> Result<Attempt> {
+        let mut attempt = self.store.request(claim).await?;
+        if let Attempt::Granted(lease) = &mut attempt {
+            lease.ttl = lease.ttl.min(LONGEST_TTL);
+        }
+        Ok(attempt)
+    }
+
+    async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
+        self.store.wait(claim, held).await
+    }
+
+    async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
+        self.store.renew(batch).await
+    }
+
+    async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+        self.store.release(claim, linger).await
+    }
+
+    fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
+        None
+    }
+
+    async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        self.store.inspect(name, space).await
+    }
+
+    async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+        self.store.list(space, after, limit).await
+    }
+
+    async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
+        self.store.break_lock(name, seen, how).await
+    }
+
+    async fn new_realm(&self) -> Result<Realm> {
+        self.store.new_realm().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_that_would_be_cut_short_is_refused_whether_or_not_the_store_declares_its_limit() {
+    for limits in [LeaseLimits::NONE.longest_ttl(LONGEST_TTL), LeaseLimits::NONE] {
+        let locks = limited(limits, []);
+        let lock = || locks.lock("a");
+        for lock in [lock().ttl(1800 * SECOND).fixed(), lock().lock_delay(35 * SECOND), lock().lock_delay(60 * SECOND)]
+        {
+            let refusal = lock.acquire().await.unwrap_err();
+            assert_eq!(refusal.kind(), ErrorKind::InvalidConfig, "{refusal}");
+            assert!(refusal.to_string().contains("limit of 40s"), "{refusal}");
+        }
+        let renewed = lock().ttl(1800 * SECOND).wait(SECOND).acquire().await.expect("a refusal leaves nothing behind");
+        assert_eq!(renewed.ttl(), LONGEST_TTL);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minimum_hold_above_the_limit_is_refused() {
+    let locks = limited(LeaseLimits::NONE.longest_hold(3600 * SECOND), []);
+    let refusal = locks.lock("a").hold_at_least(3601 * SECOND).acquire().await.unwrap_err();
+    assert!(refusal.to_string().contains("use 1h or less"), "{refusal}");
+    drop(locks.lock("a").hold_at_least(3600 * SECOND).acquire().await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_delay_follows_a_lease_that_reached_its_limit() {
+    for (here, there) in crate::pairs() {
+        let lock = here.lock("a").ttl(10 * SECOND).lock_delay(15 * SECOND);
+        for lock in [lock.clone().at_most(2 * SECOND), lock.fixed()] {
+            let overrun = lock.acquire().await.unwrap();
+            overrun.lost().await;
+            let lost = tokio::time::Instant::now();
+            there.lock("a").ttl(SECOND).acquire().await.unwrap().release().await.unwrap();
+            assert!((15 * SECOND..17 * SECOND).contains(&lost.elapsed()), "{:?}", lost.elapsed());
+        }
+    }
+}
+
+#[test]
+fn a_refusal_for_correctness_gives_the_cause_and_the_remedy() {
+    let facts = [
+        Fact::unknown("replica", "this user cannot see replicas", "grant PROCESS").protects(Fault::FailOver),
+        Fact::refuted("eviction", "keys are evicted", "turn eviction off").protects_records(Faults::ALL),
+    ];
+    let refusal = limited(LeaseLimits::NONE, facts).for_correctness().unwrap_err().to_string();
+    assert!(refusal.contains("this user cannot see replicas; grant PROCESS"), "{refusal}");
+    assert!(!refusal.contains("eviction") && !refusal.contains("suitable stores"), "{refusal}");
+}
