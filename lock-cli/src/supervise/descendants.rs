@@ -47,6 +47,14 @@ pub(crate) fn is_empty(root: Pid, spared: &[Pid]) -> bool {
     (0..2).all(|_| below(root, |process| !spared.contains(&process.pid)).is_empty())
 }
 
+/// True if no process of this group lives below `root`, except those that ignore `signal`.
+pub(crate) fn has_ended(root: Pid, group: Pid, signal: Option<Signal>) -> bool {
+    let ignores = |process: &Process| signal.is_some_and(|signal| process.ignored & (1 << (signal.as_raw() - 1)) != 0);
+    let counts = |process: &Process| process.group == group.as_raw_nonzero().get() && !ignores(process);
+    // Two walks, as in `is_empty`.
+    (0..2).all(|_| !below(root, |_| true).iter().any(counts))
+}
+
 /// True if this process has ended and its children have a new parent.
 pub(crate) fn is_dead(pid: Pid) -> bool {
     Process::look(pid).is_none_or(|process| process.is_dead)
@@ -103,6 +111,8 @@ mod process {
         pub(super) group: i32,
         /// When it was started: tells it apart from a later one with its id.
         pub(super) started: u64,
+        /// The signals that it ignores, one bit for each.
+        pub(super) ignored: u64,
         /// It has ended, and was not reaped yet.
         pub(super) is_dead: bool,
         /// It watches over the command of another `leasehold`.
@@ -123,6 +133,7 @@ mod process {
                 parent: Pid::from_raw(number(1)? as i32),
                 group: number(2)? as i32,
                 started: number(19)?,
+                ignored: number(30).unwrap_or_default(),
                 // While a thread runs, a process whose first thread has ended lives on.
                 is_dead: matches!(*fields.first()?, "Z" | "X") && number(17)? <= 1,
                 is_watchdog: name == "lock-watchdog",
@@ -198,6 +209,7 @@ mod process {
         pub(super) pid: Pid,
         pub(super) group: i32,
         pub(super) started: u64,
+        pub(super) ignored: u64,
         pub(super) is_dead: bool,
         pub(super) is_watchdog: bool,
     }

@@ -14,6 +14,8 @@ pub(crate) enum Order {
     Start(u64),
     /// The lease is valid until then.
     Extend(u64),
+    /// Send this signal to the command's group, and from then on wait for the whole group.
+    Signal(i32),
     /// The lease is lost: stop the command now.
     Stop,
     /// Exit: nobody will signal the command any more.
@@ -32,6 +34,8 @@ pub(crate) enum Report {
     Stopping { by_outer: bool },
     /// A signal has stopped the command for a while.
     Suspended(i32),
+    /// The command has ended after a signal, and other processes of its group are slow to follow.
+    Draining,
     /// The command ended by itself with this status.
     Exited(i32),
     /// This signal ended the command.
@@ -59,6 +63,7 @@ impl Order {
         match self {
             Order::Start(until) => encode(b'b', until),
             Order::Extend(until) => encode(b'e', until),
+            Order::Signal(signal) => encode(b'k', u64::from(signal.unsigned_abs())),
             Order::Stop => encode(b's', 0),
             Order::Exit => encode(b'g', 0),
         }
@@ -68,6 +73,7 @@ impl Order {
         match decode(frame) {
             (b'b', until) => Ok(Order::Start(until)),
             (b'e', until) => Ok(Order::Extend(until)),
+            (b'k', signal) => Ok(Order::Signal(i32::try_from(signal).map_err(|_| io::ErrorKind::InvalidData)?)),
             (b's', _) => Ok(Order::Stop),
             (b'g', _) => Ok(Order::Exit),
             _ => Err(io::ErrorKind::InvalidData.into()),
@@ -84,6 +90,7 @@ impl Report {
             Report::NotStarted(error) => encode(b'N', number(error)),
             Report::Stopping { by_outer } => encode(b'T', u64::from(by_outer)),
             Report::Suspended(signal) => encode(b'Z', number(signal)),
+            Report::Draining => encode(b'D', 0),
             Report::Exited(status) => encode(b'X', number(status)),
             Report::Killed(signal) => encode(b'K', number(signal)),
         }
@@ -97,6 +104,7 @@ impl Report {
             b'N' => Ok(Report::NotStarted(number)),
             b'T' => Ok(Report::Stopping { by_outer: number != 0 }),
             b'Z' => Ok(Report::Suspended(number)),
+            b'D' => Ok(Report::Draining),
             b'X' => Ok(Report::Exited(number)),
             b'K' => Ok(Report::Killed(number)),
             _ => Err(io::ErrorKind::InvalidData.into()),
@@ -153,11 +161,11 @@ mod tests {
 
     #[test]
     fn frames_read_back() {
-        for order in [Order::Start(1), Order::Extend(u64::MAX), Order::Stop, Order::Exit] {
+        for order in [Order::Start(1), Order::Extend(u64::MAX), Order::Signal(15), Order::Stop, Order::Exit] {
             assert_eq!(Order::from_frame(order.to_frame()).unwrap(), order);
         }
         let stopping = [true, false].map(|by_outer| Report::Stopping { by_outer });
-        let reports = [Report::Started(i32::MAX), Report::NotStarted(2), Report::Suspended(20)];
+        let reports = [Report::Started(i32::MAX), Report::NotStarted(2), Report::Suspended(20), Report::Draining];
         for report in reports.into_iter().chain(stopping).chain([Report::Exited(255), Report::Killed(9)]) {
             assert_eq!(Report::from_frame(report.to_frame()).unwrap(), report);
         }

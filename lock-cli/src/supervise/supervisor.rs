@@ -22,6 +22,7 @@ use super::terminal::Terminal;
 use super::watchdog_order::WatchdogOrder;
 use super::{boot_time, descendants};
 use crate::failure::Failure;
+use crate::output;
 
 /// Time limit for a command to stop after SIGTSTP; then it gets SIGSTOP.
 const SUSPEND_TIMEOUT: Duration = Duration::from_millis(500);
@@ -225,6 +226,10 @@ impl Supervisor {
             Report::Stopping { by_outer: false } => {
                 self.stopped = Some(StopReason::NotRenewed(leases.renewal_failure()));
             }
+            Report::Draining => {
+                let group = self.group.map_or(0, |group| group.as_raw_nonzero().get());
+                output::print_notice(&format!("keeping the lock until the command's process group {group} has ended"));
+            }
             Report::Suspended(signal) => self.on_suspended(signal),
             Report::NotStarted(error) if error == rustix::io::Errno::TIMEDOUT.raw_os_error() => {
                 return Some(Ending::Stopped(StopReason::TooLate));
@@ -255,7 +260,9 @@ impl Supervisor {
                 self.suspend_by.get_or_insert(by);
                 self.signal(Signal::TSTP);
             }
-            signal => self.signal(signal),
+            Signal::WINCH => self.signal(signal),
+            // The watchdog sends it, so that it cannot see the command end before it knows of the signal.
+            signal => self.link.send(Order::Signal(signal.as_raw()).to_frame()),
         }
     }
 

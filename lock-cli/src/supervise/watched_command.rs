@@ -23,6 +23,9 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which SIGKILL is repeated until nothing is left.
 const KILL_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
+/// How long the rest of a signalled group may take to end before the user is told.
+const NOTICE_DELAY: Duration = Duration::from_secs(3);
+
 /// A running command, and the state of its stop.
 #[derive(Debug)]
 pub(super) struct WatchedCommand {
@@ -39,6 +42,10 @@ pub(super) struct WatchedCommand {
     gone_by: Option<u64>,
     /// The end of the command itself.
     end: Option<Report>,
+    /// A signal was forwarded to the group, so the lock is kept until all of the group has ended.
+    is_signalled: bool,
+    /// When to tell the user that the rest of the group has not ended.
+    notice_at: Option<u64>,
     /// The end was reported to the supervisor. Processes that are left then belong to the user.
     pub(super) has_reported: bool,
 }
@@ -57,9 +64,18 @@ impl WatchedCommand {
         let inner_deadline =
             if limit.deadline == u64::MAX { None } else { DeadlineFile::new(nanos(order.policy.lead)) };
         let group = getpid();
-        let (kill_at, gone_by, end, has_reported) = (None, None, None, false);
-        let mut watch =
-            WatchedCommand { policy: order.policy, group, limit, inner_deadline, kill_at, gone_by, end, has_reported };
+        let mut watch = WatchedCommand {
+            policy: order.policy,
+            group,
+            limit,
+            inner_deadline,
+            kill_at: None,
+            gone_by: None,
+            end: None,
+            is_signalled: false,
+            notice_at: None,
+            has_reported: false,
+        };
         watch.publish_deadline();
         let child = spawn(&order.command, &streams, watch.inner_deadline.as_ref(), mask)?;
         // It is not awaited through this handle: reaping it would free the id of the group.
@@ -114,6 +130,14 @@ impl WatchedCommand {
         }
     }
 
+    /// Sends a signal that `leasehold` received to the command's group.
+    pub(super) fn forward(&mut self, signal: i32) {
+        if let Some(signal) = Signal::from_named_raw(signal) {
+            self.is_signalled = true;
+            let _ = kill_process_group(self.group, signal);
+        }
+    }
+
     /// Stops the command: SIGTERM now, SIGKILL after the grace, and before the deadline in any
     /// case.
     pub(super) fn stop_now(&mut self, link: &FrameSocket) {
@@ -121,7 +145,7 @@ impl WatchedCommand {
     }
 
     fn stop_at(&mut self, link: &FrameSocket, kill_at: u64) {
-        if self.end.is_some() || self.kill_at.is_some() {
+        if self.has_reported || self.kill_at.is_some() {
             return;
         }
         let by_outer = self.limit.outer() < self.limit.deadline.saturating_sub(nanos(self.policy.lead));
@@ -148,6 +172,7 @@ impl WatchedCommand {
         }
         if self.end.is_none() {
             self.end = wait(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).map(|status| end_of(&status));
+            self.notice_at = self.end.map(|_| boot_time::now().saturating_add(nanos(NOTICE_DELAY)));
         }
         if let Some(end) = self.end.filter(|_| self.is_finished()) {
             if let Some(file) = self.inner_deadline.as_ref().filter(|_| self.kill_at.is_none()) {
@@ -155,13 +180,25 @@ impl WatchedCommand {
             }
             self.has_reported = true;
             link.send(end.to_frame());
+        } else if self.kill_at.is_none() && self.notice_at.take_if(|at| boot_time::until(*at).is_zero()).is_some() {
+            link.send(Report::Draining.to_frame());
         }
     }
 
-    /// Whether all has ended that must end: the command, and after a stop everything below it.
+    /// Whether all has ended that must end: the command, after a signal its group, and after a stop
+    /// everything below it.
     fn is_finished(&self) -> bool {
-        let given_up = self.gone_by.is_some_and(|at| boot_time::until(at).is_zero());
-        self.kill_at.is_none() || given_up || descendants::is_empty(getpid(), &[])
+        if self.kill_at.is_some() {
+            let given_up = self.gone_by.is_some_and(|at| boot_time::until(at).is_zero());
+            return given_up || descendants::is_empty(getpid(), &[]);
+        }
+        if self.is_signalled {
+            return descendants::has_ended(getpid(), self.group, None);
+        }
+        // A terminal signals the group directly. A shell's background jobs ignore that, and may never end.
+        let by_terminal = |signal: &Signal| self.end == Some(Report::Killed(signal.as_raw()));
+        let signal = [Signal::INT, Signal::QUIT, Signal::HUP].into_iter().find(by_terminal);
+        signal.is_none() || descendants::has_ended(getpid(), self.group, signal)
     }
 
     /// Goes on without a supervisor until the command has ended.

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::place::{Place, state, until};
+use crate::place::{Place, runs, state, until};
 
 /// Whether these tests were started with this signal ignored, as in the background of a script:
 /// then it stays so.
@@ -132,4 +132,40 @@ fn a_service_manager_that_signals_every_process_ends_the_command_and_frees_the_l
     let said = running.end();
     assert_eq!((said.code, said.err.as_str()), (Some(143), ""));
     assert_eq!(place.say(&["status", "demo"]).out, "free\n");
+}
+
+/// A start script that does not `exec` its server. After a signal the server works until the file `go` exists.
+const START_SCRIPT: &str = "sh -c 'trap \"echo > stopping; until test -e go; do sleep 0.02; done; exit\" TERM HUP; \
+    echo $$ > server; echo $PPID > script; while :; do sleep 0.02; done' 2>/dev/null; true";
+
+#[test]
+fn the_lock_is_kept_until_the_signalled_processes_have_ended() {
+    for signal in [Signal::TERM, Signal::HUP].into_iter().filter(|signal| !is_ignored(*signal)) {
+        let place = Place::new();
+        let running = place.run(&["demo"], START_SCRIPT);
+        let script = place.line("script").parse().unwrap();
+        running.signal(signal);
+        place.line("stopping");
+        until("the end of the script", || (!runs(script)).then_some(()));
+        let next = place.say(&["run", "--wait", "1s", "demo", "--", "true"]);
+        std::fs::write(place.path("go"), "").unwrap();
+        assert_eq!(next.code, Some(75), "the server still works");
+        assert_eq!(running.end().code, Some(128 + signal.as_raw()));
+        assert_eq!(place.say(&["status", "demo"]).out, "free\n");
+    }
+}
+
+#[test]
+fn signalled_processes_that_are_still_ending_do_not_outlive_the_lease() {
+    let place = Place::new();
+    let running = place.run(&["--ttl", "3s", "demo"], START_SCRIPT);
+    let script = place.line("script").parse().unwrap();
+    running.signal(Signal::TERM);
+    until("the end of the script", || (!runs(script)).then_some(()));
+    place.say(&["break", "demo"]);
+    let server = place.line("server").parse().unwrap();
+    until("the end of leasehold", || (!runs(running.pid().as_raw_nonzero().get())).then_some(()));
+    let outlived = runs(server);
+    std::fs::write(place.path("go"), "").unwrap();
+    assert_eq!((running.end().code, outlived), (Some(76), false));
 }
