@@ -86,6 +86,9 @@ pub(crate) struct Doctor {
     /// Lease TTL to check the round-trip time against
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     pub(crate) ttl: Duration,
+    /// Do not acquire, renew and release the test lock "leasehold doctor"
+    #[arg(long)]
+    pub(crate) read_only: bool,
     /// Print a JSON object
     #[arg(long)]
     pub(crate) json: bool,

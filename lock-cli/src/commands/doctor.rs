@@ -5,11 +5,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anstyle::{AnsiColor, Style};
-use leasehold::{Finding, Guarantees, Locks, Severity, StoreUrl};
+use leasehold::{ErrorKind, Finding, Guarantees, Locks, Severity, StoreUrl};
 use serde_json::{Value, json};
 
 use crate::cli::{Doctor, StoreArgs};
-use crate::failure::Failure;
+use crate::failure::{self, Failure};
 use crate::{output, store};
 
 /// Number of round trips that are measured. The shortest counts: all else that the machines do only
@@ -18,6 +18,13 @@ const ROUND_TRIPS: usize = 5;
 /// Part of the TTL that a round trip may take. A renewal is due each third of a TTL, and must have
 /// time to fail and to be repeated.
 const MAX_PART_OF_TTL: u32 = 20;
+
+/// The name that is inspected and locked.
+const RESERVED_NAME: &str = "leasehold doctor";
+/// The same for a store whose names are numbers: the bytes of "leasehol".
+const RESERVED_NUMBER: &str = "7810756276994469740";
+/// The TTL of the test lock. It is not the user's, so that a killed `doctor` blocks the next one only briefly.
+const TEST_TTL: Duration = Duration::from_secs(15);
 
 /// What a store promises, and what was found, the worst first.
 struct Diagnosis {
@@ -33,7 +40,7 @@ struct Diagnosis {
 pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let store_args = store_args.or_at(args.url.as_ref());
     let url = store::chosen(&store_args)?.store_url()?;
-    let diagnosis = match Diagnosis::make(&store_args, args.ttl).await {
+    let diagnosis = match Diagnosis::make(&store_args, args.ttl, args.read_only).await {
         Ok(diagnosis) => diagnosis,
         Err(failure) => {
             if args.json {
@@ -51,10 +58,17 @@ pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode
 
 impl Diagnosis {
     /// Opens the store, and looks at it for leases of this TTL.
-    async fn make(store_args: &StoreArgs, ttl: Duration) -> Result<Diagnosis, Failure> {
+    async fn make(store_args: &StoreArgs, ttl: Duration, is_read_only: bool) -> Result<Diagnosis, Failure> {
         let locks = super::locks(store_args).await?;
         let mut findings: Vec<_> = locks.diagnose().await?.into_iter().map(|finding| finding.for_ttl(ttl)).collect();
-        findings.push(round_trip(&locks, ttl).await?);
+        let name = match locks.inspect(RESERVED_NAME).await {
+            Err(error) if error.kind() == ErrorKind::InvalidConfig => RESERVED_NUMBER,
+            _ => RESERVED_NAME,
+        };
+        findings.push(round_trip(&locks, name, ttl).await?);
+        if !is_read_only {
+            findings.push(test_lock(&locks, name).await);
+        }
         findings.sort_by_key(|finding| Reverse(finding.severity));
         let promises = locks.guarantees();
         let shortfalls = promises.shortfalls(&Guarantees::FOR_CORRECTNESS).iter().map(ToString::to_string).collect();
@@ -97,6 +111,7 @@ impl Diagnosis {
                 "code": finding.code,
                 "subject": finding.subject,
                 "text": finding.text,
+                "evidence": finding.evidence.map(|evidence| evidence.to_string()),
             })
         };
         json!({
@@ -117,12 +132,35 @@ fn style(severity: Severity) -> Style {
     }
 }
 
+/// The finding `test-lock`: whether this user can acquire, renew and release a lock.
+async fn test_lock(locks: &Locks, name: &str) -> Finding {
+    const CODE: &str = "test-lock";
+    let ttl = locks.guarantees().limits.longest_ttl.map_or(TEST_TTL, |longest| longest.min(TEST_TTL));
+    // Another `doctor` may hold the name. Waiting from the start would also retry errors, and delay the report.
+    let lock = locks.lock(name).ttl(ttl).wait(2 * ttl);
+    let tested = async {
+        let guard = match lock.try_acquire().await.map_err(|error| ("acquire", error))? {
+            Some(guard) => guard,
+            None => lock.acquire().await.map_err(|error| ("acquire", error))?,
+        };
+        // Some proxies answer only the first renewal promptly.
+        for _ in 0..2 {
+            guard.renew().await.map_err(|error| ("renew", error))?;
+        }
+        guard.release().await.map_err(|error| ("release", error))
+    };
+    match tested.await {
+        Ok(()) => Finding::info(CODE, format!("acquired, renewed and released \"{name}\"")),
+        Err((step, error)) => Finding::error(CODE, format!("cannot {step} a lock: {}", failure::with_causes(&error))),
+    }
+}
+
 /// The finding `round-trip`: whether leases of this TTL can be renewed in time.
-async fn round_trip(locks: &Locks, ttl: Duration) -> Result<Finding, Failure> {
+async fn round_trip(locks: &Locks, name: &str, ttl: Duration) -> Result<Finding, Failure> {
     let mut shortest = Duration::MAX;
     for _ in 0..ROUND_TRIPS {
         let asked = Instant::now();
-        locks.inspect("leasehold doctor").await?;
+        locks.inspect(name).await?;
         shortest = shortest.min(asked.elapsed());
     }
     let (trip, needed) = (format!("{shortest:.1?}"), shortest * MAX_PART_OF_TTL);

@@ -229,3 +229,26 @@ fn a_store_that_does_not_answer_has_no_diagnosis() {
     let said = place.say(&["doctor", &format!("redis://127.0.0.1:{}", free_port())]);
     assert_eq!((said.code, said.err.lines().count()), (Some(69), 1), "{said:?}");
 }
+
+#[test]
+fn a_redis_that_answers_but_grants_no_lock_is_found_unless_the_diagnosis_is_read_only() {
+    let redis = RedisServer::start(SOUND_REDIS);
+    let place = Place::at(patient(redis.url()));
+    let lock_finding = |flags: &[&str]| {
+        let json = place.say(&[&["doctor", "--json"], flags].concat()).json();
+        let found = json["findings"].as_array().unwrap().iter().find(|finding| finding["code"] == "test-lock");
+        found.map(|finding| finding["severity"].clone())
+    };
+    assert_eq!(lock_finding(&[]), Some("info".into()));
+    assert_eq!(place.say(&["list"]).out, "");
+    // The server now refuses every write.
+    redis.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    assert_eq!(lock_finding(&[]), Some("error".into()));
+    assert_eq!(lock_finding(&["--read-only"]), None);
+}
+
+#[test]
+fn postgres_advisory_locks_with_numeric_names_are_tested_too() {
+    let postgres = PostgresServer::start(&[]);
+    assert_eq!(found_for(&(patient(postgres.url()) + "&mode=advisory"), TTL), [""; 0]);
+}
