@@ -32,6 +32,15 @@ SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "l
 # These load the whole machine, and run alone.
 EXCLUSIVE = {"stores/load", "stores/histories", "models/search", "models/places", "semver"}
 
+# Current releases, by the store that runs on them; see `lock_testkit::Release`.
+RELEASES = {
+    "etcd": ["etcd-3.7"],
+    "mysql": ["mysql-8.4", "mysql-9"],
+    "postgres": ["postgres-18"],
+    "redis": ["redis-8", "valkey-9"],
+    "zk": ["zk-3.9"],
+}
+
 PROGRESS_SECONDS = 30
 TIMEOUT_SECONDS = 3600
 # Every process of a program inherits this variable, which is how one that outlives it is found.
@@ -47,6 +56,8 @@ class Job:
     directory: Path = ROOT
     # Runs only the tests that have this word in their name.
     word: str = ""
+    # The server release to use instead of Debian's.
+    release: str = ""
     marker: str = field(default_factory=lambda: uuid.uuid4().hex)
     running: bool = False
     ok: bool = False
@@ -60,7 +71,7 @@ class Job:
 
     @property
     def title(self) -> str:
-        return f"{self.name} {self.word}".strip()
+        return " ".join(filter(None, [self.name, self.word, self.release]))
 
     @property
     def threads(self) -> int:
@@ -76,11 +87,12 @@ class Job:
     def execute(self, *arguments: str) -> tuple[bool, str]:
         """Runs the command with more arguments. Returns whether it succeeded, and the whole log."""
         limit = ["timeout", "--foreground", "--verbose", "--kill-after=5", str(TIMEOUT_SECONDS)]
+        release = {"LEASEHOLD_SERVER": self.release} if self.release else {}
         with self.log.open("a") as log:
             status = subprocess.call(
                 [*limit, *self.command, *arguments],
                 cwd=self.directory,
-                env={"RUST_TEST_THREADS": str(self.threads), **os.environ, MARKER: self.marker},
+                env={"RUST_TEST_THREADS": str(self.threads), **os.environ, MARKER: self.marker} | release,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -136,6 +148,13 @@ def build(*targets: str) -> dict[str, Job]:
     return jobs
 
 
+def on_releases(programs: dict[str, Job], store: str) -> Iterator[Job]:
+    """The standard conformance run of this store on each of its current releases."""
+    suite = programs[f"lock-{store}/conformance"]
+    for release in RELEASES.get(store, []):
+        yield Job(suite.name, suite.command[:1], suite.directory, release=release)
+
+
 def plan(full: bool, store: str | None) -> list[Job]:
     """The jobs of this tier and store, in the order in which they start."""
     programs = build() | (build("--test", "*") if full else {})
@@ -148,6 +167,9 @@ def plan(full: bool, store: str | None) -> list[Job]:
         elif store and job.package in CROSS_STORE:
             for word in [store, "redlock"] if store == "redis" else [store]:
                 jobs.append(Job(job.name, job.command, job.directory, word))
+    for name in STORES:
+        if full and store in (None, name):
+            jobs.extend(on_releases(programs, name))
     if not store:
         jobs.append(Job("doctests", [*CARGO_TEST, "--doc"]))
         jobs.append(Job("links", ["scripts/check-links.py"]))
@@ -162,7 +184,7 @@ def run(jobs: list[Job], at_a_time: int) -> None:
         futures = [pool.submit(job.run) for job in jobs]
         try:
             while pending := wait(futures, PROGRESS_SECONDS).not_done:
-                running = ", ".join(job.name for job in jobs if job.running)
+                running = ", ".join(job.title for job in jobs if job.running)
                 print(f"       {len(jobs) - len(pending)} of {len(jobs)} done; running {running}", flush=True)
         finally:
             pool.shutdown(wait=False, cancel_futures=True)
@@ -209,7 +231,7 @@ def main() -> int:
 
     for job in jobs:
         if not job.ok:
-            print(f"\n== {job.name} failed; its whole output is in {job.log}\n{job.failures()}")
+            print(f"\n== {job.title} failed; its whole output is in {job.log}\n{job.failures()}")
     print(*leftovers, sep="\n")
     passed, failed = sum(job.passed for job in jobs), sum(job.failed for job in jobs) + len(leftovers)
     print(f"built in {built - started:.0f} s, tested in {time.monotonic() - built:.0f} s")

@@ -1,11 +1,11 @@
 //! `leasehold torture`: locks under faults, and the report.
 
-use lock_testkit::RedisServer;
+use lock_testkit::{RedisServer, Release};
 
-use crate::place::Place;
+use crate::place::{Place, Said};
 
 /// Runs it for some seconds; returns what it said, and the page.
-fn torture(place: &Place, words: &[&str]) -> (crate::place::Said, String) {
+fn torture(place: &Place, words: &[&str]) -> (Said, String) {
     let report = place.path("report.html");
     let report = report.to_str().unwrap();
     let said = place.say(&[&["torture", "--report", report, "--ttl", "1s", "--seed", "7"], words].concat());
@@ -89,4 +89,33 @@ fn what_cannot_be_tested_is_refused_in_one_line() {
         assert!(said.code.is_some_and(|code| code >= 64) && said.err.contains(says), "{words:?}: {said:?}");
         assert_eq!(said.err.lines().count(), 1, "{said:?}");
     }
+}
+
+macro_rules! on_current_releases {
+    ($($test:ident: $release:ident as $store:literal,)+) => {
+        $(
+            #[test]
+            #[ignore = "full tier"]
+            fn $test() {
+                keeps_its_locks(Release::$release, $store);
+            }
+        )+
+    };
+}
+
+on_current_releases! {
+    etcd_3_7_keeps_its_locks: Etcd37 as "etcd:3",
+    mysql_8_4_keeps_its_locks: MySql84 as "mysql",
+    mysql_9_keeps_its_locks: MySql9 as "mysql",
+    postgres_18_keeps_its_locks: Postgres18 as "postgres",
+    redis_8_keeps_its_locks: Redis8 as "redis",
+    redis_fork_valkey_9_keeps_its_locks: Valkey9 as "redis",
+    zk_3_9_keeps_its_locks: ZooKeeper39 as "zk",
+}
+
+fn keeps_its_locks(release: Release, store: &str) {
+    let place = Place::new();
+    let mut command = place.leasehold(&["torture", "--serve", store, "--for", "20s", "--seed", "7"]);
+    let said = Said::of(command.env("LEASEHOLD_SERVER", release.name()).output().unwrap());
+    assert!(said.code == Some(0) && said.out.starts_with("no lock violations found\n"), "{said:?}");
 }
