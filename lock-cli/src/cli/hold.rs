@@ -19,7 +19,7 @@ pub(crate) struct Terms {
     /// Lease duration, renewed automatically; others wait up to this long after a crash (default: from the
     /// profile, or 30s)
     #[arg(long, value_name = "TIME", value_parser = ttl)]
-    ttl: Option<Duration>,
+    pub(crate) ttl: Option<Duration>,
     /// Description of the holder, shown by `status` and `list`
     #[arg(long, value_name = "TEXT")]
     pub(crate) info: Option<String>,

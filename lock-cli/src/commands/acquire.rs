@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use leasehold::{Error, Guarantees, LockName, Locks, Profile};
 
+use super::outage;
 use crate::cli::Terms;
 use crate::failure::Failure;
 use crate::supervise::Signals;
@@ -31,16 +32,19 @@ macro_rules! with_terms {
 
 pub(super) use with_terms;
 
-/// Opens the store, unless a signal comes first.
-pub(super) async fn connect(terms: &Terms, store: &Profile, signals: &mut Signals) -> Result<Locks, Failure> {
-    let mut connect = store.connect(&leasehold::registry())?;
-    if let Some(info) = &terms.info {
-        connect = connect.holder_info(info);
-    }
-    if terms.correctness {
-        connect = connect.require(Guarantees::FOR_CORRECTNESS);
-    }
-    let locks = or_signal(async { connect.await }, signals).await?;
+/// Opens the store, unless a signal comes first. Time spent waiting for the store is taken off the wait.
+pub(super) async fn connect(terms: &mut Terms, store: &Profile, signals: &mut Signals) -> Result<Locks, Failure> {
+    let attempt = async || {
+        let mut connect = store.connect(&leasehold::registry())?;
+        if let Some(info) = &terms.info {
+            connect = connect.holder_info(info);
+        }
+        if terms.correctness {
+            connect = connect.require(Guarantees::FOR_CORRECTNESS);
+        }
+        connect.await
+    };
+    let locks = or_signal(outage::retry(&mut terms.wait, attempt), signals).await?;
     store::require_persistent(store)?;
     Ok(locks)
 }

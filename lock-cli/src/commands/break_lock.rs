@@ -66,7 +66,7 @@ fn as_json(name: &LockName, broken: &Eviction, after: &[HeldBy]) -> String {
     let mut value = output::json_of(name, Some(&broken.evicted));
     value["held"] = json!(false);
     value["broken"] = json!(true);
-    let endless = after.iter().any(|by| by.vacant && by.remaining.is_none());
+    let endless = broken.free_in.is_zero() && after.iter().any(|by| by.vacant && by.remaining.is_none());
     let free_in = u64::try_from(broken.free_in.as_millis()).unwrap_or(u64::MAX);
     value["free_in_ms"] = json!((!endless).then_some(free_in));
     value["used_up_token"] = json!(broken.token.as_ref().map(FencingToken::number));
@@ -123,6 +123,8 @@ fn describe_after(name: &LockName, free_in: Duration, now: &[HeldBy]) -> String 
         |time| format!("{what} becomes free in {}, when the old lease would have ended", output::format_duration(time));
     let free = match vacant.first() {
         Some(HeldBy { remaining: Some(time), .. }) => ends(*time),
+        // Not every store can tell the remaining time when it is asked later.
+        Some(_) if !free_in.is_zero() => ends(free_in),
         Some(_) => format!("{what} stays blocked because the old lease has no expiry; use `break --now` to free it"),
         None if !held.is_empty() => return format!("\"{name}\" {held_by} now"),
         None if free_in.is_zero() => format!("{what} is free now"),
@@ -152,6 +154,7 @@ mod tests {
             (Duration::ZERO, vec![], "is free now"),
             (seconds(5), vec![revoked(Some(seconds(4)))], "becomes free in 4s"),
             (seconds(5), vec![], "becomes free in 5s"),
+            (seconds(5), vec![revoked(None)], "becomes free in 5s"),
             (Duration::ZERO, vec![revoked(None)], "stays blocked because the old lease has no expiry"),
             (Duration::ZERO, vec![held_by(2)], "is held by holder 00000000000000000000000000000002 now"),
             (

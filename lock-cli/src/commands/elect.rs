@@ -29,7 +29,7 @@ pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitC
         on_failure: OnFailure::Keep,
     };
     let mut signals = Signals::new()?;
-    let locks = connect(&args.terms, &store, &mut signals).await?;
+    let locks = connect(&mut args.terms, &store, &mut signals).await?;
     let ended = lead(&locks, &name, &args, &command, &mut signals).await;
     close(&locks, &name, args.terms.ttl()).await;
     ended

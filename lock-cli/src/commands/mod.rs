@@ -14,6 +14,7 @@ mod init;
 mod leader;
 mod list;
 mod name_status;
+mod outage;
 mod prune;
 mod realm;
 mod run;
@@ -26,6 +27,7 @@ mod wait;
 
 use std::process::ExitCode;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use leasehold::Locks;
 
@@ -77,14 +79,18 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
 
 /// The locks of the store that the command line names, for operators.
 async fn locks(store: &StoreArgs) -> Result<Locks, Failure> {
+    locks_within(store, &mut None).await
+}
+
+/// Like [`locks`], but waits for a store that is unavailable.
+async fn locks_within(store: &StoreArgs, wait: &mut Option<Duration>) -> Result<Locks, Failure> {
     let (named, chosen) = (store::named(store)?, store::chosen(store)?);
-    let mut connect = chosen.connect(&leasehold::registry())?;
-    if named.is_some() {
-        // A mistyped path would make an empty store, where every lock is free. Who names none has
-        // mistyped nothing.
-        connect = connect.existing();
-    }
-    let locks = connect.await?;
+    let locks = outage::retry(wait, async || {
+        let connect = chosen.connect(&leasehold::registry())?;
+        // A mistyped path would make an empty store, where every lock is free. The default one cannot be mistyped.
+        if named.is_some() { connect.existing() } else { connect }.await
+    })
+    .await?;
     if let Some(named) = named {
         store::require_persistent(&named)?;
     }

@@ -27,6 +27,10 @@ pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCod
     }
     let store = store::chosen(store_args)?;
     args.terms.complete(&store);
+    if args.try_once {
+        // The profile's wait would apply to connecting.
+        args.terms.wait = None;
+    }
     let held = HeldCommand {
         command: &args.command,
         grace: grace(&args.terms, args.at_most)?,
@@ -34,7 +38,7 @@ pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCod
         on_failure: args.on_failure,
     };
     let mut signals = Signals::new()?;
-    let locks = connect(&args.terms, &store, &mut signals).await?;
+    let locks = connect(&mut args.terms, &store, &mut signals).await?;
     let ended = hold(&locks, &names, &args, &held, &mut signals).await;
     close(&locks, &names[0], args.terms.ttl()).await;
     ended.map_err(|failure| failure.with_conflict_status(args.conflict_exit_code))

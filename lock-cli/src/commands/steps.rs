@@ -1,10 +1,10 @@
 //! `leasehold acquire` and `leasehold release`: a lock for the steps of a pipeline between them.
 
-use leasehold::{BreakMode, Expiry, LockGuard};
+use leasehold::{BreakMode, Expiry, LockGuard, LockName, Locks};
 
-use super::acquire::{or_signal, wait};
+use super::acquire::{close, connect, wait, with_terms};
 use super::holders;
-use crate::cli::{Acquire, Release, StoreArgs};
+use crate::cli::{Acquire, Release, StoreArgs, Terms};
 use crate::failure::{Failure, status};
 use crate::supervise::Signals;
 use crate::waiting_line::WaitingLine;
@@ -14,24 +14,34 @@ use crate::{output, store};
 pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(), Failure> {
     let (name, store) = (store::name(&args.name)?, store::chosen(store_args)?);
     store::require_persistent(&store)?;
-    let mut connect = store.connect(&leasehold::registry())?;
-    if let Some(info) = &args.info {
-        connect = connect.holder_info(info);
-    }
+    let (ttl, wait) = (Some(args.ttl), args.wait.or(store.wait));
+    let mut terms = Terms { ttl, wait, info: args.info, lock_delay: None, correctness: false, grace: None };
     let mut signals = Signals::new()?;
-    let locks = or_signal(async { connect.await }, &mut signals).await?;
-    if locks.guarantees().expiry == Some(Expiry::Connection) {
+    let locks = connect(&mut terms, &store, &mut signals).await?;
+    let acquired = detach(&locks, &name, &terms, args.json, &mut signals).await;
+    if acquired.is_err() {
+        // A place that is left in the store's queue would be granted later, for the whole TTL.
+        close(&locks, &name, args.ttl).await;
+    }
+    acquired
+}
+
+async fn detach(
+    locks: &Locks,
+    name: &LockName,
+    terms: &Terms,
+    json: bool,
+    signals: &mut Signals,
+) -> Result<(), Failure> {
+    let guarantees = locks.guarantees();
+    if guarantees.expiry == Some(Expiry::Connection) || guarantees.limits.ends_with_process {
         return Err(Failure::config("this store releases locks when the process exits; use `leasehold run` instead"));
     }
     let mut line = WaitingLine::new(format!("\"{name}\""));
-    let ahead = line.ahead();
-    let mut lock = locks.lock(&name).ttl(args.ttl).fixed().on_wait(move |by| ahead.set(by));
-    if let Some(limit) = args.wait {
-        lock = lock.wait(limit);
-    }
-    let guard = wait(lock.acquire(), &mut line, &mut signals).await?;
+    let lock = with_terms!(locks.lock(name), terms, line.ahead()).fixed();
+    let guard = wait(lock.acquire(), &mut line, signals).await?;
     drop(line);
-    let printed = print(&locks, &guard, args.json).await;
+    let printed = print(locks, &guard, json).await;
     match printed {
         // It outlives this process.
         Ok(()) => std::mem::forget(guard),
@@ -41,7 +51,7 @@ pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(),
     printed
 }
 
-async fn print(locks: &leasehold::Locks, guard: &LockGuard, json: bool) -> Result<(), Failure> {
+async fn print(locks: &Locks, guard: &LockGuard, json: bool) -> Result<(), Failure> {
     if !json {
         return output::print(&guard.holder().to_string());
     }

@@ -3,7 +3,7 @@
 use tokio::time::{Instant, timeout_at};
 
 use super::changes::Changes;
-use super::holders;
+use super::{holders, outage};
 use crate::cli::{StoreArgs, Wait};
 use crate::failure::{Failure, status};
 use crate::{output, store};
@@ -12,12 +12,14 @@ use crate::{output, store};
 /// be alone takes the lock.
 pub(crate) async fn run(args: Wait, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
-    let locks = super::locks(store_args).await?;
-    let until = args.wait.map(|limit| Instant::now() + limit);
+    let mut wait = args.wait;
+    let locks = super::locks_within(store_args, &mut wait).await?;
+    let until = wait.and_then(|limit| Instant::now().checked_add(limit));
     let mut changes = Changes::of(&locks, &name).await;
     loop {
         let is_over = until.is_some_and(|until| Instant::now() >= until);
-        let held = holders::inspect(&locks, &name).await?;
+        let mut left = until.map(|until| until.saturating_duration_since(Instant::now()));
+        let held = outage::retry(&mut left, async || holders::inspect(&locks, &name).await).await?;
         if held.is_empty() {
             return Ok(());
         }

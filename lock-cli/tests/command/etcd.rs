@@ -80,3 +80,14 @@ fn a_holder_goes_on_when_one_of_three_members_of_etcd_is_killed() {
     let next = tries();
     assert_eq!(next.code, Some(0), "{next:?}");
 }
+
+#[test]
+fn an_acquire_that_gave_up_leaves_the_queue() {
+    let etcd = Etcd::start(1);
+    let place = Place::at(crate::place::patient(format!("etcd://{}", etcd.endpoints().join(","))));
+    assert_eq!(place.say(&["acquire", "p", "--ttl", "30m"]).code, Some(0));
+    for _ in 0..5 {
+        assert_eq!(place.say(&["acquire", "p", "--ttl", "30m", "--wait", "100ms"]).code, Some(75));
+        assert_eq!(place.say(&["status", "p", "--json"]).json()["waiters"], serde_json::json!([]));
+    }
+}

@@ -62,3 +62,27 @@ fn a_quorum_of_five_runs_a_command_with_two_dead_and_refuses_with_three() {
     assert_eq!((said.code, said.out.as_str(), said.err.lines().count()), (Some(69), "", 1), "{said:?}");
     assert!(said.err.contains("of 5 members responded, 3 required"), "{said:?}");
 }
+
+#[test]
+fn the_wait_covers_a_store_that_is_down_at_the_start() {
+    let mut redis = RedisServer::start(&[]);
+    let place = Place::at(redis.url());
+    redis.kill();
+    let commands = [
+        &["run", "--wait", "3m", "a", "--", "true"][..],
+        &["elect", "--wait", "3m", "b", "--", "true"],
+        &["acquire", "--wait", "3m", "--ttl", "1m", "c"],
+        &["wait", "--wait", "3m", "d"],
+    ];
+    let waiting = commands.map(|args| {
+        let said = std::fs::File::create(place.path(args[0])).unwrap();
+        let running = crate::place::Running::begin_saying(&mut place.leasehold(&[&["-v"], args].concat()), said.into());
+        lock_testkit::until("a failed connection", || {
+            place.read(args[0]).contains("waiting for the store").then_some(())
+        });
+        running
+    });
+    assert_eq!(place.say(&["run", "--wait", "200ms", "a", "--", "true"]).code, Some(69));
+    redis.start_again();
+    assert_eq!(waiting.map(|running| running.end().code), [Some(0); 4]);
+}

@@ -71,7 +71,7 @@ enum Outcome {
 
 /// Runs the command. If it does not lock, it says why, on one line.
 fn run(place: &Place, url: &str) -> Outcome {
-    let said = place.say(&["run", "--store", url, "--wait", "30s", "demo", "--", "echo", "held"]);
+    let said = place.say(&["run", "--store", url, "demo", "--", "echo", "held"]);
     if said.code == Some(0) {
         assert_eq!((said.out.as_str(), said.err.as_str()), ("held\n", ""), "{url}");
         return Locked;
