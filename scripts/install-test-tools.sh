@@ -42,6 +42,8 @@ needed_by_full=(
   systemd-analyze:systemd
   valgrind:valgrind
   mvn:maven
+  sqlite3:sqlite3
+  strace:strace
   /usr/lib/galera/libgalera_smm.so:galera-4
   # Other clients, which must exclude our locks.
   javac:default-jdk-headless

@@ -138,7 +138,7 @@ impl Finding {
     /// Creates the `longest-ttl` finding for a store whose `setting` lowers longer TTLs to this one.
     pub fn longest_ttl(longest: Duration, setting: &'static str) -> Finding {
         let limit = TtlLimit { kept: Duration::ZERO..=longest, setting, severity: Severity::Warning };
-        let text = format!("{longest:?}; longer TTLs are lowered to it");
+        let text = format!("{longest:?}; longer TTLs are lowered to it, or refused if the lease is not renewed");
         Finding { ttl_limit: Some(Box::new(limit)), ..Finding::info("longest-ttl", text) }
     }
 
