@@ -11,13 +11,12 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// What cron starts on each host; true if the job ran here.
 async fn start(locks: &Locks, host: &str) -> Result<bool> {
     // Longer than the clocks of the hosts differ, and over before the next night.
-    let Some(guard) = locks.lock("nightly-report").hold_at_least(23 * HOUR).try_acquire().await? else {
+    let lock = locks.lock("nightly-report").hold_at_least(HOUR);
+    let ran = lock.try_run(async |_guard| println!("{host}: building the report.")).await?.is_some();
+    if !ran {
         println!("{host}: another host is running the job or has run it.");
-        return Ok(false);
-    };
-    guard.while_held(async { println!("{host}: building the report.") }).await?;
-    guard.release().await?; // the store keeps the name blocked, and this process may end
-    Ok(true)
+    }
+    Ok(ran) // the store keeps the name blocked, and this process may end
 }
 
 // Time is paused, so that the next night comes at once. A real program has a plain `#[tokio::main]`.

@@ -203,6 +203,11 @@ pub fn connect(url: impl AsRef<str>) -> Connect {
     registry().connect(url)
 }
 
+/// Like [`connect`], for a URL that is already parsed or was built from parts.
+pub fn connect_url(url: StoreUrl) -> Connect {
+    registry().connect_url(url)
+}
+
 /// A blocking API for programs without an async runtime.
 ///
 /// ```

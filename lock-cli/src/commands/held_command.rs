@@ -55,7 +55,12 @@ impl HeldCommand<'_> {
         // The grant was a little earlier, and the command is stopped before the limit.
         let used = began.elapsed() + policy.grace + 2 * policy.lead;
         let is_over = self.at_most.is_some_and(|limit| used >= limit);
-        let released = holding.release().await;
+        // A release with a minimum hold is retried for up to one TTL, which the user may cut short.
+        let released = tokio::select! {
+            biased;
+            released = holding.release() => released,
+            _ = signals.next_terminating() => Err(Error::refused(ErrorKind::Cancelled, "interrupted by a signal")),
+        };
         match ending {
             Err(failure) => Outcome::Ended(Err(failure)),
             Ok(Ending::Stopped(StopReason::OuterEnds)) => Outcome::Ended(Ending::Stopped(StopReason::OuterEnds).code()),

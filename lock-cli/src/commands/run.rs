@@ -19,12 +19,6 @@ use crate::{environment, output, store};
 pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let names = [&args.name].into_iter().chain(&args.also).chain(&args.or).map(|name| store::name(name));
     let names = names.collect::<Result<Vec<_>, _>>()?;
-    if let (Some(least), Some(most)) = (args.hold_at_least, args.at_most)
-        && most < least
-    {
-        let [least, most] = [least, most].map(output::format_duration);
-        return Err(Failure::usage(format!("--at-most {most} must not be less than --hold-at-least {least}")));
-    }
     let store = store::chosen(store_args)?;
     args.terms.complete(&store);
     if args.try_once {

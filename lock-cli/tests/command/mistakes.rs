@@ -102,11 +102,6 @@ fn a_wrong_command_line() {
             (&["run", "demo", "--at-most", "0s", "--", "true"], 64, "invalid value '0s'…above 0"),
             (&["run", "demo", "--at-most", "8s", "--grace", "5s", "--", "true"], 64, "--grace 5s…half of --at-most"),
             (&["run", "demo", "--hold-at-least", "31days", "--", "true"], 64, "invalid value '31days'…up to 30days"),
-            (
-                &["run", "demo", "--hold-at-least", "1h", "--at-most", "1m", "--", "true"],
-                64,
-                "--at-most 1m must not be less than --hold-at-least 1h",
-            ),
             // An option, or two that are none together.
             (
                 &["run", "demo", "--tri", "true"],

@@ -4,23 +4,25 @@ use std::ops::Deref;
 
 use tracing::Span;
 
+use super::release_wait::ReleaseWait;
 use super::wait_for::wait_for;
-use crate::locks::Validity;
 use crate::locks::guard::sealed::Held;
+use crate::locks::{Sequencer, Validity};
 use crate::observe;
 use crate::words::{LossReason, Result};
 
 /// A guard with blocking methods. It dereferences to the async guard and to [`Validity`], so
 /// `guard.check()`, `guard.remaining()` and `guard.token()` work as usual.
 ///
-/// The lease is renewed in the background even while the thread is busy. Dropping the guard never blocks:
-/// the lock is released in the background, and [`Locks::close`](super::Locks::close) waits for that.
+/// The lease is renewed in the background even while the thread is busy. Dropping the guard releases the
+/// lock and waits for that for up to 2 seconds, so the process may exit afterwards. Inside a tokio runtime
+/// it does not wait; [`Locks::close`](super::Locks::close) does.
 ///
 /// Use it through the aliases [`LockGuard`], [`FencedGuard`], [`ReadGuard`], [`Permit`],
 /// [`Leader`](super::Leader) and [`MultiGuard`](super::MultiGuard).
 #[derive(Debug)]
 #[must_use = "dropping the guard releases the lock immediately; bind it to a name (`let _ = …` drops it)"]
-pub struct BlockingGuard<T>(T);
+pub struct BlockingGuard<T>(T, ReleaseWait);
 
 /// The blocking version of [`crate::LockGuard`].
 pub type LockGuard = BlockingGuard<crate::LockGuard>;
@@ -36,17 +38,26 @@ pub type Permit = BlockingGuard<crate::Permit>;
 pub type FencedPermit = BlockingGuard<crate::FencedPermit>;
 
 impl<T> BlockingGuard<T> {
-    pub(super) fn new(guard: T) -> BlockingGuard<T> {
-        BlockingGuard(guard)
-    }
-
     /// Converts this into the async guard for the same lease.
-    pub fn into_async(self) -> T {
+    pub fn into_async(mut self) -> T {
+        self.1.0.clear();
         self.0
     }
 }
 
+impl<G: Held> BlockingGuard<crate::MultiGuard<G>> {
+    pub(super) fn of_several(guard: crate::MultiGuard<G>) -> Self {
+        let claims = guard.guards().iter().map(|guard| guard.lease().claim().clone()).collect();
+        BlockingGuard(guard, ReleaseWait(claims))
+    }
+}
+
 impl<T: Held> BlockingGuard<T> {
+    pub(super) fn new(guard: T) -> BlockingGuard<T> {
+        let claim = guard.lease().claim().clone();
+        BlockingGuard(guard, ReleaseWait(vec![claim]))
+    }
+
     /// Runs `work` if the lease is valid, passing it the [`Validity`]. The work is not interrupted if the
     /// lease is lost: it should call [`check`](Validity::check) between steps, and use
     /// [`sleep_blocking`](Validity::sleep_blocking) to pause.
@@ -96,7 +107,7 @@ impl<T: Held> BlockingGuard<T> {
     /// As [`crate::LockGuard::release`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async
     /// code](super#in-async-code) that cannot block, in which case the lock is released in the background.
     pub fn release(self) -> Result<()> {
-        wait_for(self.0.into_lease().release())
+        wait_for(self.into_async().into_lease().release())
     }
 }
 
@@ -120,7 +131,7 @@ impl LockGuard {
     ///
     /// As [`crate::LockGuard::downgrade`].
     pub fn downgrade(self) -> Result<ReadGuard> {
-        wait_for(self.0.downgrade()).map(BlockingGuard)
+        wait_for(self.into_async().downgrade()).map(BlockingGuard::new)
     }
 }
 
@@ -131,7 +142,7 @@ impl FencedGuard {
     ///
     /// As [`crate::LockGuard::downgrade`].
     pub fn downgrade(self) -> Result<FencedReadGuard> {
-        wait_for(self.0.downgrade()).map(BlockingGuard)
+        wait_for(self.into_async().downgrade()).map(BlockingGuard::new)
     }
 }
 
@@ -142,7 +153,7 @@ impl ReadGuard {
     ///
     /// As [`crate::LockGuard::downgrade`].
     pub fn try_upgrade(self) -> Result<Result<LockGuard, ReadGuard>> {
-        Ok(wait_for(self.0.try_upgrade())?.map(BlockingGuard).map_err(BlockingGuard))
+        Ok(wait_for(self.into_async().try_upgrade())?.map(BlockingGuard::new).map_err(BlockingGuard::new))
     }
 }
 
@@ -154,7 +165,19 @@ impl FencedReadGuard {
     ///
     /// As [`crate::LockGuard::downgrade`].
     pub fn try_upgrade(self) -> Result<Result<FencedGuard, FencedReadGuard>> {
-        Ok(wait_for(self.0.try_upgrade())?.map(BlockingGuard).map_err(BlockingGuard))
+        Ok(wait_for(self.into_async().try_upgrade())?.map(BlockingGuard::new).map_err(BlockingGuard::new))
+    }
+}
+
+impl<T: Held> From<&BlockingGuard<crate::Fenced<T>>> for Sequencer {
+    fn from(guard: &BlockingGuard<crate::Fenced<T>>) -> Sequencer {
+        guard.sequencer()
+    }
+}
+
+impl From<&BlockingGuard<crate::FencedLeader>> for Sequencer {
+    fn from(leader: &BlockingGuard<crate::FencedLeader>) -> Sequencer {
+        leader.sequencer()
     }
 }
 

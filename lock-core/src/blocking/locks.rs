@@ -51,6 +51,17 @@ impl<G: Guard> crate::Locks<G> {
     }
 }
 
+impl Locks {
+    /// Returns a handle to the same store whose guards carry a fencing token.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::for_correctness`].
+    pub fn for_correctness(&self) -> Result<FencedLocks> {
+        self.0.for_correctness().map(Locks)
+    }
+}
+
 impl<G: Guard> Locks<G> {
     /// Returns an async handle to the same store.
     pub fn to_async(&self) -> crate::Locks<G> {

@@ -47,6 +47,7 @@ mod lock;
 #[allow(clippy::module_inception, reason = "each file is named after its type, and this one is `Locks`")]
 mod locks;
 mod multi;
+mod release_wait;
 mod rw_lock;
 mod semaphore;
 mod validity;

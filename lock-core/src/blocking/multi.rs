@@ -29,7 +29,7 @@ impl<G: Guard> Description<crate::AllOf<G>> {
     ///
     /// As [`crate::AllOf::acquire`] and [`Lock::acquire`](super::Lock::acquire).
     pub fn acquire(&self) -> Result<MultiGuard<G>> {
-        self.wait_for(self.inner().acquire()).map(BlockingGuard::new)
+        self.wait_for(self.inner().acquire()).map(BlockingGuard::of_several)
     }
 
     /// Acquires all the locks if they are all free. Otherwise returns `None` and holds none of them.
@@ -38,7 +38,7 @@ impl<G: Guard> Description<crate::AllOf<G>> {
     ///
     /// As [`crate::AllOf::try_acquire`] and [`Lock::try_acquire`](super::Lock::try_acquire).
     pub fn try_acquire(&self) -> Result<Option<MultiGuard<G>>> {
-        Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::new))
+        Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::of_several))
     }
 }
 
@@ -69,6 +69,11 @@ impl<G: Guard> Description<crate::AnyOf<G>> {
 }
 
 impl<G: Held> MultiGuard<G> {
+    /// Combines guards into one, like [`crate::MultiGuard::join`].
+    pub fn join(guards: impl IntoIterator<Item = BlockingGuard<G>>) -> MultiGuard<G> {
+        BlockingGuard::of_several(crate::MultiGuard::join(guards.into_iter().map(BlockingGuard::into_async)))
+    }
+
     /// Runs `work` if all leases are valid, like [`LockGuard::while_held`](super::LockGuard::while_held).
     /// The work should [check](crate::MultiGuard::check) them between steps.
     ///

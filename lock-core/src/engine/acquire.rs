@@ -69,7 +69,11 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
     let started = engine.clock.now();
     let waits = wanted.patience != Patience::None;
     let queued = waits && engine.store.guarantees().waiting == WaitStyle::Queued;
-    let ticket = if waits && !queued { engine.queues.join_existing(&wanted.name, wanted.share) } else { None };
+    let ticket = if waits && !queued {
+        engine.queues.join_existing(&wanted.name, wanted.share, wanted.value.is_some())
+    } else {
+        None
+    };
     let until = match wanted.patience {
         Patience::None => Some(started),
         Patience::For(limit) => Some(started.after(limit)),
@@ -117,6 +121,12 @@ struct WaitingAcquire<'e> {
 struct Backoff {
     since: Moment,
     delay: Duration,
+}
+
+impl Backoff {
+    fn since(since: Moment) -> Backoff {
+        Backoff { since, delay: Duration::from_millis(10) }
+    }
 }
 
 impl<'e> WaitingAcquire<'e> {
@@ -169,7 +179,14 @@ impl<'e> WaitingAcquire<'e> {
                         pending = self.fresh_request();
                     }
                 }
-                Err(error) => self.back_off(&mut backoff, &pending.claim, error).await?,
+                Err(error) => {
+                    if let Some(ticket) = &ticket {
+                        // The outage counts from when an earlier head of the queue met it.
+                        let since = ticket.note_failure(self.engine.clock.now(), &error).max(self.started);
+                        backoff.get_or_insert(Backoff::since(since));
+                    }
+                    self.back_off(&mut backoff, &pending.claim, error).await?;
+                }
             }
         }
     }
@@ -204,14 +221,26 @@ impl<'e> WaitingAcquire<'e> {
                 return Ok(());
             }
             // Counts those ahead, which is only done where somebody wants to know.
-            let by = || ticket.ahead(holder.as_ref().map(|(holder, _)| held_by(holder)).unwrap_or_default());
+            let by = || {
+                ticket.ahead(
+                    holder
+                        .as_ref()
+                        .map(|(holder, _)| held_by(holder))
+                        .or_else(|| ticket.last_seen())
+                        .unwrap_or_default(),
+                )
+            };
             if !std::mem::replace(&mut reported, true) {
                 self.report_wait(by);
             }
             tokio::select! {
                 biased;
                 () = self.engine.closing() => return Err(closed()),
-                () = self.wait_over() => return Err(self.contended(claim, by())),
+                () = self.wait_over() => {
+                    // A store that cannot answer does not mean that the lock is held.
+                    let failure = ticket.failure().filter(|_| holder.is_none());
+                    return Err(failure.unwrap_or_else(|| self.contended(claim, by())));
+                }
                 () = ticket.woken() => {}
                 () = holder_lost(holder.as_ref()) => {}
                 () = self.sleep_until(held_back) => {}
@@ -226,13 +255,16 @@ impl<'e> WaitingAcquire<'e> {
         // The ticket is taken first: a waiter that starts after this one was reported is behind it.
         let joins = ticket.is_none() && !self.queued;
         if joins {
-            *ticket = Some(self.engine.queues.join(&self.wanted.name, self.wanted.share));
+            *ticket = Some(self.engine.queues.join(&self.wanted.name, self.wanted.share, self.wanted.value.is_some()));
         }
         if let Some(ticket) = ticket {
-            ticket.note_refusal(match self.engine.store.guarantees().waiting {
-                WaitStyle::Polled => held.poll_interval.unwrap_or(PollInterval::constant(held.retry_after)),
-                _ => PollInterval::constant(Duration::ZERO),
-            });
+            ticket.note_refusal(
+                &held.by,
+                match self.engine.store.guarantees().waiting {
+                    WaitStyle::Polled => held.poll_interval.unwrap_or(PollInterval::constant(held.retry_after)),
+                    _ => PollInterval::constant(Duration::ZERO),
+                },
+            );
         }
         self.report_wait(|| held.by.clone());
         if self.is_wait_over() {
@@ -268,7 +300,7 @@ impl<'e> WaitingAcquire<'e> {
     /// lasted too long.
     async fn back_off(&self, backoff: &mut Option<Backoff>, claim: &Claim, error: Error) -> Result<()> {
         let now = self.engine.clock.now();
-        let backoff = backoff.get_or_insert(Backoff { since: now, delay: Duration::from_millis(10) });
+        let backoff = backoff.get_or_insert(Backoff::since(now));
         // A caller that waits without a limit still needs an error if there is no store.
         let patience = self.until.unwrap_or_else(|| backoff.since.after(claim.ttl()));
         if !error.is_retryable() || now >= patience {

@@ -11,7 +11,7 @@ use super::baton::{Baton, BatonSlot};
 use super::stint::Stint;
 use crate::contract::{Claim, LockStore, PollInterval, ReleaseOutcome, Session, StoreCall};
 use crate::sync::locked;
-use crate::words::{Clock, HeldBy, LockName, Moment, Share, Space};
+use crate::words::{Clock, Error, HeldBy, LockName, Moment, Share, Space};
 
 /// The waiters of this process, for stores that have no queue of their own. Only the head of a
 /// queue sends requests to the store and waits there; the others wait here, so that sixteen waiters
@@ -26,10 +26,15 @@ struct WaitQueue {
     /// in the way, no request is needed.
     holders: Vec<(Claim, Session)>,
     stint: Stint,
+    /// The holder in the store's last answer to the head.
+    last_seen: Option<HeldBy>,
+    /// Since when the head's requests have failed, and the last error.
+    outage: Option<(Moment, Error)>,
 }
 
 struct Waiter {
     share: Share,
+    has_value: bool,
     is_head: AtomicBool,
     wakeup: Notify,
     /// The lease that it is offered.
@@ -46,17 +51,17 @@ pub(crate) struct Ticket {
 
 impl WaitQueues {
     /// A ticket at the end of the queue for this share of `name`, if there is a queue.
-    pub(crate) fn join_existing(self: &Arc<Self>, name: &LockName, share: Share) -> Option<Ticket> {
+    pub(crate) fn join_existing(self: &Arc<Self>, name: &LockName, share: Share, has_value: bool) -> Option<Ticket> {
         let key = (share.space(), name.clone());
         let mut queues = locked(&self.0);
-        let waiter = queues.get_mut(&key)?.join(share);
+        let waiter = queues.get_mut(&key)?.join(share, has_value);
         Some(Ticket { queues: self.clone(), key, share, waiter })
     }
 
     /// A ticket at the end of the queue for this share of `name`.
-    pub(crate) fn join(self: &Arc<Self>, name: &LockName, share: Share) -> Ticket {
+    pub(crate) fn join(self: &Arc<Self>, name: &LockName, share: Share, has_value: bool) -> Ticket {
         let key = (share.space(), name.clone());
-        let waiter = locked(&self.0).entry(key.clone()).or_default().join(share);
+        let waiter = locked(&self.0).entry(key.clone()).or_default().join(share, has_value);
         Ticket { queues: self.clone(), key, share, waiter }
     }
 
@@ -78,8 +83,8 @@ impl WaitQueues {
         let next = queue.waiters.front()?;
         // Also for a store that cannot do it: its waiters hold back too.
         let goes_on = queue.stint.goes_on(clock.now());
-        // Who observes a value has to hear of a release.
-        let is_plain = [claim.share(), next.share] == [Share::Lock; 2] && claim.value().is_none();
+        // Who observes a value has to hear of a release, and a handover writes none.
+        let is_plain = [claim.share(), next.share] == [Share::Lock; 2] && claim.value().is_none() && !next.has_value;
         if !goes_on || !is_plain || store.hand_over().is_none() {
             return None;
         }
@@ -112,9 +117,9 @@ impl WaitQueues {
 }
 
 impl WaitQueue {
-    fn join(&mut self, share: Share) -> Arc<Waiter> {
+    fn join(&mut self, share: Share, has_value: bool) -> Arc<Waiter> {
         let is_head = AtomicBool::new(self.waiters.is_empty());
-        let waiter = Arc::new(Waiter { share, is_head, wakeup: Notify::new(), baton: BatonSlot::default() });
+        let waiter = Arc::new(Waiter { share, has_value, is_head, wakeup: Notify::new(), baton: BatonSlot::default() });
         self.waiters.push_back(waiter.clone());
         waiter
     }
@@ -160,11 +165,31 @@ impl Ticket {
 
     /// Notes that the store refused a request of this queue, and how often others poll; zero if they
     /// are notified of a release.
-    pub(super) fn note_refusal(&self, poll_interval: PollInterval) {
+    pub(super) fn note_refusal(&self, by: &HeldBy, poll_interval: PollInterval) {
         if let Some(queue) = locked(&self.queues.0).get_mut(&self.key) {
+            (queue.last_seen, queue.outage) = (Some(by.clone()), None);
             queue.stint.note_answer(false);
             queue.stint.expect_polls_every(poll_interval);
         }
+    }
+
+    /// Notes that a request of this queue failed, and returns since when they have.
+    pub(super) fn note_failure(&self, now: Moment, error: &Error) -> Moment {
+        let mut queues = locked(&self.queues.0);
+        let Some(queue) = queues.get_mut(&self.key) else { return now };
+        let since = queue.outage.as_ref().map_or(now, |(since, _)| *since);
+        queue.outage = Some((since, error.clone()));
+        since
+    }
+
+    /// The error of the head's last request, if it failed.
+    pub(super) fn failure(&self) -> Option<Error> {
+        Some(locked(&self.queues.0).get(&self.key)?.outage.as_ref()?.1.clone())
+    }
+
+    /// The holder that the store last reported to the head.
+    pub(super) fn last_seen(&self) -> Option<HeldBy> {
+        locked(&self.queues.0).get(&self.key)?.last_seen.clone()
     }
 
     pub(crate) fn is_head(&self) -> bool {
@@ -174,6 +199,7 @@ impl Ticket {
     /// Notes that this waiter was served: `claim` holds its share on `session`.
     pub(crate) fn grant_to(self, claim: &Claim, session: &Session) {
         if let Some(queue) = locked(&self.queues.0).get_mut(&self.key) {
+            (queue.last_seen, queue.outage) = (None, None);
             queue.stint.note_answer(true);
             queue.holders.retain(|(claim, _)| !claim.deadline().is_over());
             queue.holders.push((claim.clone(), session.clone()));

@@ -40,10 +40,24 @@ impl Withdrawal {
         Withdrawal { engine: engine.clone(), state, in_background: true, done: false }
     }
 
-    /// Makes one attempt, for the release of a guard. If the claim stays in doubt, the withdrawal
-    /// continues in the background.
-    pub(crate) async fn try_once(mut self) -> Result<ReleaseOutcome> {
-        let released = self.attempt().await;
+    /// Makes one attempt for the release of a guard, and more until `retry_until`. If none succeeds or the
+    /// claim stays in doubt, the withdrawal continues in the background.
+    pub(crate) async fn try_until(mut self, retry_until: Option<Moment>) -> Result<ReleaseOutcome> {
+        let (mut pause, mut may_be_applied) = (MIN_RETRY_DELAY, false);
+        let released = loop {
+            match self.attempt().await {
+                Err(error)
+                    if error.is_retryable() && retry_until.is_some_and(|until| self.engine.clock.now() < until) =>
+                {
+                    may_be_applied |= error.may_have_taken_effect();
+                    self.engine.clock.sleep_until(self.engine.clock.now().after(pause)).await;
+                    pause = (pause * 2).min(Duration::from_secs(1));
+                }
+                // An earlier attempt may be the reason why nothing is held.
+                Ok(_) if may_be_applied => break Ok(ReleaseOutcome::Held),
+                released => break released,
+            }
+        };
         self.done = match &released {
             Ok(_) => !self.state.claim.is_in_doubt() && self.state.quiet_at.is_none(),
             Err(error) => is_final(error),

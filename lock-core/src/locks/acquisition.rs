@@ -39,8 +39,9 @@ impl Acquisition<'_> {
 
     fn start<T: Held>(&self, patience: Patience) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
         let wanted = self.request(patience);
-        let (owner, at_most, at_least) = (self.owner.clone(), self.terms.at_most, self.terms.hold_at_least);
-        let class = self.terms.class;
+        let (owner, class) = (self.owner.clone(), self.terms.class);
+        let (at_least, at_most) =
+            if self.terms.starts_times { (self.terms.hold_at_least, self.terms.at_most) } else { (None, None) };
         async move {
             let wanted = wanted?;
             let span = tracing::debug_span!(
@@ -59,13 +60,8 @@ impl Acquisition<'_> {
             observe::note_failure(&span, grant.as_ref().err().map(Error::kind));
             let Some(grant) = grant? else { return Ok(None) };
             observe::note_grant(&span, grant.claim.holder(), grant.token.as_ref());
-            let mut lease = HeldLease::granted(owner.engine(), grant);
-            if let Some(length) = at_least {
-                lease = lease.held_at_least(length);
-            }
-            if let Some(length) = at_most {
-                lease = lease.limited(length);
-            }
+            let lease = HeldLease::granted(owner.engine(), grant);
+            lease.start_times(at_least, at_most);
             T::of(lease).map(Some)
         }
     }

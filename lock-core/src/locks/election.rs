@@ -16,8 +16,9 @@ use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::held_lease::HeldLease;
 use super::observer::{Observer, leader_of};
+use super::sequencer::Sequencer;
 use crate::runtime;
-use crate::words::{ErrorKind, FencingToken, HeldBy, LockName, Offer, Result, Share};
+use crate::words::{FencingToken, HeldBy, LockName, Offer, Result, Share};
 
 description! {
     /// A leader election. One candidate for a name becomes the leader and publishes a value, such as its
@@ -54,7 +55,8 @@ impl<G: Guard> Election<G> {
         Election::describe(owner, LockName::new(name), Share::Lock).class("election")
     }
 
-    /// Waits until this caller is elected, and publishes `value` as the leader's value.
+    /// Waits until this caller is elected, and publishes `value` as the leader's value. The future owns its
+    /// data and can be spawned.
     ///
     /// # Errors
     ///
@@ -63,16 +65,35 @@ impl<G: Guard> Election<G> {
     /// # Cancel safety
     ///
     /// Dropping the future withdraws the candidacy.
-    pub async fn campaign(&self, value: impl AsRef<[u8]>) -> Result<Leader<G>> {
-        let value = Some(value.as_ref().into());
-        Acquisition { value, ..self.acquisition(self.share) }.acquire().await
+    pub fn campaign<V: AsRef<[u8]>>(
+        &self,
+        value: V,
+    ) -> impl Future<Output = Result<Leader<G>>> + Send + 'static + use<G, V> {
+        self.candidacy(value.as_ref()).acquire()
     }
 
-    /// As [`campaign`](Election::campaign), and waits for a store that does not answer.
+    /// Like [`campaign`](Election::campaign), but returns `None` without waiting if there is a leader.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`](crate::Lock::try_acquire).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future withdraws the candidacy.
+    pub async fn try_campaign(&self, value: impl AsRef<[u8]>) -> Result<Option<Leader<G>>> {
+        self.candidacy(value.as_ref()).try_acquire().await
+    }
+
+    fn candidacy(&self, value: &[u8]) -> Acquisition<'_> {
+        Acquisition { value: Some(value.into()), ..self.acquisition(self.share) }
+    }
+
+    /// As [`campaign`](Election::campaign), and without a wait limit, waits for a store that does not answer.
     pub(crate) async fn campaign_through_outages(&self, value: &[u8]) -> Result<Leader<G>> {
         loop {
             match self.campaign(value).await {
-                Err(error) if error.is_retryable() && error.kind() != ErrorKind::Contended => {
+                Err(error) if error.is_retryable() && self.terms.wait.is_none() => {
                     runtime::on_any_runtime(async { tokio::time::sleep(RETRY_DELAY).await }).await;
                 }
                 answer => return answer,
@@ -82,7 +103,7 @@ impl<G: Guard> Election<G> {
 
     /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
     /// leader, resigns and returns its output. If leadership is lost, `work` is dropped at its current await
-    /// point and the caller campaigns again. Store outages are waited out.
+    /// point and the caller campaigns again. Store outages are waited out, up to the wait limit.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -110,13 +131,27 @@ impl<G: Guard> Election<G> {
     ) -> Result<W::Output> {
         let value = value.as_ref();
         loop {
-            let leader = Arc::new(self.campaign_through_outages(value).await?);
-            let done = leader.lease().validity().while_held(work(leader.clone())).await;
-            if let Ok(output) = done {
-                if let Some(leader) = Arc::into_inner(leader) {
-                    // The work is done: whether the store heard of it in time changes nothing.
-                    let _ = leader.resign().await;
-                }
+            let term = Term(Arc::new(self.campaign_through_outages(value).await?));
+            if let Some(output) = term.serve(work(term.0.clone())).await {
+                return Ok(output);
+            }
+        }
+    }
+
+    /// Like [`lead`](Election::lead), for an async closure, which can borrow and change captured state.
+    ///
+    /// # Errors
+    ///
+    /// As [`lead`](Election::lead).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`lead`](Election::lead).
+    pub async fn lead_with<T>(&self, value: impl AsRef<[u8]>, mut work: impl AsyncFnMut(&Leader<G>) -> T) -> Result<T> {
+        let value = value.as_ref();
+        loop {
+            let term = Term(Arc::new(self.campaign_through_outages(value).await?));
+            if let Some(output) = term.serve(work(&term.0)).await {
                 return Ok(output);
             }
         }
@@ -145,7 +180,8 @@ impl<G: Guard> Election<G> {
     ///
     /// # Cancel safety
     ///
-    /// This method is read-only and cancel safe. Watching stops when the last receiver is dropped.
+    /// This method is read-only and cancel safe. Watching stops when the last receiver is dropped or the
+    /// handle is closed.
     pub async fn observe(&self) -> Result<watch::Receiver<Option<HeldBy>>> {
         self.owner.require_offers(Offer::Publish.into())?;
         let observer = Observer::new(&self.owner, self.name.clone()?);
@@ -153,6 +189,25 @@ impl<G: Guard> Election<G> {
         let (sender, receiver) = watch::channel(leader_of(seen.clone()));
         runtime::for_engine()?.spawn(observer.run(seen, sender));
         Ok(receiver)
+    }
+}
+
+/// One term of a leader. It ends when this is dropped, even if the work has kept a clone.
+struct Term<G: Guard>(Arc<Leader<G>>);
+
+impl<G: Guard> Term<G> {
+    /// Runs `work` and resigns. Returns `None` if leadership was lost first.
+    async fn serve<W: Future>(&self, work: W) -> Option<W::Output> {
+        let output = self.0.lease().validity().while_held(work).await.ok()?;
+        // The work is done: whether the store heard of it in time changes nothing.
+        let _ = self.0.lease().release_in_place().await;
+        Some(output)
+    }
+}
+
+impl<G: Guard> Drop for Term<G> {
+    fn drop(&mut self) {
+        self.0.lease().abandon();
     }
 }
 
@@ -169,7 +224,7 @@ impl<G: Guard> Leader<G> {
     ///
     /// # Errors
     ///
-    /// [`Lost`](ErrorKind::Lost) if it is no longer the leader. If the store does not respond, returns the
+    /// [`Lost`](crate::ErrorKind::Lost) if it is no longer the leader. If the store does not respond, returns the
     /// store's error, and either value may be published.
     ///
     /// # Cancel safety
@@ -191,12 +246,31 @@ impl<G: Guard> Leader<G> {
     pub async fn resign(self) -> Result<()> {
         self.into_lease().release().await
     }
+
+    /// The same as [`resign`](Leader::resign).
+    ///
+    /// # Errors
+    ///
+    /// As [`LockGuard::release`].
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`resign`](Leader::resign).
+    pub async fn release(self) -> Result<()> {
+        self.resign().await
+    }
 }
 
 impl FencedLeader {
     /// Returns the fencing token, which is greater than that of every earlier leader.
     pub fn epoch(&self) -> &FencingToken {
         self.0.token()
+    }
+}
+
+impl From<&FencedLeader> for Sequencer {
+    fn from(leader: &FencedLeader) -> Sequencer {
+        leader.sequencer()
     }
 }
 

@@ -30,7 +30,7 @@ use crate::words::{FencingToken, Guarantees, Result, Share};
 ///     write_invoice(guard);
 /// }
 /// ```
-#[must_use = "dropping the guard releases the lock immediately; bind it to a name (`let _ = …` drops it)"]
+#[must_use = "dropping the guard releases the lock; bind it to a name (`let _ = …` drops it)"]
 pub struct Fenced<T> {
     guard: T,
     token: FencingToken,

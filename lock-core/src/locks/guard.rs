@@ -5,13 +5,13 @@ use std::ops::Deref;
 
 use super::held_lease::HeldLease;
 use super::validity::Validity;
-use crate::words::{FencingToken, Guarantees, Result, Share};
+use crate::words::{FencingToken, Guarantees, LossReason, Result, Share};
 
 /// Declares a guard, with what every guard has.
 macro_rules! guard {
     ($(#[$doc:meta])* $guard:ident) => {
         $(#[$doc])*
-        #[must_use = "dropping the guard releases the lock immediately; bind it to a name (`let _ = …` drops it)"]
+        #[must_use = "dropping the guard releases the lock; bind it to a name (`let _ = …` drops it)"]
         pub struct $guard(pub(super) HeldLease);
 
         impl $guard {
@@ -50,7 +50,8 @@ macro_rules! guard {
             ///
             /// [`Lost`](crate::ErrorKind::Lost) if the lease was already lost. If the store does not
             /// respond, returns the store's error: the lock may or may not be free, and the release
-            /// continues in the background.
+            /// continues in the background. With a [minimum hold time](crate::Lock::hold_at_least) left, it
+            /// first retries for as long as the lease would have been valid.
             ///
             /// # Cancel safety
             ///
@@ -167,6 +168,43 @@ pub trait Guard: sealed::Held + Deref + fmt::Debug + Send + Sync + 'static {
     #[doc(hidden)]
     /// The minimum guarantees that these guards require of a store.
     const LEAST: Guarantees;
+
+    /// Returns the validity of the lease, like [`Validity::validity`].
+    fn validity(&self) -> Validity {
+        self.lease().validity().validity()
+    }
+
+    /// Checks that the lease is valid, like [`Validity::check`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason if the lease is lost.
+    fn check(&self) -> Result<(), LossReason> {
+        self.lease().validity().check()
+    }
+
+    /// Returns the fencing token, like [`LockGuard::token_if_any`].
+    fn token_if_any(&self) -> Option<&FencingToken> {
+        self.lease().token()
+    }
+
+    /// Cancels the minimum hold time, like [`LockGuard::waive_hold`].
+    fn waive_hold(&self) {
+        self.lease().waive_hold();
+    }
+
+    /// Releases the lock.
+    ///
+    /// # Errors
+    ///
+    /// As [`LockGuard::release`].
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`LockGuard::release`].
+    fn release(self) -> impl Future<Output = Result<()>> + Send {
+        self.into_lease().release()
+    }
 }
 
 impl Guard for LockGuard {

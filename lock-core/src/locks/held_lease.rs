@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tracing::field::Empty;
@@ -21,7 +22,7 @@ pub struct HeldLease {
     token: Option<FencingToken>,
     /// A call that makes it a reader's was cut off, and may still be applied.
     may_be_downgraded: bool,
-    given_back: bool,
+    given_back: AtomicBool,
 }
 
 /// First and last delay before a conversion is asked for again.
@@ -30,19 +31,23 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration:
 impl HeldLease {
     pub(crate) fn granted(engine: &Arc<Engine>, grant: Grant) -> HeldLease {
         let validity = Validity::new(grant.claim, grant.session);
-        HeldLease { engine: engine.clone(), validity, token: grant.token, may_be_downgraded: false, given_back: false }
+        HeldLease {
+            engine: engine.clone(),
+            validity,
+            token: grant.token,
+            may_be_downgraded: false,
+            given_back: AtomicBool::new(false),
+        }
     }
 
-    /// Gives the lease back at `end` at the latest, however long it is renewed.
-    pub(crate) fn limited(self, length: Duration) -> HeldLease {
-        self.engine.limit(self.claim(), self.engine.clock.now().after(length));
-        self
-    }
-
-    /// Keeps the name blocked for this long from now on, even if the lease is released before.
-    pub(crate) fn held_at_least(self, length: Duration) -> HeldLease {
-        self.claim().hold_until(self.engine.clock.now().after(length));
-        self
+    /// Starts the minimum and the maximum hold time.
+    pub(crate) fn start_times(&self, at_least: Option<Duration>, at_most: Option<Duration>) {
+        if let Some(length) = at_least {
+            self.claim().hold_until(self.engine.clock.now().after(length));
+        }
+        if let Some(length) = at_most {
+            self.engine.limit(self.claim(), self.engine.clock.now().after(length));
+        }
     }
 
     pub(crate) fn validity(&self) -> &Validity {
@@ -78,10 +83,18 @@ impl HeldLease {
         renewed
     }
 
-    pub(crate) async fn release(mut self) -> Result<()> {
+    pub(crate) async fn release(self) -> Result<()> {
+        self.release_in_place().await
+    }
+
+    /// Releases a lease whose guard others may still refer to.
+    pub(crate) async fn release_in_place(&self) -> Result<()> {
         // Without this, a caller's loop over a store that answers at once would starve other tasks.
         tokio::task::coop::consume_budget().await;
         let now = self.engine.clock.now();
+        // Only the release writes a minimum hold, so it is worth retrying while the lease lasts.
+        let linger = self.claim().linger(&self.engine.clock);
+        let retry_until = (!linger.is_zero()).then(|| now.after(linger.min(self.validity.remaining_at(now))));
         let lost = self.end(now);
         if lost == Some(LossReason::NotHeld) && !self.claim().is_in_doubt() {
             return Err(LossReason::NotHeld.into());
@@ -96,7 +109,7 @@ impl HeldLease {
             error.type = Empty,
             otel.status_code = Empty,
         );
-        let released = observe::in_span(&span, runtime::on_any_runtime(withdrawal.try_once())).await;
+        let released = observe::in_span(&span, runtime::on_any_runtime(withdrawal.try_until(retry_until))).await;
         let released = match (lost, released) {
             (Some(reason), _) => Err(reason.into()),
             (None, Ok(ReleaseOutcome::Held)) => Ok(()),
@@ -184,26 +197,31 @@ impl HeldLease {
 
     /// Ends all belief in the lease, before the store may grant the name to another holder. Returns
     /// the reason if it was lost before.
-    fn end(&mut self, now: Moment) -> Option<LossReason> {
+    fn end(&self, now: Moment) -> Option<LossReason> {
         let lost = self.validity.loss_at(now);
         observe::given_back(self.claim().observed(), now, lost, || self.validity.remaining_at(now));
-        self.given_back = true;
+        self.given_back.store(true, Ordering::Release);
         self.engine.unlimit(self.claim());
         self.claim().deadline().end(LossReason::Released);
         self.engine.forget(self.validity.session());
         lost
     }
-}
 
-impl Drop for HeldLease {
-    fn drop(&mut self) {
-        if self.given_back {
+    /// Releases the lease in the background, unless it was released before.
+    pub(crate) fn abandon(&self) {
+        if self.given_back.load(Ordering::Acquire) {
             return;
         }
         let lost = self.end(self.engine.clock.now());
         if lost != Some(LossReason::NotHeld) || self.claim().is_in_doubt() {
             self.engine.withdraw(self.claim().clone(), None);
         }
+    }
+}
+
+impl Drop for HeldLease {
+    fn drop(&mut self) {
+        self.abandon();
     }
 }
 

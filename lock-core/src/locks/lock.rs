@@ -40,6 +40,15 @@ impl<G: Guard> Lock<G> {
         Lock::describe(owner, LockName::new(name), Share::Lock)
     }
 
+    /// Returns the lock's name.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidName`](crate::ErrorKind::InvalidName), which acquiring the lock would return too.
+    pub fn name(&self) -> Result<&LockName> {
+        self.name.as_ref().map_err(Clone::clone)
+    }
+
     /// Disables renewal. When the TTL ends, the lock is released and the guard reports it as lost. A TTL
     /// above the store's [limit](crate::LeaseLimits::longest_ttl) is refused.
     #[must_use]
@@ -128,6 +137,17 @@ impl<G: Guard> Lock<G> {
     /// The name, for an order among locks. One that is not accepted is refused when it is acquired.
     pub(super) fn text(&self) -> &str {
         self.name.as_ref().map_or("", LockName::as_str)
+    }
+
+    /// This lock, whose hold times begin only with [`start_times`](Lock::start_times).
+    pub(super) fn untimed(&self) -> Lock<G> {
+        let mut lock = self.clone();
+        lock.terms.starts_times = false;
+        lock
+    }
+
+    pub(super) fn start_times(&self, guard: &G) {
+        guard.lease().start_times(self.terms.hold_at_least, self.terms.at_most);
     }
 
     pub(super) fn wait_limit(&self) -> Option<Duration> {

@@ -2,15 +2,17 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::all_of::AllOf;
 use super::election::Election;
 use super::fenced::FencedGuard;
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::lock::Lock;
-use super::multi::{AllOf, AnyOf};
+use super::multi::AnyOf;
 use super::rw_lock::RwLock;
 use super::semaphore::Semaphore;
 use super::sequencer::Sequencer;
@@ -31,9 +33,7 @@ use crate::{engine, observe, runtime};
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
 /// let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
-/// let guard = locks.lock("nightly-report").acquire().await?;
-/// guard.while_held(async { /* the work */ }).await?;
-/// guard.release().await
+/// locks.lock("nightly-report").run(async |_guard| { /* the work */ }).await
 /// # }
 /// ```
 pub struct Locks<G: Guard = LockGuard> {
@@ -55,6 +55,9 @@ pub struct LocksBuilder {
 impl Locks {
     /// The default timeout for one call to the store: 5 seconds.
     pub const DEFAULT_CALL_TIMEOUT: Duration = settings::DEFAULT_CALL_TIMEOUT;
+
+    /// The default TTL: 30 seconds.
+    pub const DEFAULT_TTL: Duration = settings::DEFAULT_TTL;
 
     /// Creates a handle to this store with default settings. No runtime is needed.
     pub fn new(store: impl LockStore) -> Locks {
@@ -91,6 +94,11 @@ impl<G: Guard> Locks<G> {
             engine::new(store, settings.clock, settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT), info);
         let owner = EngineHandle::new(engine, settings.defaults, settings.alternatives);
         Locks { owner: Arc::new(owner), guard: PhantomData }
+    }
+
+    /// Returns a handle to the same store whose guards need not carry a fencing token.
+    pub fn unfenced(&self) -> Locks {
+        Locks { owner: self.owner.clone(), guard: PhantomData }
     }
 
     /// Returns the guarantees of the store as it is configured.
@@ -351,6 +359,16 @@ impl LocksBuilder {
         Locks::of(self.store, self.settings)
     }
 }
+
+impl From<FencedLocks> for Locks {
+    fn from(locks: FencedLocks) -> Locks {
+        locks.unfenced()
+    }
+}
+
+// A caller's panic cannot leave the shared state half changed: no caller's code runs under its locks.
+impl<G: Guard> UnwindSafe for Locks<G> {}
+impl<G: Guard> RefUnwindSafe for Locks<G> {}
 
 impl<G: Guard> Clone for Locks<G> {
     fn clone(&self) -> Self {

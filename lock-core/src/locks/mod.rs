@@ -3,15 +3,17 @@
 //! | file | contents |
 //! |---|---|
 //! | `locks` | [`Locks`]: the locks of one store |
-//! | `lock`, `rw_lock`, `semaphore`, `election`, `multi` | descriptions: what can be acquired |
+//! | `lock`, `rw_lock`, `semaphore`, `election`, `all_of`, `multi` | descriptions: what can be acquired |
 //! | `description`, `terms` | how it is acquired and held, the same for all of them |
 //! | `acquisition` | from a description to a guard |
 //! | `guard`, `fenced`, `held_lease` | guards, and the lease that each has |
 //! | `validity`, `sequencer` | what a holder may believe, and can prove |
+//! | `scoped` | a lock around some work |
 //! | `observer` | who leads, and what it shows |
 //! | `handle`, `settings` | what the locks of one store share |
 
 mod acquisition;
+mod all_of;
 mod description;
 pub(crate) mod election;
 pub(crate) mod fenced;
@@ -24,18 +26,20 @@ pub(crate) mod locks;
 pub(crate) mod multi;
 mod observer;
 pub(crate) mod rw_lock;
+pub(crate) mod scoped;
 pub(crate) mod semaphore;
 pub(crate) mod sequencer;
 pub(crate) mod settings;
 pub(crate) mod terms;
 pub(crate) mod validity;
 
+pub use self::all_of::AllOf;
 pub use self::election::{Election, FencedLeader, Leader};
 pub use self::fenced::{Fenced, FencedGuard, FencedPermit, FencedReadGuard};
 pub use self::guard::{Guard, LockGuard, Permit, ReadGuard};
 pub use self::lock::Lock;
 pub use self::locks::{FencedLocks, Locks, LocksBuilder};
-pub use self::multi::{AllOf, AnyOf, MultiGuard};
+pub use self::multi::{AnyOf, MultiGuard};
 pub use self::rw_lock::RwLock;
 pub use self::semaphore::Semaphore;
 pub use self::sequencer::Sequencer;

@@ -1,4 +1,4 @@
-//! [`AllOf`] and [`AnyOf`]: several names at once; [`MultiGuard`]: several leases as one.
+//! [`AnyOf`]: one of several names; [`MultiGuard`]: several leases as one.
 
 use std::future::Future;
 use std::time::Duration;
@@ -15,83 +15,13 @@ use crate::runtime;
 use crate::words::random::bits128;
 use crate::words::{Error, LossReason, Result};
 
-/// A set of locks that are acquired together, created by [`Locks::all`](crate::Locks::all). Creating it
-/// acquires nothing.
-///
-/// The locks are acquired one at a time in byte order of their names, so callers with overlapping sets
-/// cannot deadlock. This holds only if every caller that needs several of them uses `AllOf`, rather than
-/// acquiring one lock while holding another.
-#[derive(Clone, Debug)]
-pub struct AllOf<G: Guard = LockGuard>(Vec<Lock<G>>);
-
 /// A set of interchangeable locks, such as one per machine, of which one is acquired. Created by
 /// [`Locks::any_of`](crate::Locks::any_of); creating it acquires nothing.
 ///
 /// Unlike a [`Semaphore`](crate::Semaphore), it works on every store and its guard is exclusive. The guard's
 /// name identifies the lock, and a fence per name limits the number of writers.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct AnyOf<G: Guard = LockGuard>(Vec<Lock<G>>);
-
-impl<G: Guard> AllOf<G> {
-    pub(crate) fn new(mut locks: Vec<Lock<G>>) -> AllOf<G> {
-        locks.sort_by(|a, b| a.text().cmp(b.text()));
-        locks.dedup_by(|a, b| a.text() == b.text());
-        AllOf(locks)
-    }
-
-    /// Applies settings to each lock, as in `locks.all(["a", "b"]).each(|lock| lock.ttl(ttl))`. The
-    /// [`Lock::wait`] limit applies to the whole set.
-    #[must_use]
-    pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AllOf<G> {
-        AllOf(self.0.into_iter().map(set).collect())
-    }
-
-    /// Acquires all the locks. If one fails, those already acquired are released.
-    ///
-    /// # Errors
-    ///
-    /// As [`Lock::acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the set is empty.
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`Lock::acquire`].
-    pub async fn acquire(&self) -> Result<MultiGuard<G>> {
-        let started = tokio::time::Instant::now();
-        let mut guards = Vec::with_capacity(self.0.len());
-        for lock in some(&self.0)? {
-            let guard = match lock.wait_limit() {
-                Some(limit) => lock.clone().wait(limit.saturating_sub(started.elapsed())).acquire().await?,
-                None => lock.acquire().await?,
-            };
-            guards.push(guard);
-        }
-        Ok(MultiGuard(guards))
-    }
-
-    /// Acquires all the locks if they are all free. Otherwise returns `None` and holds none of them.
-    ///
-    /// # Errors
-    ///
-    /// As [`Lock::try_acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the set is empty.
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`Lock::acquire`].
-    pub async fn try_acquire(&self) -> Result<Option<MultiGuard<G>>> {
-        let mut guards = Vec::with_capacity(self.0.len());
-        for lock in some(&self.0)? {
-            match lock.try_acquire().await? {
-                Some(guard) => guards.push(guard),
-                None => {
-                    // If a store does not answer, this continues in the background.
-                    let _ = MultiGuard(guards).release().await;
-                    return Ok(None);
-                }
-            }
-        }
-        Ok(Some(MultiGuard(guards)))
-    }
-}
 
 impl<G: Guard> AnyOf<G> {
     pub(crate) fn new(locks: Vec<Lock<G>>) -> AnyOf<G> {
@@ -104,7 +34,8 @@ impl<G: Guard> AnyOf<G> {
         AnyOf(self.0.into_iter().map(set).collect())
     }
 
-    /// Acquires a free lock, starting the search at a random one, or else the first that becomes free.
+    /// Acquires a free lock, starting the search at a random one, or else the first that becomes free. The
+    /// future owns its data and can be spawned.
     ///
     /// # Errors
     ///
@@ -113,9 +44,15 @@ impl<G: Guard> AnyOf<G> {
     /// # Cancel safety
     ///
     /// As [`Lock::acquire`].
-    pub async fn acquire(&self) -> Result<G> {
-        if let Some(guard) = self.try_acquire().await? {
-            return Ok(guard);
+    pub fn acquire(&self) -> impl Future<Output = Result<G>> + Send + 'static + use<G> {
+        self.clone().first_free()
+    }
+
+    async fn first_free(self) -> Result<G> {
+        match self.try_acquire().await {
+            Ok(Some(guard)) => return Ok(guard),
+            Err(error) if !error.is_retryable() => return Err(error),
+            _ => {}
         }
         let mut waiting: Vec<_> = self.0.iter().map(|lock| Box::pin(lock.acquire())).collect();
         loop {
@@ -150,7 +87,13 @@ impl<G: Guard> AnyOf<G> {
     }
 }
 
-fn some<G: Guard>(locks: &[Lock<G>]) -> Result<&[Lock<G>]> {
+impl<G: Guard> Clone for AnyOf<G> {
+    fn clone(&self) -> Self {
+        AnyOf(self.0.clone())
+    }
+}
+
+pub(super) fn some<G: Guard>(locks: &[Lock<G>]) -> Result<&[Lock<G>]> {
     match locks {
         [] => Err(Error::invalid_config("the list of lock names is empty; give at least one")),
         locks => Ok(locks),
@@ -183,13 +126,19 @@ impl<G: Held> MultiGuard<G> {
         self.0
     }
 
+    /// Cancels the minimum hold time of every lock, like [`LockGuard::waive_hold`].
+    pub fn waive_hold(&self) {
+        self.0.iter().for_each(|guard| guard.lease().waive_hold());
+    }
+
     fn validities(&self) -> impl Iterator<Item = &Validity> {
         self.0.iter().map(|guard| guard.lease().validity())
     }
 
-    /// Returns the time until the first lease expires unless renewed, or zero if one is lost.
+    /// Returns the time until the first lease expires unless renewed, or zero if one is lost. Without guards,
+    /// there is no limit.
     pub fn remaining(&self) -> Duration {
-        self.validities().map(Validity::remaining).min().unwrap_or_default()
+        self.validities().map(Validity::remaining).min().unwrap_or(Duration::MAX)
     }
 
     /// Returns true if all leases are valid.

@@ -41,6 +41,7 @@ impl Observer {
             tokio::select! {
                 () = self.hint(&seen) => {}
                 () = sender.closed() => return,
+                () = self.owner.engine().closing() => return,
             }
             // Without an answer the last one stays.
             let Ok(found) = self.look().await else { continue };
@@ -69,5 +70,5 @@ impl Observer {
 
 /// The holder that leads.
 pub(super) fn leader_of(holders: Vec<HeldBy>) -> Option<HeldBy> {
-    holders.into_iter().find(|by| !by.vacant).map(HeldBy::with_token_of_share)
+    holders.into_iter().find(|by| !by.vacant && by.share.is_exclusive()).map(HeldBy::with_token_of_share)
 }

@@ -17,6 +17,8 @@ pub struct Terms {
     pub(super) fixed: bool,
     pub(crate) hold_at_least: Option<Duration>,
     pub(crate) at_most: Option<Duration>,
+    /// False if the caller starts the two hold times itself, after the grant.
+    pub(super) starts_times: bool,
     pub(crate) lock_delay: Duration,
     pub(super) holder: Option<Holder>,
     pub(crate) on_wait: Option<OnWait>,
@@ -35,6 +37,7 @@ impl Terms {
             fixed: false,
             hold_at_least: None,
             at_most: None,
+            starts_times: true,
             lock_delay: Duration::ZERO,
             holder: None,
             on_wait: None,
@@ -90,9 +93,8 @@ impl Terms {
                 return refused(format!("the {what} {time:?} is too long: the limit is 30 days"));
             }
         }
-        if let Some(limit) = self.at_most.filter(|limit| limit.is_zero() || Some(*limit) < self.hold_at_least) {
-            let text = "it must be greater than zero and not less than the minimum hold time";
-            return refused(format!("the maximum hold time {limit:?} is invalid: {text}"));
+        if let Some(limit) = self.at_most.filter(Duration::is_zero) {
+            return refused(format!("the maximum hold time {limit:?} is invalid: it must be greater than zero"));
         }
         Ok(())
     }
@@ -151,7 +153,7 @@ macro_rules! terms_methods {
         }
 
         /// Sets the maximum hold time. This long after the grant, the lock is released and the guard reports
-        /// it as lost.
+        /// it as lost. A longer minimum hold time still keeps the lock unavailable.
         #[must_use]
         pub fn at_most(mut self, limit: std::time::Duration) -> Self {
             crate::locks::terms::HasTerms::terms_mut(&mut self).at_most = Some(limit);

@@ -6,11 +6,16 @@ use crate::sync::locked;
 use crate::words::{LossReason, Realm};
 
 impl MemoryStore {
-    /// This store, which says that it survives these faults; for tests.
+    /// A store that reports these guarantees, and waits and expires as they say; for tests.
     #[cfg(feature = "test-util")]
-    pub(crate) fn surviving(mut self, faults: crate::words::Faults) -> MemoryStore {
-        std::sync::Arc::get_mut(&mut self.0).expect("BUG: a store is described before it is cloned").survives = faults;
-        self
+    pub(crate) fn imitating(guarantees: crate::Guarantees) -> MemoryStore {
+        let mut store = match guarantees.expiry {
+            Some(crate::Expiry::Session(_)) => MemoryStore::with_sessions(crate::Clock::system()),
+            _ => MemoryStore::new(),
+        };
+        let memory = std::sync::Arc::get_mut(&mut store.0).expect("BUG: a new store has no clones");
+        (memory.imitates, memory.queues) = (Some(guarantees), guarantees.waiting == crate::WaitStyle::Queued);
+        store
     }
 
     /// Ends every session, as a server would after missed heartbeats. For tests.

@@ -1,15 +1,19 @@
 //! [`MemoryDriver`]: opens a [`MemoryStore`](super::MemoryStore) by its URL.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
 
 use async_trait::async_trait;
 
 use super::MemoryStore;
+use super::shared::Memory;
 use crate::contract::LockStore;
 use crate::open::{Driver, Registry, StoreKind, StoreUrl};
+use crate::sync::locked;
 use crate::words::{Clock, Error, Result};
 
-/// The driver for `memory:`. Each connection creates a separate store.
+/// The driver for `memory:`, which creates a separate store for each connection, and for `memory:NAME`, whose
+/// connections within one process share a store for as long as one of them is in use.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemoryDriver;
 
@@ -21,10 +25,19 @@ impl Driver for MemoryDriver {
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         url.only_keys(&[])?;
-        if !url.path().is_empty() || !url.hosts().is_empty() {
-            let text = format!("{url} is invalid: the in-memory store takes no host or path; use memory:");
+        if !url.hosts().is_empty() {
+            let text = format!("{url} is invalid: the in-memory store takes no host; use memory: or memory:NAME");
             return Err(Error::invalid_config(text));
         }
-        Ok(Arc::new(MemoryStore::with_clock(clock.clone())))
+        let new = || MemoryStore::with_clock(clock.clone());
+        if url.path().is_empty() {
+            return Ok(Arc::new(new()));
+        }
+        static NAMED: Mutex<BTreeMap<String, Weak<Memory>>> = Mutex::new(BTreeMap::new());
+        let mut named = locked(&NAMED);
+        named.retain(|_, store| store.strong_count() > 0);
+        let store = named.get(url.path()).and_then(Weak::upgrade).map_or_else(new, MemoryStore);
+        named.insert(url.path().to_owned(), Arc::downgrade(&store.0));
+        Ok(Arc::new(store))
     }
 }

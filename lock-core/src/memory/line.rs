@@ -213,7 +213,11 @@ impl Line {
 
     /// True if nothing is left of it at `now`.
     pub(super) fn is_over(&self, now: Moment) -> bool {
-        self.entries.is_empty() && self.mark.as_ref().is_none_or(|mark| mark.until <= now)
+        self.entries.is_empty() && !self.has_mark(now)
+    }
+
+    pub(super) fn has_mark(&self, now: Moment) -> bool {
+        self.mark.as_ref().is_some_and(|mark| mark.until > now)
     }
 
     fn position(&self, holder: Holder) -> Option<usize> {

@@ -29,8 +29,8 @@ use crate::contract::{
 use crate::kit::{Sessions, has_news};
 use crate::sync::locked;
 use crate::words::{
-    Clock, ClockKind, Error, ErrorKind, Expiry, Faults, FencingToken, Guarantees, HeldBy, HolderInfo, LockName, Offers,
-    Realm, Result, Share, Space, WaitStyle,
+    Clock, ClockKind, Error, ErrorKind, Expiry, Faults, FencingToken, Guarantees, HeldBy, HolderInfo, LockName, Offer,
+    Offers, Realm, Result, Share, Space, WaitStyle,
 };
 
 /// An in-memory store for tests and examples, and the reference model for the other stores.
@@ -59,8 +59,7 @@ impl MemoryStore {
     fn build(clock: Clock, sessions: Option<Sessions<Memory>>) -> MemoryStore {
         let realm = Mutex::new(Realm::fresh("memory"));
         let (state, changes) = (Mutex::default(), Notify::new());
-        let survives = Faults::NONE;
-        MemoryStore(Arc::new(Memory { clock, realm, state, changes, survives, queues: true, sessions }))
+        MemoryStore(Arc::new(Memory { clock, realm, state, changes, imitates: None, queues: true, sessions }))
     }
 
     /// Disables the wait queue, so that waiters poll and may be overtaken, as in most databases.
@@ -112,18 +111,15 @@ impl MemoryStore {
 #[async_trait]
 impl LockStore for MemoryStore {
     fn guarantees(&self) -> Guarantees {
+        if let Some(guarantees) = self.0.imitates {
+            return guarantees;
+        }
         let expiry = match self.0.sessions {
             None => Expiry::Ttl(ClockKind::BootTime),
             Some(_) => Expiry::Session(ClockKind::BootTime),
         };
         let waiting = if self.0.queues { WaitStyle::Queued } else { WaitStyle::Polled };
-        let survives = self.0.survives;
-        Guarantees::NONE
-            .records_survive(survives)
-            .tokens_survive(survives)
-            .expiry(expiry)
-            .waiting(waiting)
-            .offers(Offers::ALL)
+        Guarantees::NONE.tokens_survive(Faults::NONE).expiry(expiry).waiting(waiting).offers(Offers::ALL)
     }
 
     fn realm(&self) -> Realm {
@@ -135,6 +131,11 @@ impl LockStore for MemoryStore {
     }
 
     async fn wait(&self, claim: &Claim, _held: &Contention) -> Result<()> {
+        if !self.0.queues && self.0.imitates.is_some() {
+            // Real stores without a queue notice a release about this soon.
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            return Ok(());
+        }
         if !self.0.queues {
             return std::future::pending().await;
         }
@@ -167,11 +168,12 @@ impl LockStore for MemoryStore {
     }
 
     fn converter(&self) -> Option<&dyn Converter> {
-        Some(self)
+        let offers = self.guarantees().offers;
+        (offers.contains(Offer::Downgrade.into()) || offers.contains(Offer::Upgrade.into())).then_some(self)
     }
 
     fn publisher(&self) -> Option<&dyn Publisher> {
-        Some(self)
+        self.guarantees().offers.contains(Offer::Publish.into()).then_some(self)
     }
 
     fn hand_over(&self) -> Option<&dyn HandOver> {

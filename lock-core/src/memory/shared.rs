@@ -9,7 +9,7 @@ use super::state::{State, key};
 use crate::contract::{Claim, RenewalOutcome};
 use crate::kit::Sessions;
 use crate::sync::locked;
-use crate::words::{Clock, Faults, Realm};
+use crate::words::{Clock, Guarantees, Realm};
 
 /// What the clones of a store share.
 ///
@@ -20,8 +20,8 @@ pub(super) struct Memory {
     pub(super) state: Mutex<State>,
     /// Notified at each change, for those who observe a name.
     pub(super) changes: Notify,
-    /// The faults that it says it survives: for tests, since it survives none.
-    pub(super) survives: Faults,
+    /// The guarantees of the store that it imitates in a test.
+    pub(super) imitates: Option<Guarantees>,
     /// True if claims that wait are in the line.
     pub(super) queues: bool,
     /// The sessions, if sessions carry the leases.

@@ -13,6 +13,8 @@ pub(super) struct State {
     pub(super) lines: BTreeMap<Key, Line>,
     /// The line that was removed last: the next name takes its memory.
     pub(super) spare: Line,
+    /// The number of lines at which those that have ended untouched are removed.
+    pub(super) sweep_at: usize,
     /// End of each session, by its id.
     pub(super) sessions: HashMap<u64, Moment>,
     /// The last token: one counter for all names, which rises with each grant and outlives every
@@ -51,7 +53,16 @@ impl State {
             true => self.spare = line,
             false => drop(self.lines.insert(key.clone(), line)),
         }
+        if self.lines.len() > self.sweep_at {
+            self.sweep(now);
+        }
         changed
+    }
+
+    fn sweep(&mut self, now: Moment) {
+        let mut lines = std::mem::take(&mut self.lines);
+        lines.retain(|_, line| line.iter().any(|entry| self.until(entry.until) > now) || line.has_mark(now));
+        (self.sweep_at, self.lines) = ((2 * lines.len()).max(64), lines);
     }
 
     /// How far back it remembers its grants.
@@ -94,5 +105,25 @@ impl State {
     pub(super) fn delete_entry(&mut self, key: &Key, holder: Holder, id: u64, now: Moment) {
         let is_own = |entry: &Entry| entry.until.is_session(id) && entry.holder == holder;
         self.change(key, now, |line, _| line.retain(|entry| !is_own(entry)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::sync::locked;
+    use crate::{Locks, MemoryStore};
+
+    #[tokio::test(start_paused = true)]
+    async fn names_whose_minimum_hold_has_ended_are_forgotten() {
+        let store = MemoryStore::new();
+        let locks = Locks::new(store.clone());
+        for name in 0..1000 {
+            let lock = locks.lock(name.to_string()).hold_at_least(Duration::from_secs(1));
+            lock.run(async |_| ()).await.unwrap();
+            tokio::time::sleep(Duration::from_secs(2)).await;
+        }
+        assert!(locked(&store.0.state).lines.len() < 100);
     }
 }

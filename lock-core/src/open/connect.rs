@@ -111,6 +111,11 @@ impl Registry {
     pub fn connect(&self, url: impl AsRef<str>) -> Connect {
         Connect::new(self.clone(), url.as_ref().parse())
     }
+
+    /// Like [`connect`](Registry::connect), for a URL that is already parsed or was built from parts.
+    pub fn connect_url(&self, url: StoreUrl) -> Connect {
+        Connect::new(self.clone(), Ok(url))
+    }
 }
 
 /// Adds the usual reason for which a server does not answer at all: it is of another kind, or has TLS

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use super::faulty::Faulty;
 use crate::block_on::block_on;
+use crate::contract::LockStore as _;
 use crate::locks::{FencedLocks, Locks, LocksBuilder};
 use crate::memory::MemoryStore;
-use crate::words::{Faults, LockName, LossReason};
+use crate::words::{Faults, Guarantees, LockName, LossReason};
 
 /// An in-memory store for testing your code. It issues fencing tokens and fails on demand. Clones are cheap
 /// and share the same state.
@@ -43,12 +44,24 @@ pub struct TestStore(Arc<Faulty>);
 impl TestStore {
     /// Creates an empty store without faults.
     pub fn new() -> TestStore {
-        TestStore(Faulty::new(Arc::new(MemoryStore::new().surviving(Faults::ALL))))
+        TestStore::like(MemoryStore::new().guarantees().records_survive(Faults::ALL).tokens_survive(Faults::ALL))
+    }
+
+    /// Creates an empty store that imitates one with these guarantees, such as a real store's
+    /// [`at_best`](crate::StoreKind::at_best). It refuses what that store would refuse, and has sessions and a
+    /// queue only if that store does.
+    pub fn like(guarantees: Guarantees) -> TestStore {
+        TestStore(Faulty::new(Arc::new(MemoryStore::imitating(guarantees))))
     }
 
     /// Returns a handle with default settings. Each handle behaves like a separate process.
+    ///
+    /// # Panics
+    ///
+    /// If the store [imitates](TestStore::like) one that is unsuitable for correctness. Use
+    /// [`builder`](TestStore::builder) then.
     pub fn locks(&self) -> FencedLocks {
-        self.builder().build().for_correctness().expect("BUG: a store for tests promises everything")
+        self.builder().build().for_correctness().expect("the imitated store is suitable for correctness")
     }
 
     /// Returns a builder for a handle. `build()` gives unfenced guards, and `build().for_correctness()?`

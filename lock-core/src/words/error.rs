@@ -1,8 +1,8 @@
 //! [`Error`] of an operation; [`LossReason`] of a lost lease.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use super::held_by::HeldBy;
 use super::holder::ParseHolderError;
@@ -20,13 +20,14 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Clone)]
 pub struct Error(Arc<Inner>);
 
+#[derive(Clone)]
 struct Inner {
     kind: ErrorKind,
     effect: Effect,
     message: String,
     held_by: Option<HeldBy>,
     loss: Option<LossReason>,
-    source: Option<Box<dyn std::error::Error + Send + Sync>>,
+    source: Option<Arc<dyn std::error::Error + Send + Sync>>,
 }
 
 /// Kind of an [`Error`].
@@ -115,7 +116,7 @@ impl Error {
     /// Adds the cause. Its text must contain no secret, since `Debug` and error reporters show it.
     #[must_use]
     pub fn with_source(self, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-        self.change(|inner| inner.source = Some(source.into()))
+        self.change(|inner| inner.source = Some(source.into().into()))
     }
 
     pub(crate) fn contended(message: String, held_by: Option<HeldBy>) -> Error {
@@ -123,7 +124,7 @@ impl Error {
     }
 
     fn change(mut self, change: impl FnOnce(&mut Inner)) -> Error {
-        change(Arc::get_mut(&mut self.0).expect("BUG: an error is completed before it is shared"));
+        change(Arc::make_mut(&mut self.0));
         self
     }
 
@@ -173,6 +174,40 @@ impl fmt::Debug for Error {
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         self.0.source.as_deref().map(|source| source as _)
+    }
+}
+
+impl fmt::Display for ErrorKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            ErrorKind::InvalidName => "invalid lock name",
+            ErrorKind::InvalidConfig => "invalid configuration",
+            ErrorKind::TooWeak => "missing guarantee",
+            ErrorKind::Contended => "lock is held",
+            ErrorKind::Lost => "lease lost",
+            ErrorKind::Fenced => "rejected by a fence",
+            ErrorKind::Unavailable => "store unavailable",
+            ErrorKind::TimedOut => "timed out",
+            ErrorKind::Denied => "access denied",
+            ErrorKind::Closed => "handle closed",
+            ErrorKind::Cancelled => "cancelled",
+            ErrorKind::Protocol => "unexpected response",
+        })
+    }
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> io::Error {
+        let kind = match error.kind() {
+            ErrorKind::InvalidName | ErrorKind::InvalidConfig => io::ErrorKind::InvalidInput,
+            ErrorKind::TooWeak => io::ErrorKind::Unsupported,
+            ErrorKind::Contended => io::ErrorKind::ResourceBusy,
+            ErrorKind::TimedOut => io::ErrorKind::TimedOut,
+            ErrorKind::Denied => io::ErrorKind::PermissionDenied,
+            ErrorKind::Protocol => io::ErrorKind::InvalidData,
+            _ => io::ErrorKind::Other,
+        };
+        io::Error::new(kind, error)
     }
 }
 

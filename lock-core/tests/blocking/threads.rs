@@ -108,3 +108,23 @@ fn work_asks_the_validity_and_hears_of_a_loss_while_it_sleeps() {
     assert_eq!(guard.while_held(|_| panic!("it is not begun")), Err(LossReason::NotHeld));
     assert_eq!(guard.release().unwrap_err().kind(), ErrorKind::Lost);
 }
+
+#[test]
+fn a_dropped_guard_has_released_its_lock_and_written_its_minimum_hold() {
+    use lock_core::testing::{Call, Disturbance, TestStore};
+
+    let store = TestStore::new();
+    store.always(Call::Release, Disturbance::Delay(std::time::Duration::from_millis(20)));
+    let locks = store.locks().blocking();
+    drop(locks.lock("a").hold_at_least(WAIT_TIMEOUT).acquire().unwrap());
+    assert!(locks.inspect("a").unwrap()[0].vacant);
+    drop(lock_core::blocking::MultiGuard::join(["b", "c"].map(|name| locks.lock(name).acquire().unwrap())));
+    assert!(locks.all(["b", "c"]).try_acquire().unwrap().is_some());
+}
+
+#[test]
+fn run_releases_the_lock_after_a_panic() {
+    let locks = locks();
+    std::panic::catch_unwind(|| locks.lock("a").run(|_| panic!("the job fails"))).unwrap_err();
+    assert_eq!(locks.lock("a").try_run(|guard| guard.is_valid()).unwrap(), Some(true));
+}

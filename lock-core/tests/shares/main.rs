@@ -3,11 +3,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
+mod combinations;
 mod elections;
 mod holders;
 mod limits;
 mod multi;
 mod rw_locks;
+mod scoped;
 mod semaphores;
 mod terms;
 

@@ -114,7 +114,6 @@ async fn times_that_make_no_sense_are_refused() {
         locks.lock("a").lock_delay(31 * day),
         locks.lock("a").hold_at_least(31 * day),
         locks.lock("a").at_most(std::time::Duration::ZERO),
-        locks.lock("a").at_most(SECOND).hold_at_least(2 * SECOND),
     ] {
         let refusal = lock.try_acquire().await.unwrap_err();
         assert_eq!(refusal.kind(), ErrorKind::InvalidConfig, "{refusal}");

@@ -1,0 +1,114 @@
+//! [`AllOf`]: several locks that are acquired together.
+
+use std::future::Future;
+
+use tokio::time::Instant;
+
+use super::guard::{Guard, LockGuard};
+use super::lock::Lock;
+use super::multi::{MultiGuard, some};
+use crate::words::{Error, ErrorKind, Result};
+
+/// A set of locks that are acquired together, created by [`Locks::all`](crate::Locks::all). Creating it
+/// acquires nothing.
+///
+/// The locks are acquired one at a time in byte order of their names, so callers with overlapping sets
+/// cannot deadlock. This holds only if every caller that needs several of them uses `AllOf`, rather than
+/// acquiring one lock while holding another.
+///
+/// [`hold_at_least`](Lock::hold_at_least) and [`at_most`](Lock::at_most) count from the moment at which all
+/// locks are held.
+#[derive(Debug)]
+pub struct AllOf<G: Guard = LockGuard>(Vec<Lock<G>>);
+
+impl<G: Guard> AllOf<G> {
+    pub(crate) fn new(mut locks: Vec<Lock<G>>) -> AllOf<G> {
+        locks.sort_by(|a, b| a.text().cmp(b.text()));
+        locks.dedup_by(|a, b| a.text() == b.text());
+        AllOf(locks)
+    }
+
+    /// Applies settings to each lock, as in `locks.all(["a", "b"]).each(|lock| lock.ttl(ttl))`. The
+    /// [`Lock::wait`] limit applies to the whole set.
+    #[must_use]
+    pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AllOf<G> {
+        AllOf(self.0.into_iter().map(set).collect())
+    }
+
+    /// Acquires all the locks. If one fails, those already acquired are released. One that is lost during the
+    /// wait for another is acquired again. The future owns its data and can be spawned.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::acquire`]; [`InvalidConfig`](ErrorKind::InvalidConfig) if the set is empty.
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`Lock::acquire`].
+    pub fn acquire(&self) -> impl Future<Output = Result<MultiGuard<G>>> + Send + 'static + use<G> {
+        let all = self.clone();
+        async move {
+            let started = Instant::now();
+            loop {
+                let mut guards = Vec::with_capacity(all.0.len());
+                for lock in some(&all.0)? {
+                    let lock = match lock.wait_limit() {
+                        Some(limit) => lock.untimed().wait(limit.saturating_sub(started.elapsed())),
+                        None => lock.untimed(),
+                    };
+                    guards.push(lock.acquire().await?);
+                }
+                if let Some(guard) = all.complete(guards.into_iter().map(Some).collect()).await? {
+                    return Ok(guard);
+                }
+            }
+        }
+    }
+
+    /// Acquires all the locks if they are all free. Otherwise returns `None` and holds none of them. The
+    /// future owns its data and can be spawned.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`]; [`InvalidConfig`](ErrorKind::InvalidConfig) if the set is empty.
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`Lock::acquire`].
+    pub fn try_acquire(&self) -> impl Future<Output = Result<Option<MultiGuard<G>>>> + Send + 'static + use<G> {
+        let all = self.clone();
+        async move { all.complete(some(&all.0)?.iter().map(|_| None).collect()).await }
+    }
+
+    /// Acquires the locks whose guard is missing or lost, and starts the hold times. It does not wait, which
+    /// out of order could deadlock, but releases all and returns `None`.
+    async fn complete(&self, mut guards: Vec<Option<G>>) -> Result<Option<MultiGuard<G>>> {
+        for (at, lock) in self.0.iter().enumerate() {
+            if let Some(lost) = guards[at].take_if(|guard| guard.check().is_err()) {
+                // The store may still have it.
+                let _ = lost.release().await;
+            }
+            if guards[at].is_none() {
+                guards[at] = lock.untimed().try_acquire().await?;
+            }
+            if guards[at].is_none() {
+                // If a store does not answer, this continues in the background.
+                let _ = MultiGuard::join(guards.into_iter().flatten()).release().await;
+                return Ok(None);
+            }
+        }
+        let all = MultiGuard::join(guards.into_iter().flatten());
+        if let Err(reason) = all.check() {
+            let text = format!("a lock was lost before all of its set were acquired ({reason}); use a longer TTL");
+            return Err(Error::refused(ErrorKind::TimedOut, text));
+        }
+        self.0.iter().zip(all.guards()).for_each(|(lock, guard)| lock.start_times(guard));
+        Ok(Some(all))
+    }
+}
+
+impl<G: Guard> Clone for AllOf<G> {
+    fn clone(&self) -> Self {
+        AllOf(self.0.clone())
+    }
+}
