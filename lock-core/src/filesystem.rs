@@ -3,13 +3,16 @@
 use std::io;
 use std::path::Path;
 
+use crate::contract::Fact;
+use crate::words::Fault;
+
 /// The durability of a file system, which determines the guarantees of a file-based store or fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Filesystem {
     /// Synced data survives a power loss.
     Disk,
-    /// Memory-backed, or possibly so: files survive the process but may not survive a power loss. Container
-    /// layers of an unknown file system count as this.
+    /// Memory-backed, or possibly so: files survive the process but may not survive a power loss. Unknown
+    /// file systems, and container layers that may be on one, count as this.
     Memory,
     /// A file system, named by the string, that other machines may also write to.
     Shared(&'static str),
@@ -44,6 +47,21 @@ const SHARED: &[(u32, &str)] = &[
     (0x6573_5546, "FUSE"),
 ];
 
+/// Local file systems that honour a sync.
+#[cfg(target_os = "linux")]
+const DISKS: &[u32] = &[
+    0xef53,      // ext2, ext3, ext4
+    0x5846_5342, // XFS
+    0x9123_683e, // Btrfs
+    0x2fc1_2fc1, // ZFS
+    0xf2f5_2010, // F2FS
+    0xca45_1a4e, // bcachefs
+    0x3153_464a, // JFS
+    0x5265_4973, // ReiserFS
+    0x3434,      // NILFS
+    0x2405_1905, // UBIFS
+];
+
 #[cfg(target_os = "linux")]
 const TMPFS: u32 = 0x0102_1994;
 #[cfg(target_os = "linux")]
@@ -51,33 +69,76 @@ const RAMFS: u32 = 0x8584_58f6;
 #[cfg(target_os = "linux")]
 const OVERLAY: u32 = 0x794c_7630;
 
+/// The result of probing a file system.
+#[derive(Debug, PartialEq, Eq)]
+#[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only Linux is probed"))]
+enum Probed {
+    Disk,
+    Shared(&'static str),
+    /// Why a power loss loses synced data.
+    Volatile(&'static str),
+    /// Why nothing is known.
+    Unknown(String),
+}
+
 impl Filesystem {
     /// Returns the file system of `path`, which must exist. For an overlay, as in most containers, this is
-    /// the upper layer's.
+    /// the upper layer's. On every system but Linux, a file system counts as a disk.
     ///
     /// # Errors
     ///
     /// Any I/O error for this path.
-    #[cfg(target_os = "linux")]
     pub fn of(path: &Path) -> io::Result<Filesystem> {
-        match number(path)? {
-            // The upper layer is often invisible from inside; then nothing is known.
-            OVERLAY => Ok(match mounts::upper_layer(path).and_then(|layer| number(&layer).ok()) {
-                None | Some(OVERLAY) => Filesystem::Memory,
-                Some(number) => Filesystem::of_number(number),
-            }),
-            number => Ok(Filesystem::of_number(number)),
-        }
+        Ok(match probe(path)? {
+            Probed::Disk => Filesystem::Disk,
+            Probed::Shared(name) => Filesystem::Shared(name),
+            Probed::Volatile(_) | Probed::Unknown(_) => Filesystem::Memory,
+        })
     }
 
-    /// On every system but Linux, a file system counts as a disk.
+    /// Returns the fact `filesystem`: whether data that was synced to `path` survives a power loss.
+    pub fn durability(path: &Path) -> Fact {
+        const CODE: &str = "filesystem";
+        const REMEDY: &str = "put the file on a local disk";
+        let unknown =
+            |reason| Fact::unknown(CODE, reason, format!("{REMEDY}, or declare durable=true if it is on one"));
+        let fact = match probe(path) {
+            Ok(Probed::Disk) => Fact::confirmed(CODE, "local disk"),
+            Ok(Probed::Shared(name)) => {
+                Fact::refuted(CODE, format!("{name} may be shared with other machines"), REMEDY)
+            }
+            Ok(Probed::Volatile(why)) => Fact::refuted(CODE, format!("{why}, so a power loss loses tokens"), REMEDY),
+            Ok(Probed::Unknown(why)) => unknown(why),
+            Err(error) => unknown(format!("cannot inspect the file system: {error}")),
+        };
+        fact.protects(Fault::PowerLoss)
+    }
+
+    /// Syncs the directories above the file at `path`, up to its mount point. A power loss can otherwise lose
+    /// a synced file together with a newly created directory. `path` must be canonical.
+    ///
+    /// Directories that this user cannot read, or whose file system cannot sync them, are skipped.
     ///
     /// # Errors
     ///
-    /// None.
-    #[cfg(not(target_os = "linux"))]
-    pub fn of(_path: &Path) -> io::Result<Filesystem> {
-        Ok(Filesystem::Disk)
+    /// Any other I/O error.
+    #[cfg(unix)]
+    pub fn sync_directories(path: &Path) -> io::Result<()> {
+        use std::io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+        use std::os::unix::fs::MetadataExt;
+
+        let mut device = None;
+        for directory in path.ancestors().skip(1) {
+            let found = directory.metadata()?.dev();
+            if *device.get_or_insert(found) != found {
+                break;
+            }
+            match std::fs::File::open(directory).and_then(|directory| directory.sync_all()) {
+                Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput | Unsupported) => {}
+                synced => synced?,
+            }
+        }
+        Ok(())
     }
 
     /// Returns true if the file at `path` is itself a mount point, as when a single file is mounted into a
@@ -94,13 +155,38 @@ impl Filesystem {
             _ => false,
         })
     }
+}
 
-    #[cfg(target_os = "linux")]
-    fn of_number(number: u32) -> Filesystem {
-        if let Some((_, name)) = SHARED.iter().find(|(shared, _)| *shared == number) {
-            return Filesystem::Shared(name);
+#[cfg(target_os = "linux")]
+fn probe(path: &Path) -> io::Result<Probed> {
+    let found = number(path)?;
+    if found != OVERLAY {
+        return Ok(of_number(found));
+    }
+    let options = mounts::options(path).unwrap_or_default();
+    if options.iter().any(|option| option == b"volatile" || option == b"fsync=volatile") {
+        return Ok(Probed::Volatile("the file is on a volatile overlay, which ignores syncs"));
+    }
+    Ok(match mounts::upper_layer(&options).and_then(|layer| number(&layer).ok()) {
+        None | Some(OVERLAY) => {
+            Probed::Unknown("the file is in a container layer whose storage is not visible".to_owned())
         }
-        if [TMPFS, RAMFS].contains(&number) { Filesystem::Memory } else { Filesystem::Disk }
+        Some(number) => of_number(number),
+    })
+}
+
+#[cfg(not(target_os = "linux"))]
+fn probe(_path: &Path) -> io::Result<Probed> {
+    Ok(Probed::Disk)
+}
+
+#[cfg(target_os = "linux")]
+fn of_number(number: u32) -> Probed {
+    match SHARED.iter().find(|(shared, _)| *shared == number) {
+        Some((_, name)) => Probed::Shared(name),
+        None if DISKS.contains(&number) => Probed::Disk,
+        None if [TMPFS, RAMFS].contains(&number) => Probed::Volatile("the file is in memory"),
+        None => Probed::Unknown(format!("the file system type {number:#x} is not known to keep synced data")),
     }
 }
 
@@ -118,29 +204,39 @@ mod mounts {
     use std::path::{Path, PathBuf};
 
     use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+    use rustix::io::Errno;
 
     /// The number of the mount that `path` is on, as `mountinfo` has it; `None` if the kernel does
     /// not say.
     pub(super) fn id(path: &Path) -> io::Result<Option<u64>> {
-        let stat = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::MNT_ID)?;
+        let stat = match statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::MNT_ID) {
+            // An old kernel, or a seccomp filter.
+            Err(Errno::NOSYS | Errno::PERM) => return Ok(None),
+            stat => stat?,
+        };
         let known = StatxFlags::from_bits_retain(stat.stx_mask).contains(StatxFlags::MNT_ID);
         Ok(known.then_some(stat.stx_mnt_id))
     }
 
-    /// The upper layer of the overlay of `path`, if it is known.
-    pub(super) fn upper_layer(path: &Path) -> Option<PathBuf> {
+    /// The options of the file system of `path`, if they are known.
+    pub(super) fn options(path: &Path) -> Option<Vec<Vec<u8>>> {
         let id = id(path).ok()??;
-        upper_layer_in(&std::fs::read("/proc/self/mountinfo").ok()?, id)
+        options_in(&std::fs::read("/proc/self/mountinfo").ok()?, id)
     }
 
-    pub(super) fn upper_layer_in(mountinfo: &[u8], id: u64) -> Option<PathBuf> {
+    pub(super) fn options_in(mountinfo: &[u8], id: u64) -> Option<Vec<Vec<u8>>> {
         let id = id.to_string();
         let mut lines = mountinfo.split(|byte| *byte == b'\n').map(|line| line.split(|byte| *byte == b' '));
         let words = lines.find_map(|mut words| (words.next()? == id.as_bytes()).then_some(words))?;
         // After a lone "-" come the type, the source and the options of the file system.
         let options = words.skip_while(|word| *word != b"-").nth(3)?;
-        let upper = options.split(|byte| *byte == b',').find_map(|option| option.strip_prefix(b"upperdir="))?;
-        let upper = PathBuf::from(OsString::from_vec(unescaped(upper)));
+        Some(options.split(|byte| *byte == b',').map(unescaped).collect())
+    }
+
+    /// The upper layer of an overlay with these options, if it is known.
+    pub(super) fn upper_layer(options: &[Vec<u8>]) -> Option<PathBuf> {
+        let upper = options.iter().find_map(|option| option.strip_prefix(b"upperdir="))?;
+        let upper = PathBuf::from(OsString::from_vec(upper.to_vec()));
         // A relative path is relative to the directory from which it was mounted.
         upper.is_absolute().then_some(upper)
     }
@@ -176,16 +272,24 @@ mod tests {
     #[test]
     fn a_file_system_of_many_machines_is_known_by_name() {
         for (number, name) in [(0x6969, "NFS"), (0xff53_4d42, "CIFS"), (0x0102_1997, "9P"), (0x6573_5546, "FUSE")] {
-            assert_eq!(Filesystem::of_number(number), Filesystem::Shared(name));
+            assert_eq!(of_number(number), Probed::Shared(name));
         }
     }
 
     #[test]
     fn memory_is_told_from_a_disk() {
         let ext4 = 0xef53;
-        assert_eq!(Filesystem::of_number(ext4), Filesystem::Disk);
-        assert_eq!(Filesystem::of_number(TMPFS), Filesystem::Memory);
+        assert_eq!(of_number(ext4), Probed::Disk);
+        assert!(matches!(of_number(TMPFS), Probed::Volatile(_)));
         assert_eq!(Filesystem::of(Path::new("/dev/shm")).unwrap(), Filesystem::Memory);
+    }
+
+    #[test]
+    fn an_unknown_file_system_is_not_taken_for_a_disk() {
+        for path in ["/proc", "/proc/missing"].map(Path::new) {
+            assert_eq!(Filesystem::durability(path).evidence, crate::contract::Evidence::Unknown);
+        }
+        assert_eq!(Filesystem::of(Path::new("/proc")).unwrap(), Filesystem::Memory);
     }
 
     #[test]
@@ -194,9 +298,10 @@ mod tests {
             36 21 0:40 / /a rw,relatime shared:5 - overlay overlay rw,lowerdir=/l,upperdir=/up\\040per,workdir=/w\n\
             37 21 0:41 / /b rw - overlay overlay rw,lowerdir=/l,upperdir=upper,workdir=work\n\
             38 21 0:42 / /c ro - overlay overlay ro,lowerdir=/l\n";
-        assert_eq!(mounts::upper_layer_in(mountinfo, 36), Some("/up per".into()));
+        let upper_layer = |id| mounts::upper_layer(&mounts::options_in(mountinfo, id)?);
+        assert_eq!(upper_layer(36), Some("/up per".into()));
         for other in [21, 37, 38, 3] {
-            assert_eq!(mounts::upper_layer_in(mountinfo, other), None, "{other}");
+            assert_eq!(upper_layer(other), None, "{other}");
         }
     }
 
