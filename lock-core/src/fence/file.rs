@@ -98,10 +98,8 @@ impl FileMemory {
     pub(super) fn adopt(&self, realm: &Realm) -> Result<()> {
         let mut state = self.state();
         let file_lock = state.file_lock_waiting()?;
-        match state.journal.tokens.adopt(realm) {
-            Some(record) => state.append(&file_lock, record),
-            None => Ok(()),
-        }
+        let record = state.journal.tokens.adopt(realm);
+        state.store(&file_lock, record)
     }
 
     /// Reads the tokens in the file. It needs no lock: a record that another process has not
@@ -142,10 +140,8 @@ impl Entry {
 impl State {
     /// Admits the token, after it is on disk.
     fn admit(&mut self, file_lock: &FileLock, name: &LockName, token: &FencingToken) -> Result<()> {
-        match self.journal.tokens.admit(name, token)? {
-            Some(record) => self.append(file_lock, record),
-            None => Ok(()),
-        }
+        let record = self.journal.tokens.admit(name, token)?;
+        self.store(file_lock, record)
     }
 
     /// The lock of the file, which all passes of this handle share. After it is taken anew, records
@@ -166,13 +162,20 @@ impl State {
         Ok(self.file_lock(true)?.expect("BUG: who waits for the lock of a file has it then"))
     }
 
-    fn append(&mut self, file_lock: &FileLock, record: Record) -> Result<()> {
-        if !self.journal.is_writable {
-            return Err(io_error("write", &self.path, Io::PermissionDenied.into()));
+    /// Returns when all known records are on disk, and the new one if there is one.
+    fn store(&mut self, file_lock: &FileLock, record: Option<Record>) -> Result<()> {
+        let failed = |error| io_error("write", &self.path, error);
+        if record.is_some() && !self.journal.is_writable {
+            return Err(failed(Io::PermissionDenied.into()));
         }
-        if self.journal.clean && self.journal.lines <= 2 * self.journal.tokens.len() + MAX_OUTDATED_RECORDS {
-            return self.journal.append(record).map_err(|error| io_error("write", &self.path, error));
+        self.journal.sync(&self.path).map_err(failed)?;
+        let Some(record) = record else { return Ok(()) };
+        let is_outdated = self.journal.lines > 2 * self.journal.tokens.len() + MAX_OUTDATED_RECORDS;
+        if self.journal.can_append(&record) && !is_outdated {
+            return self.journal.append(record).map_err(failed);
         }
+        // A rewrite that fails may have replaced the file already.
+        self.journal.clean = false;
         let mut tokens = self.journal.tokens.clone();
         tokens.apply(record);
         // Until this has succeeded, the old file stays in place.

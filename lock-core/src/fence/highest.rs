@@ -56,7 +56,7 @@ impl HighestTokens {
                 format!(
                     "the fence refuses token {token} for {name:?}: it {highest}, and tokens from different realms are \
                      not comparable; if the store was replaced, restored or upgraded, stop its old lock holders and \
-                     run \"leasehold fence adopt\""
+                     run: leasehold fence adopt --file FILE \"$(leasehold realm)\""
                 ),
             ));
         }

@@ -10,7 +10,14 @@ use super::file_lock::FileLock;
 use super::format::{HEADER, KIND, check_version, line, parse, unreadable};
 use super::highest::{HighestTokens, Record};
 use super::path::{beside, check_alone, fresh_file, is_same, metadata, sync_directory};
+use crate::filesystem::Filesystem;
 use crate::words::{Error, Result};
+
+/// Maximum length of an appended record, and so of a torn one. It fits the longest name with a realm
+/// of 400 bytes; a longer record is stored by a rewrite.
+const MAX_APPEND_BYTES: usize = 1536;
+/// Limit on the memory for one line of a damaged file.
+const MAX_LINE_BYTES: u64 = 16 << 20;
 
 /// The records read so far, and the position where they end.
 pub(super) struct Journal {
@@ -24,6 +31,11 @@ pub(super) struct Journal {
     pub(super) lines: usize,
     /// True if the file ends at `end`. Otherwise it is rewritten before the next record.
     pub(super) clean: bool,
+    /// The last record and its position, if it was read from the file: its writer may have failed
+    /// to sync it. Each writer syncs the records before its own.
+    unsynced: Option<(u64, Vec<u8>)>,
+    /// True if this handle has synced the file's directory entry.
+    is_entry_synced: bool,
 }
 
 impl Journal {
@@ -55,8 +67,9 @@ impl Journal {
         let mut start = Vec::new();
         (&file).take(KIND.len() as u64 + 20).read_to_end(&mut start).map_err(|error| io_error("read", path, error))?;
         check_version(&start, path)?;
-        let end = HEADER.len() as u64;
-        let mut journal = Journal { file, is_writable, tokens: HighestTokens::default(), end, lines: 0, clean: true };
+        let (tokens, end) = (HighestTokens::default(), HEADER.len() as u64);
+        let mut journal =
+            Journal { file, is_writable, tokens, end, lines: 0, clean: true, unsynced: None, is_entry_synced: false };
         journal.read_on(path)?;
         Ok(journal)
     }
@@ -91,8 +104,36 @@ impl Journal {
         lock.try_lock().map_err(|error| failed(error.into()))?;
         fs::rename(&fresh, path).map_err(failed)?;
         file_lock.move_to(lock);
-        sync_directory(path).map_err(failed)?;
-        Ok(Journal { file, is_writable: true, tokens: tokens.clone(), end: text.len() as u64, lines, clean: true })
+        sync_directory(path, &file).map_err(failed)?;
+        let (tokens, end) = (tokens.clone(), text.len() as u64);
+        Ok(Journal { file, is_writable: true, tokens, end, lines, clean: true, unsynced: None, is_entry_synced: true })
+    }
+
+    /// Syncs what other writers have left. They may have been killed before their sync, or it may
+    /// have failed.
+    pub(super) fn sync(&mut self, path: &Path) -> io::Result<()> {
+        if !self.is_entry_synced {
+            // The first record implies that the directories above are on disk.
+            if self.lines == 0 {
+                Filesystem::sync_directories(path)?;
+            }
+            sync_directory(path, &self.file)?;
+            self.is_entry_synced = true;
+        }
+        if let Some((at, record)) = &self.unsynced {
+            // After a failed sync Linux marks the pages clean, and the next sync would skip them.
+            if self.is_writable {
+                self.file.write_all_at(record, *at)?;
+            }
+            self.file.sync_data()?;
+            self.unsynced = None;
+        }
+        Ok(())
+    }
+
+    /// True if a torn write of this record could be told from damage.
+    pub(super) fn can_append(&self, record: &Record) -> bool {
+        self.clean && line(record).len() <= MAX_APPEND_BYTES
     }
 
     /// Appends a record and syncs it to disk.
@@ -140,19 +181,28 @@ impl Journal {
         let mut line = Vec::new();
         while left > 0 {
             line.clear();
-            let length = lines.read_until(b'\n', &mut line).map_err(failed)? as u64;
+            let length = (&mut lines).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).map_err(failed)? as u64;
             if length == 0 {
                 return Err(failed(Io::UnexpectedEof.into()));
             }
             left -= length;
-            let is_finished = line.pop_if(|last| *last == b'\n').is_some();
+            let text = line.strip_suffix(b"\n").unwrap_or(&line);
             // A line has no NUL; a file that was extended before its data reached the disk has.
-            let is_torn = left == 0 && (!is_finished || line.contains(&0));
-            let written = line.iter().rposition(|byte| *byte != 0).map_or(&line[..0], |last| &line[..=last]);
+            let is_torn = left == 0 && (text.len() == line.len() || text.contains(&0));
+            // Only one record is in flight at a time, so zeros over more have destroyed synced data.
+            let after_zeros = text.iter().rposition(|byte| *byte == 0).map_or(&text[..0], |last| &text[last + 1..]);
+            if is_torn && (line.len() > MAX_APPEND_BYTES || parse(after_zeros).is_some()) {
+                return Err(unreadable(text, path, self.end));
+            }
+            let padding = text.iter().rev().take_while(|byte| is_torn && **byte == 0).count();
+            let written = &text[..text.len() - padding];
             match parse(written) {
                 Some(record) => {
                     self.tokens.apply(record);
                     self.lines += 1;
+                    let (at, record) = self.unsynced.get_or_insert_default();
+                    *at = self.end;
+                    record.clone_from(&line);
                 }
                 // A whole record with another byte in place of its newline is no torn write: its
                 // pass was given out.

@@ -132,8 +132,9 @@ impl Fence {
     /// 150 bytes per name.
     ///
     /// A token is synced to disk before its pass is returned, so it survives a crash or power loss.
-    /// Entering again with the highest token writes nothing. While a handle has a pass for any name,
-    /// it locks the file and `<path>.lock`, and other handles and processes wait.
+    /// That includes a token recorded by another process, which may have failed before its sync.
+    /// Entering the same handle again with the highest token writes nothing. While a handle has a pass
+    /// for any name, it locks the file and `<path>.lock`, and other handles and processes wait.
     ///
     /// Keep the file on a local disk (see [`filesystem`](Fence::filesystem)). Never remove it or
     /// restore an older copy, because the fence would then admit stale tokens. A user with read-only

@@ -22,7 +22,7 @@ pub(super) fn create(path: &Path) -> Result<()> {
         return if error.kind() == Io::AlreadyExists { Ok(()) } else { Err(failed(error)) };
     }
     // The new name is not on disk before its directory is.
-    sync_directory(path).map_err(failed)
+    sync_directory(path, &file).map_err(failed)
 }
 
 /// Renames to a name that must not exist.
@@ -43,8 +43,15 @@ pub(super) fn fresh_file(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
 }
 
-pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(directory(path))?.sync_all()
+/// Syncs the directory entry of `file`, which is at `path`.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux has syncfs"))]
+pub(super) fn sync_directory(path: &Path, file: &File) -> io::Result<()> {
+    match File::open(directory(path)) {
+        // A user of the fence need not be able to list its directory.
+        #[cfg(target_os = "linux")]
+        Err(error) if error.kind() == Io::PermissionDenied => Ok(rustix::fs::syncfs(file)?),
+        directory => directory?.sync_all(),
+    }
 }
 
 pub(super) fn metadata(path: &Path) -> Result<Metadata> {

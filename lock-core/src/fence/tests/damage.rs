@@ -72,6 +72,45 @@ fn damage_is_an_error_wherever_it_is() {
 }
 
 #[test]
+fn zeros_over_more_than_one_record_are_damage() {
+    let (_directory, path) = place();
+    let fence = Fence::open(&path).unwrap();
+    fence.raise(&name("a"), &token(100)).unwrap();
+    let start = fs::read(&path).unwrap();
+    let record = start.split_inclusive(|byte| *byte == b'\n').next_back().unwrap();
+    let whole = [start.clone(), record.repeat(100)].concat();
+    let (header, first, end) = (start.len() - record.len(), start.len(), whole.len());
+    let last = end - record.len();
+    for zeroed in [header..end, first - 1..end, first - 1..first + record.len() - 1, last - 20..last] {
+        let mut damaged = whole.clone();
+        damaged[zeroed.clone()].fill(0);
+        fs::write(&path, damaged).unwrap();
+        let error = Fence::open(&path).err().unwrap_or_else(|| panic!("zeros at {zeroed:?} were not noticed"));
+        assert!(error.to_string().contains("is damaged"), "{error}");
+    }
+}
+
+#[test]
+fn no_append_is_too_long_to_be_torn() {
+    let longest = name(&"\"".repeat(LockName::MAX_BYTES));
+    for (realm, is_appended) in [(200, true), (2_000, false)] {
+        let (_directory, path) = place();
+        let fence = Fence::open(&path).unwrap();
+        let empty = fs::metadata(&path).unwrap();
+        let token = FencingToken::new(Realm::new("r".repeat(realm)), u64::MAX);
+        fence.raise(&longest, &token).unwrap();
+        assert_eq!(Fence::open(&path).unwrap().highest(&longest).unwrap(), Some(token));
+        assert_eq!(fs::metadata(&path).unwrap().ino() == empty.ino(), is_appended);
+        if is_appended {
+            let mut torn = fs::read(&path).unwrap();
+            torn[empty.len() as usize..].fill(0);
+            fs::write(&path, torn).unwrap();
+            assert_eq!(Fence::open(&path).unwrap().list().unwrap(), []);
+        }
+    }
+}
+
+#[test]
 fn what_is_no_fence_is_refused_and_left_as_it_is() {
     let check = |text: &str, says: &str| {
         let (_directory, path) = place();

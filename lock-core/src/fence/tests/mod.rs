@@ -3,6 +3,7 @@
 mod damage;
 mod files;
 mod processes;
+mod syncs;
 
 use std::fs::{self, File};
 use std::future::Future;
@@ -81,6 +82,7 @@ fn a_refusal_names_both_tokens_and_what_to_do() {
         assert!(text.contains("x.7.test:one") && text.contains("seen 8") && text.contains("acquire"), "{text}");
         let text = fence.enter_blocking(&name("a"), &foreign(9)).unwrap_err().to_string();
         assert!(text.contains("x.9.test:two") && text.contains("x.8.test:one") && text.contains("adopt"), "{text}");
+        assert!(text.contains(r#"leasehold fence adopt --file FILE "$(leasehold realm)""#), "{text}");
     });
 }
 
