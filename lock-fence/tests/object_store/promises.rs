@@ -157,7 +157,9 @@ async fn the_stored_metadata_is_that_of_the_last_release() {
 
     objects.put(&written, &token(7), "").await.unwrap();
     objects.put(&written, &shared(9), "").await.unwrap();
-    let stored = store.get(&written).await.unwrap().attributes;
+    let mut stored = store.get(&written).await.unwrap().attributes;
+    // The one addition, which that release ignores.
+    stored.remove(&Attribute::Metadata("leaseholdhistory".into())).unwrap();
     assert_eq!((stored.len(), stored.get(&marks)), (2, attributes.get(&marks)));
     assert_eq!(stored.get(&write).unwrap().len(), 32);
 }

@@ -1,24 +1,24 @@
 //! A server of S3's interface, and what is so in S3 alone.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST};
 use http::{Method, Response, StatusCode};
 use http_body_util::BodyExt;
-use lock_core::ErrorKind;
+use lock_core::{ErrorKind, Result};
 use lock_fence::object_store::FencedObjects;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::path::Path;
-use object_store::{ClientOptions, ObjectStoreExt};
+use object_store::{Attribute, ClientOptions, ObjectStore, ObjectStoreExt};
 use s3s::Body;
 use s3s::auth::SimpleAuth;
 use s3s::service::{S3Service, S3ServiceBuilder};
+use tokio::sync::oneshot;
 
 use crate::promises::{elsewhere, token};
 
@@ -33,8 +33,11 @@ pub(crate) struct S3 {
     _folder: Arc<tempfile::TempDir>,
     service: S3Service,
     /// The answer to the next write is lost, though it is made.
-    loses_answer: Arc<AtomicBool>,
+    loses_answer: Arc<Mutex<Option<LostAnswer>>>,
 }
+
+/// Reports that the write was made, and delays its 503 until the test goes on.
+type LostAnswer = (oneshot::Sender<()>, oneshot::Receiver<()>);
 
 impl S3 {
     pub(crate) fn start() -> S3 {
@@ -47,12 +50,28 @@ impl S3 {
 
     /// A client, as another process would have.
     pub(crate) fn client(&self) -> Arc<AmazonS3> {
-        self.client_with(SECRET)
+        self.client_with(BUCKET, SECRET)
     }
 
-    fn client_with(&self, secret: &str) -> Arc<AmazonS3> {
+    /// Runs `write`, whose first PUT is applied and answered with 503 after `meanwhile`.
+    async fn losing_answer(&self, write: impl Future<Output = Result<()>>, meanwhile: impl Future) -> Result<()> {
+        let ((made, is_made), (go_on, goes_on)) = (oneshot::channel(), oneshot::channel());
+        *self.loses_answer.lock().unwrap() = Some((made, goes_on));
+        let meanwhile = async {
+            is_made.await.unwrap();
+            meanwhile.await;
+            go_on.send(()).unwrap();
+        };
+        tokio::join!(write, meanwhile).0
+    }
+
+    async fn content(&self, object: &Path) -> Bytes {
+        self.client().get(object).await.unwrap().bytes().await.unwrap()
+    }
+
+    fn client_with(&self, bucket: &str, secret: &str) -> Arc<AmazonS3> {
         let builder = AmazonS3Builder::new().with_endpoint(format!("http://{HOST_NAME}")).with_allow_http(true);
-        let builder = builder.with_region("us-east-1").with_bucket_name(BUCKET).with_http_connector(self.clone());
+        let builder = builder.with_region("us-east-1").with_bucket_name(bucket).with_http_connector(self.clone());
         Arc::new(builder.with_access_key_id(USER).with_secret_access_key(secret).build().unwrap())
     }
 }
@@ -66,15 +85,23 @@ impl HttpConnector for S3 {
 #[async_trait]
 impl HttpService for S3 {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let loses_answer = request.method() == Method::PUT && self.loses_answer.swap(false, Ordering::SeqCst);
+        let loses_answer = self.loses_answer.lock().unwrap().take_if(|_| request.method() == Method::PUT);
+        // S3's answer; this server would create the bucket.
+        if !request.uri().path().starts_with(&format!("/{BUCKET}")) {
+            let mut missing = Response::new(Bytes::from("<Error><Code>NoSuchBucket</Code></Error>").into());
+            *missing.status_mut() = StatusCode::NOT_FOUND;
+            return Ok(missing);
+        }
         // What a connection adds.
         let length = request.body().content_length();
         request.headers_mut().insert(CONTENT_LENGTH, length.into());
         request.headers_mut().insert(HOST, HOST_NAME.parse().unwrap());
         let failed = |error| HttpError::new_boxed(HttpErrorKind::Unknown, error);
         let response = self.service.call(request.map(Body::http_body)).await.map_err(|error| failed(error.into()))?;
-        if loses_answer {
+        if let Some((made, goes_on)) = loses_answer {
             assert_eq!(response.status(), StatusCode::OK, "the write was not made");
+            made.send(()).unwrap();
+            goes_on.await.unwrap();
             let mut lost = Response::new(Bytes::new().into());
             *lost.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
             return Ok(lost);
@@ -89,10 +116,93 @@ async fn a_write_whose_answer_was_lost_is_made_once() {
     let (server, object) = (S3::start(), Path::from("report"));
     let objects = FencedObjects::new(server.client());
     objects.put(&object, &token(7), "1").await.unwrap();
-    server.loses_answer.store(true, Ordering::SeqCst);
-    objects.update(&object, &token(7), |content| [&*content.unwrap(), b"2"].concat()).await.unwrap();
-    assert!(!server.loses_answer.load(Ordering::SeqCst), "no answer was lost");
-    assert_eq!(server.client().get(&object).await.unwrap().bytes().await.unwrap(), "12");
+    server.losing_answer(objects.update(&object, &token(7), append("2")), async {}).await.unwrap();
+    assert_eq!(server.content(&object).await, "12");
+}
+
+fn append(text: &'static str) -> impl Fn(Option<Bytes>) -> Vec<u8> {
+    move |content| [&*content.unwrap_or_default(), text.as_bytes()].concat()
+}
+
+#[tokio::test]
+async fn a_write_whose_answer_was_lost_is_not_repeated_after_the_writes_of_others() {
+    for (is_put, others) in [(false, 1), (true, 1), (false, 31), (false, 32)] {
+        let (server, object, token) = (S3::start(), Path::from("report"), token(7));
+        let objects = FencedObjects::new(server.client());
+        let write = async {
+            match is_put {
+                true => objects.put(&object, &token, "A").await,
+                false => objects.update(&object, &token, append("A")).await,
+            }
+        };
+        let meanwhile = async {
+            for _ in 0..others {
+                objects.update(&object, &token, append("B")).await.unwrap();
+            }
+        };
+        let written = server.losing_answer(write, meanwhile).await;
+        assert_eq!(server.content(&object).await, format!("A{}", "B".repeat(others)));
+        assert_eq!(
+            written.map_err(|error| error.may_have_taken_effect()),
+            if others < 32 { Ok(()) } else { Err(true) }
+        );
+    }
+}
+
+/// Release 13a0f63 replaces its two attributes and keeps the others.
+#[tokio::test]
+async fn a_write_whose_answer_was_lost_is_not_repeated_after_a_write_of_the_last_release() {
+    let (server, object) = (S3::start(), Path::from("report"));
+    let (store, objects) = (server.client(), FencedObjects::new(server.client()));
+    let released = async {
+        let mut attributes = store.get(&object).await.unwrap().attributes;
+        attributes.insert(Attribute::Metadata("leaseholdwrite".into()), "ab".repeat(16).into());
+        store.put_opts(&object, "AB".into(), attributes.into()).await.unwrap();
+    };
+    server.losing_answer(objects.update(&object, &token(7), append("A")), released).await.unwrap();
+    assert_eq!(server.content(&object).await, "AB");
+}
+
+#[tokio::test]
+async fn a_write_that_was_in_flight_across_equal_content_does_not_reopen_the_fence() {
+    for contents in [&["same"][..], &["other", "same"]] {
+        let (server, object) = (S3::start(), Path::from("report"));
+        let (old, new) = (FencedObjects::new(server.client()), FencedObjects::new(server.client()));
+        old.put(&object, &token(6), "same").await.unwrap();
+        let overtaken = |_| {
+            contents.iter().for_each(|content| elsewhere(new.put(&object, &token(8), *content)).unwrap());
+            "late"
+        };
+        drop(old.update(&object, &token(7), overtaken).await);
+        let refusal = old.put(&object, &token(7), "later").await.expect_err("the late holder went on");
+        assert_eq!((refusal.kind(), refusal.may_have_taken_effect()), (ErrorKind::Fenced, false), "{refusal}");
+        new.put(&object, &token(8), "repaired").await.unwrap();
+
+        let foreign = "x.1.test:two".parse().unwrap();
+        let refusal = new.put(&object, &foreign, "foreign").await.unwrap_err();
+        assert!(refusal.to_string().contains("without the fence"), "{refusal}");
+        server.client().put(&object, "reset".into()).await.unwrap();
+        for _ in 0..2 {
+            new.put(&object, &foreign, "reset").await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn content_that_does_not_repeat_needs_no_second_object() {
+    let (server, object) = (S3::start(), Path::from("report"));
+    for number in 1..=3 {
+        FencedObjects::new(server.client()).put(&object, &token(number), number.to_string()).await.unwrap();
+    }
+    assert_eq!(server.client().list_with_delimiter(None).await.unwrap().objects.len(), 1);
+}
+
+#[tokio::test]
+async fn a_missing_bucket_is_a_configuration_error() {
+    let objects = FencedObjects::new(S3::start().client_with("missing", SECRET));
+    let refusal = objects.put(&Path::from("report"), &token(7), "").await.unwrap_err();
+    assert_eq!((refusal.kind(), refusal.may_have_taken_effect()), (ErrorKind::InvalidConfig, false), "{refusal:?}");
+    assert!(refusal.to_string().contains("missing") && refusal.to_string().contains("bucket"), "{refusal}");
 }
 
 /// The limit that the documentation names: an `ETag` is the digest of the content.
@@ -114,7 +224,7 @@ async fn a_late_write_after_equal_content_is_refused_if_the_content_names_its_to
 
 #[tokio::test]
 async fn a_user_without_rights_is_told_so_and_no_secret_is_shown() {
-    let objects = FencedObjects::new(S3::start().client_with("wrong-secret"));
+    let objects = FencedObjects::new(S3::start().client_with(BUCKET, "wrong-secret"));
     let refusal = objects.put(&Path::from("report"), &token(7), "").await.unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::Denied, "{refusal:?}");
     assert!(!format!("{refusal:?}").contains("wrong-secret"), "{refusal:?}");

@@ -1,5 +1,9 @@
 //! Fenced writes to object stores such as S3, Google Cloud Storage and Azure.
 
+mod error;
+mod history;
+mod sidecar;
+
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -11,19 +15,23 @@ use ::object_store::{
 use bytes::Bytes;
 use lock_core::{Effect, Error, ErrorKind, FenceMarks, FencingToken, Result, random};
 
+use self::error::{MAX_ATTEMPTS, failed, is_conflict, missing_bucket, too_many_conflicts};
+use self::history::History;
+use self::sidecar::Sidecar;
+
 /// Names in an object's metadata. Azure accepts letters and digits only.
 const MARKS: Attribute = Attribute::Metadata(Cow::Borrowed("leasehold"));
 const WRITE: Attribute = Attribute::Metadata(Cow::Borrowed("leaseholdwrite"));
-
-/// Number of times that a write is tried anew since somebody else wrote meanwhile. Late holders are
-/// refused, so that more than two are rare.
-const MAX_ATTEMPTS: usize = 16;
+const HISTORY: Attribute = Attribute::Metadata(Cow::Borrowed("leaseholdhistory"));
 
 /// Writes objects, rejecting the write if a later lock holder has already written. Clones are cheap.
 ///
 /// Each object stores the highest token that wrote it in its `leasehold` metadata. A write reads that token,
 /// then replaces the object only if it is unchanged (`If-Match`). Protect each object with one lock name,
 /// because tokens of different names are not comparable.
+///
+/// The metadata also lists the last 32 writes, so that a write whose response was lost is not applied twice.
+/// If more writes than that overtake it, it fails with an [unknown effect](Error::may_have_taken_effect).
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -46,9 +54,11 @@ const MAX_ATTEMPTS: usize = 16;
 /// - The store must support metadata and conditional writes. S3, most S3-compatible stores, Google Cloud
 ///   Storage, Azure and the in-memory store do. Local directories do not; use a [`Fence`](lock_core::Fence)
 ///   for those.
-/// - **In S3, an `ETag` is a digest of the content.** If a later holder writes exactly the same bytes, a
-///   stale holder that read the object earlier can still write. Include the token in the content to prevent
-///   this.
+/// - **In S3, an `ETag` is a digest of the content**, and a write cannot be conditional on anything else. If a
+///   later holder writes the bytes that a stale holder has seen, that holder's write in flight still succeeds.
+///   Include the token in the content to prevent this. When content repeats within 32 writes, the token is
+///   copied to the object `NAME.leasehold`, so that the stale holder's further writes are refused. All
+///   writers need access to that name too.
 /// - All writers must use this type. Overwriting or deleting the object by other means erases the token,
 ///   after which stale holders are accepted.
 /// - Writes preserve the object's other metadata, such as its content type.
@@ -76,7 +86,8 @@ impl FencedObjects {
     /// # Errors
     ///
     /// [`Fenced`](ErrorKind::Fenced) if a later holder has written, or the token is from another realm;
-    /// [`InvalidConfig`](ErrorKind::InvalidConfig) if the store lacks conditional writes;
+    /// [`InvalidConfig`](ErrorKind::InvalidConfig) if the store lacks conditional writes, or the bucket is
+    /// missing;
     /// [`Denied`](ErrorKind::Denied) or [`Unavailable`](ErrorKind::Unavailable) from the store.
     ///
     /// # Cancel safety
@@ -115,25 +126,42 @@ impl FencedObjects {
         reads: bool,
         mut change: impl FnMut(Option<Bytes>) -> PutPayload,
     ) -> Result<()> {
-        let write = random::hex128();
+        let (store, realm, write) = (&*self.0, token.realm(), random::hex128());
         let mut effect = Effect::None;
+        let mut seen = self.look(object, reads).await.map_err(|error| failed(object, error, effect))?;
         for _ in 0..MAX_ATTEMPTS {
-            let seen = self.look(object, reads).await.map_err(|error| failed(object, error, effect))?;
-            if seen.attributes.get(&WRITE).is_some_and(|last| **last == *write) {
-                // The answer was lost, and the client of the store asked again.
-                return Ok(());
-            }
-            let marks = seen.marks().and_then(|marks| marks.admit(token));
-            let marks = marks.map_err(|error| Error::new(error.kind(), effect, format!("{object}: {error}")))?;
-            let (content, options) = seen.replace(marks.to_string(), write.clone());
-            match self.0.put_opts(object, change(content), options).await {
-                Ok(_) => return Ok(()),
-                Err(StoreError::AlreadyExists { .. } | StoreError::Precondition { .. }) => effect = Effect::Unknown,
+            let refused = |error: Error| Error::new(error.kind(), effect, format!("{object}: {error}"));
+            let marks = seen.marks().and_then(|marks| marks.admit(token)).map_err(refused)?;
+            let sidecar = Sidecar::read(store, object, realm, effect).await?;
+            sidecar.marks.admit(token).map_err(refused)?;
+            let before = seen.history();
+            let history = before.with(&write, seen.e_tag());
+            let (content, options) = seen.replace(&marks, &write, &history);
+            let mode = options.mode.clone();
+            let repeats = match store.put_opts(object, change(content), options).await {
+                Ok(written) => history.repeats_an_e_tag(written.e_tag.as_deref()),
+                // The conflict may be with this very write, which the client repeated after a lost response.
+                Err(error) if is_conflict(&error, &mode) => {
+                    effect = Effect::Unknown;
+                    seen = self.look(object, reads).await.map_err(|error| failed(object, error, effect))?;
+                    let after = seen.history();
+                    if after.contains(&write) {
+                        after.repeats_an_e_tag(seen.e_tag())
+                    } else if after.continues(&before) {
+                        continue;
+                    } else {
+                        return Err(in_doubt(object, seen.marks().and_then(|marks| marks.admit(token))));
+                    }
+                }
+                Err(error @ StoreError::NotFound { .. }) => return Err(missing_bucket(store, object, error)),
                 Err(error) => return Err(failed(object, error, Effect::Unknown)),
-            }
+            };
+            return match repeats || sidecar.exists() {
+                true => sidecar.raise(store, object, realm, &marks).await,
+                false => Ok(()),
+            };
         }
-        let text = format!("{object} was not written: concurrent writes changed it {MAX_ATTEMPTS} times");
-        Err(Error::new(ErrorKind::Unavailable, effect, text))
+        Err(too_many_conflicts(object))
     }
 
     async fn look(&self, object: &Path, reads: bool) -> Result<Seen, StoreError> {
@@ -154,27 +182,36 @@ impl Seen {
         self.attributes.get(&MARKS).map_or("", |marks| marks).parse()
     }
 
+    fn history(&self) -> History {
+        History::parse(self.attributes.get(&HISTORY).map_or("", |history| history))
+    }
+
+    fn e_tag(&self) -> Option<&str> {
+        self.version.as_ref()?.e_tag.as_deref()
+    }
+
     /// The content to change, and the condition and metadata of the write that replaces it.
-    fn replace(mut self, marks: String, write: String) -> (Option<Bytes>, PutOptions) {
-        self.attributes.insert(MARKS, marks.into());
-        self.attributes.insert(WRITE, write.into());
+    fn replace(mut self, marks: &FenceMarks, write: &str, history: &History) -> (Option<Bytes>, PutOptions) {
+        self.attributes.insert(MARKS, marks.to_string().into());
+        // Only release 13a0f63 reads this.
+        self.attributes.insert(WRITE, write.to_owned().into());
+        self.attributes.insert(HISTORY, history.to_string().into());
         let mode = self.version.map_or(PutMode::Create, PutMode::Update);
         (self.content, PutOptions { mode, attributes: self.attributes, ..PutOptions::default() })
     }
 }
 
-fn failed(object: &Path, error: StoreError, effect: Effect) -> Error {
-    let (kind, effect, why) = match &error {
-        StoreError::NotImplemented { .. } | StoreError::NotSupported { .. } => {
-            let why = "this object store lacks conditional writes or metadata; put a Fence in front of it instead";
-            (ErrorKind::InvalidConfig, Effect::None, why)
+/// The error for a write that may be among those that the history no longer lists.
+fn in_doubt(object: &Path, admitted: Result<FenceMarks>) -> Error {
+    match admitted {
+        Err(error) => Error::new(error.kind(), Effect::Unknown, format!("{object}: {error}")),
+        Ok(_) => {
+            let text = format!(
+                "{object} may have been written before concurrent writes replaced it; read it before you retry"
+            );
+            Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
         }
-        StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. } => {
-            (ErrorKind::Denied, effect, "permission denied")
-        }
-        _ => (ErrorKind::Unavailable, effect, "the object store request failed"),
-    };
-    Error::new(kind, effect, format!("cannot write {object}: {why}")).with_source(error)
+    }
 }
 
 impl fmt::Debug for FencedObjects {
