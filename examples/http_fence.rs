@@ -11,7 +11,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::put;
-use leasehold::http::{FenceLayer, set_sequencer};
+use leasehold::http::{FenceLayer, name_from_path, set_sequencer};
 use leasehold::{Fence, FencedGuard};
 use tokio::net::TcpListener;
 
@@ -22,7 +22,7 @@ async fn write(State(ledger): State<Arc<Mutex<String>>>, text: String) {
 
 fn service(fence: Fence, ledger: Arc<Mutex<String>>) -> Router {
     // The lock "ledger" protects the path /ledger.
-    let fenced = FenceLayer::new(fence, |request| request.uri.path().trim_start_matches('/').to_owned());
+    let fenced = FenceLayer::new(fence, name_from_path);
     Router::new().route("/ledger", put(write)).layer(fenced).with_state(ledger)
 }
 

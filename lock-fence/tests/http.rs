@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 
 use http::{Method, Request, Response, StatusCode};
 use lock_core::{Fence, FencingToken, Holder, LockName, Sequencer};
-use lock_fence::http::{FenceLayer, SEQUENCER, set_sequencer};
+use lock_fence::http::{FenceLayer, SEQUENCER, name_from_path, set_sequencer};
 use tokio::sync::Notify;
 use tower::{Layer, Service, ServiceExt, service_fn};
 
@@ -36,7 +36,7 @@ fn write(name: &str, token: &str) -> Request<String> {
 fn service(
     fence: &Fence,
 ) -> impl Service<Request<String>, Response = Response<String>, Error = Infallible, Future: Send> + Clone {
-    let layer = FenceLayer::new(fence.clone(), |request| request.uri.path()[1..].to_owned());
+    let layer = FenceLayer::new(fence.clone(), name_from_path);
     layer.layer(service_fn(async |request: Request<String>| {
         let lease = request.extensions().get::<Sequencer>();
         Ok(Response::new(lease.map_or_else(|| "no lease".to_owned(), |lease| lease.token().to_string())))
@@ -79,6 +79,14 @@ async fn a_request_that_proves_nothing_is_refused_in_one_line_that_says_what_is_
         assert!(text.contains(says) && text.lines().count() == 1, "{text}");
     }
     assert_eq!(fence.list().unwrap(), [], "nobody entered");
+}
+
+#[tokio::test]
+async fn every_spelling_of_a_path_needs_the_same_lock() {
+    let (fence, proof) = (Fence::in_memory(), sequencer("my file", "x.1.r"));
+    for path in ["/my%20file", "/%6Dy%20fil%65", "//my%20file?page=2"] {
+        assert_eq!(answer(&fence, request(Method::PUT, path, Some(&proof))).await.0, StatusCode::OK, "{path}");
+    }
 }
 
 #[tokio::test]

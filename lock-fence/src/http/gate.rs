@@ -21,8 +21,8 @@ impl Gate {
         Gate { fence, name_of: Arc::new(name_of) }
     }
 
-    /// Lets a write in, and waits while another one is under way.
-    pub(super) async fn enter(&self, request: &Parts) -> Result<(Sequencer, Pass), Refusal> {
+    /// The sequencer of a write, if it is for the lock that the write needs.
+    pub(super) fn sequencer(&self, request: &Parts) -> Result<Sequencer, Refusal> {
         let name = LockName::new((self.name_of)(request)).map_err(|error| Refusal::no_name(&error))?;
         let sequencer = sequencer(&request.headers).map_err(Refusal::malformed)?;
         let sequencer = sequencer.ok_or_else(|| Refusal::missing(&name))?;
@@ -30,8 +30,12 @@ impl Gate {
             let why = format!("it is for the lock {:?}, but this write requires the lock {name:?}", sequencer.name());
             return Err(Refusal::malformed(why));
         }
-        let pass = self.fence.admit(&sequencer).await.map_err(|error| Refusal::of_fence(&error))?;
-        Ok((sequencer, pass))
+        Ok(sequencer)
+    }
+
+    /// Lets a write in, and waits while another one is under way.
+    pub(super) async fn enter(&self, sequencer: &Sequencer) -> Result<Pass, Refusal> {
+        self.fence.admit(sequencer).await.map_err(|error| Refusal::of_fence(&error))
     }
 }
 

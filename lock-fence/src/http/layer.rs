@@ -1,5 +1,7 @@
 //! [`FenceLayer`].
 
+use std::time::Duration;
+
 use ::http::request::Parts;
 use lock_core::Fence;
 use tower_layer::Layer;
@@ -18,13 +20,22 @@ use super::service::FenceService;
 /// |---|---|
 /// | 412 Precondition Failed | the fence has seen a later holder; acquire the lock again and start over |
 /// | 428 Precondition Required | the header is missing |
-/// | 400 Bad Request | the header is malformed or is for another lock |
+/// | 400 Bad Request | the header is malformed or is for another lock, or the body cannot be read |
 /// | 503 Service Unavailable | the fence is unavailable, for example because the disk is full |
 ///
 /// GET, HEAD, OPTIONS and TRACE requests pass without a sequencer.
 ///
 /// If the client disconnects, the handler still runs to completion before the next holder may write, because
 /// its database calls may still take effect. This costs one task per write.
+///
+/// # Uploads
+///
+/// A client that stalls in its upload must not block later holders. A body with a known length of up to
+/// 2 MiB is therefore read before the fence is entered. Any other is streamed to the handler, and returns an
+/// error after the [`stall_timeout`](FenceLayer::stall_timeout), or when a timeout around this layer expires.
+///
+/// This needs the body type of axum 0.8. With another framework, convert the body with
+/// `axum_core::body::Body::new` before this layer, or limit the time for reading it in the handler.
 ///
 /// # Limits
 ///
@@ -34,14 +45,25 @@ use super::service::FenceService;
 ///   shared database.
 /// - A sequencer is not a secret and does not authenticate the sender.
 #[derive(Clone, Debug)]
-pub struct FenceLayer(Gate);
+pub struct FenceLayer {
+    gate: Gate,
+    stall_timeout: Duration,
+}
 
 impl FenceLayer {
-    /// Creates the layer. `name_of` returns the lock that protects the request's resource, for example from
-    /// its path. The client must not be able to choose the name, or it could present the lease of an
-    /// unrelated lock. Equivalent paths must map to the same name.
+    /// Creates the layer. `name_of` returns the lock that protects the request's resource, for example
+    /// [`name_from_path`](super::name_from_path). The client must not be able to choose the name, or it could
+    /// present the lease of an unrelated lock. Equivalent paths must map to the same name.
     pub fn new(fence: Fence, name_of: impl Fn(&Parts) -> String + Send + Sync + 'static) -> FenceLayer {
-        FenceLayer(Gate::new(fence, name_of))
+        FenceLayer { gate: Gate::new(fence, name_of), stall_timeout: Duration::from_secs(10) }
+    }
+
+    /// Sets how long a handler may wait for a streamed body while it keeps other holders out. The default is
+    /// 10 seconds. Each byte received earns back a millisecond, so an upload of any length completes if it
+    /// averages 1 kB/s and never pauses for this long.
+    #[must_use]
+    pub fn stall_timeout(self, stall_timeout: Duration) -> FenceLayer {
+        FenceLayer { stall_timeout, ..self }
     }
 }
 
@@ -49,6 +71,6 @@ impl<S> Layer<S> for FenceLayer {
     type Service = FenceService<S>;
 
     fn layer(&self, service: S) -> FenceService<S> {
-        FenceService { service, gate: self.0.clone() }
+        FenceService { service, gate: self.gate.clone(), stall_timeout: self.stall_timeout }
     }
 }

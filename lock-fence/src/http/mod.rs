@@ -6,7 +6,7 @@
 //!
 //! ```
 //! use lock_core::{Fence, FencedGuard};
-//! use lock_fence::http::{FenceLayer, set_sequencer};
+//! use lock_fence::http::{FenceLayer, name_from_path, set_sequencer};
 //!
 //! /// For the client: of `reqwest`, `hyper`, or whatever has a `HeaderMap`.
 //! fn prove(guard: &FencedGuard, headers: &mut http::HeaderMap) {
@@ -15,16 +15,19 @@
 //!
 //! /// For the service: a write to /ledger is for the holder of the lock "ledger".
 //! fn protect(fence: Fence) -> FenceLayer {
-//!     FenceLayer::new(fence, |request| request.uri.path().trim_start_matches('/').to_owned())
+//!     FenceLayer::new(fence, name_from_path)
 //! }
 //! ```
 
 mod gate;
 mod header;
 mod layer;
+mod path;
 mod refusal;
 mod service;
+mod upload;
 
 pub use self::header::{SEQUENCER, set_sequencer};
 pub use self::layer::FenceLayer;
+pub use self::path::name_from_path;
 pub use self::service::FenceService;

@@ -29,6 +29,10 @@ impl Refusal {
         Refusal { status: StatusCode::BAD_REQUEST, text: format!("invalid {SEQUENCER} header: {why}") }
     }
 
+    pub(super) fn unreadable_body(why: impl fmt::Display) -> Refusal {
+        Refusal { status: StatusCode::BAD_REQUEST, text: format!("cannot read the request body: {why}") }
+    }
+
     /// The fence did not let the request in.
     pub(super) fn of_fence(error: &Error) -> Refusal {
         match error.kind() {

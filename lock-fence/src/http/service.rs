@@ -4,18 +4,25 @@ use std::future::Future;
 use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
+use ::http::request::Parts;
 use ::http::{Request, Response};
+use lock_core::Pass;
+use tokio::sync::oneshot;
 use tower_service::Service;
 use tracing::Instrument;
 
 use super::gate::Gate;
+use super::refusal::Refusal;
+use super::upload;
 
 /// A fenced service, created by [`FenceLayer`](super::FenceLayer).
 #[derive(Clone, Debug)]
 pub struct FenceService<S> {
     pub(super) service: S,
     pub(super) gate: Gate,
+    pub(super) stall_timeout: Duration,
 }
 
 impl<S, B, R> Service<Request<B>> for FenceService<S>
@@ -41,14 +48,17 @@ where
         // The service that was polled is ready, and its clone is not.
         let next = self.service.clone();
         let mut service = std::mem::replace(&mut self.service, next);
-        let gate = self.gate.clone();
+        let (gate, stall_timeout) = (self.gate.clone(), self.stall_timeout);
         Box::pin(async move {
-            let (mut parts, body) = request.into_parts();
-            let (sequencer, pass) = match gate.enter(&parts).await {
-                Ok(admitted) => admitted,
+            let (mut parts, mut body) = request.into_parts();
+            let pass = match enter(&gate, &mut parts, &mut body).await {
+                Ok(pass) => pass,
                 Err(refusal) => return Ok(refusal.into_response()),
             };
-            parts.extensions.insert(sequencer);
+            let (release, released) = oneshot::channel();
+            if let Some(body) = upload::as_axum(&mut body) {
+                upload::limit(body, stall_timeout, released);
+            }
             let response = service.call(Request::from_parts(parts, body));
             // This future is dropped when the client goes away, and what the handler has under way may
             // still take effect: a task keeps the pass until the handler has ended.
@@ -57,7 +67,10 @@ where
                 drop(pass);
                 response
             };
-            match tokio::spawn(handling.in_current_span()).await {
+            let handled = tokio::spawn(handling.in_current_span()).await;
+            // The body may have been dropped.
+            let _ = release.send(());
+            match handled {
                 Ok(response) => response,
                 Err(ended) => match ended.try_into_panic() {
                     Ok(panic) => resume_unwind(panic),
@@ -67,4 +80,14 @@ where
             }
         })
     }
+}
+
+async fn enter<B: 'static>(gate: &Gate, parts: &mut Parts, body: &mut B) -> Result<Pass, Refusal> {
+    let sequencer = gate.sequencer(parts)?;
+    if let Some(body) = upload::as_axum(body) {
+        upload::buffer_if_small(body).await.map_err(Refusal::unreadable_body)?;
+    }
+    let pass = gate.enter(&sequencer).await?;
+    parts.extensions.insert(sequencer);
+    Ok(pass)
 }
