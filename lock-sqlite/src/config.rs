@@ -30,6 +30,9 @@ pub struct SqliteConfig {
     /// Fail if the file does not exist, for read-only tools where a mistyped path would show all locks as
     /// free. It is false by default and cannot be set in a URL.
     pub existing: bool,
+    /// Declares whether the file's storage keeps synced data across a power loss, for storage that cannot be
+    /// probed, such as a container layer. By default the file system decides.
+    pub durable: Option<bool>,
 }
 
 impl SqliteConfig {
@@ -38,7 +41,7 @@ impl SqliteConfig {
     /// 20 milliseconds.
     pub const DEFAULT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-    const KEYS: [&str; 3] = ["busy_timeout", "poll_interval", "machine"];
+    const KEYS: [&str; 4] = ["busy_timeout", "poll_interval", "machine", "durable"];
 
     /// Creates default settings for this file.
     pub fn new(path: impl Into<PathBuf>) -> SqliteConfig {
@@ -48,7 +51,15 @@ impl SqliteConfig {
             poll_interval: Self::DEFAULT_POLL_INTERVAL,
             adopt: false,
             existing: false,
+            durable: None,
         }
+    }
+
+    /// Declares whether the file's storage keeps synced data across a power loss, like `durable=` in a URL.
+    #[must_use]
+    pub fn durable(mut self, durable: bool) -> SqliteConfig {
+        self.durable = Some(durable);
+        self
     }
 
     /// How often a waiter polls.
@@ -76,6 +87,7 @@ impl SqliteConfig {
         let mut config = SqliteConfig::new(url.path());
         config.busy_timeout = url.duration("busy_timeout")?.unwrap_or(config.busy_timeout);
         config.poll_interval = url.duration("poll_interval")?.unwrap_or(config.poll_interval);
+        config.durable = url.flag("durable")?;
         config.adopt = match url.value("machine") {
             None => false,
             Some("adopt") => true,
@@ -123,8 +135,8 @@ mod tests {
 
     #[test]
     fn a_url_and_its_keys_are_read() {
-        let config = read("sqlite:/a%20b?busy_timeout=500ms&poll_interval=5ms&machine=adopt").unwrap();
-        let mut expected = SqliteConfig::new("/a b");
+        let config = read("sqlite:/a%20b?busy_timeout=500ms&poll_interval=5ms&machine=adopt&durable=true").unwrap();
+        let mut expected = SqliteConfig::new("/a b").durable(true);
         expected.busy_timeout = Duration::from_millis(500);
         expected.poll_interval = Duration::from_millis(5);
         expected.adopt = true;
@@ -140,6 +152,7 @@ mod tests {
             ("sqlite:a%00b", "path of a file"),
             ("sqlite://host/locks.db", "sqlite:PATH"),
             ("sqlite:a?tpyo=1", "busy_timeout, poll_interval, machine"),
+            ("sqlite:a?durable=yes", "true or false"),
             ("sqlite:a?machine=yes", "adopt"),
             ("sqlite:a?poll_interval=0s", "1ms to 60s"),
             ("sqlite:a?busy_timeout=2m", "0s to 60s"),

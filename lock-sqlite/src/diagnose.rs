@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use lock_core::{Filesystem, Finding, Result};
+use lock_core::{Finding, Result};
 
 use crate::error::OpError;
+use crate::facts::Facts;
 use crate::inode::Inode;
 use crate::op::Op;
 use crate::presence::{Users, users_of};
@@ -19,8 +20,6 @@ const MIN_USABLE_BYTES: u64 = 1 << 20;
 /// Size of the log from which something keeps it from being merged: SQLite merges it after about
 /// 4 MiB.
 const MAX_LOG_BYTES: u64 = 64 << 20;
-/// `PRAGMA synchronous` from which a grant is on the disk before it is answered: `full`.
-const SYNCHRONOUS_FULL: i64 = 2;
 
 impl SqliteStore {
     /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
@@ -34,7 +33,7 @@ impl SqliteStore {
     ///
     /// The error of the file, if it cannot be opened or read.
     pub(crate) async fn findings(&self) -> Result<Vec<Finding>> {
-        let mut findings = match self.submit(Diagnose { path: self.path.clone() }).await {
+        let mut findings = match self.submit(Diagnose { path: self.path.clone(), facts: self.facts.clone() }).await {
             // Others find another file at the path, or none.
             Err(error) if self.shared.is_gone() => return Ok(vec![Finding::error("file", error.to_string())]),
             findings => findings?,
@@ -53,6 +52,7 @@ impl SqliteStore {
 /// Looks at the file, without writing.
 struct Diagnose {
     path: PathBuf,
+    facts: Facts,
 }
 
 impl Op for Diagnose {
@@ -71,10 +71,10 @@ impl Op for Diagnose {
         Ok(vec![
             file_finding(path),
             log_finding(path),
-            filesystem_finding(path),
+            self.facts.filesystem.finding(),
             space_finding(path),
             journal_finding(&facts),
-            synchronous_finding(&facts),
+            self.facts.synchronous.finding(),
             users_finding(path),
             Finding::info("locks", format!("{} held, {} rows in the table", facts.held, facts.rows)),
             Finding::info("realm", facts.realm.to_string()),
@@ -120,25 +120,6 @@ fn log_finding(path: &Path) -> Finding {
     }
 }
 
-fn filesystem_finding(path: &Path) -> Finding {
-    const CODE: &str = "filesystem";
-    match Filesystem::of(path) {
-        Ok(Filesystem::Disk) => Finding::info(CODE, "local disk"),
-        Ok(Filesystem::Memory) => {
-            let text = "may be memory-backed, so a power loss loses locks and tokens; put the file on a disk";
-            Finding::warning(CODE, text)
-        }
-        Ok(Filesystem::Shared(name)) => {
-            let text = format!(
-                "{name} may be shared with other machines, whose clocks disagree on lease expiry; use a local file \
-                 system"
-            );
-            Finding::error(CODE, text)
-        }
-        Err(error) => Finding::warning(CODE, format!("unknown: {error}")),
-    }
-}
-
 fn space_finding(path: &Path) -> Finding {
     match rustix::fs::statvfs(path) {
         Ok(found) => space_finding_of(found.f_bavail.saturating_mul(found.f_frsize)),
@@ -162,13 +143,6 @@ fn journal_finding(facts: &TableFacts) -> Finding {
     match mode {
         "wal" => Finding::info("journal-mode", mode),
         _ => Finding::error("journal-mode", format!("{mode}: another program changed it; it must be wal")),
-    }
-}
-
-fn synchronous_finding(facts: &TableFacts) -> Finding {
-    match facts.synchronous {
-        level if level >= SYNCHRONOUS_FULL => Finding::info("synchronous", "each grant is synced"),
-        level => Finding::error("synchronous", format!("{level}: grants are not synced; it must be 2 (full)")),
     }
 }
 
@@ -202,16 +176,13 @@ mod tests {
 
     #[test]
     fn settings_that_another_program_changed_are_errors() {
-        let facts = |journal_mode: &str, synchronous| TableFacts {
+        let facts = |journal_mode: &str| TableFacts {
             journal_mode: journal_mode.to_owned(),
-            synchronous,
             rows: 0,
             held: 0,
             realm: Realm::new("r"),
         };
-        assert_eq!(journal_finding(&facts("wal", 2)).severity, Severity::Info);
-        assert_eq!(journal_finding(&facts("delete", 2)).severity, Severity::Error);
-        assert_eq!(synchronous_finding(&facts("wal", 2)).severity, Severity::Info);
-        assert_eq!(synchronous_finding(&facts("wal", 1)).severity, Severity::Error);
+        assert_eq!(journal_finding(&facts("wal")).severity, Severity::Info);
+        assert_eq!(journal_finding(&facts("delete")).severity, Severity::Error);
     }
 }

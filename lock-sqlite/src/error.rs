@@ -6,6 +6,7 @@ use std::path::Path;
 use lock_core::{Effect, Error, ErrorKind};
 use rusqlite::ErrorCode;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
 
 /// The error of an operation.
 pub(crate) enum OpError {
@@ -117,16 +118,36 @@ pub(crate) fn classify_open(path: &Path, error: rusqlite::Error) -> Error {
             "is damaged; restore it from a backup and start a new realm, or delete it and its -wal and -shm files \
              while it is not in use"
         }
-        _ => {
-            // Opening and closing the file would drop this process's POSIX locks on it.
-            let denied = accessat(CWD, path, Access::READ_OK | Access::WRITE_OK, AtFlags::EACCESS);
-            let denied = denied.err().map(io::Error::from);
-            let denied = denied.filter(|denied| denied.kind() == io::ErrorKind::PermissionDenied);
-            return denied
-                .map_or_else(|| classify(path, error), |denied| classify_path(path, &denied, "cannot open the file"));
+        Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => {
+            let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+            let denied = denied_file(&real).or_else(|| denied(real.parent()?, Access::WRITE_OK));
+            return denied.unwrap_or_else(|| classify(path, error));
         }
+        _ => return classify(path, error),
     };
     Error::invalid_config(format!("{} {what}", path.display())).with_source(error)
+}
+
+/// The error for the first of a lock file and its log files that this user cannot write to.
+pub(crate) fn denied_file(real: &Path) -> Option<Error> {
+    ["", "-wal", "-shm"].iter().find_map(|suffix| {
+        let mut file = real.as_os_str().to_owned();
+        file.push(suffix);
+        denied(file.as_ref(), Access::READ_OK | Access::WRITE_OK)
+    })
+}
+
+fn denied(path: &Path, access: Access) -> Option<Error> {
+    // Opening and closing a file would drop this process's POSIX locks on it.
+    if accessat(CWD, path, access, AtFlags::EACCESS) != Err(Errno::ACCESS) {
+        return None;
+    }
+    let text = format!(
+        "{}: permission denied; this user needs write access to the lock file, its -wal and -shm files and their \
+         directory (to share them, use a common group with modes 660 and 2770)",
+        path.display()
+    );
+    Some(Error::refused(ErrorKind::Denied, text))
 }
 
 /// A system error at a path.
@@ -180,8 +201,10 @@ mod tests {
         let inode = format!(":{} ", std::fs::metadata(&path).unwrap().ino());
         let is_locked = || std::fs::read_to_string("/proc/locks").unwrap().contains(&inode);
         assert!(is_locked());
-        let busy = rusqlite::Error::SqliteFailure(rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_BUSY), None);
-        assert!(classify_open(&path, busy).is_retryable());
-        assert!(is_locked());
+        for code in [rusqlite::ffi::SQLITE_BUSY, rusqlite::ffi::SQLITE_CANTOPEN] {
+            let error = rusqlite::Error::SqliteFailure(rusqlite::ffi::Error::new(code), None);
+            assert!(classify_open(&path, error).is_retryable());
+            assert!(is_locked());
+        }
     }
 }

@@ -25,7 +25,6 @@ pub(crate) struct LockFile {
     /// With all symbolic links resolved, as SQLite does it: the log is beside this path.
     real: PathBuf,
     pub(crate) inode: Inode,
-    pub(crate) filesystem: Filesystem,
     /// The identity after a reboot: the inode number and the creation time. A copy has others.
     pub(crate) place: String,
 }
@@ -39,6 +38,9 @@ impl LockFile {
     pub(crate) fn find(config: &SqliteConfig) -> Result<LockFile> {
         let path = std::path::absolute(&config.path)
             .map_err(|e| error::classify_path(&config.path, &e, "cannot resolve the absolute path"))?;
+        // A store that only looks must not connect while another thread is creating the file either.
+        static CREATING: Mutex<()> = Mutex::new(());
+        let creating = locked(&CREATING);
         if !config.existing {
             let what = "cannot create the lock file; its directory must exist and be writable";
             create_if_missing(&path).map_err(|failed| error::classify_path(&path, &failed, what))?;
@@ -50,22 +52,22 @@ impl LockFile {
             _ => error::classify_path(&path, &failed, "cannot access the lock file"),
         };
         let real = path.canonicalize().map_err(looking)?;
+        drop(creating);
         let file = std::fs::metadata(&real).map_err(looking)?;
         if !file.is_file() {
             let what = "is not a file; give the path of a lock file, or of one that does not exist yet";
             return Err(invalid_file(&path, what));
         }
         check_single_path(&real, &file)?;
-        let filesystem = Filesystem::of(&real)
-            .map_err(|failed| error::classify_path(&path, &failed, "cannot inspect the file system"))?;
-        if let Filesystem::Shared(name) = filesystem {
+        // A failed probe only weakens the guarantees.
+        if let Ok(Filesystem::Shared(name)) = Filesystem::of(&real) {
             let what = format!(
                 "is on {name}, which other machines may write to; the sqlite: store needs a local file system \
                  because lease expiry uses one machine's clock"
             );
             return Err(invalid_file(&path, what));
         }
-        Ok(LockFile { inode: (&file).into(), place: place(&file), path, real, filesystem })
+        Ok(LockFile { inode: (&file).into(), place: place(&file), path, real })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -144,11 +146,9 @@ fn place(file: &Metadata) -> String {
 /// Creates the file if there is none.
 ///
 /// A process that closes a file loses all its POSIX locks on it, those of SQLite too. So this never
-/// opens a file that exists, and a file that it creates is closed again before anything else in
-/// this process can connect to it.
+/// opens a file that exists, and the caller keeps other stores from connecting until a new file is
+/// closed again.
 fn create_if_missing(path: &Path) -> io::Result<()> {
-    static CREATING: Mutex<()> = Mutex::new(());
-    let _creating = locked(&CREATING);
     match OpenOptions::new().write(true).create_new(true).mode(0o600).open(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         // On a read-only file system this is the error even if the file exists; connecting detects

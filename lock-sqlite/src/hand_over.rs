@@ -11,7 +11,7 @@ use crate::tables::Tables;
 #[async_trait]
 impl HandOver for SqliteStore {
     async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
-        self.submit(Pass { key: Key::of(to), from: from.holder(), to: to.clone() }).await
+        self.submit(Pass { key: Key::of(to), from: from.holder(), token: from.token(), to: to.clone() }).await
     }
 }
 
@@ -19,6 +19,7 @@ impl HandOver for SqliteStore {
 struct Pass {
     key: Key,
     from: Holder,
+    token: Option<u64>,
     to: Claim,
 }
 
@@ -30,7 +31,7 @@ impl Op for Pass {
     }
 
     fn apply(&mut self, tables: &mut Tables<'_>) -> Result<Option<Lease>, OpError> {
-        let row = tables.find(&self.key)?.filter(|row| row.is_held_by(self.from));
+        let row = tables.find(&self.key)?.filter(|row| row.is_released_by(self.from, self.token));
         let Some(row) = row else { return Ok(None) };
         let token = tables.grant(&self.key, Some(&row), &self.to)?;
         Ok(Some(Lease::new(self.to.ttl(), Some(tables.token(token)), Retention::Complete)))

@@ -59,6 +59,8 @@ impl Op for Renew {
 pub(crate) struct Release {
     pub(crate) key: Key,
     pub(crate) holder: Holder,
+    /// The token of the lease, if it is known.
+    pub(crate) token: Option<u64>,
     /// Time for which its place stays taken.
     pub(crate) linger: Duration,
 }
@@ -80,7 +82,7 @@ impl Op for Release {
         let (key, holder) = (&self.key, self.holder);
         let until = (!self.linger.is_zero()).then(|| deadline_after(tables.now(), self.linger));
         let Some(row) = tables.find(key)? else { return Ok(ReleaseOutcome::NotHeld) };
-        if row.is_held_by(holder) {
+        if row.is_released_by(holder, self.token) {
             match until {
                 None => tables.free(key, row.token)?,
                 Some(until) => tables.vacate(key, row.token, until)?,
@@ -90,7 +92,7 @@ impl Op for Release {
         if !row.is_shared {
             return Ok(ReleaseOutcome::NotHeld);
         }
-        let sharer = tables.find_sharer(key, holder)?;
+        let sharer = tables.find_sharer(key, holder)?.filter(|sharer| !sharer.is_newer_than(self.token));
         if row.mark.is_some_and(|mark| mark.holder == holder) {
             tables.set_mark(key, None)?;
         }

@@ -33,9 +33,10 @@
 //! | `store` | [`SqliteStore`], the contract |
 //! | `op`, `pending_op` | an operation on the tables; one with its caller |
 //! | `request`, `hand_over`, `lease_ops`, `operator` | the operations: asking for a name, giving it to the next holder, on a lease, for operators |
-//! | `diagnose` | the findings for operators |
+//! | `facts`, `diagnose` | what the guarantees depend on; the findings for operators |
 //! | `message`, `thread`, `worker` | the thread of a store, which runs operations in batches |
 //! | `tables`, `tables/sharers` | the operations' view of the tables: names, and the sharers of a name |
+//! | `tables/lost_rows` | noticing rows that were deleted by hand |
 //! | `statements`, `share_statements` | the SQL of both |
 //! | `key`, `row` | a name in its space; the row of one name |
 //! | `open_file`, `schema` | the open file; its layout |
@@ -49,6 +50,7 @@ mod config;
 mod diagnose;
 mod driver;
 mod error;
+mod facts;
 mod file;
 mod hand_over;
 mod inode;

@@ -2,9 +2,7 @@
 
 use std::sync::{Arc, mpsc};
 
-use lock_core::{
-    ClockKind, Effect, Error, ErrorKind, Expiry, Fault, Faults, Filesystem, Guarantees, Offers, Result, WaitStyle,
-};
+use lock_core::{ClockKind, Effect, Error, ErrorKind, Expiry, Fault, Faults, Guarantees, Offers, Result, WaitStyle};
 use tokio::sync::oneshot;
 
 use crate::config::SqliteConfig;
@@ -20,16 +18,12 @@ impl SqliteStore {
     /// clock is set. A pause is survived too: if a process or the whole machine is stopped, the one
     /// clock that ends leases goes on for all alike, and nobody else can end a lease meanwhile. No
     /// other server could take over, so that tokens trivially survive a fail-over.
-    pub(crate) const AT_BEST: Guarantees = guarantees_with(
-        Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::ClockStep, Fault::Pause]),
-        Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]),
-    );
-
-    /// The guarantees of a file in memory: a power loss loses it, and its tokens.
-    const IN_MEMORY: Guarantees = guarantees_with(
-        Faults::of(&[Fault::Crash, Fault::ClockStep, Fault::Pause]),
-        Faults::of(&[Fault::Crash, Fault::FailOver, Fault::ClockStep, Fault::Pause]),
-    );
+    pub(crate) const AT_BEST: Guarantees = Guarantees::NONE
+        .records_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::ClockStep, Fault::Pause]))
+        .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
+        .expiry(Expiry::Ttl(ClockKind::BootTime))
+        .waiting(WaitStyle::Polled)
+        .offers(Offers::ALL);
 
     /// Opens the lock file, creating it if it does not exist.
     ///
@@ -67,20 +61,8 @@ impl SqliteStore {
                 let text = format!("cannot start the worker thread for {}; check the thread limit", path.display());
                 Error::refused(ErrorKind::Unavailable, text).with_source(error)
             })?;
-        let opened = opening.await.map_err(|_| worker_ended(&path, Effect::None))??;
-        let guarantees = match opened.filesystem {
-            Filesystem::Disk => Self::AT_BEST,
-            Filesystem::Memory | Filesystem::Shared(_) => Self::IN_MEMORY,
-        };
-        Ok(SqliteStore { path, guarantees, shared, worker, poll_interval })
+        let facts = opening.await.map_err(|_| worker_ended(&path, Effect::None))??;
+        let guarantees = Self::AT_BEST.given(facts.all());
+        Ok(SqliteStore { path, facts, guarantees, shared, worker, poll_interval })
     }
-}
-
-const fn guarantees_with(records: Faults, tokens: Faults) -> Guarantees {
-    Guarantees::NONE
-        .records_survive(records)
-        .tokens_survive(tokens)
-        .expiry(Expiry::Ttl(ClockKind::BootTime))
-        .waiting(WaitStyle::Polled)
-        .offers(Offers::ALL)
 }

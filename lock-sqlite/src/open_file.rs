@@ -3,24 +3,25 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use lock_core::{Filesystem, Result};
+use lock_core::Result;
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
 use crate::config::SqliteConfig;
-use crate::error::OpenError;
+use crate::error::{self, OpenError};
 use crate::file::LockFile;
 use crate::inode::Inode;
 use crate::machine::Machine;
-use crate::presence::Presence;
+use crate::presence::{Presence, SharedLock};
 use crate::schema;
 use crate::wal_files::WalFiles;
 
 /// An open lock file. It is closed on drop; the last process to close it merges the log into it,
 /// and removes the `-wal` and `-shm` files.
 pub(crate) struct OpenFile {
-    // Fields are dropped in this order: while the connection may merge, the file must count as in
-    // use.
+    // Fields are dropped in this order: the shared lock would keep the connection from merging, and
+    // while it merges, the file must count as in use.
+    shared_lock: SharedLock,
     pub(crate) connection: Connection,
     wal_files: WalFiles,
     presence: Presence,
@@ -53,6 +54,10 @@ impl OpenFile {
         if presence.is_used_with_other_log(&file, before.as_ref())? {
             return Err(OpenError::OtherLog);
         }
+        // SQLite would open a log that it cannot write to, and fail only at the first grant.
+        if let Some(denied) = before.and_then(|_| error::denied_file(file.real())) {
+            return Err(denied.into());
+        }
         let connection = file.connect()?;
         schema::open_log(file.path(), &connection, deadline)?;
         // From here on SQLite removes neither file while this connection is open. Before anything
@@ -61,9 +66,11 @@ impl OpenFile {
         if before.is_some_and(|before| before != wal_files) || !presence.announce(&file, &wal_files)? {
             return Err(OpenError::OtherLog);
         }
+        let shared_lock = presence.lock_shared(&file)?;
+        wal_files.share_with_group(file.real());
         let was_old = schema::initialize(file.path(), &connection, &machine, config.adopt, deadline)?;
         file.check_in_place(&wal_files)?;
-        Ok(OpenFile { connection, wal_files, presence, file, machine, was_old })
+        Ok(OpenFile { shared_lock, connection, wal_files, presence, file, machine, was_old })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -72,10 +79,6 @@ impl OpenFile {
 
     pub(crate) fn inode(&self) -> Inode {
         self.file.inode
-    }
-
-    pub(crate) fn filesystem(&self) -> Filesystem {
-        self.file.filesystem
     }
 
     /// Checks that the three files are where other processes look for them.
@@ -87,7 +90,8 @@ impl OpenFile {
     /// that its contents stay with the lock file wherever that is now. Nothing is removed, since
     /// the files at its path may belong to another lock file.
     pub(crate) fn close_abandoned(self) {
-        let OpenFile { connection, presence, .. } = self;
+        let OpenFile { shared_lock, connection, presence, .. } = self;
+        drop(shared_lock);
         let left = connection
             .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
             .and_then(|_| connection.execute_batch("pragma wal_checkpoint(full)"));

@@ -32,10 +32,19 @@ pub(crate) struct Presence {
     announced: bool,
 }
 
+/// A copy of SQLite's shared lock that survives the closing of other descriptors. If other code in
+/// this process opens and closes the file, SQLite's own lock is lost, and the next program to close
+/// the database would believe that it is the last, and delete the log.
+///
+/// It must be dropped before the connection, which needs the exclusive lock to merge the log.
+#[derive(Debug)]
+pub(crate) struct SharedLock(Inode);
+
 /// The use of one lock file by this process.
 struct FileUse {
     file: File,
     stores: usize,
+    shared_locks: usize,
     /// The byte that is locked, and the number of stores for which it is.
     announced: Option<(i64, usize)>,
 }
@@ -45,6 +54,8 @@ static IN_USE: Mutex<BTreeMap<Inode, FileUse>> = Mutex::new(BTreeMap::new());
 /// SQLite's own locks are on 512 bytes from 1 GiB on. Beyond 2 GiB some platforms have no locks.
 const FIRST_BYTE: i64 = (1 << 30) + (1 << 20);
 const LAST_BYTE: i64 = (1 << 31) - 2;
+/// The first byte of SQLite's shared range, all of which its exclusive lock needs.
+const SHARED_BYTE: i64 = (1 << 30) + 2;
 
 impl Presence {
     /// Opens the file, and announces nothing yet.
@@ -64,7 +75,7 @@ impl Presence {
             }
             return Err(OpenError::OtherLog);
         }
-        uses.insert(file.inode, FileUse { file: open, stores: 1, announced: None });
+        uses.insert(file.inode, FileUse { file: open, stores: 1, shared_locks: 0, announced: None });
         Ok(Presence { inode: file.inode, announced: false })
     }
 
@@ -86,6 +97,27 @@ impl Presence {
         let announced = file_use.announce(byte).map_err(|failed| unknown_users(file, &failed))?;
         self.announced |= announced;
         Ok(announced)
+    }
+
+    /// Copies the shared lock of a connection that has opened its log.
+    pub(crate) fn lock_shared(&self, file: &LockFile) -> Result<SharedLock> {
+        if let Some(file_use) = in_use().get_mut(&self.inode) {
+            lock(&file_use.file, libc::F_RDLCK, SHARED_BYTE).map_err(|failed| unknown_users(file, &failed))?;
+            file_use.shared_locks += 1;
+        }
+        Ok(SharedLock(self.inode))
+    }
+}
+
+impl Drop for SharedLock {
+    fn drop(&mut self) {
+        let mut uses = in_use();
+        let Some(file_use) = uses.get_mut(&self.0) else { return };
+        file_use.shared_locks -= 1;
+        if file_use.shared_locks == 0 {
+            // If that fails, the log is left for the next process to merge.
+            let _ = lock(&file_use.file, libc::F_UNLCK, SHARED_BYTE);
+        }
     }
 }
 

@@ -46,7 +46,11 @@ impl Request {
             return Ok(Standing::Free);
         }
         if let Some(own) = tables.find_sharer(&self.key, holder)? {
-            return Ok(Standing::Granted(own.token));
+            // The share of a holder that had downgraded admits more holders than it now asks for.
+            return Ok(match own.share.limit() <= self.claim.share().limit() {
+                true => Standing::Granted(own.token),
+                false => Standing::Blocked(tables.held_by(&own)),
+            });
         }
         if let Some(sharer) = tables.sharer_in_the_way(&self.key, &self.claim)? {
             return Ok(Standing::Blocked(tables.held_by(&sharer)));

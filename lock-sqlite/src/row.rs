@@ -80,6 +80,11 @@ impl Row {
         self.held.as_ref().is_some_and(|held| held.holder == holder)
     }
 
+    /// True if the only lease is this holder's, and is not newer than `token`.
+    pub(crate) fn is_released_by(&self, holder: Holder, token: Option<u64>) -> bool {
+        self.held.as_ref().is_some_and(|held| held.holder == holder && !held.is_newer_than(token))
+    }
+
     /// The mark, if it is another holder's.
     pub(crate) fn mark_of_another(&self, holder: Holder) -> Option<Mark> {
         self.mark.filter(|mark| mark.holder != holder)
@@ -177,6 +182,11 @@ impl LiveLease {
         // The statements find only those that have not ended.
         let lease = LiveLease::read(row, 0, share, 0)?;
         Ok(lease.and_then(|lease| lease.ok_or_else(|| corrupt("a sharer without a holder"))))
+    }
+
+    /// True if it was granted after the lease with this token, whose release must leave it alone.
+    pub(crate) fn is_newer_than(&self, token: Option<u64>) -> bool {
+        token.is_some_and(|token| self.token.unsigned_abs() > token)
     }
 
     /// The holder, for people.

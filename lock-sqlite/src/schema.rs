@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use lock_core::{Error, Realm, Result};
-use rusqlite::{Connection, params};
+use lock_core::{Error, ErrorKind, Filesystem, Realm, Result};
+use rusqlite::{Connection, OptionalExtension, params};
 
 use crate::error::{self, OpError};
 use crate::machine::Machine;
@@ -174,6 +174,8 @@ pub(crate) fn initialize(
                 let view = OLD_VIEW.replace("{boot}", &machine.boot.replace('\'', "''"));
                 return sql(path, db.execute_batch(&view)).map(|()| true);
             }
+            // Before the tables exist, so that the next process repeats it after a failure.
+            FileKind::Empty => sync_directories(path).map_err(RetryError::Final)?,
             _ => {}
         }
         sql(path, db.execute_batch("begin immediate"))?;
@@ -184,6 +186,14 @@ pub(crate) fn initialize(
             let _ = db.execute_batch("rollback");
         }
         initialized.and(ended).map(|()| false)
+    })
+}
+
+/// SQLite syncs only the file's own directory, which may be as new as the file.
+fn sync_directories(path: &Path) -> Result<()> {
+    path.canonicalize().and_then(|real| Filesystem::sync_directories(&real)).map_err(|failed| {
+        let text = format!("{}: cannot sync its directories: {failed}; check the disk", path.display());
+        Error::refused(ErrorKind::Unavailable, text)
     })
 }
 
@@ -220,9 +230,17 @@ fn kind_in_transaction(path: &Path, db: &Connection) -> Result<FileKind, RetryEr
     let application = number("pragma application_id")?;
     let version = number("pragma user_version")?;
     let mismatch = if application == APPLICATION_ID && version == SCHEMA_VERSION {
-        return Ok(FileKind::Ours);
+        let Some(table) = sql(path, missing_table(db))? else { return Ok(FileKind::Ours) };
+        format!(
+            "has no table {table}; stop its users and delete it with its -wal and -shm files, which starts a new realm"
+        )
     } else if application == APPLICATION_ID && version == MIGRATED_VERSION {
-        return Ok(FileKind::Old);
+        if number("select count(*) from sqlite_schema where name = 'share'")? == 0 {
+            return Ok(FileKind::Old);
+        }
+        format!(
+            "was changed by another program; set user_version back to {SCHEMA_VERSION}, and keep application data in another file"
+        )
     } else if application == APPLICATION_ID && version > SCHEMA_VERSION {
         format!(
             "has the newer layout {version}, but this version supports layout {SCHEMA_VERSION}; upgrade leasehold, or use another file"
@@ -235,6 +253,13 @@ fn kind_in_transaction(path: &Path, db: &Connection) -> Result<FileKind, RetryEr
         "is a database of another program; give the path of a lock file or of a new file".to_owned()
     };
     Err(RetryError::Final(Error::invalid_config(format!("{} {mismatch}", path.display()))))
+}
+
+/// The first table of this layout that the file lacks.
+fn missing_table(db: &Connection) -> rusqlite::Result<Option<String>> {
+    const MISSING: &str = "values ('lease'), ('lease_floor'), ('mark'), ('meta'), ('share')
+        except select name from sqlite_schema where type = 'table'";
+    db.query_row(MISSING, [], |row| row.get(0)).optional()
 }
 
 /// True if the file was last used in this boot, and at this place.

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use lock_core::kit::has_news;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Effect, Error, ErrorKind, Eviction, Finding, Guarantees,
+    Attempt, BreakMode, Claim, Contention, Converter, Effect, Error, ErrorKind, Eviction, Fact, Finding, Guarantees,
     HandOver, HeldBy, Lease, LockName, LockStore, PollInterval, Publisher, RaiseOutcome, Realm, ReleaseOutcome,
     RenewalBatch, Result, Share, Space, TokenRaiser, async_trait,
 };
 use tokio::sync::oneshot;
 
 use crate::error::worker_ended;
+use crate::facts::Facts;
 use crate::key::Key;
 use crate::lease_ops::{Convert, Publish, RaiseToken, Release, Renew, Renewal};
 use crate::message::Message;
@@ -35,6 +36,7 @@ use crate::shared::Shared;
 /// Operations run in call order, so a later release sees their effect, except that renewals go first.
 pub struct SqliteStore {
     pub(crate) path: PathBuf,
+    pub(crate) facts: Facts,
     pub(crate) guarantees: Guarantees,
     pub(crate) shared: Arc<Shared>,
     pub(crate) worker: mpsc::Sender<Message>,
@@ -59,6 +61,10 @@ impl SqliteStore {
 impl LockStore for SqliteStore {
     fn guarantees(&self) -> Guarantees {
         self.guarantees
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.facts.all().into_iter().cloned().collect()
     }
 
     fn realm(&self) -> Realm {
@@ -103,7 +109,7 @@ impl LockStore for SqliteStore {
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        self.submit(Release { key: Key::of(claim), holder: claim.holder(), linger }).await
+        self.submit(Release { key: Key::of(claim), holder: claim.holder(), token: claim.token(), linger }).await
     }
 
     fn token_raiser(&self) -> Option<&dyn TokenRaiser> {

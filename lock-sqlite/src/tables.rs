@@ -1,5 +1,6 @@
 //! [`Tables`]: the tables inside one transaction.
 
+mod lost_rows;
 mod sharers;
 
 use std::sync::Arc;
@@ -51,6 +52,8 @@ pub(crate) struct Tables<'c> {
     lets_in: bool,
     /// This transaction added a row to many others: the end of the last sweep, for the next one.
     sweep_from: Option<String>,
+    /// The `version` and the time at which no row was last found missing.
+    counted: Option<(i64, i64)>,
     statements: Statements<'c>,
     sharers: ShareStatements<'c>,
 }
@@ -58,7 +61,6 @@ pub(crate) struct Tables<'c> {
 /// Facts about the tables and the settings of the connection, for operators.
 pub(crate) struct TableFacts {
     pub(crate) journal_mode: String,
-    pub(crate) synchronous: i64,
     /// Number of rows, free ones included.
     pub(crate) rows: i64,
     pub(crate) held: i64,
@@ -79,6 +81,7 @@ impl<'c> Tables<'c> {
             version: 0,
             lets_in: false,
             sweep_from: None,
+            counted: None,
             statements: Statements::prepare(db)?,
             sharers: ShareStatements::prepare(db)?,
         })
@@ -87,8 +90,6 @@ impl<'c> Tables<'c> {
     /// Begins a transaction that reads a snapshot.
     pub(crate) fn begin_read(&mut self) -> Result<(), OpError> {
         self.roll_back();
-        // For a diagnosis, which looks at the settings.
-        self.sync_commits(true)?;
         self.begin(false)
     }
 
@@ -254,7 +255,6 @@ impl<'c> Tables<'c> {
             + (select count(*) from (select distinct name, space from share where expires_at > ?1))";
         Ok(TableFacts {
             journal_mode: self.db.query_row("pragma journal_mode", [], |row| row.get(0))?,
-            synchronous: self.db.query_row("pragma synchronous", [], |row| row.get(0))?,
             rows: self.db.query_row("select count(*) from lease", [], |row| row.get(0))?,
             held: self.db.query_row(HELD, [self.now], |row| row.get(0))?,
             realm: self.realm.clone(),
@@ -294,6 +294,7 @@ impl<'c> Tables<'c> {
         let read = |row: &rusqlite::Row<'_>| Ok((row.get(0)?, row.get::<_, i64>(1)?, row.get(2)?));
         let counted = self.statements.count_row.query_row([], read).optional()?;
         let (floor, rows, swept) = counted.ok_or_else(|| corrupt("an invalid or exhausted token floor"))?;
+        self.check_for_lost_rows(rows - 1)?;
         if rows > MAX_UNSWEPT_ROWS {
             self.sweep_from = Some(swept);
         }

@@ -3,21 +3,17 @@
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
-use lock_core::{Error, Filesystem, Result};
+use lock_core::{Error, Result};
 use tokio::sync::oneshot;
 
 use crate::config::SqliteConfig;
 use crate::error::OpenError;
+use crate::facts::Facts;
 use crate::inode::Inode;
 use crate::message::Message;
 use crate::open_file::OpenFile;
 use crate::shared::Shared;
 use crate::worker::{Context, Exit, Worker};
-
-/// The facts about the file that the store learns when it is open.
-pub(crate) struct Opened {
-    pub(crate) filesystem: Filesystem,
-}
 
 /// Opens the file, reports the result to `opened`, and serves messages until the store is dropped.
 ///
@@ -26,7 +22,7 @@ pub(crate) fn run(
     config: SqliteConfig,
     shared: Arc<Shared>,
     inbox: Receiver<Message>,
-    opened: impl FnOnce(Result<Opened>),
+    opened: impl FnOnce(Result<Facts>),
 ) {
     let open = match OpenFile::open(&config, None) {
         Ok(open) => open,
@@ -37,7 +33,7 @@ pub(crate) fn run(
     let exit = match Worker::start(&context, &open) {
         Err(error) => return opened(Err(error)),
         Ok(worker) => {
-            opened(Ok(Opened { filesystem: open.filesystem() }));
+            opened(Ok(Facts::probe(open.path(), &open.connection, context.config.durable)));
             worker.run(None)
         }
     };

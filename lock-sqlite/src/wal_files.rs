@@ -1,6 +1,7 @@
 //! [`WalFiles`]: the log and its index beside a lock file.
 
 use std::io;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use lock_core::Result;
@@ -34,6 +35,18 @@ impl WalFiles {
     pub(crate) fn files(&self, real: &Path) -> [(PathBuf, Inode); 2] {
         let [log, index] = SUFFIXES.map(|suffix| sidecar_path(real, suffix));
         [(log, self.log), (index, self.index)]
+    }
+
+    /// Gives them the group of the lock file. SQLite copies only its mode, unless it runs as root, so
+    /// they would shut out the other members of that group.
+    pub(crate) fn share_with_group(&self, real: &Path) {
+        let Ok(group) = real.metadata().map(|file| file.gid()) else { return };
+        for (path, _) in self.files(real) {
+            if path.symlink_metadata().is_ok_and(|file| file.gid() != group) {
+                // Only their owner can do this. A user who is shut out gets an error that names the file.
+                let _ = lchown(path, None, Some(group));
+            }
+        }
     }
 
     /// A hash of their identities, the same in every version of this program (FNV-1a).

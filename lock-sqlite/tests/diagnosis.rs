@@ -6,7 +6,7 @@ mod fixture;
 
 use std::time::Duration;
 
-use lock_core::{Finding, LockStore, Severity};
+use lock_core::{Evidence, Finding, LockStore, Locks, Severity};
 use lock_sqlite::SqliteStore;
 
 use crate::fixture::Folder;
@@ -38,6 +38,27 @@ async fn a_file_as_it_should_be_has_a_finding_for_each_fact() {
 async fn a_file_in_memory_is_a_warning() {
     let folder = Folder::in_memory();
     assert!(found(&folder.open().await).await.contains(&(Severity::Warning, "filesystem")));
+}
+
+#[tokio::test]
+async fn guarantees_findings_and_refusals_follow_the_declared_durability() {
+    for (folder, durable, evidence) in [
+        (Folder::on_disk(), None, Evidence::Confirmed),
+        (Folder::on_disk(), Some(false), Evidence::Refuted),
+        (Folder::in_memory(), None, Evidence::Refuted),
+        (Folder::in_memory(), Some(true), Evidence::Declared),
+    ] {
+        let mut config = folder.config();
+        config.durable = durable;
+        let store = SqliteStore::open(config).await.unwrap();
+        let fact = store.facts().remove(0);
+        assert_eq!((fact.code, fact.evidence), ("filesystem", evidence));
+        assert!(store.diagnose().await.unwrap().contains(&fact.finding()));
+        match Locks::new(store).for_correctness() {
+            Ok(_) => assert!(fact.holds()),
+            Err(refusal) => assert!(!fact.holds() && refusal.to_string().contains(&fact.remedy), "{refusal}"),
+        }
+    }
 }
 
 #[tokio::test]

@@ -12,7 +12,9 @@ mod fixture;
 mod load;
 mod paths;
 mod process;
+mod syscalls;
 mod terms;
+mod users;
 
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
@@ -64,7 +66,14 @@ fn main() -> ExitCode {
         paths::a_folder_that_is_renamed_takes_its_leases_along_and_its_old_users_touch_nothing_new,
         paths::an_overlay_promises_what_its_upper_layer_does,
         paths::a_machine_without_an_id_knows_its_file_again_after_a_reboot,
+        users::members_of_a_group_share_a_file_without_the_setgid_bit,
+        users::a_refusal_names_the_file_that_this_user_cannot_write,
     ];
+    let traced = trials![
+        syscalls::new_directories_are_synced_before_the_first_grant,
+        syscalls::a_denied_probe_never_strengthens_the_guarantees_or_prevents_locking
+    ];
+    trials.extend(traced.into_iter().map(|trial| trial.with_ignored_flag(!lock_testkit::is_full_tier())));
     trials.extend(privileged.into_iter().map(|trial| trial.with_ignored_flag(!lock_testkit::may_use_root())));
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }

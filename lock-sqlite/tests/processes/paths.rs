@@ -186,11 +186,14 @@ pub(crate) async fn processes_that_end_leave_no_log_behind() {
 }
 
 pub(crate) async fn an_overlay_promises_what_its_upper_layer_does() {
-    for (folder, survives) in [(Folder::on_disk(), "true"), (Folder::in_memory(), "false")] {
+    // A volatile overlay ignores syncs.
+    for (folder, options, survives) in
+        [(Folder::on_disk(), "", "true"), (Folder::in_memory(), "", "false"), (Folder::on_disk(), ",volatile", "false")]
+    {
         let at = folder.path().parent().unwrap().display().to_string();
         let container = in_container(&format!(
             "cd {at}; mkdir lower upper work merged; \
-             mount -t overlay -o lowerdir={at}/lower,upperdir={at}/upper,workdir={at}/work overlay merged"
+             mount -t overlay -o lowerdir={at}/lower,upperdir={at}/upper,workdir={at}/work{options} overlay merged"
         ));
         let mut child = Process::start_in(&container, &["promise", &format!("{at}/merged/locks.db")]);
         assert_eq!(child.line(), survives);

@@ -81,3 +81,45 @@ async fn what_is_not_held_is_not_converted() {
     assert_eq!(convert(&store, &permit, Share::Write).await, None, "a permit is no lock");
     assert!(is_renewed(&store, &permit).await);
 }
+
+/// Gives the lease of `from` to the holder of `to`, as if both claims had used `as_holder`.
+fn reassign(folder: &Folder, from: &Claim, to: &Claim) {
+    let [from, to] = [from, to].map(|claim| format!("x'{:032x}'", claim.holder().as_u128()));
+    for table in ["lease", "share"] {
+        folder.write(&format!("update {table} set holder = {to} where holder = {from}"));
+    }
+}
+
+#[tokio::test]
+async fn a_holder_with_a_share_is_not_granted_a_stricter_one() {
+    for (held, asked) in [(reader("x"), claim("x")), (permit("x", 3), permit("x", 1)), (permit("x", 3), permit("x", 2))]
+    {
+        let folder = Folder::new();
+        let store = folder.open().await;
+        for claim in [&held, &share("x", held.share()), &share("x", held.share())] {
+            acquire(&store, claim).await;
+        }
+        reassign(&folder, &held, &asked);
+        expect_held(&store, &asked).await;
+        assert_eq!(holders(&store, &held).await.len(), 3);
+    }
+}
+
+#[tokio::test]
+async fn a_late_release_or_handover_leaves_a_newer_lease_of_its_holder_alone() {
+    for kind in [Share::Lock, Share::Read, permit("x", 2).share()] {
+        let folder = Folder::new();
+        let (store, old) = (folder.open().await, share("x", kind));
+        old.set_token(Some(token(&store, &old).await));
+        assert_eq!(store.release(&old, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+        let new = share("x", kind);
+        let newer = token(&store, &new).await;
+        reassign(&folder, &new, &old);
+        for linger in [Duration::ZERO, TTL] {
+            assert_eq!(store.release(&old, linger).await.unwrap(), ReleaseOutcome::NotHeld, "{kind:?}");
+        }
+        assert!(store.hand_over().unwrap().pass(&old, &share("x", kind)).await.unwrap().is_none());
+        old.set_token(Some(newer));
+        assert_eq!(store.release(&old, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+    }
+}

@@ -89,6 +89,7 @@ async fn a_file_that_is_removed_or_replaced_while_in_use_is_noticed() {
 async fn what_no_program_of_ours_wrote_is_a_protocol_error_and_stays_as_it_is() {
     for damage in [
         "update lease set token = -1",
+        "update lease set token = 0",
         "update lease set holder = x'00'",
         "update lease set expires_at = -5",
         "update lease set since = -5",

@@ -3,9 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod conversion;
+mod edits;
 mod file;
 #[path = "../fixture/mod.rs"]
 mod fixture;
+mod maintenance;
 mod marks;
 mod recipes;
 mod sharing;

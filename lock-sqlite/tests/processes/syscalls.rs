@@ -1,0 +1,37 @@
+//! System calls of a store, traced or made to fail by `strace`.
+
+use crate::fixture::Folder;
+use crate::process::Process;
+
+/// Runs a child under `strace` with this expression, and returns its first line and the trace.
+fn traced(expression: &str, arguments: &[&str]) -> (String, String) {
+    let trace = tempfile::NamedTempFile::new().unwrap();
+    let strace = ["strace", "-f", "-qq", "-y", "-e", expression, "-o", trace.path().to_str().unwrap()];
+    let mut child = Process::start_under(&strace, arguments);
+    let line = child.line();
+    child.finish();
+    (line, std::fs::read_to_string(trace.path()).unwrap())
+}
+
+pub(crate) async fn new_directories_are_synced_before_the_first_grant() {
+    let folder = Folder::on_disk();
+    let directory = folder.path().with_file_name("state/leasehold");
+    std::fs::create_dir_all(&directory).unwrap();
+    let (_, trace) = traced("trace=fsync", &["try", directory.join("locks.db").to_str().unwrap(), "x", "1000"]);
+    for directory in directory.canonicalize().unwrap().ancestors().take(3) {
+        assert!(trace.contains(&format!("<{}>", directory.display())), "{directory:?}:\n{trace}");
+    }
+}
+
+pub(crate) async fn a_denied_probe_never_strengthens_the_guarantees_or_prevents_locking() {
+    for (folder, call, survives) in [
+        (Folder::on_disk(), "statfs", "false"),
+        (Folder::in_memory(), "statfs", "false"),
+        (Folder::on_disk(), "statx", "true"),
+        (Folder::in_memory(), "statx", "false"),
+    ] {
+        let (denied, path) = (format!("inject={call}:error=EPERM"), folder.path().display().to_string());
+        assert_eq!(traced(&denied, &["promise", &path]).0, survives, "{call}, {path}");
+        assert!(traced(&denied, &["try", &path, "x", "1000"]).0.ends_with("granted"), "{call}, {path}");
+    }
+}
