@@ -10,17 +10,20 @@ use super::server::ZooKeeperServer;
 use super::session::end_session;
 use crate::cluster::cluster;
 use crate::folder::new_folder;
-use crate::{Proxy, WallClock, free_port, until};
+use crate::{Proxy, Release, WallClock, free_port, until};
 
 /// A ZooKeeper ensemble on private ports, with its data in a temporary folder. Dropped, it is
 /// killed and its folder removed.
 ///
 /// Its tick is half a second, so that tests need not wait long; the longest session is two minutes.
+/// [`start_stock`](ZooKeeper::start_stock) has the vendor's settings instead.
 #[derive(Debug)]
 pub struct ZooKeeper {
     servers: Vec<ZooKeeperServer>,
     /// The proxies from each server (the first index) to each other one, in a linked ensemble.
     links: Vec<Vec<Option<PeerLink>>>,
+    /// The configuration line of each server as a member, in the order of the servers.
+    members: Vec<String>,
     _folder: TempDir,
 }
 
@@ -57,6 +60,15 @@ impl ZooKeeper {
         ZooKeeper::start_with(1, false, lines, properties, None)
     }
 
+    /// Starts an ensemble with the timers and limits of the vendor's sample configuration: a tick of two
+    /// seconds, sessions of at most 40 seconds, and 60 connections per host. Otherwise like
+    /// [`start_configured`](ZooKeeper::start_configured).
+    pub fn start_stock(count: usize, lines: &[&str], properties: &[&str]) -> ZooKeeper {
+        // A later line overrides an earlier one, and -1 selects the default.
+        let stock = ["tickTime=2000", "initLimit=10", "syncLimit=5", "maxSessionTimeout=-1", "maxClientCnxns=60"];
+        ZooKeeper::start_with(count, false, &[&stock, lines].concat(), properties, None)
+    }
+
     /// One server that reads this wall clock.
     pub fn start_with_clock(clock: &Arc<WallClock>) -> ZooKeeper {
         ZooKeeper::start_with(1, false, &[], &[], Some(clock))
@@ -76,6 +88,8 @@ impl ZooKeeper {
             (linked && from != to).then(|| PeerLink { leader: Proxy::to(leader), votes: Proxy::to(votes) })
         };
         let links: Vec<Vec<_>> = (0..count).map(|from| (0..count).map(|to| link(from, to)).collect()).collect();
+        let member = |index: usize, leader, votes| format!("server.{}=127.0.0.1:{leader}:{votes}", index + 1);
+        let members = ports.iter().enumerate().map(|(index, ports)| member(index, ports.1, ports.2)).collect();
         let mut servers = Vec::new();
         for (index, (client_port, ..)) in ports.iter().enumerate() {
             let own = folder.path().join(format!("s{index}"));
@@ -87,7 +101,7 @@ impl ZooKeeper {
                     Some(link) => (link.leader.port(), link.votes.port()),
                     None => (*leader, *votes),
                 };
-                config += &format!("server.{}=127.0.0.1:{leader}:{votes}\n", to + 1);
+                config += &format!("{}\n", member(to, leader, votes));
             }
             lines.iter().for_each(|line| config += &format!("{line}\n"));
             std::fs::write(own.join("zoo.cfg"), config).expect("a configuration");
@@ -95,13 +109,14 @@ impl ZooKeeper {
                 folder: own,
                 properties: properties.iter().map(|property| (*property).to_owned()).collect(),
                 clock: clock.cloned(),
+                release: Release::selected(&[Release::ZooKeeper39]),
                 client_port: *client_port,
                 proxy: Proxy::to(*client_port),
                 process: None,
                 kill_on_exit: None,
             });
         }
-        let mut zookeeper = ZooKeeper { servers, links, _folder: folder };
+        let mut zookeeper = ZooKeeper { servers, links, members, _folder: folder };
         zookeeper.start_all();
         zookeeper
     }
@@ -114,6 +129,11 @@ impl ZooKeeper {
     /// The addresses of the servers' [proxies](ZooKeeperServer::proxy), as `host:port`.
     pub fn proxy_endpoints(&self) -> Vec<String> {
         self.servers.iter().map(|server| format!("127.0.0.1:{}", server.proxy.port())).collect()
+    }
+
+    /// The line with which `reconfig` adds this server, such as `server.1=127.0.0.1:2888:3888`.
+    pub fn member(&self, index: usize) -> &str {
+        &self.members[index]
     }
 
     /// One server.
@@ -202,11 +222,15 @@ impl ZooKeeper {
     }
 }
 
+/// Apart from timers, these settings differ from the defaults:
+///
+/// - `maxClientCnxns=0`, because the tests that share a server stand for many hosts, all at one address;
+/// - `maxSessionTimeout`, because the short tick would lower it to ten seconds, too little for a busy machine;
+/// - `admin.enableServer=false`, because all servers would listen on port 8080.
 fn configuration(folder: &Path, client_port: u16, sync_limit: u32) -> String {
     format!(
         "tickTime={}\ninitLimit=40\nsyncLimit={sync_limit}\ndataDir={}\nclientPort={client_port}\n\
-         clientPortAddress=127.0.0.1\nmaxClientCnxns=0\nmaxSessionTimeout=120000\nadmin.enableServer=false\n\
-         4lw.commands.whitelist=srvr\n",
+         clientPortAddress=127.0.0.1\nmaxClientCnxns=0\nmaxSessionTimeout=120000\nadmin.enableServer=false\n",
         ZooKeeper::TICK.as_millis(),
         folder.display()
     )

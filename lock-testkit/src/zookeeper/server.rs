@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::kill_on_exit::KillOnExit;
-use crate::{Process, Proxy, WallClock, until};
+use crate::process::is_stopped;
+use crate::{Process, Proxy, Release, WallClock, until};
 
 /// One server of a [`ZooKeeper`](crate::ZooKeeper).
 #[derive(Debug)]
@@ -18,13 +19,15 @@ pub struct ZooKeeperServer {
     pub(super) properties: Vec<String>,
     /// The wall clock that it reads; `None` for the machine's.
     pub(super) clock: Option<Arc<WallClock>>,
+    /// `None` for Debian's.
+    pub(super) release: Option<Release>,
     pub(super) client_port: u16,
     pub(super) proxy: Proxy,
     pub(super) process: Option<Process>,
     pub(super) kill_on_exit: Option<KillOnExit>,
 }
 
-/// Class path: ZooKeeper, whose manifest names most of its dependencies, and the ones that TLS
+/// Debian's class path: ZooKeeper, whose manifest names most of its dependencies, and the ones that TLS
 /// needs beside them.
 const CLASS_PATH: &str =
     "/usr/share/java/zookeeper.jar:/usr/share/java/netty-codec.jar:/usr/share/java/netty-resolver.jar";
@@ -62,6 +65,43 @@ impl ZooKeeperServer {
         }
     }
 
+    /// Stops it as `zkServer.sh stop` does (`SIGTERM`), and waits until it has ended.
+    pub fn stop(&mut self) {
+        if let Some(process) = &self.process {
+            process.terminate();
+            until("a ZooKeeper that has stopped", || is_stopped(process.id()).then_some(()));
+        }
+        self.kill();
+    }
+
+    /// Stops it, and starts this release on its data.
+    pub fn upgrade(&mut self, release: Release) {
+        self.stop();
+        self.release = Some(release);
+        self.start();
+    }
+
+    /// Deletes all but the last three snapshots and their logs, as `zkCleanup.sh` does.
+    ///
+    /// # Panics
+    ///
+    /// If the tool fails.
+    pub fn purge(&self) {
+        let mut command = self.java();
+        command.arg("org.apache.zookeeper.server.PurgeTxnLog").args([&self.folder, &self.folder]).args(["-n", "3"]);
+        let output = command.output().expect("java is installed");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// A `java` command with the classes of its release.
+    pub fn java(&self) -> Command {
+        let mut command = Command::new("java");
+        // A fast start matters: it lives for seconds.
+        command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx256m", "-cp"]);
+        command.arg(self.release.map_or_else(|| CLASS_PATH.into(), |release| release.directory().join("jars/*")));
+        command
+    }
+
     /// The folder of its data.
     pub fn data(&self) -> PathBuf {
         self.folder.join("version-2")
@@ -78,12 +118,10 @@ impl ZooKeeperServer {
             return;
         }
         let log = File::options().create(true).append(true).open(self.folder.join("log")).expect("a log");
-        let mut command = Command::new("java");
+        let mut command = self.java();
         command
-            // A fast start matters: it lives for seconds.
-            .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx256m"])
             .args(self.properties.iter().map(|property| format!("-D{property}")))
-            .args(["-cp", CLASS_PATH, "org.apache.zookeeper.server.quorum.QuorumPeerMain"])
+            .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
             .arg(self.folder.join("zoo.cfg"))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
