@@ -131,9 +131,9 @@ impl ZooKeeper {
         self.servers.iter().map(|server| format!("127.0.0.1:{}", server.proxy.port())).collect()
     }
 
-    /// The line with which `reconfig` adds this server, such as `server.1=127.0.0.1:2888:3888`.
-    pub fn member(&self, index: usize) -> &str {
-        &self.members[index]
+    /// The line with which `reconfig` adds this server, such as `server.1=127.0.0.1:2888:3888;127.0.0.1:2181`.
+    pub fn member(&self, index: usize) -> String {
+        format!("{};{}", self.members[index], self.servers[index].endpoint())
     }
 
     /// One server.
