@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, OnceLock};
 
-use lock_core::Claim;
 use lock_core::kit::locked;
+use lock_core::{Claim, Moment};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 use crate::entry::QueueEntry;
@@ -43,8 +43,19 @@ impl ClaimState {
         locked(&self.entry).clone()
     }
 
-    pub(crate) fn set_entry(&self, entry: QueueEntry) {
+    /// Returns `true` if a renewal of the entry's session began at this moment or later.
+    pub(crate) fn was_renewed_since(&self, moment: Moment) -> bool {
+        locked(&self.entry).as_ref().is_some_and(|entry| *locked(&entry.session().renewal_began) >= Some(moment))
+    }
+
+    /// Records a new entry of the claim, before anything is written for it.
+    pub(crate) fn begin(&self, claim: &Claim, entry: QueueEntry) {
+        let session = entry.session().clone();
         *locked(&self.entry) = Some(entry);
+        if let Some(core_session) = session.core_session() {
+            // From here on a node of the claim is no orphan.
+            core_session.carry(claim);
+        }
     }
 
     pub(crate) fn take_entry(&self) -> Option<QueueEntry> {

@@ -30,9 +30,10 @@ pub struct ZkConfig {
     pub response_timeout: Option<Duration>,
     /// The time limit for opening a session; by default five seconds.
     pub connect_timeout: Duration,
-    /// The servers' `tickTime`. The default is half of the shortest session that they grant, which
-    /// is right unless `minSessionTimeout` is set.
+    /// The servers' `tickTime`. By default it is estimated from the session timeouts that they grant.
     pub tick: Option<Duration>,
+    /// Whether the servers sync their log, if [declared](ZkConfig::durable).
+    pub durable: Option<bool>,
 }
 
 /// The credentials of a client.
@@ -45,7 +46,7 @@ pub enum Login {
     Sasl(String, String),
 }
 
-const URL_KEYS: [&str; 4] = ["auth", "connect_timeout", "response_timeout", "tick"];
+const URL_KEYS: [&str; 5] = ["auth", "connect_timeout", "durable", "response_timeout", "tick"];
 /// Wider than in other stores, because the first release had no upper limit.
 const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(24 * 3_600);
 /// Parameter names of the first release, each with its current name.
@@ -65,12 +66,21 @@ impl ZkConfig {
             response_timeout: None,
             connect_timeout: DEFAULT_CONNECT_TIMEOUT,
             tick: None,
+            durable: None,
         }
     }
 
+    /// Declares whether acknowledged writes survive a power loss. Clients cannot read this setting, so the
+    /// store assumes ZooKeeper's default, which is that they do. Pass `false` for servers with `forceSync=no`.
+    #[must_use]
+    pub fn durable(mut self, durable: bool) -> ZkConfig {
+        self.durable = Some(durable);
+        self
+    }
+
     /// Parses a URL: `zk://[user:password@]host[:port],host/prefix`, or `zks://` for TLS. The parameters are
-    /// `auth` (`digest` or `sasl`), `connect_timeout`, `response_timeout` and `tick`, and the TLS files `ca`,
-    /// `certificate` and `key`.
+    /// `auth` (`digest` or `sasl`), `connect_timeout`, `durable`, `response_timeout` and `tick`, and the TLS
+    /// files `ca`, `certificate` and `key`.
     ///
     /// # Errors
     ///
@@ -97,6 +107,7 @@ impl ZkConfig {
         let connect_timeout = url.duration_in("connect_timeout", &TIMEOUT_RANGE)?;
         config.connect_timeout = connect_timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT);
         config.tick = url.duration_in("tick", &TIMEOUT_RANGE)?;
+        config.durable = url.flag("durable")?;
         Ok(config)
     }
 
@@ -209,6 +220,7 @@ impl fmt::Debug for ZkConfig {
             .field("response_timeout", &self.response_timeout)
             .field("connect_timeout", &self.connect_timeout)
             .field("tick", &self.tick)
+            .field("durable", &self.durable)
             .finish()
     }
 }
@@ -266,6 +278,7 @@ mod tests {
             "zks://h",
             "zks://h?ca=ca.pem&certificate=c.pem",
             "zk://h?response_timeout=0s",
+            "zk://h?durable=maybe",
             "zk://h?ca=ca.pem",
             "zk://h//a",
             "zk://h/a/../b",

@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use lock_core::kit::Sessions;
-use lock_core::{Clock, Error, Result};
-use zookeeper_client::{Client, Error as ZkError};
+use lock_core::{Clock, Result};
+use zookeeper_client::Client;
 
 use crate::acl::node_acls;
 use crate::config::ZkConfig;
-use crate::error::{CallError, classify};
+use crate::ensemble::{Ensemble, estimate_tick, read_voters};
+use crate::error::classify;
 use crate::factory::SessionFactory;
 use crate::layout::Layout;
-use crate::opener::SessionOpener;
+use crate::opener::{SessionOpener, retry_unavailable};
 use crate::realm::RealmNode;
 use crate::server_time::ServerTime;
 use crate::store::ZkStore;
@@ -33,18 +34,21 @@ impl ZkStore {
     /// At most, the realm node is created. The next call reuses it.
     pub async fn connect(config: ZkConfig, clock: &Clock) -> Result<ZkStore> {
         let layout = Layout::new(&config.prefix)?;
-        let has_login = config.login.is_some();
         let opener = SessionOpener::new(config, clock, RealmNode::new(&layout))?;
-        let tick = opener.measure_tick().await?;
-        let reader = opener.reader().await?;
-        let client = &reader.client()?;
-        let acls = node_acls(client, has_login, &layout).await?;
-        let voters = count_voters(client).await.map_err(Error::from)?;
-        // Renewals need this request; servers before 3.6 do not have it.
-        client.list_ephemerals(layout.base()).await.map_err(|failure| classify("connecting", failure, false))?;
-        opener.realm_node().load_or_create(client, layout.base(), acls).await?;
+        let ensemble = probe(&opener).await?;
+        let acls = node_acls(&opener, &layout).await?;
+        let (own, base) = (opener.clone(), layout.base().to_owned());
+        let prepare = move |client: Client| {
+            let (opener, base) = (own.clone(), base.clone());
+            async move {
+                // Renewals need this request; servers before 3.6 do not have it.
+                client.list_ephemerals(&base).await.map_err(|failure| classify("connecting", failure, false))?;
+                Ok(opener.realm_node().load_or_create(&client, &base, acls).await?)
+            }
+        };
+        opener.read_retrying(prepare).await?;
         opener.check_one_ensemble().await?;
-        let factory = Arc::new(SessionFactory::new(opener.clone(), tick, layout.clone(), acls));
+        let factory = Arc::new(SessionFactory::new(opener.clone(), ensemble.tick, layout.clone(), acls));
         let server_time = ServerTime::new(opener.clone(), layout.sessions_path(), acls);
         Ok(ZkStore {
             layout,
@@ -52,7 +56,8 @@ impl ZkStore {
             opener,
             factory,
             sessions: Sessions::new(),
-            voters,
+            guarantees: ensemble.guarantees(),
+            ensemble,
             acls,
             server_time,
             has_ttl_nodes: Arc::new(AtomicBool::new(true)),
@@ -60,13 +65,17 @@ impl ZkStore {
     }
 }
 
-/// The number of voting servers.
-pub(crate) async fn count_voters(client: &Client) -> Result<usize, CallError> {
-    let (config, _) = match client.get_config().await {
-        Err(ZkError::NoNode | ZkError::NoAuth) => return Ok(1),
-        config => config.map_err(|failure| classify("reading the ensemble", failure, false))?,
+/// Learns what it can about the servers. It fails only if no session can be opened.
+async fn probe(opener: &SessionOpener) -> Result<Ensemble> {
+    let config = opener.config();
+    opener.reader().await?;
+    let longest = retry_unavailable(config.connect_timeout / 2, || opener.longest_session()).await.ok();
+    let tick = match config.tick {
+        Some(tick) => tick,
+        None => {
+            estimate_tick(retry_unavailable(config.connect_timeout / 2, || opener.shortest_session()).await?, longest)
+        }
     };
-    let config = String::from_utf8_lossy(&config);
-    let voters = config.lines().filter(|line| line.starts_with("server.") && !line.contains(":observer")).count();
-    Ok(voters.max(1))
+    let voters = opener.read_retrying(read_voters).await.unwrap_or_else(|error| Err(error.to_string()));
+    Ok(Ensemble { voters, tick, longest_session: longest, durable: config.durable })
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use lock_core::{Claim, Holder, Lease, Result, Share};
-use zookeeper_client::{Acls, Client, CreateMode, Error as ZkError, MultiWriteError};
+use zookeeper_client::{Acls, Client};
 
 use crate::claim_state::ClaimState;
 use crate::entry::QueueEntry;
@@ -12,6 +12,7 @@ use crate::entry_node::EntryNode;
 use crate::error::{CallError, classify};
 use crate::folder::Folder;
 use crate::listed_entry::{find_own, read_entry};
+use crate::nodes::replace_node;
 use crate::queue::read_queue;
 use crate::record::{claim_record, with_token};
 use crate::session::ZkSession;
@@ -178,18 +179,11 @@ impl Conversion {
     ) -> Result<Option<EntryName>, CallError> {
         let (old, new) = (self.folder.entry_path(old), old.converted(self.claim.holder(), to, form));
         let data = with_token(claim_record(&self.claim, self.session.ttl, self.since), token).encode();
-        let mode = CreateMode::Ephemeral.with_acls(self.acls);
-        let mut writer = client.new_multi_writer();
-        let added =
-            writer.add_delete(&old, None).and_then(|()| writer.add_create(&self.folder.node_path(&new), &data, &mode));
-        added.map_err(|failure| classify("converting a lease", failure, false))?;
-        match writer.commit().await {
-            Ok(_) => {
-                self.session.forget_holder(&old);
-                Ok(EntryName::parse(new, self.folder.space()))
-            }
-            Err(MultiWriteError::OperationFailed { source: ZkError::NoNode, .. }) => Ok(None),
-            Err(failure) => Err(classify("converting a lease", failure.into(), true)),
+        let replaced = replace_node(client, &old, &self.folder.node_path(&new), &data, self.acls).await;
+        if !replaced.map_err(|failure| classify("converting a lease", failure, true))? {
+            return Ok(None);
         }
+        self.session.forget_holder(&old);
+        Ok(EntryName::parse(new, self.folder.space()))
     }
 }

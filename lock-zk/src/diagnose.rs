@@ -4,17 +4,13 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all, join3};
 use lock_core::kit::ask_plainly;
-use lock_core::{Effect, Error, ErrorKind, Finding, Guarantees, Realm, Result};
-use zookeeper_client::Error as ZkError;
+use lock_core::{Effect, Error, Evidence, Fact, Finding, Realm, Result, Severity};
+use zookeeper_client::Acls;
 
-use crate::acl::is_open;
-use crate::connect::count_voters;
-use crate::error::classify;
-use crate::opener::MAX_SESSION_TTL;
+use crate::acl::is_open_to_all;
+use crate::ensemble::{Ensemble, read_voters};
+use crate::opener::{RETRY_INTERVAL, retry_unavailable};
 use crate::store::ZkStore;
-
-/// Pause before a question is asked again.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often a server is asked that seems not to sync its log. It may be about to write for the first
 /// time since it was started.
@@ -66,8 +62,20 @@ impl ZkStore {
 
     /// The finding `sync` about one server.
     async fn sync_finding(&self, server: &str) -> Finding {
+        let fact = self.sync_fact(server).await.about(server);
+        let mut finding = fact.clone().declared_durable(self.ensemble.durable).finding();
+        // Without a declaration, the guarantees assume that the log is synced.
+        match (self.ensemble.durable, fact.evidence) {
+            (None, Evidence::Refuted) => finding.severity = Severity::Error,
+            (None, _) => finding.severity = Severity::Info,
+            (Some(_), _) => {}
+        }
+        finding
+    }
+
+    async fn sync_fact(&self, server: &str) -> Fact {
         const CODE: &str = "sync";
-        let unknown = |why: &str| Finding::info(CODE, format!("unknown: {why}")).about(server);
+        let unknown = |why: &str| Fact::unknown(CODE, why, "add durable=false if the servers have forceSync=no");
         if self.opener.config().tls.is_some() {
             return unknown("the four-letter command mntr is sent only without TLS");
         }
@@ -76,11 +84,11 @@ impl ZkStore {
             match answer.ok().and_then(Result::ok).as_deref().and_then(count_syncs) {
                 None => return unknown("no response to the four-letter command mntr"),
                 Some(0) => tokio::time::sleep(RETRY_INTERVAL).await,
-                Some(_) => return Finding::info(CODE, "the log is synced to disk").about(server),
+                Some(_) => return Fact::confirmed(CODE, "the log is synced to disk"),
             }
         }
-        let text = "the log is not synced to disk, so a power loss can lose locks and tokens; remove forceSync=no";
-        Finding::error(CODE, text).about(server)
+        let reason = "the log is not synced to disk, so a power loss can lose locks and tokens";
+        Fact::refuted(CODE, reason, "remove forceSync=no, or add durable=false")
     }
 
     /// The findings about one server; `Err` if it does not answer.
@@ -98,7 +106,7 @@ impl ZkStore {
     }
 
     async fn ensemble_findings(&self) -> Result<[Finding; 5]> {
-        let voters = self.limited(|| self.read(|client| async move { count_voters(&client).await }));
+        let voters = self.limited(|| self.read(read_voters));
         let now = self.limited(|| {
             let opener = self.opener.clone();
             self.read(move |client| {
@@ -106,12 +114,12 @@ impl ZkStore {
                 async move { opener.realm_node().read(&client).await }
             })
         });
-        let longest = self.limited(|| async { Ok(self.opener.open(MAX_SESSION_TTL).await?.ttl) });
+        let longest = self.limited(|| self.opener.longest_session());
         let (access, (voters, now, longest)) =
             join(self.limited(|| self.access_finding()), join3(voters, now, longest)).await;
-        let voters = voters?;
+        let ensemble = Ensemble { voters: voters?, ..self.ensemble.clone() };
         Ok([
-            Finding::quorum(voters),
+            ensemble.quorum().finding(),
             match longest {
                 Ok(ttl) => Finding::longest_ttl(ttl, "maxSessionTimeout"),
                 Err(error) => Finding::error(
@@ -120,29 +128,25 @@ impl ZkStore {
                 ),
             },
             access?,
-            Finding::guarantees(&Guarantees::of_consensus(self.voters), &Guarantees::of_consensus(voters)),
+            Finding::guarantees(&self.guarantees, &ensemble.guarantees()),
             realm_finding(&self.opener.realm_node().realm(), now),
         ])
     }
 
     async fn access_finding(&self) -> Result<Finding> {
         let base = self.layout.base().to_owned();
-        let acl = self.read(move |client| {
-            let base = base.clone();
-            async move {
-                match client.get_acl(&base).await {
-                    Err(ZkError::NoNode | ZkError::NoAuth) => Ok(Vec::new()),
-                    acl => acl.map(|(acl, _)| acl).map_err(|failure| classify("reading the ACL", failure, false)),
-                }
+        let is_open = self.read(move |client| is_open_to_all(client, base.clone())).await?;
+        let fact = match (self.acls == Acls::anyone_all(), is_open) {
+            (true, _) | (_, Some(true)) => {
+                let remedy = "log in, and restrict the ACLs of their parent nodes";
+                Fact::refuted("access", "any client can delete the locks", remedy)
             }
-        });
-        Ok(match acl.await?.iter().any(is_open) {
-            true => {
-                let text = "any client can delete the locks; log in, and restrict the ACLs of their parent nodes";
-                Finding::warning("access", text)
+            (false, None) => Fact::unknown("access", "cannot read the ACL of the prefix", "grant this user READ on it"),
+            (false, Some(false)) => {
+                Fact::confirmed("access", "only the users in the prefix's ACL may delete the locks")
             }
-            false => Finding::info("access", "only this user may delete the locks"),
-        })
+        };
+        Ok(fact.finding())
     }
 
     /// Time limit of one question. It is below the time limit for opening a session, so that one
@@ -158,20 +162,8 @@ impl ZkStore {
         F: Future<Output = Result<T>>,
     {
         let limit = self.question_timeout();
-        let mut lost = None;
-        let answer = async {
-            loop {
-                match question().await {
-                    Err(error) if error.kind() == ErrorKind::Unavailable => lost = Some(error),
-                    answer => return answer,
-                }
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-        };
-        match tokio::time::timeout(limit, answer).await {
-            Ok(answer) => answer,
-            Err(_) => Err(lost.unwrap_or_else(|| Error::no_answer("the ensemble", limit, Effect::None))),
-        }
+        let answer = tokio::time::timeout(limit, retry_unavailable(limit, question)).await;
+        answer.unwrap_or_else(|_| Err(Error::no_answer("the ensemble", limit, Effect::None)))
     }
 }
 

@@ -11,10 +11,11 @@ use crate::claim_state::ClaimState;
 use crate::entry::QueueEntry;
 use crate::entry_name::{Form, entry_prefix};
 use crate::entry_node::NewNode;
-use crate::error::{CallError, classify};
+use crate::error::{CallError, classify, with_unknown_effect};
 use crate::folder::Folder;
 use crate::last_entries::LastEntry;
 use crate::nodes::{delete_node, make_container};
+use crate::overflow::is_overflowed;
 use crate::queue::{Queue, read_queue};
 use crate::queue_reader::Interest;
 use crate::record::claim_record;
@@ -98,6 +99,13 @@ impl ZkStore {
                 lock_node = LockNode::Missing;
                 continue;
             };
+            if is_overflowed(new.number) {
+                if let Some(attempt) = Box::pin(self.leave_overflowed(state, entry, &new.node)).await? {
+                    return Ok(attempt);
+                }
+                lock_node = LockNode::Missing;
+                continue;
+            }
             if let Some(last) = self.last_before(claim, state, &new) {
                 return Ok(self.wait_behind(state, entry, &last));
             }
@@ -290,10 +298,4 @@ fn prefix(claim: &Claim, session: &ZkSession) -> String {
     let share = claim.share();
     let is_value = share == Share::Lock && claim.value().is_some();
     entry_prefix(claim.holder(), share, if is_value { Form::Value(session.ttl) } else { Form::Record })
-}
-
-/// The same failure, after the node was created: it may exist.
-fn with_unknown_effect(failed: CallError) -> CallError {
-    let error = Error::new(failed.error.kind(), Effect::Unknown, failed.error.to_string());
-    CallError { error, ..failed }
 }

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use lock_core::kit::unix_seconds;
 
+use crate::entry_name::Form;
 use crate::entry_node::EntryNode;
 use crate::folder::Folder;
 use crate::last_entries::{EntryEnd, LastEntry};
+use crate::path_budget::Reservation;
 use crate::session::ZkSession;
 use crate::uncontended::SoleEntry;
 
@@ -23,6 +25,11 @@ use crate::uncontended::SoleEntry;
 pub(crate) struct QueueEntry {
     folder: Folder,
     session: Arc<ZkSession>,
+    reservation: Arc<Reservation>,
+    /// The entry only keeps a place, on a shorter session than the claim needs.
+    is_placeholder: bool,
+    /// The deletion of its node may have been sent, although the claim still waits.
+    is_abandoned: bool,
     node: Option<EntryNode>,
     in_doubt: bool,
     granted: bool,
@@ -43,11 +50,14 @@ pub(crate) struct QueueEntry {
 }
 
 impl QueueEntry {
-    /// The record of an entry that is to be made on this session.
-    pub(crate) fn new(folder: Folder, session: Arc<ZkSession>) -> QueueEntry {
-        QueueEntry {
+    /// The record of an entry that is to be made on this session; `None` if the session is full.
+    pub(crate) fn new(folder: Folder, session: Arc<ZkSession>) -> Option<QueueEntry> {
+        Some(QueueEntry {
+            reservation: Arc::new(session.path_budget.reserve(&folder)?),
             folder,
             session,
+            is_placeholder: false,
+            is_abandoned: false,
             node: None,
             in_doubt: false,
             granted: false,
@@ -58,7 +68,27 @@ impl QueueEntry {
             predecessor_end: None,
             is_next: false,
             end: Arc::default(),
-        }
+        })
+    }
+
+    pub(crate) fn into_placeholder(self) -> QueueEntry {
+        QueueEntry { is_placeholder: true, ..self }
+    }
+
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.is_placeholder
+    }
+
+    pub(crate) fn abandon(&mut self) {
+        self.is_abandoned = true;
+    }
+
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.is_abandoned
+    }
+
+    pub(crate) fn reservation(&self) -> &Reservation {
+        &self.reservation
     }
 
     /// The node below which it is.
@@ -104,7 +134,9 @@ impl QueueEntry {
 
     /// The time of the grant, if the node does not have it yet.
     pub(crate) fn unwritten_since(&self) -> Option<u64> {
-        self.since.filter(|_| self.lacks_since)
+        // A replacement has the time already, and a token that must not be overwritten.
+        let is_original = || self.node()?.entry_name(self.folder.space()).filter(|name| name.form != Form::Held);
+        self.since.filter(|_| self.lacks_since && is_original().is_some())
     }
 
     /// The path of the node whose end may admit the entry.
@@ -123,7 +155,7 @@ impl QueueEntry {
     /// Lower numbers are not given again as long as the lock node exists; and it did, since it was never
     /// empty from that holder's entry to this one.
     pub(crate) fn is_passed_on(&self) -> bool {
-        self.is_next && self.predecessor_end.as_ref().is_some_and(|end| end.passed_on())
+        !self.granted && self.is_next && self.predecessor_end.as_ref().is_some_and(|end| end.passed_on())
     }
 
     /// The end of the entry's own node.
@@ -133,6 +165,7 @@ impl QueueEntry {
 
     /// A node is about to be created: from now on there may be one.
     pub(crate) fn creating(&mut self) {
+        self.reservation.set_may_have_node(true);
         self.end = Arc::default();
         (self.node, self.in_doubt, self.granted, self.sole) = (None, true, false, None);
         // What the last one waited for says nothing of the new one.
@@ -142,6 +175,7 @@ impl QueueEntry {
     /// The creation certainly made no node.
     pub(crate) fn not_created(&mut self) {
         self.in_doubt = false;
+        self.reservation.set_may_have_node(false);
     }
 
     /// The node exists.
@@ -191,11 +225,13 @@ impl QueueEntry {
     /// The node does not exist, and none can come any more.
     pub(crate) fn lost(&mut self) {
         (self.node, self.in_doubt, self.granted) = (None, false, false);
+        self.reservation.set_may_have_node(false);
     }
 
     /// The node is deleted. A request that was given up may still make another one, so that a doubt
     /// stays.
     pub(crate) fn deleted(&mut self) {
         (self.node, self.granted) = (None, false);
+        self.reservation.set_may_have_node(self.in_doubt);
     }
 }

@@ -13,13 +13,13 @@ pub(crate) struct EntryName {
     /// The whole name.
     pub(crate) node: String,
     /// The number that ZooKeeper appended: its count of the nodes that were ever made below the
-    /// same node. After the greatest number it goes on with the smallest.
+    /// same node. It stops at the greatest number.
     pub(crate) sequence: i32,
     /// The part of the name that the entry asks for. A permit of another program does not say how
     /// many there are: it admits any number.
     pub(crate) share: Share,
     pub(crate) form: Form,
-    /// False for an unknown kind of entry whose place cannot be told. It is ahead of all others.
+    /// False for an entry whose number does not tell its place. It is ahead of all others.
     pub(crate) is_numbered: bool,
     /// The word before the number.
     word: &'static str,
@@ -60,6 +60,9 @@ const GUID_LENGTH: usize = 36;
 /// The number of digits that ZooKeeper appends to the name of a sequential node.
 const SEQUENCE_LENGTH: usize = 10;
 
+/// The length of the longest name that a session creates.
+pub(crate) const MAX_NAME_LENGTH: usize = "_c_".len() + GUID_LENGTH + "-upgrade-00000000-__WRIT__-2147483648".len();
+
 /// The start of the name of a vacancy. Curator sorts the nodes of a lock by the text after its own
 /// word, or by the whole name if that does not have the word; and looks at those before its own.
 /// So this must come after every number, and the name must have no word of a lock in it: a node
@@ -79,7 +82,10 @@ impl EntryName {
                 return Some(EntryName::unknown(node, space, Form::Vacancy, None));
             };
             let (word, _) = word_of(share);
-            let entry = EntryName { node, sequence, share, form: Form::Vacancy, is_numbered: true, word };
+            // The vacancy of a permit does not keep `leases` from being deleted, after which the numbers restart.
+            // It takes the place of a holder, so it is ahead of every waiter anyway.
+            let is_numbered = space == Space::Locks;
+            let entry = EntryName { node, sequence, share, form: Form::Vacancy, is_numbered, word };
             return Some(entry).filter(|entry| entry.share.space() == space);
         }
         if let Some((sequence, share, form, word)) = EntryName::parse_known(&node, space) {
@@ -159,6 +165,8 @@ pub(crate) fn holder_prefix(holder: Holder) -> String {
 pub(crate) fn entry_prefix(holder: Holder, share: Share, form: Form) -> String {
     let (word, permits) = word_of(share);
     let form = match (form, permits) {
+        // The zero makes the name differ from the replaced one, in a way that every release parses.
+        (Form::Held, Some(permits)) => format!("of-0{permits}-"),
         (_, Some(permits)) => format!("of-{permits}-"),
         (Form::Value(ttl), None) => format!("value-{}-", ttl.as_millis()),
         (Form::Upgrade(attempt), None) => format!("upgrade-{attempt:08x}-"),
@@ -223,7 +231,9 @@ fn parse_form(start: &str) -> Option<(Form, Option<Share>)> {
     } else if let Some(millis) = number("-value-") {
         (Form::Value(Duration::from_millis(millis.parse().ok()?)), None)
     } else {
-        (Form::Record, Some(Share::Permit(number("-of-")?.parse().ok()?)))
+        let permits = number("-of-")?;
+        let form = if permits.starts_with('0') { Form::Held } else { Form::Record };
+        (form, Some(Share::Permit(permits.parse().ok()?)))
     })
 }
 
@@ -263,6 +273,7 @@ mod tests {
             (Share::Read, Form::Record, "__READ__"),
             (Share::Read, Form::Held, "held-__READ__"),
             (permit(3), Form::Record, "of-3-lease-"),
+            (permit(3), Form::Held, "of-03-lease-"),
         ] {
             let prefix = entry_prefix(holder, share, form);
             assert_eq!(prefix, format!("_c_00000000-0000-0000-0000-0000000000ab-{name}"));
@@ -270,6 +281,7 @@ mod tests {
                 let entry = parse(&format!("{prefix}{digits}")).unwrap();
                 assert_eq!((entry.sequence, entry.share, entry.form), (sequence, share, form));
                 assert_eq!(entry.holder(), Some(holder));
+                assert!(entry.node.len() <= MAX_NAME_LENGTH);
                 let replacement = parse(&entry.replacement(Holder::from_u128(7))).unwrap();
                 assert_eq!((replacement.sequence, replacement.share), (sequence, share));
                 let vacancy = parse(&entry.vacancy(Holder::from_u128(7))).unwrap();

@@ -1,6 +1,9 @@
 //! [`EntryNode`]: the node of an entry.
 
+use lock_core::Space;
 use zookeeper_client::{CreateSequence, Stat};
+
+use crate::entry_name::EntryName;
 
 /// The node of an entry.
 #[derive(Clone, Debug)]
@@ -10,6 +13,12 @@ pub(crate) struct EntryNode {
     /// The number of the fencing token: the transaction that made the node, or the one before it
     /// that a conversion has replaced.
     pub(crate) token: i64,
+}
+
+impl EntryNode {
+    pub(crate) fn entry_name(&self, space: Space) -> Option<EntryName> {
+        EntryName::parse(self.name.clone(), space)
+    }
 }
 
 /// The node of an entry that was just made.

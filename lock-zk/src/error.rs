@@ -50,7 +50,7 @@ pub(crate) fn classify(doing: &str, failure: ZkError, writes: bool) -> CallError
         ZkError::UnexpectedErrorCode(CONNECTION_LOSS | OPERATION_TIMEOUT | REQUEST_TIMEOUT) => {
             (ErrorKind::Unavailable, unknown, false)
         }
-        ZkError::BadArguments(_) => (ErrorKind::InvalidConfig, Effect::None, false),
+        ZkError::BadArguments(_) | ZkError::NoChildrenForEphemerals => (ErrorKind::InvalidConfig, Effect::None, false),
         ZkError::Unimplemented => (ErrorKind::InvalidConfig, Effect::None, false),
         ZkError::Timeout => (ErrorKind::TimedOut, unknown, false),
         // The client reports a connection that was idle for too long as a custom error.
@@ -68,6 +68,12 @@ pub(crate) fn classify(doing: &str, failure: ZkError, writes: bool) -> CallError
 pub(crate) fn session_ended() -> CallError {
     let error = Error::refused(ErrorKind::Unavailable, "the ZooKeeper session has ended");
     CallError { error, session_is_gone: true }
+}
+
+/// The same failure, after a node was created: it may exist.
+pub(crate) fn with_unknown_effect(failed: CallError) -> CallError {
+    let error = Error::new(failed.error.kind(), Effect::Unknown, failed.error.to_string());
+    CallError { error, ..failed }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use lock_core::{Error, Result};
 use zookeeper_client::Acls;
 
+use crate::ensemble::MIN_TICKS;
 use crate::error::CallError;
 use crate::heartbeat::Heartbeat;
 use crate::layout::Layout;
@@ -26,10 +27,6 @@ struct Inner {
     /// The greatest transaction id that any session has shown.
     latest_zxid: AtomicI64,
 }
-
-/// The shortest session that is used, in ticks. A heartbeat takes a tick, and shows the state of a
-/// tick ago.
-const MIN_TICKS: u32 = 4;
 
 impl SessionFactory {
     pub(crate) fn new(opener: SessionOpener, tick: Duration, layout: Layout, acls: Acls<'static>) -> SessionFactory {
@@ -91,7 +88,7 @@ impl SessionFactory {
     fn too_short(&self, granted: Duration) -> Error {
         let text = format!(
             "ZooKeeper granted a session timeout of {granted:?}, but a lease needs {:?} (four ticks); raise \
-             maxSessionTimeout",
+             maxSessionTimeout, or correct tick= in the URL",
             self.min_ttl()
         );
         Error::invalid_config(text)

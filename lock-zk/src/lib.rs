@@ -36,7 +36,8 @@
 //!
 //! - ZooKeeper 3.6 or later is required.
 //! - Acquiring, renewing and releasing need a quorum.
-//! - A TTL is at least four server ticks, and at most the maximum session timeout.
+//! - A TTL is at least four server ticks, and at most the maximum session timeout. A fixed lease above that
+//!   is refused.
 //! - Each fixed lease needs a dedicated session and connection.
 //! - Restoring from a backup requires a new realm.
 //!
@@ -48,9 +49,12 @@
 //! | `driver.rs` | [`ZkDriver`]: opens `zk:` and `zks:` |
 //! | `store.rs` | [`ZkStore`]: the contract; each method is a call of a file below |
 //! | `connect.rs` | connecting, with the checks of the ensemble and its realm |
+//! | `ensemble.rs` | what is known about the servers, and the guarantees that follow |
 //! | `request.rs` | a request for a lock, by the entry of the claim or a new one |
 //! | `enter.rs` | the creation of an entry at the end of the queue |
 //! | `wait.rs` | waiting for the end of the entry that is in the way |
+//! | `long_wait.rs` | waiting on a short session for a lease with a long TTL |
+//! | `overflow.rs` | lock nodes whose sequence numbers are used up |
 //! | `convert.rs` | writers that become readers, and the other way round |
 //! | `publish.rs` | published values, and hints of changes |
 //! | `vacancy.rs` | what keeps a name blocked after its release |
@@ -73,6 +77,7 @@
 //! | `uncontended.rs`, `last_entries.rs` | the reads of the queue that an uncontended acquire saves, and a waiter behind another one of its process |
 //! | `factory.rs` | opens sessions that carry leases |
 //! | `session.rs` | a session that carries leases |
+//! | `path_budget.rs` | the bound on the length of its paths |
 //! | `heartbeat.rs` | its heartbeat |
 //! | `session_client.rs` | calls on a session, with a bound on those in flight |
 //! | `limit.rs` | the bound |
@@ -94,6 +99,7 @@ mod connect;
 mod convert;
 mod diagnose;
 mod driver;
+mod ensemble;
 mod enter;
 mod entry;
 mod entry_name;
@@ -109,9 +115,12 @@ mod last_entries;
 mod layout;
 mod limit;
 mod listed_entry;
+mod long_wait;
 mod nodes;
 mod opener;
 mod operator;
+mod overflow;
+mod path_budget;
 mod publish;
 mod queue;
 mod queue_reader;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use lock_core::{Holder, HolderInfo};
+use lock_core::{Error, Holder, HolderInfo};
 use zookeeper_client::{Client, Error as ZkError, Stat};
 
 use crate::entry::QueueEntry;
@@ -56,12 +56,30 @@ impl ListedEntry {
         matches!(self.entry_name.form, Form::Value(_))
     }
 
+    /// Returns `true` if the node is only named like an entry. Every entry is ephemeral, except for vacancies.
+    pub(crate) fn is_data(&self) -> bool {
+        let is_vacancy = self.entry_name.form == Form::Vacancy && self.entry_name.holder().is_some();
+        self.stat.ephemeral_owner == 0 && !is_vacancy
+    }
+
+    /// Refuses a node that [is data](ListedEntry::is_data): it must be neither waited for nor deleted.
+    pub(crate) fn refuse_data(&self) -> Result<(), Error> {
+        if !self.is_data() {
+            return Ok(());
+        }
+        Err(Error::invalid_config(format!(
+            "the persistent ZooKeeper node {} is not a lock, but is named like one; use another name or prefix",
+            self.path
+        )))
+    }
+
     /// A description of a holder that is another program.
     pub(crate) fn foreign_info(&self) -> Option<HolderInfo> {
         let node = &self.entry_name.node;
         let text = match is_revocation_request(&self.data) {
             true => format!("asked to give it back (__REVOKE__), node {node}"),
             false if self.is_own_value() => return None,
+            false if self.is_data() => format!("not a lock: persistent node {node}"),
             false => format!("another program, node {node}"),
         };
         Some(HolderInfo::new("", 0, &text))
@@ -128,7 +146,7 @@ pub(crate) async fn find_own(
 ) -> Result<Option<EntryName>, CallError> {
     let folder = entry.folder();
     if let Some(node) = entry.node().filter(|_| !entry.is_in_doubt()) {
-        return Ok(EntryName::parse(node.name.clone(), folder.space()));
+        return Ok(node.entry_name(folder.space()));
     }
     let queue = read_queue(client, folder, true).await?;
     Ok(queue.position(holder).and_then(|position| queue.at(position).cloned()))

@@ -54,6 +54,9 @@ pub(crate) const MAX_SESSION_TTL: Duration = Duration::from_millis(i32::MAX.unsi
 /// The shortest TTL that is asked for: a shorter session is opened too slowly on a busy machine.
 const MIN_REQUESTED_TTL: Duration = Duration::from_secs(1);
 
+/// The pause before a question is asked again.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The most sessions that are opened at once.
 const MAX_CONCURRENT_OPENS: usize = 16;
 
@@ -106,19 +109,20 @@ impl SessionOpener {
         T: Send + 'static,
         F: Future<Output = Result<T, CallError>> + Send + 'static,
     {
-        self.open_through(ttl, self.0.connector.clone(), then).await
+        self.open_through(move |_| ttl, self.0.connector.clone(), then).await
     }
 
     /// Opens a session that lasts for its TTL after its client is dropped, since the client does
     /// not close it.
     pub(crate) async fn open_detached(&self, ttl: Duration) -> Result<OpenedSession> {
-        self.open_through(ttl, self.0.connector.clone().with_detached(), |opened| async { Ok(opened) }).await
+        self.open_through(move |_| ttl, self.0.connector.clone().with_detached(), |opened| async { Ok(opened) }).await
     }
 
-    /// Opens a session within `connect_timeout`, with a bound on the openings at once.
+    /// Opens a session within `connect_timeout`, with a bound on the openings at once. `ttl` is
+    /// given the number of attempts that have timed out.
     async fn open_through<T, F>(
         &self,
-        ttl: Duration,
+        ttl: impl Fn(u32) -> Duration + Send + 'static,
         connector: Connector,
         then: impl FnOnce(OpenedSession) -> F + Send + 'static,
     ) -> Result<T>
@@ -174,12 +178,25 @@ impl SessionOpener {
         }
     }
 
-    /// The servers' tick, as configured; else half of the shortest session that they grant.
-    pub(crate) async fn measure_tick(&self) -> Result<Duration> {
-        match self.0.config.tick {
-            Some(tick) => Ok(tick),
-            None => Ok(self.open(MIN_REQUESTED_TTL).await?.ttl / 2),
-        }
+    /// As [`read`](SessionOpener::read), and repeated for up to `connect_timeout` while the connection is lost.
+    pub(crate) async fn read_retrying<T, F>(&self, call: impl Fn(Client) -> F + Clone + Send + 'static) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, CallError>> + Send + 'static,
+    {
+        retry_unavailable(self.0.config.connect_timeout, move || self.read(call.clone())).await
+    }
+
+    /// The shortest session that the servers grant, or a longer one if they are slow.
+    pub(crate) async fn shortest_session(&self) -> Result<Duration> {
+        // The client waits for a server for only a part of the session that it asks for.
+        let ttl = |timeouts: u32| MIN_REQUESTED_TTL * 2_u32.saturating_pow(timeouts.saturating_sub(1));
+        self.open_through(ttl, self.0.connector.clone(), |opened| async move { Ok(opened.ttl) }).await
+    }
+
+    /// The longest session that the servers grant.
+    pub(crate) async fn longest_session(&self) -> Result<Duration> {
+        Ok(self.open(MAX_SESSION_TTL).await?.ttl)
     }
 
     /// Checks that all configured servers that can be reached are of one ensemble: two programs
@@ -223,6 +240,21 @@ impl SessionOpener {
     }
 }
 
+/// Repeats a question while the connection is lost. No attempt starts after `limit`.
+pub(crate) async fn retry_unavailable<T, F>(limit: Duration, question: impl Fn() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    let began = Instant::now();
+    loop {
+        match question().await {
+            Err(error) if error.kind() == ErrorKind::Unavailable && began.elapsed() + RETRY_INTERVAL < limit => {}
+            answer => return answer,
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
 impl Inner {
     async fn with_timeout<T>(
         &self,
@@ -239,10 +271,16 @@ impl Inner {
     ///
     /// The client tries each server once, each for the response timeout. If one was silent, and not
     /// down, all are tried again: a busy server answers late.
-    async fn open_client(&self, ttl: Duration, connector: Connector) -> Result<OpenedSession, CallError> {
-        let ttl = ttl.min(MAX_SESSION_TTL);
-        let response_timeout = self.config.response_timeout_of(ttl);
+    async fn open_client(
+        &self,
+        ttl: impl Fn(u32) -> Duration,
+        connector: Connector,
+    ) -> Result<OpenedSession, CallError> {
+        let mut timeouts = 0;
         loop {
+            let ttl = ttl(timeouts).min(MAX_SESSION_TTL);
+            let response_timeout = self.config.response_timeout_of(ttl);
+            timeouts += 1;
             let resolved = self.resolver.resolve_all(self.config.connect_timeout / ADDRESS_TIMEOUT_DIVISOR).await;
             if resolved.failures.len() == self.resolver.all().len() {
                 return Err(self.cannot_open("no host name could be resolved", &resolved.failures).into());

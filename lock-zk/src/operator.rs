@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use lock_core::{BreakMode, Effect, Error, ErrorKind, Eviction, HeldBy, Holder, LockName, Result};
-use zookeeper_client::{CreateMode, Error as ZkError, MultiWriteError};
 
 use crate::error::classify;
 use crate::listed_entry::ListedEntry;
-use crate::nodes::delete_node;
-use crate::opener::{MAX_SESSION_TTL, OpenedSession};
+use crate::nodes::{delete_node, replace_node};
+use crate::opener::MAX_SESSION_TTL;
 use crate::record::encode_vacancy;
 use crate::store::ZkStore;
 
@@ -27,6 +26,7 @@ impl ZkStore {
         let holders = self.holders(name, seen.share.space()).await?;
         let held = holders.into_iter().map(|entry| (self.held_by(&entry), entry));
         let Some((evicted, entry)) = held.into_iter().find(|(by, _)| is_seen(by)) else { return Ok(None) };
+        entry.refuse_data()?;
         // No later holder that it excludes has a smaller one: the next may have stood in the queue
         // for long.
         let token = Some(self.token(entry.token().saturating_add(1)));
@@ -57,15 +57,21 @@ impl ZkStore {
             let text = "opening the session that blocks the lock took too long; try again";
             return Err(Error::refused(ErrorKind::Unavailable, text));
         }
+        if let Some(needed) = entry.session_ttl().filter(|needed| *needed > opened.ttl) {
+            return Err(Error::invalid_config(format!(
+                "the holder's lease lasts {needed:?}, but this server can block the lock for only {:?}; raise its \
+                 maxSessionTimeout, or stop the holder and use `break --now`",
+                opened.ttl
+            )));
+        }
         let blocker = Holder::fresh();
         let Some((folder, _)) = entry.path.rsplit_once('/') else { return Ok(None) };
         let blocking = format!("{folder}/{}", entry.entry_name.replacement(blocker));
         let data = encode_vacancy(blocker, entry.record().as_ref(), opened.ttl);
-        match self.replace_node(&opened, &entry.path, &blocking, &data).await {
-            Ok(()) => Ok(Some(opened.ttl)),
-            Err(MultiWriteError::OperationFailed { source: ZkError::NoNode, .. }) => Ok(None),
+        match replace_node(&opened.client, &entry.path, &blocking, &data, self.acls).await {
+            Ok(replaced) => Ok(replaced.then_some(opened.ttl)),
             Err(failure) => {
-                let failed = classify("breaking a lock", failure.into(), true).error;
+                let failed = classify("breaking a lock", failure, true).error;
                 let text = format!("{failed}; inspect the lock again");
                 Err(match failed.may_have_taken_effect() {
                     true => Error::new(failed.kind(), Effect::Unknown, text),
@@ -73,19 +79,5 @@ impl ZkStore {
                 })
             }
         }
-    }
-
-    /// Deletes one node and makes another, in one transaction.
-    async fn replace_node(
-        &self,
-        opened: &OpenedSession,
-        old: &str,
-        new: &str,
-        data: &[u8],
-    ) -> Result<(), MultiWriteError> {
-        let mut writer = opened.client.new_multi_writer();
-        writer.add_delete(old, None)?;
-        writer.add_create(new, data, &CreateMode::Ephemeral.with_acls(self.acls))?;
-        writer.commit().await.map(drop)
     }
 }

@@ -27,9 +27,7 @@ impl Queue {
     /// The queue that these nodes form.
     pub(crate) fn of(nodes: Vec<String>, space: Space) -> Queue {
         let mut entries: Vec<_> = nodes.into_iter().filter_map(|node| EntryName::parse(node, space)).collect();
-        // There are far fewer entries than half of all numbers, so that the difference of two
-        // numbers tells which is older, also where the count has overflowed. Curator compares the
-        // texts, and loses the order there.
+        // Comparing differences puts the numbers of an overflowed counter after all valid ones.
         if let Some(base) = entries.iter().find(|entry| entry.is_numbered).map(|entry| entry.sequence) {
             entries.sort_unstable_by(|a, b| {
                 let distance = |entry: &EntryName| entry.is_numbered.then(|| entry.sequence.wrapping_sub(base));

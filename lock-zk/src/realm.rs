@@ -8,7 +8,7 @@ use zookeeper_client::{Acls, Client, CreateMode, Error as ZkError};
 
 use crate::error::{CallError, classify};
 use crate::layout::Layout;
-use crate::nodes::make_container;
+use crate::nodes::{cannot_create, make_prefix};
 
 /// The node beside the locks that holds the realm of the tokens.
 ///
@@ -62,14 +62,12 @@ impl RealmNode {
     /// Makes the node; `None` if somebody else makes it at the same time, or its empty parent was
     /// deleted.
     async fn create(&self, client: &Client, base: &str, acls: Acls<'static>) -> Result<Option<Realm>, CallError> {
-        if base != "/" {
-            make_container(client, base, acls).await?;
-        }
+        make_prefix(client, base, acls).await?;
         let fresh = Realm::fresh("zk");
         match client.create(&self.path, fresh.as_str().as_bytes(), &CreateMode::Persistent.with_acls(acls)).await {
             Ok(_) => Ok(Some(fresh)),
             Err(ZkError::NodeExists | ZkError::NoNode) => Ok(None),
-            Err(failure) => Err(classify("reading the realm", failure, false)),
+            Err(failure) => Err(cannot_create(&self.path, failure)),
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use lock_core::kit::{Heartbeat, SessionBackend, SessionHandle};
+use lock_core::kit::{Heartbeat, SessionBackend, SessionHandle, locked};
 use lock_core::{Claim, Clock, Holder, Moment, RenewalOutcome, Result, async_trait};
 
 use crate::claim_state::ClaimState;
@@ -49,6 +49,7 @@ impl SessionBackend for SessionFactory {
         clock: &Clock,
         granted: Vec<(Claim, String)>,
     ) -> Result<Heartbeat<String>> {
+        *locked(&session.renewal_began) = Some(clock.now());
         let beating = || heartbeat_and_list(session.clone(), clock.clone(), self.layout().base().to_owned(), granted);
         let state = session.heartbeat_in_flight.run(beating).await?;
         let Some((since, nodes)) = &state.alive else {
@@ -90,6 +91,9 @@ impl SessionBackend for SessionFactory {
 
     async fn delete_orphans(&self, session: &Arc<ZkSession>, nodes: &HashSet<String>) -> Result<()> {
         let holders: HashSet<Holder> = session.session().claims().iter().map(Claim::holder).collect();
+        if session.moves.try_write().is_err() {
+            return Ok(());
+        }
         let is_orphan = |node: &&String| {
             let holder = self.layout().entry_node(node).and_then(holder_of);
             holder.is_some_and(|holder| !holders.contains(&holder))

@@ -1,8 +1,9 @@
 //! Requests for a lock: by the entry that a claim has, or by a new one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, HeldBy, Lease, Moment, Result, Retention};
+use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, HeldBy, Lease, Moment, Result, Retention, Share};
 use zookeeper_client::Client;
 
 use crate::claim_state::ClaimState;
@@ -10,10 +11,12 @@ use crate::enter::LockNode;
 use crate::entry::QueueEntry;
 use crate::entry_name::Form;
 use crate::entry_node::EntryNode;
-use crate::error::CallError;
+use crate::error::{CallError, with_unknown_effect};
+use crate::folder::Folder;
 use crate::heartbeat::HeartbeatOutcome;
-use crate::listed_entry::read_entry;
+use crate::listed_entry::{ListedEntry, read_entry};
 use crate::nodes::{delete_node, node_exists};
+use crate::overflow::is_overflowed;
 use crate::queue::{Queue, read_existing_queue};
 use crate::session::ZkSession;
 use crate::store::ZkStore;
@@ -49,8 +52,26 @@ impl ZkStore {
 
     async fn try_request(&self, claim: &Claim, state: &ClaimState) -> Result<Attempt, CallError> {
         let sent = self.clock.now();
+        let mut attempt = self.resume_or_enter(claim, state, sent).await?;
+        if matches!(attempt, Attempt::Granted(_)) && state.was_renewed_since(sent) {
+            // That renewal extends the lease without having checked its node, which may have been broken since
+            // the queue was read. Later renewals check it.
+            attempt = Box::pin(self.resume_or_enter(claim, state, sent)).await.map_err(with_unknown_effect)?;
+        }
+        if matches!(attempt, Attempt::Held(_))
+            && let Some(entry) = self.long_waiting_entry(claim, state)
+        {
+            return Box::pin(self.enter_with_placeholder(claim, state, &entry)).await;
+        }
+        Ok(attempt)
+    }
+
+    async fn resume_or_enter(&self, claim: &Claim, state: &ClaimState, sent: Moment) -> Result<Attempt, CallError> {
         if let Some(entry) = state.entry() {
             if entry.session().is_valid(&self.clock) && entry.session().may_be_alive() {
+                if entry.is_abandoned() {
+                    return Box::pin(self.enter_with_placeholder(claim, state, &entry)).await;
+                }
                 // Boxed, here and elsewhere, so that the future of a request for a free lock stays
                 // small.
                 Box::pin(self.keep_session(claim, entry.session(), sent)).await?;
@@ -73,24 +94,33 @@ impl ZkStore {
         };
         let entry = match state.entry() {
             Some(entry) => entry,
-            None => self.new_entry(claim, state).await?,
+            None => {
+                let entry = self.new_entry(claim).await?;
+                state.begin(claim, entry.clone());
+                entry
+            }
         };
         self.enter(claim, state, &entry, lock_node).await
     }
 
-    /// Records a new entry on a session for the claim's TTL. Nothing is written yet.
-    async fn new_entry(&self, claim: &Claim, state: &ClaimState) -> Result<QueueEntry> {
-        let session = match claim.is_fixed() {
-            true => Box::pin(self.factory.open_single(claim.ttl())).await?,
-            false => self.sessions.for_claim(&self.factory, claim).await?,
-        };
-        let entry = QueueEntry::new(self.layout.folder(claim.name(), claim.share().space()), session);
-        state.set_entry(entry.clone());
-        if let Some(core_session) = entry.session().core_session() {
-            // From here on a node of the claim is no orphan.
-            core_session.carry(claim);
+    /// A new entry on a session for the claim's TTL. Nothing is written yet.
+    pub(crate) async fn new_entry(&self, claim: &Claim) -> Result<QueueEntry> {
+        let folder = self.layout.folder(claim.name(), claim.share().space());
+        if !claim.is_fixed() {
+            return self.shared_entry(claim, &folder).await;
         }
-        Ok(entry)
+        let session = Box::pin(self.factory.open_single(claim.ttl())).await?;
+        Ok(QueueEntry::new(folder, session).expect("BUG: a new session has room"))
+    }
+
+    /// A new entry on the shared session for claims with the TTL and lock delay of this one.
+    pub(crate) async fn shared_entry(&self, like: &Claim, folder: &Folder) -> Result<QueueEntry> {
+        loop {
+            // All claims that waited for a session get it at once, and may fill it. The rest open the next one.
+            if let Some(entry) = QueueEntry::new(folder.clone(), self.sessions.for_claim(&self.factory, like).await?) {
+                return Ok(entry);
+            }
+        }
     }
 
     /// Keeps the session of an entry from before. That of a fixed lease is extended, counted from
@@ -132,8 +162,14 @@ impl ZkStore {
             return Ok(Contended::Free(LockNode::Expected));
         }
         let first = first.filter(|first| queue.first() == Some(&first.entry_name));
-        let by = first.map(|first| self.held_by(&first)).unwrap_or_default();
-        Ok(Contended::Held(Box::new(Contention::new(by, RETRY_INTERVAL.min(claim.ttl())))))
+        Ok(Contended::Held(Box::new(Contention::new(self.obstacle(first)?, RETRY_INTERVAL.min(claim.ttl())))))
+    }
+
+    /// Describes the first entry of a queue, which keeps a claim out; it may have just gone.
+    pub(crate) fn obstacle(&self, first: Option<ListedEntry>) -> Result<HeldBy> {
+        let Some(first) = first else { return Ok(HeldBy::default()) };
+        first.refuse_data()?;
+        Ok(self.held_by(&first))
     }
 
     /// Reads the queue for a claim that has, or may have, an entry; `None` if it has none.
@@ -156,7 +192,7 @@ impl ZkStore {
             let path = entry.folder().node_path(&node.name);
             let look = session.client().call(|client| node_exists(client, path, "inspecting a lock"));
             return Ok(match Box::pin(look).await? {
-                true => Some(self.grant(claim, state, entry, node)),
+                true => Some(self.admit(claim, state, entry, node).await?),
                 false => {
                     state.update(session, QueueEntry::lost);
                     None
@@ -176,6 +212,9 @@ impl ZkStore {
             return Ok(None);
         };
         state.update(session, |entry| entry.created(node.clone()));
+        if !entry.is_granted() && queue.at(position).is_some_and(|own| is_overflowed(own.sequence.into())) {
+            return self.leave_overflowed(state, entry, &node).await;
+        }
         let mut entry = entry.clone();
         entry.created(node);
         Ok(Some(self.answer(claim, state, &entry, &queue, position).await?))
@@ -217,10 +256,26 @@ impl ZkStore {
         queue: &Queue,
         position: usize,
     ) -> Result<Attempt, CallError> {
-        match entry.node().filter(|_| entry.is_granted() || queue.is_admitted(position)) {
-            Some(node) => Ok(self.grant(claim, state, entry, node)),
+        let is_downgraded =
+            claim.share().is_exclusive() && queue.at(position).is_some_and(|own| own.share == Share::Read);
+        match entry.node().filter(|_| !is_downgraded && (entry.is_granted() || queue.is_admitted(position))) {
+            Some(node) => self.admit(claim, state, entry, node).await,
             None => self.contention(claim, state, entry, queue, position).await,
         }
+    }
+
+    async fn admit(
+        &self,
+        claim: &Claim,
+        state: &ClaimState,
+        entry: &QueueEntry,
+        node: &EntryNode,
+    ) -> Result<Attempt, CallError> {
+        if !entry.is_placeholder() {
+            return Ok(self.grant(claim, state, entry, node));
+        }
+        let (entry, node) = Box::pin(self.replace_placeholder(claim, state, entry, node)).await?;
+        Ok(self.grant(claim, state, &entry, &node))
     }
 
     fn grant(&self, claim: &Claim, state: &ClaimState, entry: &QueueEntry, node: &EntryNode) -> Attempt {
@@ -238,10 +293,11 @@ impl ZkStore {
     /// The lease of this node's holder.
     pub(crate) fn lease(&self, session: &ZkSession, node: &EntryNode) -> Lease {
         let token = Some(self.token(node.token));
-        // Complete: ZooKeeper syncs every write to its log before it answers.
+        let is_durable = self.ensemble.durable != Some(false);
+        let retention = if is_durable { Retention::Complete } else { Retention::Since(Duration::ZERO) };
         match session.core_session() {
-            Some(core_session) => Lease::on_session(core_session.clone(), token, Retention::Complete),
-            None => Lease::new(session.ttl, token, Retention::Complete),
+            Some(core_session) => Lease::on_session(core_session.clone(), token, retention),
+            None => Lease::new(session.ttl, token, retention),
         }
     }
 
@@ -263,8 +319,7 @@ impl ZkStore {
                 None => {
                     let (folder, first) = (folder.clone(), first.clone());
                     let read = move |client: Client| async move { read_entry(&client, &folder, &first).await };
-                    let first = Box::pin(session.client().call(read)).await?;
-                    first.map(|first| self.held_by(&first)).unwrap_or_default()
+                    self.obstacle(Box::pin(session.client().call(read)).await?)?
                 }
             };
         }

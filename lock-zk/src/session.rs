@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use lock_core::kit::{SessionHandle, SingleFlight, locked};
 use lock_core::{Claim, Clock, HeldBy, LossReason, Moment, Result, Session, runtime};
+use tokio::sync::RwLock;
 use zookeeper_client::{Acls, StateWatcher};
 
 use crate::error::CallError;
@@ -14,6 +15,7 @@ use crate::folder_watcher::FolderWatcher;
 use crate::heartbeat::{Heartbeat, HeartbeatOutcome};
 use crate::last_entries::LastEntries;
 use crate::opener::OpenedSession;
+use crate::path_budget::PathBudget;
 use crate::queue_reader::QueueReader;
 use crate::session_client::{SessionClient, is_alive};
 use crate::uncontended::Uncontended;
@@ -28,9 +30,14 @@ pub(crate) struct ZkSession {
     heartbeat: Heartbeat,
     /// The heartbeat in flight: a second one would only make both slower.
     pub(crate) heartbeat_in_flight: SingleFlight<Arc<SessionState>>,
+    /// When the latest renewal began.
+    pub(crate) renewal_began: Mutex<Option<Moment>>,
     /// The descriptions of those that hold a lock on this session, by the paths of their nodes:
     /// waiters of the same process need not read the node.
     known_holders: Mutex<HashMap<String, HeldBy>>,
+    pub(crate) path_budget: PathBudget,
+    /// Read-locked while a node moves to another session: its claim has left, but it is not an orphan.
+    pub(crate) moves: RwLock<()>,
     pub(crate) uncontended: Uncontended,
     pub(crate) last_entries: LastEntries,
     pub(crate) queue_reader: QueueReader,
@@ -78,7 +85,10 @@ impl ZkSession {
             id,
             heartbeat,
             heartbeat_in_flight: SingleFlight::default(),
+            renewal_began: Mutex::default(),
             known_holders: Mutex::default(),
+            path_budget: PathBudget::default(),
+            moves: RwLock::default(),
             uncontended: Uncontended::default(),
             last_entries: LastEntries::default(),
             queue_reader: QueueReader::default(),
@@ -219,7 +229,7 @@ impl SessionHandle for ZkSession {
     }
 
     fn has_room(&self) -> bool {
-        self.may_be_alive()
+        self.may_be_alive() && self.path_budget.has_room()
     }
 }
 

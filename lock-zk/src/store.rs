@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use lock_core::kit::Sessions;
 use lock_core::{
-    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Finding, Guarantees, HeldBy, Lease, LockName,
-    LockStore, Offers, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Share, Space, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Lease,
+    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Share, Space, TokenRaiser,
+    async_trait,
 };
 use zookeeper_client::Acls;
 
+use crate::ensemble::Ensemble;
 use crate::factory::SessionFactory;
 use crate::layout::Layout;
 use crate::opener::SessionOpener;
@@ -26,8 +28,10 @@ pub struct ZkStore {
     pub(crate) opener: SessionOpener,
     pub(crate) factory: Arc<SessionFactory>,
     pub(crate) sessions: Sessions<SessionFactory>,
-    /// The number of voting servers.
-    pub(crate) voters: usize,
+    /// As it was when the store was opened.
+    pub(crate) ensemble: Ensemble,
+    /// Those of the ensemble, which the core asks for with every request.
+    pub(crate) guarantees: Guarantees,
     /// The access control list of every node that is made.
     pub(crate) acls: Acls<'static>,
     pub(crate) server_time: ServerTime,
@@ -38,7 +42,11 @@ pub struct ZkStore {
 #[async_trait]
 impl LockStore for ZkStore {
     fn guarantees(&self) -> Guarantees {
-        Guarantees::of_consensus(self.voters).offers(Offers::ALL)
+        self.guarantees
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.ensemble.facts()
     }
 
     fn realm(&self) -> Realm {

@@ -127,6 +127,10 @@ impl ZkStore {
         let (mut left, mut vacant_for) = (Vec::new(), None);
         for (entry_name, vacancy) in vacancies.iter().zip(found) {
             let Some(vacancy) = vacancy else { continue };
+            if vacancy.is_data() {
+                left.push(entry_name);
+                continue;
+            }
             let remaining = vacancy.vacant_for(now);
             if remaining.is_zero() {
                 let path = vacancy.path;

@@ -23,6 +23,10 @@ impl ZkStore {
     /// Waits until the claim may be admitted.
     pub(crate) async fn wait_for_turn(&self, claim: &Claim, held: &Contention) -> Result<()> {
         let Some(entry) = ClaimState::of(claim).entry() else { return Ok(()) };
+        if entry.node().is_none() {
+            // It has no place in the queue, and asks again after a pause.
+            return pending().await;
+        }
         Ok(match entry.folder().space() {
             Space::Locks => wait_for_predecessor(&entry).await,
             Space::Permits => Box::pin(wait_for_permit(&entry, held)).await,

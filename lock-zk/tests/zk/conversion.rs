@@ -1,6 +1,6 @@
 //! Writers that become readers, and the other way round: what that does to the nodes.
 
-use lock_core::{BreakMode, Share};
+use lock_core::{Attempt, BreakMode, Claim, Converter, LockStore, Share};
 use lock_testkit::ZooKeeper;
 
 use crate::fixture::{
@@ -139,4 +139,13 @@ async fn a_revoked_reader_keeps_writers_out_and_lets_readers_in() {
     assert!(locks.rw_lock(&name).try_read().await.unwrap().is_some());
     within_bound("the loss", reader.lost()).await;
     within_bound("the end of the block", locks.rw_lock(&name).write()).await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_exclusive_request_is_not_granted_after_a_downgrade() {
+    let ours = store(shared_server().endpoints()).await;
+    let claim = Claim::queueing(unique_name("again"), secs(60)).with_share(Share::Write);
+    let Attempt::Granted(lease) = ours.request(&claim).await.unwrap() else { panic!("not granted") };
+    ours.convert(&claim, lease.token.unwrap().number(), Share::Read).await.unwrap().unwrap();
+    assert!(matches!(ours.request(&claim).await.unwrap(), Attempt::Held(_)));
 }

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use lock_core::{Clock, HeldBy, LockGuard, LockName, Locks};
+use lock_core::{Clock, HeldBy, LockGuard, LockName, LockStore, Locks, Registry, Result};
 use lock_testkit::{WAIT_TIMEOUT, ZooKeeper};
-use lock_zk::{ZkConfig, ZkStore};
+use lock_zk::{ZkConfig, ZkDriver, ZkStore};
 use tokio::task::JoinHandle;
-use zookeeper_client::Client;
+use zookeeper_client::{Acl, AuthId, Client, Permission};
 
 /// One server that all tests share that do not disturb it.
 pub(crate) fn shared_server() -> &'static ZooKeeper {
@@ -32,6 +32,10 @@ pub(crate) async fn store(endpoints: Vec<String>) -> Arc<ZkStore> {
     Arc::new(ZkStore::connect(config(endpoints), &Clock::system()).await.unwrap())
 }
 
+pub(crate) async fn open_url(url: &str) -> Result<Arc<dyn LockStore>> {
+    Registry::new().with(ZkDriver).open(&url.parse()?, &Clock::system()).await
+}
+
 pub(crate) fn locks_on(store: &Arc<ZkStore>, ttl: Duration) -> Locks {
     Locks::builder_of(store.clone()).ttl(ttl).build()
 }
@@ -47,6 +51,21 @@ pub(crate) const fn secs(seconds: u64) -> Duration {
 /// Another program's client.
 pub(crate) async fn client(zookeeper: &ZooKeeper) -> Client {
     Client::connector().with_session_timeout(secs(60)).connect(&zookeeper.endpoints().join(",")).await.unwrap()
+}
+
+/// The server property that creates the account of [`administrator`].
+pub(crate) const SUPERUSER: &str =
+    "zookeeper.DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
+
+/// A client of a server that was started with [`SUPERUSER`].
+pub(crate) async fn administrator(zookeeper: &ZooKeeper) -> Client {
+    let connector = Client::connector().with_session_timeout(secs(60)).with_auth("digest", b"super:secret");
+    connector.connect(&zookeeper.endpoints().join(",")).await.unwrap()
+}
+
+/// An ACL for the login `app:secret` alone.
+pub(crate) fn for_app(permission: Permission) -> [Acl; 1] {
+    [Acl::new(permission, AuthId::new("digest", "app:F6Y+U5gIoCbNNoLQExmvxRFeatA="))]
 }
 
 /// The paths of a lock's entries, as any client sees them, in the order of their creation.
@@ -70,7 +89,7 @@ pub(crate) async fn session_of(client: &Client, path: &str) -> i64 {
 }
 
 /// Starts a waiter, and returns when it was notified of the holder.
-pub(crate) async fn start_waiting(locks: &Locks, name: &LockName) -> JoinHandle<lock_core::Result<LockGuard>> {
+pub(crate) async fn start_waiting(locks: &Locks, name: &LockName) -> JoinHandle<Result<LockGuard>> {
     let (on_wait, waits) = notification();
     let waiter = tokio::spawn(locks.lock(name).on_wait(on_wait).acquire());
     waits.await;
@@ -78,7 +97,7 @@ pub(crate) async fn start_waiting(locks: &Locks, name: &LockName) -> JoinHandle<
 }
 
 /// Starts a writer, and returns when it was notified of the holder.
-pub(crate) async fn start_writing(locks: &Locks, name: &LockName) -> JoinHandle<lock_core::Result<LockGuard>> {
+pub(crate) async fn start_writing(locks: &Locks, name: &LockName) -> JoinHandle<Result<LockGuard>> {
     let (on_wait, waits) = notification();
     let waiter = tokio::spawn(locks.rw_lock(name).on_wait(on_wait).write());
     waits.await;

@@ -1,9 +1,10 @@
 //! Names that stay blocked after their release: the node that does it, its clock, and its end.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lock_core::{Attempt, BreakMode, Claim, LockStore, Space};
+use lock_core::{Attempt, BreakMode, Claim, LockStore, Share, Space};
 use lock_testkit::{WallClock, ZooKeeper};
 
 use crate::fixture::{
@@ -90,4 +91,18 @@ async fn a_clock_that_is_set_back_lengthens_the_time_once_and_not_for_ever() {
     let theirs = locks(zookeeper.endpoints(), secs(60)).await;
     assert!(theirs.lock("job").try_acquire().await.unwrap().is_none());
     within_bound("the end of the time", theirs.lock("job").acquire()).await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_permit_stays_blocked_after_its_empty_container_was_deleted() {
+    let (name, client) = (unique_name("swept"), client(shared_server()).await);
+    let ours = store(shared_server().endpoints()).await;
+    let semaphore = locks_on(&ours, secs(60)).semaphore(&name, 1);
+    semaphore.acquire().await.unwrap().release().await.unwrap();
+    semaphore.clone().hold_at_least(secs(600)).acquire().await.unwrap().release().await.unwrap();
+    // As the server's sweep does, which may have come first.
+    drop(client.delete(&format!("/app/{name}/leases"), None).await);
+    let waiter = Claim::queueing(name, secs(60)).with_share(Share::Permit(NonZeroU32::MIN));
+    let attempt = ours.request(&waiter).await.unwrap();
+    assert!(matches!(&attempt, Attempt::Held(held) if held.by.vacant), "{attempt:?}");
 }

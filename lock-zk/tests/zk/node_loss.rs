@@ -1,6 +1,7 @@
 //! Nodes that were deleted, and nodes without a claim.
 
-use lock_core::{BreakMode, LossReason};
+use futures_util::FutureExt as _;
+use lock_core::{Attempt, BreakMode, Claim, LockStore, LossReason};
 use lock_testkit::ZooKeeper;
 use zookeeper_client::{Acls, CreateMode};
 
@@ -25,11 +26,11 @@ async fn a_node_that_somebody_deleted_is_noticed_within_one_renewal_round() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_on_the_session_that_nobody_claims_is_deleted() {
     let (zookeeper, name) = (ZooKeeper::start(1), unique_name("orphan"));
-    let claim = lock_core::Claim::new(name.clone(), secs(30));
+    let claim = Claim::new(name.clone(), secs(30));
     let (ours, client) = (store(zookeeper.endpoints()).await, client(&zookeeper).await);
     let locks = locks_on(&ours, secs(30));
     let guard = locks.lock(unique_name("other")).acquire().await.unwrap();
-    assert!(matches!(lock_core::LockStore::request(&*ours, &claim).await, Ok(lock_core::Attempt::Granted(_))));
+    assert!(matches!(LockStore::request(&*ours, &claim).await, Ok(Attempt::Granted(_))));
     guard.renew().await.unwrap();
     assert_eq!(nodes(&client, name.as_str()).await.len(), 1, "it has a claim");
     drop(claim);
@@ -129,18 +130,39 @@ async fn folders_that_are_empty_do_not_pile_up() {
 async fn a_node_of_an_older_session_of_the_same_holder_is_no_lease() {
     let (zookeeper, name) = (shared_server(), unique_name("dying"));
     let (ours, client) = (store(zookeeper.endpoints()).await, client(zookeeper).await);
-    let claim = lock_core::Claim::queueing(name.clone(), secs(30));
+    let claim = Claim::queueing(name.clone(), secs(30));
     // As if it had been made on an older session: this client's.
     let digits = claim.holder().to_string();
     let guid = [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-");
     client.mkdir(&format!("/app/{name}"), &CreateMode::Container.with_acls(Acls::anyone_all())).await.unwrap();
     let old = format!("/app/{name}/_c_{guid}-lock-");
     client.create(&old, b"", &CreateMode::EphemeralSequential.with_acls(Acls::anyone_all())).await.unwrap();
-    let other = lock_core::Claim::queueing(name.clone(), secs(30));
-    assert!(matches!(lock_core::LockStore::request(&*ours, &other).await, Ok(lock_core::Attempt::Held(_))));
+    let other = Claim::queueing(name.clone(), secs(30));
+    assert!(matches!(LockStore::request(&*ours, &other).await, Ok(Attempt::Held(_))));
     // Its first request makes an entry of its own, at the end.
-    assert!(matches!(lock_core::LockStore::request(&*ours, &claim).await, Ok(lock_core::Attempt::Held(_))));
+    assert!(matches!(LockStore::request(&*ours, &claim).await, Ok(Attempt::Held(_))));
     let entries = nodes(&client, name.as_str()).await;
     assert_eq!(entries.len(), 3);
     assert_ne!(session_of(&client, &entries[2]).await, session_of(&client, &entries[0]).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grant_that_its_caller_reads_after_a_break_and_a_renewal_is_no_lease() {
+    let (name, client) = (unique_name("stalled"), client(shared_server()).await);
+    let ours = store(shared_server().endpoints()).await;
+    let locks = locks_on(&ours, secs(60));
+    let other = locks.lock(unique_name("other")).acquire().await.unwrap();
+    // The lock node exists and is not swept, so that one call enters the queue and reads it.
+    client.mkdir(&format!("/app/{name}"), &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
+    locks.lock(&name).acquire().await.unwrap().release().await.unwrap();
+    let claim = Claim::queueing(name.clone(), secs(60));
+    let mut request = ours.request(&claim);
+    assert!((&mut request).now_or_never().is_none());
+    until("its node", || async { nodes(&client, name.as_str()).await.len() == 1 }).await;
+    let seen = locks.inspect(&name).await.unwrap().remove(0);
+    locks.break_lock(&name, &seen, BreakMode::Revoke).await.unwrap().unwrap();
+    other.renew().await.unwrap();
+    let attempt = request.await.unwrap();
+    assert!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
+    other.release().await.unwrap();
 }

@@ -1,0 +1,121 @@
+//! [`Ensemble`]: what is known about the servers, and the guarantees that follow from it.
+
+use std::time::Duration;
+
+use lock_core::{Fact, Fault, Guarantees, LeaseLimits, Offers};
+use zookeeper_client::{Client, Error as ZkError};
+
+use crate::error::{CallError, classify};
+
+/// ZooKeeper's `tickTime` if none is configured. The sample configuration has a shorter one.
+const DEFAULT_TICK: Duration = Duration::from_secs(3);
+
+/// The shortest session that is used, in ticks. A heartbeat takes a tick, and shows the state of a
+/// tick ago.
+pub(crate) const MIN_TICKS: u32 = 4;
+
+/// What is known about the servers.
+#[derive(Clone, Debug)]
+pub(crate) struct Ensemble {
+    /// The number of voting servers, or why it is unknown.
+    pub(crate) voters: Result<usize, String>,
+    pub(crate) tick: Duration,
+    /// `maxSessionTimeout`, if it is known.
+    pub(crate) longest_session: Option<Duration>,
+    /// The operator's declaration.
+    pub(crate) durable: Option<bool>,
+}
+
+impl Ensemble {
+    /// Without a declaration there is no fact about `forceSync`: the client protocol does not show it, so its
+    /// default is assumed.
+    pub(crate) fn facts(&self) -> Vec<Fact> {
+        let sync = Fact::unknown("sync", "clients cannot read forceSync", "declare durable=true or durable=false");
+        let sync = self.durable.map(|_| sync.protects(Fault::PowerLoss).declared_durable(self.durable));
+        [self.quorum()].into_iter().chain(sync).collect()
+    }
+
+    pub(crate) fn quorum(&self) -> Fact {
+        let count = |voters: usize| format!("voting servers: {voters}, required: {}", voters / 2 + 1);
+        match self.voters {
+            Ok(voters) if voters.is_multiple_of(2) => {
+                let remedy = "use an odd number, since an even one tolerates no more failures than one server fewer";
+                Fact::refuted("quorum", count(voters), remedy)
+            }
+            Ok(voters) => Fact::confirmed("quorum", count(voters)),
+            Err(ref reason) => {
+                Fact::unknown("quorum", reason, "let this user read /zookeeper/config, and use a majority quorum")
+                    .protects(Fault::MinorityLoss)
+            }
+        }
+    }
+
+    pub(crate) fn guarantees(&self) -> Guarantees {
+        let mut limits = LeaseLimits::NONE.shortest_ttl(self.tick * MIN_TICKS);
+        limits.longest_ttl = self.longest_session;
+        let at_best = Guarantees::of_consensus(*self.voters.as_ref().unwrap_or(&usize::MAX));
+        at_best.offers(Offers::ALL).limits(limits).given(&self.facts())
+    }
+}
+
+/// Estimates `tickTime` from the session timeouts, which default to 2 and 20 ticks.
+///
+/// An estimate above the real tick only slows heartbeats, and one of at least half of it is safe. So the
+/// shortest session decides, unless it implies an unusually long tick that the longest one contradicts.
+pub(crate) fn estimate_tick(shortest: Duration, longest: Option<Duration>) -> Duration {
+    let plausible = |longest: Duration| (longest / 20).max(DEFAULT_TICK).min(longest / MIN_TICKS);
+    (shortest / 2).min(longest.map_or(Duration::MAX, plausible))
+}
+
+/// Reads the number of voting servers, or why it is unknown.
+pub(crate) async fn read_voters(client: Client) -> Result<Result<usize, String>, CallError> {
+    match client.get_config().await {
+        Ok((config, _)) => Ok(count_voters(&String::from_utf8_lossy(&config))),
+        Err(failure @ (ZkError::NoNode | ZkError::NoAuth)) => Ok(Err(format!("cannot count the voters: {failure}"))),
+        Err(failure) => Err(classify("reading the ensemble", failure, false)),
+    }
+}
+
+fn count_voters(config: &str) -> Result<usize, String> {
+    if config.lines().any(|line| line.starts_with("group.")) {
+        return Err("the quorum is hierarchical, so it may depend on a minority of the servers".to_owned());
+    }
+    // A standalone server lists none.
+    Ok(config.lines().filter(|line| line.starts_with("server.") && !line.contains(":observer")).count().max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tick_is_estimated_from_both_session_timeouts() {
+        for (shortest, longest, tick) in [
+            (4, Some(40), 2_000),
+            (20, Some(200), 10_000),
+            (4, Some(3_600), 2_000),
+            (4, Some(10), 2_000),
+            (30, Some(40), 3_000),
+            (10, Some(10), 2_500),
+            (4, None, 2_000),
+        ] {
+            let estimate = estimate_tick(Duration::from_secs(shortest), longest.map(Duration::from_secs));
+            assert_eq!(estimate, Duration::from_millis(tick), "{shortest} {longest:?}");
+        }
+    }
+
+    #[test]
+    fn only_three_counted_voters_survive_the_loss_of_a_minority() {
+        let two = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\n";
+        for (rest, survives) in [
+            ("server.3=c:1:2:participant", true),
+            ("server.3=c:1:2:observer", false),
+            ("server.3=c:1:2:participant\ngroup.1=1:2:3\nweight.1=5", false),
+        ] {
+            let voters = count_voters(&format!("{two}{rest}"));
+            let ensemble = Ensemble { voters, tick: DEFAULT_TICK, longest_session: None, durable: None };
+            assert_eq!(ensemble.guarantees().records_survive.contains(Fault::MinorityLoss.into()), survives, "{rest}");
+            assert_eq!(ensemble.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS), []);
+        }
+    }
+}

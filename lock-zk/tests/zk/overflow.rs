@@ -1,0 +1,64 @@
+//! Lock nodes whose sequence numbers are used up.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use lock_core::{LockGuard, Locks};
+use lock_testkit::ZooKeeper;
+
+use crate::fixture::{client, locks, nodes, notification, secs, within_bound};
+
+fn start_near_overflow() -> ZooKeeper {
+    let mut zookeeper = ZooKeeper::start(1);
+    let server = zookeeper.server_mut(0);
+    server.kill();
+    std::fs::remove_dir_all(server.data()).unwrap();
+    let mut java = server.java();
+    java.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/zk/Overflow.java")).arg(server.data().parent().unwrap());
+    let output = java.args(["/app", "/app/job", "/app/rw", "/app/pool", "/app/pool/leases"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    server.start();
+    zookeeper
+}
+
+fn token(guard: &LockGuard) -> u64 {
+    guard.token_if_any().unwrap().number()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn holders_stay_exclusive_and_tokens_rise_when_the_sequence_numbers_run_out() {
+    let zookeeper = start_near_overflow();
+    let handles: Vec<Locks> = join_all((0..4).map(|_| locks(zookeeper.endpoints(), secs(30)))).await;
+    let client = client(&zookeeper).await;
+
+    let first = handles[0].lock("job").acquire().await.unwrap();
+    assert!(nodes(&client, "job").await[0].ends_with("2147483646"));
+    let latest = AtomicU64::new(token(&first));
+    let (callbacks, waits): (Vec<_>, Vec<_>) = (0..8).map(|_| notification()).unzip();
+    let turns = handles.iter().cycle().zip(callbacks).map(|(locks, on_wait)| async {
+        let guard = locks.lock("job").on_wait(on_wait).acquire().await.unwrap();
+        assert!(latest.swap(token(&guard), Ordering::SeqCst) < token(&guard), "a token fell");
+        // Long enough for a second holder to show up.
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        assert_eq!(latest.load(Ordering::SeqCst), token(&guard), "two holders");
+        guard.release().await.unwrap();
+    });
+    let release = async {
+        join_all(waits).await;
+        first.release().await.unwrap();
+    };
+    within_bound("all turns", async { tokio::join!(join_all(turns), release) }).await;
+
+    // The last number goes to the first holder, and the second gets a new container.
+    for number in ["2147483646", "0000000000"] {
+        let writer = handles[0].rw_lock("rw").try_write().await.unwrap().unwrap();
+        let permit = handles[0].semaphore("pool", 1).try_acquire().await.unwrap().unwrap();
+        for folder in ["rw", "pool/leases"] {
+            assert!(nodes(&client, folder).await[0].ends_with(number), "{folder}");
+        }
+        writer.release().await.unwrap();
+        permit.release().await.unwrap();
+    }
+}
