@@ -8,12 +8,12 @@ use std::time::Duration;
 use lock_conformance::{Deployment, Factory, Failure, async_trait};
 use lock_core::{Clock, LockStore};
 use lock_testkit::ZooKeeper;
-use lock_zk::{ZkConfig, ZkStore};
+use lock_zk::{Login, ZkConfig, ZkStore};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
-use zookeeper_client::Client;
+use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Permission};
 
 /// An ensemble that all cases share; each has a path of its own. With three servers, one is killed
-/// halfway, between two cases.
+/// halfway, between two cases. The cases log in as a user who owns that path and can only read its parent.
 struct Ensemble {
     count: usize,
     zookeeper: OnceLock<Arc<Mutex<ZooKeeper>>>,
@@ -44,7 +44,13 @@ impl Factory for Ensemble {
             zookeeper.server_mut(follower).kill();
         }
         let running = self.cases.clone().read_owned().await;
-        Ok(Arc::new(Path { zookeeper, path: format!("/case{case}"), _case: running }))
+        let (path, endpoints) = (format!("/case{case}"), locked(&zookeeper).endpoints());
+        let admin = connect(&endpoints, "admin:secret").await?;
+        let parent = [Acl::new(Permission::ALL, AuthId::authed()), Acl::new(Permission::READ, AuthId::anyone())];
+        admin.set_acl("/", &parent, None).await?;
+        let own = [Acl::new(Permission::ALL, AuthId::new("digest", "app:F6Y+U5gIoCbNNoLQExmvxRFeatA="))];
+        admin.create(&path, b"", &CreateMode::Persistent.with_acls(Acls::new(&own))).await?;
+        Ok(Arc::new(Path { zookeeper, path, _case: running }))
     }
 
     /// Six ticks: a renewal takes one, and a case lets two of them fail before one that must come
@@ -67,17 +73,23 @@ impl Deployment for Path {
     async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
         let mut config = ZkConfig::new(locked(&self.zookeeper).endpoints(), &self.path);
         config.tick = Some(ZooKeeper::TICK);
+        config.login = Some(Login::Digest("app".to_owned(), "secret".to_owned()));
         Ok(Arc::new(ZkStore::connect(config, &Clock::system()).await?))
     }
 
     async fn end_sessions(&self) -> Result<(), Failure> {
-        let endpoints = locked(&self.zookeeper).endpoints().join(",");
-        let client = Client::connect(&endpoints).await?;
+        let endpoints = locked(&self.zookeeper).endpoints();
+        let client = connect(&endpoints, "app:secret").await?;
         for session in client.list_children(&format!("{}/%sessions", self.path)).await? {
             locked(&self.zookeeper).end_session(u64::from_str_radix(&session, 16)? as i64);
         }
         Ok(())
     }
+}
+
+async fn connect(endpoints: &[String], login: &str) -> Result<Client, Failure> {
+    let connector = Client::connector().with_session_timeout(Duration::from_secs(30));
+    Ok(connector.with_auth("digest", login.as_bytes()).connect(&endpoints.join(",")).await?)
 }
 
 fn locked(zookeeper: &Mutex<ZooKeeper>) -> MutexGuard<'_, ZooKeeper> {
