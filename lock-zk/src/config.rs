@@ -32,7 +32,7 @@ pub struct ZkConfig {
     pub connect_timeout: Duration,
     /// The servers' `tickTime`. By default it is estimated from the session timeouts that they grant.
     pub tick: Option<Duration>,
-    /// Whether the servers sync their log, if [declared](ZkConfig::durable).
+    /// Whether the servers sync their log, if [declared](ZkConfig::durable()).
     pub durable: Option<bool>,
 }
 
