@@ -61,8 +61,8 @@ impl SqliteStore {
                 let text = format!("cannot start the worker thread for {}; check the thread limit", path.display());
                 Error::refused(ErrorKind::Unavailable, text).with_source(error)
             })?;
-        let facts = opening.await.map_err(|_| worker_ended(&path, Effect::None))??;
+        let thread::Opened { facts, was_old } = opening.await.map_err(|_| worker_ended(&path, Effect::None))??;
         let guarantees = Self::AT_BEST.given(facts.all());
-        Ok(SqliteStore { path, facts, guarantees, shared, worker, poll_interval })
+        Ok(SqliteStore { path, facts, was_old, guarantees, shared, worker, poll_interval })
     }
 }

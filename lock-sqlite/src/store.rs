@@ -37,6 +37,8 @@ use crate::shared::Shared;
 pub struct SqliteStore {
     pub(crate) path: PathBuf,
     pub(crate) facts: Facts,
+    /// The file had the previous layout when it was opened.
+    pub(crate) was_old: bool,
     pub(crate) guarantees: Guarantees,
     pub(crate) shared: Arc<Shared>,
     pub(crate) worker: mpsc::Sender<Message>,
@@ -65,6 +67,10 @@ impl LockStore for SqliteStore {
 
     fn facts(&self) -> Vec<Fact> {
         self.facts.all().into_iter().cloned().collect()
+    }
+
+    fn migrates_on_write(&self) -> bool {
+        self.was_old
     }
 
     fn realm(&self) -> Realm {

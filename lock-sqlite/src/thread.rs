@@ -15,6 +15,12 @@ use crate::open_file::OpenFile;
 use crate::shared::Shared;
 use crate::worker::{Context, Exit, Worker};
 
+/// What the thread found when it opened the file.
+pub(crate) struct Opened {
+    pub(crate) facts: Facts,
+    pub(crate) was_old: bool,
+}
+
 /// Opens the file, reports the result to `opened`, and serves messages until the store is dropped.
 ///
 /// The file is closed on request, and opened again if a message comes after all.
@@ -22,7 +28,7 @@ pub(crate) fn run(
     config: SqliteConfig,
     shared: Arc<Shared>,
     inbox: Receiver<Message>,
-    opened: impl FnOnce(Result<Facts>),
+    opened: impl FnOnce(Result<Opened>),
 ) {
     let open = match OpenFile::open(&config, None) {
         Ok(open) => open,
@@ -33,7 +39,8 @@ pub(crate) fn run(
     let exit = match Worker::start(&context, &open) {
         Err(error) => return opened(Err(error)),
         Ok(worker) => {
-            opened(Ok(Facts::probe(open.path(), &open.connection, context.config.durable)));
+            let facts = Facts::probe(open.path(), &open.connection, context.config.durable);
+            opened(Ok(Opened { facts, was_old: open.was_old }));
             worker.run(None)
         }
     };

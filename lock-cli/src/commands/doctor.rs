@@ -66,7 +66,7 @@ impl Diagnosis {
             _ => RESERVED_NAME,
         };
         findings.push(round_trip(&locks, name, ttl).await?);
-        if !is_read_only {
+        if !is_read_only && !locks.migrates_on_write() {
             findings.push(test_lock(&locks, name).await);
         }
         findings.sort_by_key(|finding| Reverse(finding.severity));

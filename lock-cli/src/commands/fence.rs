@@ -78,7 +78,7 @@ fn leases(args: &FenceRun) -> Result<Vec<(LockName, FencingToken)>, Failure> {
 fn warning(fence: &Fence) -> Option<String> {
     match fence.filesystem()? {
         Filesystem::Memory => Some(
-            "is in memory or in a container layer, and would admit stale tokens after a power loss; move it to a local disk"
+            "is in memory, in a container layer or on an unknown file system, and could admit stale tokens after a power loss; move it to a local disk"
                 .to_owned(),
         ),
         Filesystem::Shared(name) => {

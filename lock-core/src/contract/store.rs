@@ -193,6 +193,11 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Returns true if the store had an older layout when it was opened, which acquiring a lock would migrate.
+    fn migrates_on_write(&self) -> bool {
+        false
+    }
+
     /// Closes the store's open resources, for example so that a database file is self-contained.
     ///
     /// [`Locks::close`](crate::Locks::close) calls this last. It must not end leases or reject later calls:

@@ -111,6 +111,12 @@ impl<G: Guard> Locks<G> {
         self.engine().store.realm()
     }
 
+    /// Returns true if acquiring a lock would migrate the store to a newer layout, which locks out older
+    /// versions of this library.
+    pub fn migrates_on_write(&self) -> bool {
+        self.engine().store.migrates_on_write()
+    }
+
     /// Checks that the store provides at least these guarantees.
     ///
     /// # Errors

@@ -166,6 +166,14 @@ impl LockStore for Faulty {
         self.store.facts()
     }
 
+    fn bounds_scans(&self) -> bool {
+        self.store.bounds_scans()
+    }
+
+    fn migrates_on_write(&self) -> bool {
+        self.store.migrates_on_write()
+    }
+
     fn realm(&self) -> Realm {
         self.store.realm()
     }
