@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use super::acl;
 use super::program::program;
 use super::server::ConsulServer;
 use crate::cluster::cluster;
@@ -16,12 +17,15 @@ use crate::{Proxy, free_port, until};
 /// Dropped, they are killed and the folder removed.
 ///
 /// They elect a leader within about a second, and take sessions from 100 milliseconds on, so that
-/// tests need not wait long.
+/// tests need not wait long. Apart from such timers they have Consul's defaults: autopilot removes a
+/// dead server, and an agent takes 200 connections from one address.
 #[derive(Debug)]
 pub struct Consul {
     servers: Vec<ConsulServer>,
-    /// The port of the first server at which others join.
-    gossip_port: u16,
+    /// The setting with which an agent joins.
+    join: String,
+    /// The settings of a server that is added.
+    role: String,
     folder: TempDir,
 }
 
@@ -29,11 +33,8 @@ pub struct Consul {
 const QUICK: &str = r#""performance": { "raft_multiplier": 1, "leave_drain_time": "100ms" }, "#;
 /// A leader keeps its place although it gets no processor for a while.
 const STEADY: &str = r#""performance": { "raft_multiplier": 5, "leave_drain_time": "100ms" }, "#;
-/// A server that is killed keeps its vote. Otherwise it would be removed, and after its return vote only
-/// ten seconds later: if the leader failed meanwhile, there would be no majority for another.
-const KEEP_VOTES: &str = r#""autopilot": { "cleanup_dead_servers": false }, "#;
-/// Many tests at once are one client.
-const MANY_CONNECTIONS: &str = r#""limits": { "http_max_conns_per_client": 10000 }, "#;
+/// A server that joins, or returns after autopilot removed it, votes after one second instead of ten.
+const QUICK_PROMOTION: &str = r#""autopilot": { "server_stabilization_time": "1s" }, "#;
 
 impl Consul {
     /// The shortest TTL of a session.
@@ -45,18 +46,31 @@ impl Consul {
     ///
     /// If it does not start.
     pub fn start(count: usize) -> Consul {
-        Consul::start_with(count, MANY_CONNECTIONS)
+        Consul::start_with(count, "")
     }
 
     /// Like [`start`](Consul::start), for a datacenter that no test disturbs. Each new leader counts
     /// the time of all sessions anew, and so a busy machine would make them last for longer.
     pub fn start_steady(count: usize) -> Consul {
-        Consul::start_servers(count, None, &format!("{STEADY}{MANY_CONNECTIONS}"))
+        Consul::start_servers(count, None, STEADY)
+    }
+
+    /// Like [`start_steady`](Consul::start_steady), with ACLs that deny by default. Clients need a
+    /// [token](Consul::create_token); [`ConsulServer::http`] may do everything.
+    pub fn start_with_acl(count: usize) -> Consul {
+        let mut consul = Consul::new(count, None, &format!("{STEADY}{}", acl::settings()));
+        consul.servers.iter_mut().for_each(|server| server.has_acl = true);
+        consul.start_all();
+        consul
+    }
+
+    /// Creates an ACL token with these rules in HCL, and returns its secret.
+    pub fn create_token(&self, rules: &str) -> String {
+        acl::create_token(|path, body| self.servers[0].http("PUT", path, body), rules)
     }
 
     /// Like [`start`](Consul::start), with more settings for every server: members of a JSON
-    /// object, each with a comma after it. It takes as many connections from one client as an
-    /// operator's: 200.
+    /// object, each with a comma after it.
     pub fn start_with(count: usize, settings: &str) -> Consul {
         Consul::start_servers(count, None, &format!("{QUICK}{settings}"))
     }
@@ -82,25 +96,47 @@ impl Consul {
 
     /// Servers that do not run yet.
     fn new(count: usize, tls_port: Option<u16>, settings: &str) -> Consul {
-        let folder = new_folder();
         let ports: Vec<_> = (0..count).map(|_| free_port()).collect();
         let join: Vec<_> = ports.iter().map(|port| format!("\"127.0.0.1:{port}\"")).collect();
-        let role = format!(
-            r#""server": true, "bootstrap_expect": {count}, "session_ttl_min": "{:?}", "retry_join": [{}], {KEEP_VOTES}{settings}"#,
-            Consul::SHORTEST_TTL,
-            join.join(", ")
-        );
-        let server = |(at, port): (usize, &u16)| agent(folder.path(), &format!("server{at}"), (*port, tls_port), &role);
+        let join = format!(r#""retry_join": [{}], "#, join.join(", "));
+        let shortest = Consul::SHORTEST_TTL;
+        let role = format!(r#""server": true, "session_ttl_min": "{shortest:?}", {join}{QUICK_PROMOTION}{settings}"#);
+        let (folder, first) = (new_folder(), format!(r#""bootstrap_expect": {count}, {role}"#));
+        let server =
+            |(at, port): (usize, &u16)| agent(folder.path(), &format!("server{at}"), (*port, tls_port), &first);
         let servers = ports.iter().enumerate().map(server).collect();
-        Consul { servers, gossip_port: ports[0], folder }
+        Consul { servers, join, role, folder }
     }
 
     /// Starts a client agent, which forwards every call to the servers.
     pub fn start_client(&self, name: &str) -> ConsulServer {
-        let role = format!(r#""server": false, "retry_join": ["127.0.0.1:{}"], {QUICK}"#, self.gossip_port);
-        let mut client = agent(self.folder.path(), name, (free_port(), None), &role);
-        client.start();
-        client
+        let acl = if self.servers[0].has_acl { acl::settings() } else { String::new() };
+        self.start_agent(name, &format!(r#""server": false, {}{QUICK}{acl}"#, self.join))
+    }
+
+    /// Starts one more server, and waits until it votes.
+    pub fn add_server(&mut self, name: &str) {
+        self.servers.push(self.start_agent(name, &self.role));
+        self.wait_for_voters();
+    }
+
+    /// Removes a server with `consul leave`. Later servers move down by one index.
+    pub fn remove_server(&mut self, index: usize) {
+        self.servers.remove(index).leave();
+        self.wait_for_voters();
+    }
+
+    fn start_agent(&self, name: &str, role: &str) -> ConsulServer {
+        let mut agent = agent(self.folder.path(), name, (free_port(), None), role);
+        agent.has_acl = self.servers[0].has_acl;
+        agent.start();
+        agent
+    }
+
+    /// Makes this datacenter and another one, of a different name, forward calls to each other.
+    pub fn federate(&self, other: &Consul) {
+        let path = format!("/v1/agent/join/127.0.0.1:{}?wan=1", other.servers[0].wan_port);
+        until("a federation", || self.servers[0].http("PUT", &path, "").filter(|(status, _)| *status == 200));
     }
 
     /// The servers' own addresses, as `host:port`.
@@ -123,13 +159,26 @@ impl Consul {
         &mut self.servers[index]
     }
 
-    /// Starts all servers that do not run, on their data, and waits until every one answers.
+    /// Starts all servers that do not run, on their data, and waits until every one answers and votes.
     pub fn start_all(&mut self) {
         for server in &mut self.servers {
             server.spawn();
         }
         for server in &self.servers {
             server.wait_until_serving();
+        }
+        self.wait_for_voters();
+    }
+
+    /// A server that autopilot has removed returns without a vote, so the next fault could cost the majority.
+    fn wait_for_voters(&self) {
+        let count = self.servers.len();
+        let all_vote = |(_, raft): &(u16, String)| {
+            raft.split_whitespace().collect::<String>().matches(r#""Voter":true"#).count() == count
+        };
+        if count > 1 {
+            let raft = || self.servers[0].http("GET", "/v1/operator/raft/configuration", "");
+            until("a vote for every server", || raft().filter(all_vote));
         }
     }
 
@@ -165,30 +214,35 @@ impl Consul {
     pub fn command(&self, subcommand: &str) -> Command {
         let mut command = Command::new(program());
         command.arg(subcommand).env("CONSUL_HTTP_ADDR", self.servers[0].endpoint());
+        command.envs(self.servers[0].has_acl.then_some(("CONSUL_HTTP_TOKEN", acl::MANAGEMENT_TOKEN)));
         command
     }
 }
 
 /// An agent that does not run yet.
 fn agent(folder: &Path, name: &str, (gossip_port, tls_port): (u16, Option<u16>), role: &str) -> ConsulServer {
-    let http_port = free_port();
+    let (http_port, wan_port) = (free_port(), free_port());
     let data = folder.join(name);
     let tls_port = tls_port.map_or(-1, i32::from);
+    // The store uses neither DNS nor gRPC, whose fixed ports would collide.
     let ports = format!(
-        r#""http": {http_port}, "https": {tls_port}, "server": {}, "serf_lan": {gossip_port}, "serf_wan": -1, "dns": -1, "grpc": -1, "grpc_tls": -1"#,
+        r#""http": {http_port}, "https": {tls_port}, "server": {}, "serf_lan": {gossip_port}, "serf_wan": {wan_port}, "dns": -1, "grpc": -1, "grpc_tls": -1"#,
         free_port()
     );
+    // The update check would call the vendor.
     let settings = format!(
         r#"{{ {role} "node_name": "{name}", "data_dir": {data:?}, "ports": {{ {ports} }},
   "bind_addr": "127.0.0.1", "client_addr": "127.0.0.1", "retry_interval": "1s",
-  "connect": {{ "enabled": false }}, "disable_update_check": true, "log_level": "warn" }}"#
+  "disable_update_check": true, "log_level": "warn" }}"#
     );
     let file = folder.join(format!("{name}.json"));
     std::fs::write(&file, settings).expect("the settings are written");
     ConsulServer {
         settings: file,
         is_in_memory: false,
+        has_acl: false,
         http_port,
+        wan_port,
         proxy: Proxy::to(http_port),
         process: None,
         kill_on_exit: None,

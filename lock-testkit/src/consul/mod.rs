@@ -1,5 +1,6 @@
 //! Consul servers.
 
+mod acl;
 mod datacenter;
 mod program;
 mod server;

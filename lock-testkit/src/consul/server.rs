@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use super::acl::MANAGEMENT_TOKEN;
 use super::program::program;
 use crate::kill_on_exit::KillOnExit;
 use crate::{Process, Proxy, until};
@@ -18,7 +19,10 @@ pub struct ConsulServer {
     pub(super) settings: PathBuf,
     /// It runs in development mode.
     pub(super) is_in_memory: bool,
+    /// Requests to it carry the management token.
+    pub(super) has_acl: bool,
     pub(super) http_port: u16,
+    pub(super) wan_port: u16,
     pub(super) proxy: Proxy,
     pub(super) process: Option<Process>,
     pub(super) kill_on_exit: Option<KillOnExit>,
@@ -61,6 +65,18 @@ impl ConsulServer {
     /// cluster then.
     pub fn stop(&mut self) {
         self.process().terminate();
+        self.wait_for_exit();
+    }
+
+    /// Makes it leave the cluster, as `consul leave` does, and waits until it has ended. A leader
+    /// transfers its leadership first.
+    pub fn leave(&mut self) {
+        // It may end before it answers.
+        self.http("PUT", "/v1/agent/leave", "");
+        self.wait_for_exit();
+    }
+
+    fn wait_for_exit(&mut self) {
         self.kill_on_exit = None;
         if let Some(mut process) = self.process.take() {
             process.wait();
@@ -102,8 +118,9 @@ impl ConsulServer {
         let mut stream = TcpStream::connect(("127.0.0.1", self.http_port)).ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
         let length = body.len();
+        let token = if self.has_acl { format!("X-Consul-Token: {MANAGEMENT_TOKEN}\r\n") } else { String::new() };
         // Without the chunks of HTTP/1.1.
-        let head = format!("{method} {path} HTTP/1.0\r\nHost: consul\r\nContent-Length: {length}\r\n\r\n{body}");
+        let head = format!("{method} {path} HTTP/1.0\r\nHost: consul\r\n{token}Content-Length: {length}\r\n\r\n{body}");
         stream.write_all(head.as_bytes()).ok()?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).ok()?;
