@@ -19,13 +19,15 @@ pub(crate) struct Config {
     pub(crate) version: String,
     /// It is a server, and no client agent.
     pub(crate) server: bool,
+    #[serde(default)]
+    datacenter: String,
 }
 
+/// Consul does not promise to keep these fields.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct DebugConfig {
-    dev_mode: bool,
-    leave_on_term: bool,
+    dev_mode: Option<bool>,
 }
 
 impl AgentFacts {
@@ -38,19 +40,13 @@ impl AgentFacts {
         })
     }
 
-    /// True if it is a server that writes its data to a disk.
-    pub(crate) fn is_persistent_server(&self) -> bool {
-        self.config.server && !self.debug_config.dev_mode
+    pub(crate) fn is_in(&self, datacenter: &str) -> bool {
+        self.config.datacenter.eq_ignore_ascii_case(datacenter)
     }
 
-    /// True if it is a server in development mode, whose data is in its memory.
-    pub(crate) fn is_in_memory(&self) -> bool {
-        self.config.server && self.debug_config.dev_mode
-    }
-
-    /// True if it leaves the cluster when it is stopped, which ends the sessions that were opened
-    /// through it.
-    pub(crate) fn leaves_when_stopped(&self) -> bool {
-        self.debug_config.leave_on_term
+    /// True if it is a server in development mode, whose data is in its memory. `None` if it is no server,
+    /// or does not say.
+    pub(crate) fn is_in_memory(&self) -> Option<bool> {
+        self.debug_config.dev_mode.filter(|_| self.config.server)
     }
 }

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{Call, CallKind, Client, encode};
+use crate::error::{is_rejection, without_quoted};
 use crate::kv::{KvOp, Pair};
 
 /// The outcome of a transaction.
@@ -55,6 +56,9 @@ struct TxnRequest<'a> {
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct NewSession {
     pub(crate) name: String,
+    /// `None` for the agent's node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) node: Option<&'static str>,
     #[serde(rename = "TTL")]
     ttl: String,
     lock_delay: String,
@@ -83,9 +87,9 @@ struct SessionId {
 }
 
 impl NewSession {
-    pub(crate) fn new(name: String, ttl: Duration, lock_delay: Duration) -> NewSession {
+    pub(crate) fn new(name: String, node: Option<&'static str>, ttl: Duration, lock_delay: Duration) -> NewSession {
         let (ttl, lock_delay) = (format!("{}ms", ttl.as_millis()), format!("{}ms", lock_delay.as_millis()));
-        NewSession { name, ttl, lock_delay, behavior: "delete", node_checks: [] }
+        NewSession { name, node, ttl, lock_delay, behavior: "delete", node_checks: [] }
     }
 
     /// This session with a TTL in Go's words.
@@ -128,16 +132,34 @@ impl Client {
     ///
     /// It is for as many keys as a transaction takes.
     pub(crate) async fn read(&self, kind: CallKind, keys: &[String]) -> Result<Vec<Pair>> {
-        const ACTION: &str = "reading keys";
-        let ops: Vec<_> = keys.iter().map(|key| KvOp::get(key)).collect();
-        match self.transact(kind, ACTION, &ops, true).await? {
-            TxnOutcome::Applied(pairs) if pairs.len() == keys.len() => Ok(pairs),
-            // Consul leaves out what a token may not read.
-            TxnOutcome::Applied(_) => {
-                let text = "Consul denied reading the lock keys; use an ACL token with key:read and key:write";
-                Err(Error::refused(ErrorKind::Denied, text))
+        let pairs = self.read_permitted(kind, keys).await?;
+        if pairs.len() == keys.len() { Ok(pairs) } else { Err(unreadable()) }
+    }
+
+    /// Like [`read`](Client::read), without the keys that the token may not read or the agent rejects. The
+    /// rejection of the first key is an error.
+    pub(crate) async fn read_permitted(&self, kind: CallKind, keys: &[String]) -> Result<Vec<Pair>> {
+        let (mut pairs, mut parts) = (Vec::new(), vec![keys]);
+        while let Some(part) = parts.pop() {
+            let ops: Vec<_> = part.iter().map(|key| KvOp::get(key)).collect();
+            match self.read_ops(kind, "reading keys", &ops).await {
+                Ok(read) => pairs.extend(read),
+                // The request is too large for this agent, or has a key that it does not accept.
+                Err(error) if is_rejection(&error) && part.len() > 1 => {
+                    let (first, second) = part.split_at(part.len() / 2);
+                    parts.extend([second, first]);
+                }
+                Err(error) if is_rejection(&error) && !pairs.is_empty() => {}
+                Err(error) => return Err(error),
             }
-            TxnOutcome::Refused(errors) => Err(refused(ACTION, &errors)),
+        }
+        Ok(pairs)
+    }
+
+    async fn read_ops(&self, kind: CallKind, action: &'static str, ops: &[KvOp]) -> Result<Vec<Pair>> {
+        match self.transact(kind, action, ops, true).await? {
+            TxnOutcome::Applied(pairs) => Ok(pairs),
+            TxnOutcome::Refused(errors) => Err(refused(action, &errors)),
         }
     }
 
@@ -194,8 +216,15 @@ impl Client {
 
     /// The names of all keys with this prefix.
     pub(crate) async fn list_keys(&self, prefix: &str) -> Result<Vec<String>> {
-        let path = format!("/v1/kv/{}?keys&consistent", encode(prefix));
-        Ok(self.get(CallKind::Request, "listing keys", path).await?.unwrap_or_default())
+        let (kind, action) = (CallKind::Request, "listing keys");
+        match self.get(kind, action, format!("/v1/kv/{}?keys&consistent", encode(prefix))).await {
+            // Agents accept fewer keys in a path than in a transaction, which reads the values too.
+            Err(error) if is_rejection(&error) => {
+                let pairs = self.read_ops(kind, action, &[KvOp::get_tree(prefix)]).await?;
+                Ok(pairs.into_iter().map(|pair| pair.key).collect())
+            }
+            keys => Ok(keys?.unwrap_or_default()),
+        }
     }
 
     /// The answer to a question; `None` for what does not exist.
@@ -210,11 +239,11 @@ impl Client {
         if reply.status() == StatusCode::NOT_FOUND { Ok(None) } else { parse(action, reply.body()).map(Some) }
     }
 
-    /// Waits until this key was changed after `index`, or until `wait` is over; `None` if too many
-    /// wait already.
-    pub(crate) async fn wait_for_change(&self, key: &str, index: u64, wait: Duration) -> Option<Result<()>> {
+    /// Waits until this key was changed after `index`, or until `wait` is over, and returns its index.
+    /// `None` if too many wait already.
+    pub(crate) async fn wait_for_change(&self, key: &str, index: u64, wait: Duration) -> Option<Result<u64>> {
         let path = format!("/v1/kv/{}?index={index}", encode(key));
-        Some(self.wait("waiting for a change", path, wait).await?.map(drop))
+        Some(self.wait("waiting for a change", path, wait).await?.and_then(|reply| index_of(reply.headers())))
     }
 
     /// Reads a key with the index from which on [`wait_for_change`](Client::wait_for_change) misses
@@ -223,8 +252,7 @@ impl Client {
         let (action, path) = ("reading a key", format!("/v1/kv/{}?consistent", encode(key)));
         let (kind, method) = (CallKind::Request, Method::GET);
         let reply = self.call(&Call { kind, action, method, path, body: Bytes::new(), is_repeatable: true }).await?;
-        let index =
-            index_of(reply.headers()).ok_or_else(|| Error::unexpected_reply("a Consul response has no index"))?;
+        let index = index_of(reply.headers())?;
         if reply.status() == StatusCode::NOT_FOUND {
             return Ok((None, index));
         }
@@ -232,8 +260,15 @@ impl Client {
     }
 }
 
-fn index_of(headers: &HeaderMap) -> Option<u64> {
-    headers.get("x-consul-index")?.to_str().ok()?.parse().ok()
+fn index_of(headers: &HeaderMap) -> Result<u64> {
+    let index = headers.get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
+    index.ok_or_else(|| Error::unexpected_reply("a Consul response has no index"))
+}
+
+/// The error of a read from which Consul left keys out.
+pub(crate) fn unreadable() -> Error {
+    let text = "Consul denied reading the lock keys; use an ACL token with key:read and key:write";
+    Error::refused(ErrorKind::Denied, text)
 }
 
 fn parse<T: DeserializeOwned>(action: &str, body: &[u8]) -> Result<T> {
@@ -244,7 +279,8 @@ fn parse<T: DeserializeOwned>(action: &str, body: &[u8]) -> Result<T> {
 
 /// The error of a transaction that was refused for this reason, if the reason is a token.
 fn denied(action: &str, what: &str) -> Option<Error> {
-    let is_denied = what.contains("Permission denied") || what.contains("ACL not found");
+    let says = without_quoted(what);
+    let is_denied = says.contains("Permission denied") || says.contains("ACL not found");
     is_denied.then(|| Error::refused(ErrorKind::Denied, format!("Consul denied {action}: {what}")))
 }
 

@@ -1,6 +1,6 @@
 //! [`Backend`]: the state of one handle, and the calls that every operation uses.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use lock_core::kit::{Sessions, locked};
@@ -11,31 +11,40 @@ use crate::batches::Batches;
 use crate::claim_state::OwnSession;
 use crate::client::{CallKind, Client};
 use crate::config::{ConsulConfig, MAX_LOCK_DELAY};
+use crate::error::without_quoted;
+use crate::facts::Facts;
 use crate::holder_record::{HolderRecord, encode_claim, held_by, record_in};
+use crate::keep_alive::KeepAlive;
 use crate::key_layout::KeyLayout;
 use crate::kv::{KvOp, Pair};
 use crate::realm_mark::RealmMark;
+use crate::session_node::{self, NODE};
+use crate::shared_session::SharedSession;
 use crate::ttl_range::TtlRange;
 use crate::watches::Watches;
 
 /// The state of one handle. The operations of the contract are methods in files of their own.
 pub(crate) struct Backend {
     pub(crate) client: Arc<Client>,
-    /// Transactions that take a key. A second application does no harm, since the conditions of the
-    /// first no longer hold.
+    /// Transactions that take a key. They are repeated at another agent: a late copy fails because
+    /// it was withdrawn, or because the claim's dedicated session has ended.
     takes: Batches,
     pub(crate) releases: Batches,
     pub(crate) watches: Arc<Watches>,
+    pub(crate) keep_alive: Arc<KeepAlive>,
     pub(crate) layout: KeyLayout,
     pub(crate) clock: Clock,
-    /// The TTLs that Consul accepts.
+    /// The TTLs that Consul accepts, and that are safe on the node of the sessions.
     pub(crate) ttl_range: TtlRange,
     lock_delay: Option<Duration>,
-    /// Number of voting servers.
-    pub(crate) voters: usize,
-    /// The servers write their data to disks.
-    pub(crate) is_persistent: bool,
+    pub(crate) durable: Option<bool>,
+    /// The results of the probes when the store was opened.
+    pub(crate) facts: Facts,
+    /// False if each claim needs a dedicated session, because the token may not withdraw requests.
+    pub(crate) shares_sessions: bool,
     pub(crate) sessions: Sessions<Backend>,
+    /// The shared sessions, for closing.
+    pub(crate) opened: Mutex<Vec<Weak<SharedSession>>>,
     /// The realm of the data. Only an operator begins another.
     realm_mark: Mutex<Arc<RealmMark>>,
     /// Set when the data turned out to be others: every later call is refused with it.
@@ -63,21 +72,27 @@ impl Backend {
         clock: &Clock,
         realm_mark: RealmMark,
         ttl_range: TtlRange,
-        (voters, is_persistent): (usize, bool),
+        facts: Facts,
+        shares_sessions: bool,
     ) -> Backend {
         let client = Arc::new(client);
+        // A session on an agent's node can end at any time, and then only the lock-delay keeps others out.
+        let longest = if facts.leaving.holds() { ttl_range.longest } else { MAX_LOCK_DELAY };
         Backend {
             takes: Batches::new(&client, CallKind::Request, ASKING, true),
             releases: Batches::new(&client, CallKind::Release, "releasing", false),
             watches: Watches::new(&client),
+            keep_alive: KeepAlive::new(&client),
             client,
             layout: KeyLayout::new(config.prefix.clone()),
             clock: clock.clone(),
-            ttl_range,
+            ttl_range: TtlRange { longest, ..ttl_range },
             lock_delay: config.lock_delay,
-            voters,
-            is_persistent,
+            durable: config.durable,
+            facts,
+            shares_sessions,
             sessions: Sessions::new(),
+            opened: Mutex::default(),
             realm_mark: Mutex::new(Arc::new(realm_mark)),
             refusal: OnceLock::new(),
         }
@@ -131,25 +146,36 @@ impl Backend {
         refusal.clone()
     }
 
-    /// The session for leases of this TTL, yet to be created.
-    pub(crate) fn new_session(&self, name: String, ttl: Duration) -> NewSession {
-        NewSession::new(name, ttl, self.lock_delay.unwrap_or(ttl).min(MAX_LOCK_DELAY))
+    /// The lock-delay that a session needs in order to keep others out for `time`, even if its agent leaves.
+    pub(crate) fn needed_delay(&self, time: Duration) -> Duration {
+        if self.facts.leaving.holds() { Duration::ZERO } else { time }
+    }
+
+    async fn open_session(&self, kind: CallKind, name: String, ttl: Duration, delay: Duration) -> Result<String> {
+        let node = self.facts.leaving.holds().then_some(NODE);
+        let session = NewSession::new(name, node, ttl.max(self.ttl_range.shortest), delay.min(MAX_LOCK_DELAY));
+        session_node::open_session(&self.client, kind, &session).await
+    }
+
+    /// Opens a session for leases of this TTL, and returns its id.
+    pub(crate) async fn open_lease_session(&self, name: String, ttl: Duration) -> Result<String> {
+        let delay = self.lock_delay.unwrap_or(ttl).max(self.needed_delay(ttl));
+        self.open_session(CallKind::Request, name, ttl, delay).await
     }
 
     /// Opens a session for this claim alone, whose name says who it is.
     pub(crate) async fn open_own_session(&self, claim: &Claim) -> Result<OwnSession> {
         let ttl = self.ttl_range.fit(claim.ttl());
         let name = String::from_utf8_lossy(&encode_claim(claim, "")).into_owned();
-        let id = self.client.create_session(CallKind::Request, &self.new_session(name, ttl)).await?;
-        Ok(OwnSession { id, ttl })
+        Ok(OwnSession { id: self.open_lease_session(name, ttl).await?, ttl })
     }
 
-    /// Opens the session that blocks a name for at least `time`, although nobody holds it. Its end
-    /// frees the name at once.
+    /// Opens the session that blocks a name for at least `time`, although nobody holds it.
     pub(crate) async fn open_blocking_session(&self, time: Duration) -> Result<OwnSession> {
-        let ttl = self.ttl_range.fit(time);
-        let session = NewSession::new("leasehold: blocked after a release".to_owned(), ttl, Duration::ZERO);
-        Ok(OwnSession { id: self.client.create_session(CallKind::Release, &session).await?, ttl })
+        let (name, ttl) = ("leasehold: blocked after a release".to_owned(), self.ttl_range.fit(time));
+        // A session for no time at all is destroyed at once, which must free the name.
+        let delay = self.needed_delay(if time.is_zero() { time } else { ttl });
+        Ok(OwnSession { id: self.open_session(CallKind::Release, name, ttl, delay).await?, ttl })
     }
 
     /// The holder of a key that a session has; `None` if that session has ended meanwhile.
@@ -171,7 +197,11 @@ impl Backend {
 
 /// The holder of a key that another program has locked.
 fn foreign_holder(pair: &Pair, session: Option<String>, realm: &Realm) -> HeldBy {
-    let session = session.filter(|name| !name.is_empty()).unwrap_or_else(|| "without a name".to_owned());
+    let session = match session.as_deref() {
+        None => "ended or hidden by ACLs",
+        Some("") => "without a name",
+        Some(name) => name,
+    };
     let mut by = HeldBy::default();
     by.info = Some(HolderInfo::new("", 0, &format!("another program, session {session} {}", pair.session)));
     // Its own lease is at this index or before it.
@@ -180,7 +210,7 @@ fn foreign_holder(pair: &Pair, session: Option<String>, realm: &Realm) -> HeldBy
 }
 
 fn refusal(errors: &[TxnError]) -> Option<Refusal> {
-    let says = |sign: &str| errors.iter().any(|error| error.what.contains(sign));
+    let says = |sign: &str| errors.iter().any(|error| without_quoted(&error.what).contains(sign));
     let changed = ["exist", "index", "already held", "isn't held", "session"];
     match () {
         () if says("invalid session") => Some(Refusal::SessionGone),
@@ -204,6 +234,7 @@ mod tests {
             (r#"failed index check for key "a", current modify index 7 != 5"#, Some(Refusal::Changed)),
             (r#"failed to check index, key "a" doesn't exist"#, Some(Refusal::Changed)),
             (r#"failed to set key "a", index is stale"#, Some(Refusal::Changed)),
+            (r#"key "invalid session \" due to lock delay" exists"#, Some(Refusal::Changed)),
             ("unknown KV verb", None),
         ] {
             let errors = [TxnError { op_index: 1, what: what.to_owned() }];

@@ -10,6 +10,7 @@ use lock_core::{Error, ErrorKind, Result};
 
 use crate::api::{TxnError, TxnOutcome};
 use crate::client::{CallKind, Client};
+use crate::error::is_rejection;
 use crate::kv::{KvOp, MAX_TXN_BYTES, MAX_TXN_OPS, Pair};
 
 /// Transactions of the same time travel in one, so that Consul writes one log entry for all.
@@ -31,8 +32,8 @@ pub(crate) struct BatchSender {
 
 type Pending = PendingOp<Vec<KvOp>, TxnOutcome>;
 
-/// Maximum number of transactions in one: a request for a free lock has three operations.
-const MAX_BATCH_ENTRIES: usize = MAX_TXN_OPS / 3;
+/// Maximum number of transactions in one: a request for a free lock has four operations.
+const MAX_BATCH_ENTRIES: usize = MAX_TXN_OPS / 4;
 /// Number of calls in flight before transactions wait for each other.
 const TARGET_IN_FLIGHT: usize = 8;
 const MAX_IN_FLIGHT: usize = 16;
@@ -70,8 +71,8 @@ impl BatchSender {
             match self.transact(&ops).await {
                 Ok(TxnOutcome::Applied(pairs)) => return answer_applied(batch, &pairs),
                 Ok(TxnOutcome::Refused(errors)) => batch = answer_refused(batch, &errors),
-                // The token may not write the keys of one of them.
-                Err(error) if error.kind() == ErrorKind::Denied && batch.len() > 1 => {
+                // One of them has a key that is denied or rejected, or together they are too large.
+                Err(error) if (error.kind() == ErrorKind::Denied || is_rejection(&error)) && batch.len() > 1 => {
                     return self.send_each(batch).await;
                 }
                 Err(error) => return batch.into_iter().for_each(|pending| pending.reply.send(Err(error.clone()))),

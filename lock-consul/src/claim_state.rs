@@ -1,12 +1,13 @@
 //! [`ClaimState`]: the store's state of one claim.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lock_core::Claim;
 use lock_core::kit::locked;
 
+use crate::keep_alive::KeptAlive;
 use crate::shared_session::SharedSession;
 
 /// The store's state of one claim.
@@ -16,7 +17,12 @@ pub(crate) struct ClaimState {
     held: Mutex<Option<HeldKey>>,
     /// A transaction for it was sent, and may have been applied.
     written: AtomicBool,
+    /// A transaction for it is unanswered, and may still be applied.
+    in_flight: AtomicBool,
+    /// The number of the key that withdraws its transactions; zero before the first.
+    withdrawal: AtomicU64,
     released: AtomicBool,
+    kept_alive: Mutex<Option<KeptAlive>>,
 }
 
 /// The session that carries a claim.
@@ -79,6 +85,36 @@ impl ClaimState {
 
     pub(crate) fn set_held(&self, held: Option<HeldKey>) {
         *locked(&self.held) = held;
+        if held.is_none() {
+            *locked(&self.kept_alive) = None;
+        }
+    }
+
+    /// Keeps the connection for renewals open while it holds its key.
+    pub(crate) fn keep_alive(&self, kept: KeptAlive) {
+        *locked(&self.kept_alive) = Some(kept);
+    }
+
+    /// Returns the previous value.
+    pub(crate) fn set_in_flight(&self, in_flight: bool) -> bool {
+        self.in_flight.swap(in_flight, Ordering::AcqRel)
+    }
+
+    pub(crate) fn is_in_flight(&self) -> bool {
+        self.in_flight.load(Ordering::Acquire)
+    }
+
+    /// The number of the key that withdraws its transactions, which no other claim of this process has.
+    pub(crate) fn withdrawal_number(&self) -> u64 {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        let fresh = NEXT.fetch_add(1, Ordering::Relaxed);
+        self.withdrawal.compare_exchange(0, fresh, Ordering::AcqRel, Ordering::Acquire).err().unwrap_or(fresh)
+    }
+
+    /// Notes that none of its transactions so far can be applied. Later ones check another key.
+    pub(crate) fn set_withdrawn(&self) {
+        self.withdrawal.store(0, Ordering::Release);
+        self.set_in_flight(false);
     }
 
     /// Notes that a transaction for it is being sent, or that none can have been applied.

@@ -1,7 +1,7 @@
 //! [`Client`]: HTTP requests to the agents.
 
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use http_body_util::Full;
@@ -30,12 +30,20 @@ pub(crate) struct Client {
     response_timeout: Duration,
     /// The agent that answered last.
     preferred: AtomicUsize,
+    /// Number of times that an agent was sent a call and left its outcome unknown.
+    lost_calls: AtomicU64,
     /// The idle connections to each agent.
-    connections: PerRuntime<Vec<IdleConnections<Connection>>>,
+    connections: PerRuntime<Vec<Idle>>,
     request_limit: ConcurrencyLimit,
     release_limit: ConcurrencyLimit,
     heartbeat_limit: ConcurrencyLimit,
     wait_limit: ConcurrencyLimit,
+}
+
+/// Renewals have separate connections, which no other call can occupy or break.
+struct Idle {
+    renewals: IdleConnections<Connection>,
+    others: IdleConnections<Connection>,
 }
 
 struct Agent {
@@ -57,14 +65,16 @@ pub(crate) enum CallKind {
 }
 
 /// Maximum numbers of calls in flight. Each has a connection, and an agent takes 200 of them from one
-/// address: two processes of one host fit in.
-const MAX_REQUESTS: usize = 32;
+/// address, for all processes of that host.
+const MAX_REQUESTS: usize = 16;
 const MAX_RELEASES: usize = 16;
 const MAX_HEARTBEATS: usize = 8;
-const MAX_WAITS: usize = 40;
+const MAX_WAITS: usize = 8;
 /// Time after which an idle connection is closed: an agent takes a limited number of them from all
 /// processes of a host.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for the connections of renewals.
+pub(crate) const RENEWAL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Number of response time-outs for which a call waits until it is sent.
 const PERMIT_TIMEOUTS: u32 = 4;
 
@@ -89,6 +99,10 @@ impl Client {
             return Err(Error::invalid_config("Consul needs the address of an agent, as host:port"));
         }
         let count = agents.len();
+        let idle = |_| Idle {
+            renewals: IdleConnections::new(RENEWAL_IDLE_TIMEOUT),
+            others: IdleConnections::new(IDLE_TIMEOUT),
+        };
         Ok(Client {
             agents,
             token: config.token.as_deref().map(token_header).transpose()?,
@@ -98,7 +112,8 @@ impl Client {
             connect_timeout: config.connect_timeout,
             response_timeout: config.response_timeout,
             preferred: AtomicUsize::new(0),
-            connections: PerRuntime::new(move || (0..count).map(|_| IdleConnections::new(IDLE_TIMEOUT)).collect()),
+            lost_calls: AtomicU64::new(0),
+            connections: PerRuntime::new(move || (0..count).map(idle).collect()),
             request_limit: ConcurrencyLimit::new(MAX_REQUESTS),
             release_limit: ConcurrencyLimit::new(MAX_RELEASES),
             heartbeat_limit: ConcurrencyLimit::new(MAX_HEARTBEATS),
@@ -109,6 +124,29 @@ impl Client {
     /// The addresses of the agents.
     pub(crate) fn addresses(&self) -> impl ExactSizeIterator<Item = &str> {
         self.agents.iter().map(|agent| agent.address.as_str())
+    }
+
+    /// The configured datacenter; `None` for the agent's.
+    pub(crate) fn datacenter(&self) -> Option<&str> {
+        self.datacenter.as_deref()
+    }
+
+    /// A counter that rises whenever a call may still be applied later, even if another agent then answered
+    /// it. If it is unchanged after a call, no copy of that call is on its way.
+    pub(crate) fn lost_calls(&self) -> u64 {
+        self.lost_calls.load(Ordering::Acquire)
+    }
+
+    /// Uses or opens a connection for renewals, to the agent that the next one will ask.
+    pub(crate) async fn ping(&self) {
+        let (kind, action, path) = (CallKind::Heartbeat, "keeping a connection open", "/v1/status/leader".to_owned());
+        let call = Call { kind, action, method: Method::GET, path, body: Bytes::new(), is_repeatable: true };
+        // Renewals report failures.
+        drop(self.call_agent(self.preferred.load(Ordering::Relaxed), &call, self.response_timeout).await);
+    }
+
+    pub(crate) fn close_renewal_connections(&self) {
+        self.connections.all().iter().flat_map(|agents| agents.iter()).for_each(|idle| idle.renewals.clear());
     }
 
     /// Sends a call to the agents in turn until one answers, beginning with the one that answered
@@ -132,6 +170,7 @@ impl Client {
             tried += 1;
             if failure.error.may_have_taken_effect() {
                 effect = Effect::Unknown;
+                self.lost_calls.fetch_add(1, Ordering::AcqRel);
             }
             let may_repeat = call.is_repeatable || !failure.error.may_have_taken_effect();
             if !failure.fail_over || !may_repeat || tried == self.agents.len() {
@@ -198,10 +237,12 @@ impl Client {
     ) -> Result<Response<Bytes>, Failure> {
         let agent = &self.agents[index];
         let connections = self.connections.get().map_err(Failure::permanent)?;
+        let Idle { renewals, others } = &connections[index];
+        let pool = if call.kind == CallKind::Heartbeat { renewals } else { others };
         let mut request = self.request(agent, call);
         let send = async {
             loop {
-                let idle = std::iter::from_fn(|| connections[index].take()).map(|(connection, _)| connection);
+                let idle = std::iter::from_fn(|| pool.take()).map(|(connection, _)| connection);
                 let (mut connection, is_new) = match { idle }.find(Connection::is_open) {
                     Some(connection) => (connection, false),
                     None => (self.connect(agent, call.action).await?, true),
@@ -209,11 +250,11 @@ impl Client {
                 match connection.send(request).await {
                     // The token of the connection may have ended; a new one asks for another.
                     Ok(reply) if reply.status() == StatusCode::FORBIDDEN && self.credentials.is_some() && !is_new => {
-                        connections[index].clear();
+                        pool.clear();
                         request = self.request(agent, call);
                     }
                     Ok(reply) => {
-                        connections[index].put_back(connection);
+                        pool.put_back(connection);
                         return Ok(reply);
                     }
                     Err(SendError::NotSent(unsent)) if !is_new => request = *unsent,
@@ -288,7 +329,7 @@ pub(crate) fn encode(text: &str) -> impl fmt::Display + '_ {
 }
 
 /// An error of a later attempt tells nothing of an earlier one whose reply was lost.
-fn with_effect(error: Error, effect: Effect) -> Error {
+pub(crate) fn with_effect(error: Error, effect: Effect) -> Error {
     match effect == Effect::Unknown && !error.may_have_taken_effect() {
         true => Error::new(error.kind(), effect, error.to_string()),
         false => error,

@@ -30,17 +30,18 @@ pub struct ConsulConfig {
     /// How long Consul keeps a lock blocked after ending its holder's session. The default is the TTL, up to
     /// 60 seconds.
     ///
-    /// Consul ends a session early if the agent that opened it leaves the cluster, as a client agent does
-    /// whenever it stops. The holder relies on its lease until its next renewal reveals this. A shorter
-    /// delay is safe only if the endpoints never leave, such as servers.
+    /// The delay protects a holder whose session ends early, such as when an operator destroys it. If
+    /// sessions belong to an agent's node, which the `leaving` finding reports, it is never shorter than the TTL.
     pub lock_delay: Option<Duration>,
+    /// Declares whether the servers write their data to disk, which overrides the probe for development mode.
+    pub durable: Option<bool>,
     /// The response timeout, after which another agent is tried. The default is two seconds.
     pub response_timeout: Duration,
     /// The timeout for connecting to one agent. The default is one second.
     pub connect_timeout: Duration,
 }
 
-const URL_KEYS: [&str; 4] = ["connect_timeout", "dc", "lock_delay", "response_timeout"];
+const URL_KEYS: [&str; 5] = ["connect_timeout", "dc", "durable", "lock_delay", "response_timeout"];
 /// What Consul's other editions have.
 const ENTERPRISE_KEYS: [&str; 3] = ["namespace", "ns", "partition"];
 const DEFAULT_PORT: u16 = 8500;
@@ -63,6 +64,7 @@ impl ConsulConfig {
             datacenter: None,
             tls: None,
             lock_delay: None,
+            durable: None,
             response_timeout: DEFAULT_RESPONSE_TIMEOUT,
             connect_timeout: DEFAULT_CONNECT_TIMEOUT,
         }
@@ -75,9 +77,16 @@ impl ConsulConfig {
         self
     }
 
+    /// Declares whether the servers write their data to disk, for an agent or token that cannot show it.
+    #[must_use]
+    pub fn durable(mut self, durable: bool) -> ConsulConfig {
+        self.durable = Some(durable);
+        self
+    }
+
     /// Parses a URL: `consul://[token@]host[:port],host/prefix`, or `consuls://` for TLS. The parameters are
-    /// `dc`, `lock_delay`, `connect_timeout` and `response_timeout`, and the TLS files `ca`, `certificate`
-    /// and `key`.
+    /// `dc`, `durable`, `lock_delay`, `connect_timeout` and `response_timeout`, and the TLS files `ca`,
+    /// `certificate` and `key`.
     ///
     /// # Errors
     ///
@@ -112,6 +121,7 @@ impl ConsulConfig {
             )));
         }
         config.datacenter = url.value("dc").map(str::to_owned);
+        config.durable = url.flag("durable")?;
         config.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;
         config.lock_delay = url.duration_in("lock_delay", &LOCK_DELAY_RANGE)?;
         if let Some(timeout) = url.duration_in("response_timeout", &TIMEOUT_RANGE)? {
@@ -147,6 +157,7 @@ impl fmt::Debug for ConsulConfig {
             .field("datacenter", &self.datacenter)
             .field("tls", &self.tls)
             .field("lock_delay", &self.lock_delay)
+            .field("durable", &self.durable)
             .field("response_timeout", &self.response_timeout)
             .field("connect_timeout", &self.connect_timeout)
             .finish()

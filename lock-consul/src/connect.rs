@@ -1,35 +1,38 @@
 //! [`connect`]: from the settings to a store that is ready.
 
-use futures_util::future::join4;
-use lock_core::{Clock, Error, Result};
+use futures_util::future::join;
+use lock_core::{Clock, Error, ErrorKind, Result};
 
-use crate::agent_facts::AgentFacts;
 use crate::backend::Backend;
 use crate::client::{CallKind, Client};
 use crate::config::ConsulConfig;
+use crate::facts::{Facts, Probes};
 use crate::key_layout::KeyLayout;
+use crate::kv::KvOp;
 use crate::realm_mark::RealmMark;
 use crate::ttl_range::TtlRange;
 
 pub(crate) async fn connect(config: &ConsulConfig, clock: &Clock) -> Result<Backend> {
-    let client = Client::new(config)?;
-    let realm_key = KeyLayout::new(config.prefix.clone()).realm_key();
-    let facts =
-        client.get::<AgentFacts>(CallKind::Request, "reading the agent's configuration", AgentFacts::PATH.to_owned());
-    let mark = RealmMark::load_or_create(&client, &realm_key);
-    let (voters, facts, ttl_range, mark) = join4(count_voters(&client), facts, TtlRange::read(&client), mark).await;
-    let (voters, mark, ttl_range) = (voters?, mark?, ttl_range?);
-    // Only a single server can be one in development mode. What it does not tell is not promised.
-    let is_persistent = voters > 1 || facts.ok().flatten().is_some_and(|facts| facts.is_persistent_server());
-    Ok(Backend::new(config, client, clock, mark, ttl_range, (voters, is_persistent)))
+    let (client, layout) = (Client::new(config)?, KeyLayout::new(config.prefix.clone()));
+    let keys = async {
+        let mark = RealmMark::load_or_create(&client, &layout.realm_key()).await?;
+        Ok::<_, Error>((mark, may_withdraw(&client, &layout).await))
+    };
+    let probes = Probes { client: &client, deadline: None };
+    let ((facts, ttl_range), keys) = join(Facts::probe(probes, config.durable), keys).await;
+    let (mark, shares_sessions) = keys?;
+    let ttl_range = match ttl_range {
+        // A client agent opens no sessions in another datacenter, but locks can be inspected through it.
+        Err(error) if error.kind() == ErrorKind::InvalidConfig => TtlRange::DEFAULT,
+        range => range?,
+    };
+    Ok(Backend::new(config, client, clock, mark, ttl_range, facts, shares_sessions))
 }
 
-/// Number of voting servers.
-pub(crate) async fn count_voters(client: &Client) -> Result<usize> {
-    let path = "/v1/status/peers".to_owned();
-    let peers: Option<Vec<String>> = client.get(CallKind::Request, "counting the servers", path).await?;
-    match peers.map(|peers| peers.len()) {
-        Some(count) if count > 0 => Ok(count),
-        _ => Err(Error::refused(lock_core::ErrorKind::Unavailable, "Consul has no voting servers")),
-    }
+/// False if the token is limited to some names, and may not write the keys that withdraw requests. The
+/// check writes nothing, but needs the same privilege.
+async fn may_withdraw(client: &Client, layout: &KeyLayout) -> bool {
+    let ops = [KvOp::check_absent(&layout.withdrawal_key("", 0))];
+    let checked = client.transact(CallKind::Request, "checking privileges", &ops, true).await;
+    !checked.is_err_and(|error| error.kind() == ErrorKind::Denied)
 }

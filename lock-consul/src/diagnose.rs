@@ -5,24 +5,42 @@ use std::time::Duration;
 use futures_util::future::{join, join_all, join4};
 use hyper::Method;
 use hyper::body::Bytes;
-use lock_core::{Error, ErrorKind, Finding, Result};
+use lock_core::{ErrorKind, Finding, Result};
+use serde::Deserialize;
+use tokio::time::Instant;
 
 use crate::agent_facts::AgentFacts;
 use crate::backend::Backend;
 use crate::client::{Call, CallKind};
-use crate::connect::count_voters;
 use crate::error::Failure;
-use crate::promises;
+use crate::facts::{Facts, Probes};
 use crate::realm_mark::RealmMark;
-use crate::ttl_range::TtlRange;
 
 /// The codes of the findings. Every answer has each of them.
-pub(crate) const FINDING_CODES: &[&str] =
-    &["endpoint", "version", "leaving", "persistence", "quorum", "leader", "shortest-ttl", "guarantees", "realm"];
+pub(crate) const FINDING_CODES: &[&str] = &[
+    "endpoint",
+    "version",
+    "leaving",
+    "persistence",
+    "quorum",
+    "leader",
+    "shortest-ttl",
+    "guarantees",
+    "realm",
+    "namespace",
+];
 
 /// Time limit for each question: Consul keeps a call for up to seven seconds while it elects a
 /// leader.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Where an ACL token belongs. Only Consul Enterprise has these fields.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct TokenScope {
+    namespace: Option<String>,
+    partition: Option<String>,
+}
 
 impl Backend {
     /// The findings about every agent, and about the datacenter.
@@ -58,30 +76,20 @@ impl Backend {
         AgentFacts::parse(reply.body()).map_err(Failure::permanent)
     }
 
-    async fn datacenter_findings(&self) -> [Finding; 5] {
-        let leader = async {
-            let path = "/v1/status/leader".to_owned();
-            let leader = self.client.get::<String>(CallKind::Request, "looking up the leader", path).await?;
-            Ok(leader.filter(|leader| !leader.is_empty()))
-        };
+    async fn datacenter_findings(&self) -> Vec<Finding> {
+        let probes = Probes { client: &self.client, deadline: Some(Instant::now() + QUESTION_TIMEOUT) };
         let realm_key = self.layout.realm_key();
-        let (voters, leader, ttl_range, mark) = join4(
-            limited(count_voters(&self.client)),
-            limited(leader),
-            limited(TtlRange::read(&self.client)),
-            limited(RealmMark::load(&self.client, &realm_key)),
+        let ((facts, ttl_range), leader, mark, scope) = join4(
+            Facts::probe(probes, self.durable),
+            probes.get::<String>("looking up the leader", "/v1/status/leader"),
+            probes.limited(RealmMark::load(&self.client, &realm_key)),
+            probes.get("reading the ACL token", "/v1/acl/token/self"),
         )
         .await;
-        let promised = promises::of_servers(self.voters, self.is_persistent);
-        let now = promises::of_servers(*voters.as_ref().unwrap_or(&self.voters), self.is_persistent);
-        [
-            match voters {
-                Ok(voters) => Finding::quorum(voters),
-                Err(error) => Finding::error("quorum", format!("cannot count the servers: {error}")),
-            },
+        let others = [
             match leader {
-                Ok(Some(leader)) => Finding::info("leader", leader),
-                Ok(None) => Finding::error("leader", "no leader, so locks cannot be acquired or renewed"),
+                Ok(leader) if !leader.is_empty() => Finding::info("leader", leader),
+                Ok(_) => Finding::error("leader", "no leader, so locks cannot be acquired or renewed"),
                 Err(error) => Finding::error("leader", format!("unknown: {error}")),
             },
             match ttl_range {
@@ -91,9 +99,11 @@ impl Backend {
                     format!("cannot open a session, so locks cannot be acquired: {error}"),
                 ),
             },
-            Finding::guarantees(&promised, &now),
+            Finding::guarantees(&self.facts.guarantees(), &facts.guarantees()),
             self.realm_finding(mark),
-        ]
+            namespace_finding(scope.ok()),
+        ];
+        facts.findings().into_iter().chain(others).collect()
     }
 
     fn realm_finding(&self, mark: Result<Option<RealmMark>>) -> Finding {
@@ -110,14 +120,23 @@ impl Backend {
     }
 }
 
-async fn limited<T>(question: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::time::timeout(QUESTION_TIMEOUT, question).await.unwrap_or_else(|_| {
-        let text = format!("Consul timed out after {QUESTION_TIMEOUT:?}");
-        Err(Error::refused(ErrorKind::TimedOut, text))
-    })
+fn namespace_finding(scope: Option<TokenScope>) -> Finding {
+    let names = scope.map(|scope| [("partition", scope.partition), ("namespace", scope.namespace)]);
+    let names = names.into_iter().flatten().filter_map(|(what, name)| Some((what, name?)));
+    let names = names.filter(|(_, name)| !matches!(name.as_str(), "" | "default"));
+    let names: Vec<_> = names.map(|(what, name)| format!("{what} {name:?}")).collect();
+    if names.is_empty() {
+        return Finding::info("namespace", "no ACL token with a namespace or partition was reported");
+    }
+    let text = format!(
+        "the ACL token puts the locks in {}, where they do not exclude clients elsewhere; check that `leasehold realm` \
+         is the same for all clients",
+        names.join(", ")
+    );
+    Finding::warning("namespace", text)
 }
 
-fn agent_findings(facts: &AgentFacts) -> [Finding; 4] {
+fn agent_findings(facts: &AgentFacts) -> [Finding; 2] {
     let role = if facts.config.server { "a server" } else { "a client agent" };
     [
         Finding::info("endpoint", format!("reachable, running as {role}")),
@@ -128,32 +147,15 @@ fn agent_findings(facts: &AgentFacts) -> [Finding; 4] {
                 Finding::error("version", text)
             }
         },
-        match facts.leaves_when_stopped() {
-            false => Finding::info("leaving", "the agent stays in the cluster when stopped"),
-            true => {
-                let text = "the agent leaves the cluster when stopped, which loses all locks acquired through it; connect \
-                     to the servers instead, or set leave_on_terminate to false";
-                Finding::warning("leaving", text)
-            }
-        },
-        match facts.is_in_memory() {
-            false => Finding::info("persistence", "not in development mode"),
-            true => {
-                let text = "development mode loses all locks and tokens when the agent stops; start it with a data_dir and \
-                     without -dev";
-                Finding::warning("persistence", text)
-            }
-        },
     ]
 }
 
-fn unknown_agent_findings(failure: &Failure) -> [Finding; 4] {
+fn unknown_agent_findings(failure: &Failure) -> [Finding; 2] {
     let endpoint = match failure.error.kind() {
         ErrorKind::Denied => Finding::info("endpoint", "reachable"),
         _ => Finding::warning("endpoint", format!("unreachable: {}", failure.error)),
     };
-    let unknown = |code| Finding::warning(code, "unknown: requires an ACL token with agent:read");
-    [endpoint, unknown("version"), unknown("leaving"), unknown("persistence")]
+    [endpoint, Finding::warning("version", "unknown: requires an ACL token with agent:read")]
 }
 
 /// True for servers before 1.14, and for texts that are no version.
@@ -171,25 +173,15 @@ mod tests {
 
     use super::*;
 
-    fn facts(version: &str, leaves: bool, is_in_memory: bool) -> AgentFacts {
-        let json = format!(
-            r#"{{"Config":{{"Version":"{version}","Server":true}},"DebugConfig":{{"DevMode":{is_in_memory},"LeaveOnTerm":{leaves}}}}}"#
-        );
-        AgentFacts::parse(json.as_bytes()).unwrap()
-    }
-
     #[test]
-    fn old_agents_and_those_that_leave_or_forget_are_named() {
-        for (version, leaves, is_in_memory, code) in [
-            ("1.14.11", false, false, None),
-            ("1.13.9", false, false, Some("version")),
-            ("1.21.0+ent", true, false, Some("leaving")),
-            ("1.21.0", false, true, Some("persistence")),
-        ] {
-            let found = agent_findings(&facts(version, leaves, is_in_memory));
-            let weak: Vec<_> = found.iter().filter(|finding| finding.severity > Severity::Info).collect();
-            assert_eq!(weak.iter().map(|finding| finding.code).next(), code, "{weak:?}");
-            assert!(weak.len() < 2, "{weak:?}");
+    fn old_agents_are_named() {
+        for (version, severity) in
+            [("1.14.11", Severity::Info), ("1.13.9", Severity::Error), ("1.21.0+ent", Severity::Info)]
+        {
+            let json = format!(r#"{{"Config":{{"Version":"{version}","Server":true}}}}"#);
+            let facts = AgentFacts::parse(json.as_bytes()).unwrap();
+            assert_eq!(agent_findings(&facts).map(|finding| finding.severity), [Severity::Info, severity]);
+            assert_eq!(facts.is_in_memory(), None, "a missing field is no evidence");
         }
     }
 }

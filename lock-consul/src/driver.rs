@@ -5,7 +5,7 @@ use std::sync::Arc;
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::config::ConsulConfig;
-use crate::promises;
+use crate::facts::{REDUNDANT_VOTERS, at_best};
 use crate::store::ConsulStore;
 
 /// Opens Consul at `consul://host,host/prefix`, and with TLS at `consuls://`.
@@ -18,7 +18,7 @@ impl Driver for ConsulDriver {
         StoreKind {
             schemes: &["consul", "consuls"],
             example: "consul://10.0.0.1,10.0.0.2,10.0.0.3/app",
-            at_best: promises::of_servers(3, true),
+            at_best: at_best(REDUNDANT_VOTERS),
             provided: "the loss of a minority with 3 or more servers",
         }
     }

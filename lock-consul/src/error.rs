@@ -22,13 +22,26 @@ impl Failure {
     }
 }
 
+/// Consul's words for a session whose node is not in the catalog.
+pub(crate) const MISSING_NODE: &str = "Missing node registration";
+/// Consul's words for a TTL outside its range.
+pub(crate) const INVALID_TTL: &str = "Invalid Session TTL";
+/// A client agent opens no session in another datacenter, but a server does.
+const NEEDS_SERVER: &str = "cross datacenter lock";
+/// The leader's rate limit, which applies through every agent.
+const LEADER_RATE_LIMIT: &str = "rate limit exceeded for operation that can only be performed by the leader";
+
 /// Errors of Consul by a part of their text, since nearly all come with the status 500.
-const SERVER_ERRORS: [(&str, ErrorKind, Effect); 11] = [
+const SERVER_ERRORS: [(&str, ErrorKind, Effect); 15] = [
     ("Permission denied", ErrorKind::Denied, Effect::None),
     ("ACL not found", ErrorKind::Denied, Effect::None),
     ("ACL support disabled", ErrorKind::Denied, Effect::None),
-    ("Invalid Session TTL", ErrorKind::InvalidConfig, Effect::None),
-    ("cross datacenter lock", ErrorKind::InvalidConfig, Effect::None),
+    (INVALID_TTL, ErrorKind::InvalidConfig, Effect::None),
+    (NEEDS_SERVER, ErrorKind::InvalidConfig, Effect::None),
+    ("invalid key name", ErrorKind::InvalidConfig, Effect::None),
+    ("must not begin with", ErrorKind::InvalidConfig, Effect::None),
+    (MISSING_NODE, ErrorKind::Unavailable, Effect::None),
+    (LEADER_RATE_LIMIT, ErrorKind::Unavailable, Effect::None),
     ("No path to datacenter", ErrorKind::Unavailable, Effect::None),
     ("No cluster leader", ErrorKind::Unavailable, Effect::None),
     ("not ready to serve consistent reads", ErrorKind::Unavailable, Effect::None),
@@ -45,17 +58,35 @@ pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>)
     }
     let body = String::from_utf8_lossy(reply.body());
     let says = body.trim().lines().next().unwrap_or_default();
-    let known = SERVER_ERRORS.iter().find(|(sign, ..)| body.contains(sign));
+    let words = without_quoted(&body);
+    let known = SERVER_ERRORS.iter().find(|(sign, ..)| words.contains(sign));
     let (kind, effect) = match (known, status) {
         (Some((_, kind, effect)), _) => (*kind, *effect),
         (None, StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED) => (ErrorKind::Denied, Effect::None),
         (None, StatusCode::TOO_MANY_REQUESTS) => (ErrorKind::Unavailable, Effect::None),
-        (None, status) if status.is_client_error() => (ErrorKind::Protocol, Effect::None),
+        (None, status) if status.is_client_error() || status.is_redirection() => (ErrorKind::Protocol, Effect::None),
         (None, _) => (ErrorKind::Unavailable, Effect::Unknown),
     };
-    let fail_over = matches!(kind, ErrorKind::Unavailable | ErrorKind::TimedOut);
+    let fail_over = match known {
+        Some((NEEDS_SERVER, ..)) => true,
+        Some((LEADER_RATE_LIMIT, ..)) => false,
+        _ => matches!(kind, ErrorKind::Unavailable | ErrorKind::TimedOut),
+    };
     let text = format!("{action} failed at Consul agent {agent}: {says} ({})", status.as_u16());
     Some(Failure { error: Error::new(kind, effect, text), fail_over })
+}
+
+/// Consul's own words in an error. It quotes keys, which can contain any text.
+pub(crate) fn without_quoted(text: &str) -> String {
+    match text.split_once('"') {
+        Some((before, rest)) => format!("{before}{}", rest.rsplit_once('"').map_or("", |(_, after)| after)),
+        None => text.to_owned(),
+    }
+}
+
+/// True if the agent rejected a request for its size or content, so that a part of it may succeed.
+pub(crate) fn is_rejection(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Protocol | ErrorKind::InvalidConfig) && !error.may_have_taken_effect()
 }
 
 /// The failure of a connection. Certificates are refused before a request is read.
@@ -101,6 +132,8 @@ mod tests {
             (500, "rpc error making call: EOF", ErrorKind::Unavailable, true),
             (500, "raft apply failed: leadership lost while committing log", ErrorKind::Unavailable, true),
             (429, "Your IP is issuing too many concurrent connections", ErrorKind::Unavailable, false),
+            (413, r#"Value for key "timed out" is too large (9 > 8 bytes)"#, ErrorKind::Protocol, false),
+            (503, "no healthy upstream", ErrorKind::Unavailable, true),
             (400, "Invalid query parameter", ErrorKind::Protocol, false),
         ] {
             let failure = classified(status, body).expect(body);

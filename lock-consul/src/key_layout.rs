@@ -54,6 +54,11 @@ impl KeyLayout {
         format!("{}%realm", self.prefix)
     }
 
+    /// The key that withdraws a claim's requests on this session. No name is encoded with `%w`.
+    pub(crate) fn withdrawal_key(&self, session: &str, number: u64) -> String {
+        format!("{}%withdrawn/{session}-{number}", self.prefix)
+    }
+
     /// The name of the lock that has this key, if it can be one.
     pub(crate) fn name_of_lock(&self, key: &str) -> Option<LockName> {
         let encoded = key.strip_prefix(&self.prefix)?;
@@ -124,7 +129,7 @@ mod tests {
     #[test]
     fn keys_of_others_are_no_locks() {
         let layout = KeyLayout::new("app/");
-        for key in ["other/a", "app/%realm", "app/%41", "app/", "app/a//b", "app/a/"] {
+        for key in ["other/a", "app/%realm", "app/%withdrawn/s-1", "app/%41", "app/", "app/a//b", "app/a/"] {
             assert_eq!(layout.name_of_lock(key), None, "{key}");
         }
         assert_eq!(layout.name_of_semaphore("app/a"), None);

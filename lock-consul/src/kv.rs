@@ -45,6 +45,11 @@ impl KvOp {
         KvOp::new("get-or-empty", key)
     }
 
+    /// Reads all keys with this prefix.
+    pub(crate) fn get_tree(prefix: &str) -> KvOp {
+        KvOp::new("get-tree", prefix)
+    }
+
     /// Fails unless the key exists and was last changed at this index.
     pub(crate) fn check_index(key: &str, index: u64) -> KvOp {
         KvOp { index: Some(index), ..KvOp::new("check-index", key) }
@@ -92,7 +97,7 @@ impl KvOp {
 
     /// True if it changes nothing.
     pub(crate) fn is_read(&self) -> bool {
-        self.verb == "get-or-empty"
+        matches!(self.verb, "get-or-empty" | "get-tree")
     }
 }
 

@@ -29,7 +29,9 @@
 //!
 //! # Limits
 //!
-//! - TTLs are clamped to Consul's range: 10 seconds (by default) to 24 hours.
+//! - TTLs range from 10 seconds (by default) to 24 hours. Longer fixed leases and minimum hold times are refused.
+//! - Sessions belong to the catalog node `leasehold-sessions`. If the ACL token may not register it, the limit
+//!   is 60 seconds, and a lock is lost when its agent leaves the cluster.
 //! - After a holder crashes, Consul ends its session in one to two TTLs, then keeps its locks blocked for
 //!   another TTL (at most 60 seconds).
 //! - Read locks are not supported, because a Consul transaction cannot check that a set of keys is empty.
@@ -44,7 +46,7 @@
 //! |---|---|
 //! | `store` | [`ConsulStore`]: the contract |
 //! | `driver`, `config`, `connect` | URLs, settings and connection checks |
-//! | `promises`, `ttl_range`, `agent_facts` | the guarantees and limits that those checks imply |
+//! | `facts`, `ttl_range`, `agent_facts` | the guarantees and limits that those checks imply |
 //! | `backend` | the state of one handle, and the calls that every operation uses |
 //! | `request` | requests for locks, and waiting for them |
 //! | `release` | releases, and names that stay blocked after them |
@@ -53,10 +55,12 @@
 //! | `renewal` | renewals, and the deletion of orphaned keys |
 //! | `operator`, `diagnose` | inspecting, listing, breaking; the state of a datacenter |
 //! | `claim_state`, `shared_session` | the state of one claim, and of the session of many |
+//! | `session_node` | the catalog node that lets sessions outlive agents |
 //! | `holder_record`, `key_layout`, `realm_mark` | the value of a key, its name, and the realm |
 //! | `fence_condition` | fenced writes inside Consul |
 //! | `api`, `kv` | the requests to Consul, and its entries |
 //! | `batches`, `watches` | batching of concurrent transactions; waiting for changes |
+//! | `keep_alive` | the connection that stays open for renewals |
 //! | `client`, `connection`, `tls`, `error` | HTTP requests to the agents, and their failures |
 
 mod agent_facts;
@@ -71,19 +75,21 @@ mod connection;
 mod diagnose;
 mod driver;
 mod error;
+mod facts;
 mod fence_condition;
 mod holder_record;
+mod keep_alive;
 mod key_layout;
 mod kv;
 mod operator;
 mod permits;
-mod promises;
 mod publish;
 mod realm_mark;
 mod release;
 mod renewal;
 mod request;
 mod semaphore;
+mod session_node;
 mod shared_session;
 mod store;
 mod tls;

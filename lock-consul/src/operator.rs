@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use lock_core::{BreakMode, Error, ErrorKind, Eviction, FencingToken, HeldBy, LockName, Result, Space};
 
+use crate::api::SessionInfo;
 use crate::backend::Backend;
-use crate::claim_state::OwnSession;
 use crate::client::CallKind;
-use crate::kv::{MAX_TXN_OPS, Pair, SEMAPHORE_FLAGS};
+use crate::holder_record::HolderRecord;
+use crate::kv::{LOCK_FLAGS, MAX_TXN_OPS, Pair, SEMAPHORE_FLAGS};
+use crate::request::not_a_lock;
 use crate::semaphore::Semaphore;
+use crate::session_node::REMEDY;
 use crate::ttl_range::parse_go_duration;
 
 /// Maximum number of looks at a holder that is to be evicted.
@@ -100,7 +103,19 @@ impl Backend {
         for _ in 0..MAX_LOOKS {
             let Some((by, place)) = self.find(name, seen).await? else { return Ok(None) };
             let (Place::Lock(pair) | Place::Permit(_, pair)) = &place;
-            let blocker = self.blocker_after(pair).await?;
+            if ![LOCK_FLAGS, SEMAPHORE_FLAGS].contains(&pair.flags) {
+                return Err(not_a_lock(&pair.key));
+            }
+            let session = self.client.session_info(CallKind::Request, &pair.session).await?;
+            let time = match (mode, &session) {
+                (BreakMode::Now, _) => Duration::ZERO,
+                (BreakMode::Revoke, Some(session)) => self.block_time(name, session)?,
+                (BreakMode::Revoke, None) => {
+                    self.check_session_ended(name, pair).await?;
+                    continue;
+                }
+            };
+            let blocker = self.open_blocking_session(time).await?;
             let index = match &place {
                 Place::Lock(pair) => self.block_lock(pair, &blocker).await,
                 Place::Permit(semaphore, pair) => self.replace_permit(name, semaphore, pair, Some(&blocker)).await,
@@ -112,8 +127,15 @@ impl Backend {
             }
             // Without an index the keys were changed, maybe only by the holder's new value.
             if let Some(index) = index? {
+                // A dedicated session has just lost its only key.
+                if session.is_some_and(|session| HolderRecord::decode(session.name.as_bytes()).is_some()) {
+                    self.client.destroy_session(&pair.session).await;
+                }
                 // Consul ends a session after one to two TTLs.
-                let free_in = if mode == BreakMode::Now { Duration::ZERO } else { blocker.ttl * 2 };
+                let free_in = match mode {
+                    BreakMode::Now => Duration::ZERO,
+                    BreakMode::Revoke => blocker.ttl * 2 + self.needed_delay(blocker.ttl),
+                };
                 return Ok(Some(Eviction::new(by, Some(FencingToken::new(self.realm(), index)), free_in)));
             }
         }
@@ -139,10 +161,28 @@ impl Backend {
         Ok(None)
     }
 
-    /// A session that blocks a name until the holder of this key no longer believes in its lease.
-    async fn blocker_after(&self, pair: &Pair) -> Result<OwnSession> {
-        let session = self.client.session_info(CallKind::Request, &pair.session).await?;
-        let ttl = session.and_then(|session| parse_go_duration(&session.ttl)).filter(|ttl| !ttl.is_zero());
-        self.open_blocking_session(ttl.unwrap_or(DEFAULT_BLOCK)).await
+    /// How long a lease on this session can stay valid without a renewal.
+    fn block_time(&self, name: &LockName, session: &SessionInfo) -> Result<Duration> {
+        let ttl = parse_go_duration(&session.ttl).filter(|ttl| !ttl.is_zero()).unwrap_or(DEFAULT_BLOCK);
+        if ttl <= self.ttl_range.longest {
+            return Ok(ttl);
+        }
+        Err(Error::invalid_config(format!(
+            "cannot keep \"{name}\" blocked for its holder's TTL of {ttl:?}, because this client's sessions end with \
+             their agent; {REMEDY}"
+        )))
+    }
+
+    /// Consul answers alike for a session that has ended and one that the token may not read. Only the
+    /// first has lost its key.
+    async fn check_session_ended(&self, name: &LockName, pair: &Pair) -> Result<()> {
+        if self.client.read_key(CallKind::Request, &pair.key).await?.session != pair.session {
+            return Ok(());
+        }
+        let text = format!(
+            "cannot break \"{name}\" safely: the ACL token may not read the TTL of its holder's session; grant \
+             session_prefix \"\""
+        );
+        Err(Error::refused(ErrorKind::Denied, text))
     }
 }

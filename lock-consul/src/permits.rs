@@ -41,7 +41,7 @@ impl Backend {
                 && let Some(pair) = semaphore.live().find(|pair| pair.session == own.id)
             {
                 let held = HeldKey { create_index: pair.create_index, modify_index: pair.modify_index };
-                return Ok(Some(self.granted(state, &Carrier::Own(own.clone()), held)));
+                return Ok(Some(self.granted(claim, &Carrier::Own(own.clone()), held)));
             }
             if !semaphore.admits(permits.get()) {
                 self.discard_own_session(state).await;
@@ -53,7 +53,7 @@ impl Backend {
             }
             let Some(session) = &own else { return Ok(None) };
             match self.take_permit(claim, &semaphore, session, permits).await? {
-                Ok(held) => return Ok(Some(self.granted(state, &Carrier::Own(session.clone()), held))),
+                Ok(held) => return Ok(Some(self.granted(claim, &Carrier::Own(session.clone()), held))),
                 Err(Refusal::SessionGone) => return Ok(None),
                 Err(Refusal::Delayed) => {
                     self.discard_own_session(state).await;

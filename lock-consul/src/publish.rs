@@ -1,5 +1,7 @@
 //! Published values, and waiting for their change.
 
+use std::time::Duration;
+
 use lock_core::kit::has_news;
 use lock_core::{Claim, Error, HeldBy, LockName, Publisher, Result, async_trait};
 
@@ -43,6 +45,9 @@ impl Publisher for Backend {
         if has_news(&self.lock_holders(&pair).await?, seen) {
             return Ok(());
         }
-        self.watches.wait_for_change(SeenKey { key, modify_index: pair.modify_index, query_index }).await
+        // One query only: an observer looks again after two seconds, and would abandon the next.
+        self.watches
+            .wait_for_change(SeenKey { key, modify_index: pair.modify_index, query_index }, Duration::ZERO)
+            .await
     }
 }

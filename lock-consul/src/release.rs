@@ -17,6 +17,9 @@ impl Backend {
         let state = ClaimState::of(claim);
         state.set_released(true);
         let Some(carrier) = state.carrier() else { return Ok(ReleaseOutcome::NotHeld) };
+        if state.is_in_flight() {
+            Box::pin(self.withdraw_takes(state, &carrier)).await?;
+        }
         let blocker = match linger.is_zero() || state.held().is_none() {
             true => None,
             false => Some(self.open_blocking_session(linger).await?),
@@ -29,7 +32,7 @@ impl Backend {
             match &released {
                 Ok(false) => self.client.destroy_session(&blocker.id).await,
                 // After a lost reply it may block the name, as it should.
-                _ => self.end_later(blocker, linger),
+                _ => self.end_later(claim, blocker, linger),
             }
         }
         let was_held = released?;
@@ -91,10 +94,20 @@ impl Backend {
 
     /// Ends a session that blocks a name when its time is over. If this process ends before, Consul
     /// ends the session, after up to twice its TTL.
-    fn end_later(&self, blocker: OwnSession, time: Duration) {
+    fn end_later(&self, claim: &Claim, blocker: OwnSession, time: Duration) {
         let (client, clock) = (self.client.clone(), self.clock.clone());
+        let key = match claim.share() {
+            Share::Permit(_) => self.layout.permit_key(claim.name(), &blocker.id),
+            _ => self.layout.lock_key(claim.name()),
+        };
+        let has_delay = !self.needed_delay(time).is_zero();
         let end = async move {
             clock.sleep_until(clock.now().after(time)).await;
+            if has_delay {
+                // If this fails, the name is free only after the lock-delay.
+                let ops = [KvOp::check_session(&key, &blocker.id), KvOp::delete(&key)];
+                drop(client.transact(CallKind::Release, "unblocking a name", &ops, true).await);
+            }
             client.destroy_session(&blocker.id).await;
         };
         match runtime::background() {

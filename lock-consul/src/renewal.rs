@@ -1,13 +1,14 @@
 //! Renewals, and the deletion of orphaned keys.
 
 use std::collections::HashSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
-use lock_core::kit::{Heartbeat, SessionBackend};
-use lock_core::{Claim, Clock, Error, Holder, RenewalOutcome, Result, Session, Share, async_trait};
+use futures_util::future::{join_all, try_join_all};
+use lock_core::kit::{Heartbeat, SessionBackend, locked};
+use lock_core::{Claim, Clock, Holder, RenewalOutcome, Result, Session, Share, async_trait};
 
+use crate::api::unreadable;
 use crate::backend::Backend;
 use crate::claim_state::{Carrier, ClaimState};
 use crate::client::CallKind;
@@ -24,17 +25,21 @@ const MAX_KEYS_PER_READ: usize = MAX_TXN_OPS - 1;
 
 impl Backend {
     /// Reads these keys as they are now, if the realm is unchanged. Even without keys it asks the
-    /// leader, after a majority has confirmed it.
+    /// leader, after a majority has confirmed it. Keys that cannot be read are left out, so that a
+    /// request for one such name does not cost the session its other locks.
     async fn read_in_realm(&self, keys: &[String]) -> Result<Vec<Pair>> {
         let mark = self.realm_mark();
         let read = |keys: &[String]| {
             let keys: Vec<_> = [mark.key().to_owned()].into_iter().chain(keys.iter().cloned()).collect();
-            async move { self.client.read(CallKind::Heartbeat, &keys).await }
+            async move { self.client.read_permitted(CallKind::Heartbeat, &keys).await }
         };
         let empty: &[String] = &[];
         let chunks = keys.chunks(MAX_KEYS_PER_READ).chain(keys.is_empty().then_some(empty));
         let mut found = Vec::with_capacity(keys.len());
         for mut pairs in try_join_all(chunks.map(read)).await? {
+            if pairs.first().is_none_or(|pair| pair.key != mark.key()) {
+                return Err(unreadable());
+            }
             if !mark.is_in(&pairs.remove(0)) {
                 return Err(self.refuse(&mark));
             }
@@ -51,6 +56,18 @@ impl Backend {
             Some(((pair.key.clone(), record.holder), pair))
         });
         Ok(locks.collect())
+    }
+
+    /// Destroys the shared sessions that have no claims and no locks. Consul would keep them for two TTLs.
+    pub(crate) async fn end_unused_sessions(&self) {
+        let opened: Vec<_> = locked(&self.opened).iter().filter_map(Weak::upgrade).collect();
+        let unused: Vec<_> = opened.into_iter().filter(|shared| shared.end_if_unused()).collect();
+        let destroy = |shared: Arc<SharedSession>| async move {
+            if self.read_locks(&shared.id, &shared.keys()).await.is_ok_and(|locks| locks.is_empty()) {
+                self.client.destroy_session(&shared.id).await;
+            }
+        };
+        join_all(unused.into_iter().map(destroy)).await;
     }
 
     fn lock_of(&self, claim: &Claim) -> HeldLock {
@@ -73,9 +90,13 @@ impl SessionBackend for Backend {
 
     async fn open(&self, ttl: Duration) -> Result<Arc<SharedSession>> {
         let pending = Session::start(&self.clock);
-        let id = self.client.create_session(CallKind::Request, &self.new_session("leasehold".to_owned(), ttl)).await?;
+        let id = self.open_lease_session("leasehold".to_owned(), ttl).await?;
         let session = pending.established(SharedSession::number_of(&id), ttl);
-        Ok(Arc::new(SharedSession::new(session, id)))
+        let shared = Arc::new(SharedSession::new(session, id));
+        let mut opened = locked(&self.opened);
+        opened.retain(|shared| shared.strong_count() > 0);
+        opened.push(Arc::downgrade(&shared));
+        Ok(shared)
     }
 
     fn granted_entry(&self, shared: &Arc<SharedSession>, claim: &Claim) -> Option<HeldLock> {
@@ -127,8 +148,7 @@ impl SessionBackend for Backend {
             return Ok(RenewalOutcome::NotHeld);
         }
         let found = self.read_in_realm(&[key]).await?;
-        let pair = found.first().ok_or_else(|| Error::unexpected_reply("Consul returned an empty read result"))?;
-        Ok(match pair.session == own.id {
+        Ok(match found.iter().any(|pair| pair.session == own.id) {
             true => RenewalOutcome::HeldSince(since, own.ttl),
             false => RenewalOutcome::NotHeld,
         })

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{
-    Attempt, Claim, Contention, Error, ErrorKind, FencingToken, HeldBy, Lease, LossReason, Result, Retention, Share,
+    Attempt, Claim, Contention, Effect, Error, ErrorKind, FencingToken, HeldBy, Lease, LossReason, Result, Retention,
+    Share,
 };
 
 use crate::backend::{Backend, Refusal};
 use crate::claim_state::{Carrier, ClaimState, HeldKey};
-use crate::client::CallKind;
+use crate::client::{CallKind, with_effect};
 use crate::holder_record::{encode_claim, record_in};
 use crate::kv::{KvOp, LOCK_FLAGS, Pair};
 use crate::watches::SeenKey;
@@ -27,10 +28,12 @@ impl Backend {
         state.set_released(false);
         for _ in 0..2 {
             let attempt = match claim.share() {
-                Share::Permit(permits) => Box::pin(self.try_permit(claim, state, permits)).await?,
-                _ => self.try_lock(claim, state).await?,
+                Share::Permit(permits) => Box::pin(self.try_permit(claim, state, permits)).await,
+                _ => self.try_lock(claim, state).await,
             };
-            match attempt {
+            // An earlier step may have taken the key.
+            let effect = if state.may_be_written() { Effect::Unknown } else { Effect::None };
+            match attempt.map_err(|error| with_effect(error, effect))? {
                 Some(attempt) => return Ok(attempt),
                 None => forget_session(state),
             }
@@ -48,14 +51,15 @@ impl Backend {
             Share::Permit(_) => self.layout.semaphore_key(claim.name()),
             _ => self.layout.lock_key(claim.name()),
         };
-        self.watches.wait_for_change(SeenKey { key, modify_index: held.version, query_index: held.version }).await
+        let seen = SeenKey { key, modify_index: held.version, query_index: held.version };
+        self.watches.wait_for_change(seen, held.retry_after).await
     }
 
     /// Asks for a lock once; `None` if the claim's session turned out to be gone.
     async fn try_lock(self: &Arc<Self>, claim: &Claim, state: &ClaimState) -> Result<Option<Attempt>> {
         let key = self.layout.lock_key(claim.name());
         let mut seen = None;
-        if needs_own_session(claim) && state.carrier().is_none() {
+        if self.needs_own_session(claim) && state.carrier().is_none() {
             // Before a session is opened, so that a request for a held lock writes nothing.
             let pair = self.client.read_key(CallKind::Request, &key).await?;
             if pair.is_held() {
@@ -67,7 +71,7 @@ impl Backend {
         for _ in 0..2 {
             let taken = self.take_lock(claim, state, &carrier, &key, seen.as_ref()).await?;
             match taken {
-                Ok(created) => return Ok(Some(self.granted(state, &carrier, created))),
+                Ok(created) => return Ok(Some(self.granted(claim, &carrier, created))),
                 Err(Refusal::SessionGone) => return Ok(None),
                 Err(Refusal::Delayed) => {
                     self.discard_own_session(state).await;
@@ -78,7 +82,7 @@ impl Backend {
             let pair = self.client.read_key(CallKind::Request, &key).await?;
             if is_own(&pair, claim, &carrier) {
                 let held = HeldKey { create_index: pair.create_index, modify_index: pair.modify_index };
-                return Ok(Some(self.granted(state, &carrier, held)));
+                return Ok(Some(self.granted(claim, &carrier, held)));
             }
             if pair.is_held() && !is_left_behind(&pair, claim) {
                 self.discard_own_session(state).await;
@@ -113,19 +117,63 @@ impl Backend {
             Some(pair) if pair.flags == LOCK_FLAGS => {
                 vec![KvOp::check_index(key, pair.modify_index), KvOp::delete(key)]
             }
-            Some(_) => {
-                let text = format!("the Consul key {key} is in use for something other than a lock");
-                return Err(Error::invalid_config(text));
-            }
+            Some(_) => return Err(not_a_lock(key)),
         };
         ops.push(KvOp::lock(key, carrier.id(), &value, LOCK_FLAGS));
-        state.set_written(true);
-        let taken = match self.take(ops).await? {
+        Ok(match self.take_once(state, carrier, ops).await? {
             Ok(pairs) => Ok(created(&pairs, key)?),
             Err(refusal) => Err(refusal),
-        };
-        state.set_written(taken.is_ok());
-        Ok(taken)
+        })
+    }
+
+    /// Runs a transaction that takes a claim's key. Once it is answered, no copy of it can be applied.
+    ///
+    /// The conditions of a copy that an agent delayed hold again after the release, and a shared session
+    /// outlives the claim. So the transaction also requires that the claim's withdrawal key is absent.
+    async fn take_once(
+        &self,
+        state: &ClaimState,
+        carrier: &Carrier,
+        mut ops: Vec<KvOp>,
+    ) -> Result<Result<Vec<Pair>, Refusal>> {
+        if let Carrier::Shared(shared) = carrier {
+            ops.push(KvOp::check_absent(&self.layout.withdrawal_key(&shared.id, state.withdrawal_number())));
+        }
+        state.set_written(true);
+        let (was_in_flight, lost_calls) = (state.set_in_flight(true), self.client.lost_calls());
+        let taken = self.take(ops).await;
+        let is_unknown = taken.as_ref().is_err_and(Error::may_have_taken_effect);
+        if !was_in_flight && !is_unknown && lost_calls == self.client.lost_calls() {
+            state.set_in_flight(false);
+            state.set_written(matches!(taken, Ok(Ok(_))));
+            return taken;
+        }
+        let taken = taken?;
+        Box::pin(self.withdraw_takes(state, carrier)).await?;
+        // A copy may have been applied before the withdrawal, so the caller must read the key.
+        Ok(taken.map_err(|refusal| if refusal == Refusal::Delayed { Refusal::Changed } else { refusal }))
+    }
+
+    /// Makes the claim's unanswered transactions fail, whenever they arrive. The key that does so ends
+    /// with the session. A dedicated session needs none, since it ends with its claim.
+    pub(crate) async fn withdraw_takes(&self, state: &ClaimState, carrier: &Carrier) -> Result<()> {
+        if let Carrier::Shared(shared) = carrier {
+            let key = self.layout.withdrawal_key(&shared.id, state.withdrawal_number());
+            // It is refused only if the session has ended, which makes them fail too.
+            self.releases.transact(&[KvOp::lock(&key, &shared.id, b"", 0)]).await?;
+            shared.count_withdrawal();
+        }
+        state.set_withdrawn();
+        Ok(())
+    }
+
+    /// True for a claim that shares its session with no other. A value that it publishes leaves no room
+    /// for its record.
+    fn needs_own_session(&self, claim: &Claim) -> bool {
+        claim.is_fixed()
+            || claim.value().is_some()
+            || matches!(claim.share(), Share::Permit(_))
+            || !self.shares_sessions
     }
 
     /// The claim's session: that of its last request, renewed if it is its own, or a new one.
@@ -137,14 +185,12 @@ impl Backend {
                 true => Carrier::Own(own),
                 false => return Ok(None),
             },
-            _ if needs_own_session(claim) => Carrier::Own(Box::pin(self.open_own_session(claim)).await?),
+            _ if self.needs_own_session(claim) => Carrier::Own(Box::pin(self.open_own_session(claim)).await?),
             _ => Carrier::Shared(self.sessions.for_claim(self, claim).await?),
         };
         state.set_carrier(Some(carrier.clone()));
         if let Carrier::Shared(shared) = &carrier {
-            // From here on the claim's key is no orphan.
-            shared.session.carry(claim);
-            shared.add_key(&self.layout.lock_key(claim.name()));
+            shared.carry(claim, &self.layout.lock_key(claim.name()));
         }
         Ok(Some(carrier))
     }
@@ -158,8 +204,12 @@ impl Backend {
     }
 
     /// The lease of a claim that has its key.
-    pub(crate) fn granted(&self, state: &ClaimState, carrier: &Carrier, held: HeldKey) -> Attempt {
+    pub(crate) fn granted(&self, claim: &Claim, carrier: &Carrier, held: HeldKey) -> Attempt {
+        let state = ClaimState::of(claim);
         state.set_held(Some(held));
+        if !claim.is_fixed() {
+            state.keep_alive(self.keep_alive.hold());
+        }
         let token = Some(FencingToken::new(self.realm(), held.create_index));
         // Consul answers when a majority has the write on its disks.
         Attempt::Granted(match carrier {
@@ -179,6 +229,11 @@ pub(crate) fn delayed() -> Contention {
     let mut by = HeldBy::default();
     by.vacant = true;
     Contention::new(by, DELAY_POLL_INTERVAL)
+}
+
+/// The error for a key with the data of another program.
+pub(crate) fn not_a_lock(key: &str) -> Error {
+    Error::invalid_config(format!("the Consul key {key} is in use for something other than a lock"))
 }
 
 /// The key that a transaction has created.
@@ -201,12 +256,6 @@ pub(crate) fn is_own(pair: &Pair, claim: &Claim, carrier: &Carrier) -> bool {
 /// not ended it yet.
 fn is_left_behind(pair: &Pair, claim: &Claim) -> bool {
     record_in(pair).is_some_and(|record| record.holder == claim.holder() && !record.revoked)
-}
-
-/// True for a claim that shares its session with no other. A value that it publishes leaves no room
-/// for its record.
-fn needs_own_session(claim: &Claim) -> bool {
-    claim.is_fixed() || claim.value().is_some() || matches!(claim.share(), Share::Permit(_))
 }
 
 /// Consul has ended the claim's session with all its keys.

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use lock_core::Session;
 use lock_core::kit::{SessionHandle, locked};
+use lock_core::{Claim, LossReason, Session};
 
 /// A session of Consul that carries the renewed locks of one TTL.
 pub(crate) struct SharedSession {
@@ -19,6 +19,8 @@ pub(crate) struct SharedSession {
 struct Keys {
     by_name: HashMap<String, u64>,
     additions: u64,
+    /// Number of keys that withdraw requests. They stay until the session ends.
+    withdrawals: usize,
 }
 
 /// Maximum number of keys on a session, all of which each renewal reads. Beyond it another one is
@@ -36,8 +38,31 @@ impl SharedSession {
         u64::from_str_radix(&digits, 16).unwrap_or_default()
     }
 
-    /// Notes a key before it is asked for, and after the session carries its claim.
-    pub(crate) fn add_key(&self, key: &str) {
+    /// Puts a claim on the session, before its key is asked for. From then on that key is no orphan.
+    pub(crate) fn carry(&self, claim: &Claim, key: &str) {
+        let keys = locked(&self.keys);
+        self.session.carry(claim);
+        drop(keys);
+        self.add_key(key);
+    }
+
+    /// Ends the session in this process if it is valid and carries no claim.
+    pub(crate) fn end_if_unused(&self) -> bool {
+        // No claim is added meanwhile.
+        let _keys = locked(&self.keys);
+        let is_unused = self.session.is_valid() && self.session.claims().is_empty();
+        if is_unused {
+            self.session.end(LossReason::SessionEnded);
+        }
+        is_unused
+    }
+
+    pub(crate) fn count_withdrawal(&self) {
+        locked(&self.keys).withdrawals += 1;
+    }
+
+    /// Notes a key after the session carries its claim.
+    fn add_key(&self, key: &str) {
         let mut keys = locked(&self.keys);
         keys.additions += 1;
         let number = keys.additions;
@@ -69,7 +94,8 @@ impl SessionHandle for SharedSession {
     }
 
     fn has_room(&self) -> bool {
-        locked(&self.keys).by_name.len() < MAX_KEYS
+        let keys = locked(&self.keys);
+        keys.by_name.len() + keys.withdrawals < MAX_KEYS
     }
 }
 

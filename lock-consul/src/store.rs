@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use lock_core::kit::suggest_certificate;
 use lock_core::{
-    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Finding, Guarantees, HeldBy, Holder, LockName,
-    LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Holder,
+    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, async_trait,
 };
 
 use crate::backend::Backend;
 use crate::client::CallKind;
 use crate::config::ConsulConfig;
 use crate::fence_condition::FenceCondition;
-use crate::{connect, diagnose, promises};
+use crate::{connect, diagnose};
 
 /// The Consul store. See the crate documentation for the key layout.
 ///
@@ -27,7 +27,7 @@ impl ConsulStore {
     /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
-    /// Connects and reads the server count, TTL range and realm. `clock` timestamps the sessions, and must
+    /// Connects and probes the servers, the TTL range and the realm. `clock` timestamps the sessions, and must
     /// be the clock that the locks use.
     ///
     /// # Errors
@@ -36,7 +36,7 @@ impl ConsulStore {
     ///
     /// # Cancel safety
     ///
-    /// At most, the realm key is created.
+    /// At most, the realm key and the catalog node for sessions are created.
     ///
     /// [`InvalidConfig`]: lock_core::ErrorKind::InvalidConfig
     /// [`Unavailable`]: lock_core::ErrorKind::Unavailable
@@ -72,7 +72,11 @@ impl ConsulStore {
 #[async_trait]
 impl LockStore for ConsulStore {
     fn guarantees(&self) -> Guarantees {
-        promises::of_servers(self.backend.voters, self.backend.is_persistent)
+        self.backend.facts.guarantees().limits(self.backend.ttl_range.limits())
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.backend.facts.all().into_iter().cloned().collect()
     }
 
     fn realm(&self) -> Realm {
@@ -129,6 +133,10 @@ impl LockStore for ConsulStore {
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
         self.backend.findings().await
+    }
+
+    async fn close(&self) {
+        self.backend.end_unused_sessions().await;
     }
 }
 

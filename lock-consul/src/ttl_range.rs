@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
-use lock_core::{ErrorKind, Result};
+use lock_core::{LeaseLimits, Result};
 
 use crate::api::NewSession;
 use crate::client::{CallKind, Client};
+use crate::error::INVALID_TTL;
 
 /// The TTLs that Consul accepts for a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TtlRange {
     /// The setting `session_ttl_min` of the servers.
     pub(crate) shortest: Duration,
+    /// The longest time for which a lease is valid, or a name is blocked.
+    pub(crate) longest: Duration,
 }
 
 /// The shortest TTL unless the servers are set otherwise.
@@ -20,18 +23,20 @@ const DEFAULT_SHORTEST: Duration = Duration::from_secs(10);
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl TtlRange {
+    pub(crate) const DEFAULT: TtlRange = TtlRange { shortest: DEFAULT_SHORTEST, longest: LONGEST };
+
     /// Asks for a session that is too short for any server: the refusal names the range, and
-    /// nothing is written. A token that may open no session is refused here.
-    pub(crate) async fn read(client: &Client) -> Result<TtlRange> {
-        let probe = NewSession::new("leasehold".to_owned(), Duration::ZERO, Duration::ZERO).with_ttl("1ns");
+    /// nothing is written. A token that may open no session on this node is refused here.
+    pub(crate) async fn read(client: &Client, node: Option<&'static str>) -> Result<TtlRange> {
+        let probe = NewSession::new("leasehold".to_owned(), node, Duration::ZERO, Duration::ZERO).with_ttl("1ns");
         match client.create_session(CallKind::Request, &probe).await {
             Ok(session) => {
                 client.destroy_session(&session).await;
-                Ok(TtlRange { shortest: Duration::from_millis(1) })
+                Ok(TtlRange { shortest: Duration::from_millis(1), longest: LONGEST })
             }
-            Err(error) if error.kind() == ErrorKind::InvalidConfig => {
+            Err(error) if error.to_string().contains(INVALID_TTL) => {
                 let shortest = shortest_in(&error.to_string()).unwrap_or(DEFAULT_SHORTEST);
-                Ok(TtlRange { shortest })
+                Ok(TtlRange { shortest, longest: LONGEST })
             }
             Err(error) => Err(error),
         }
@@ -40,7 +45,11 @@ impl TtlRange {
     /// The TTL of the session for leases of this TTL: whole milliseconds, within the range.
     pub(crate) fn fit(self, ttl: Duration) -> Duration {
         let whole = u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
-        Duration::from_millis(whole).clamp(self.shortest, LONGEST)
+        Duration::from_millis(whole).max(self.shortest).min(self.longest)
+    }
+
+    pub(crate) fn limits(self) -> LeaseLimits {
+        LeaseLimits::NONE.shortest_ttl(self.fit(Duration::ZERO)).longest_ttl(self.longest).longest_hold(self.longest)
     }
 }
 
@@ -81,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_ttl_is_raised_or_lowered_into_the_range() {
-        let range = TtlRange { shortest: Duration::from_secs(10) };
+        let range = TtlRange::DEFAULT;
         assert_eq!(range.fit(Duration::from_secs(1)), Duration::from_secs(10));
         assert_eq!(range.fit(Duration::from_nanos(15_000_000_001)), Duration::from_millis(15_001));
         assert_eq!(range.fit(Duration::MAX), LONGEST);

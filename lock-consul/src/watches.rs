@@ -7,6 +7,7 @@ use std::time::Duration;
 use lock_core::kit::locked;
 use lock_core::{Result, runtime};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::client::{CallKind, Client};
 use crate::kv::{MAX_TXN_OPS, Pair};
@@ -14,7 +15,8 @@ use crate::kv::{MAX_TXN_OPS, Pair};
 /// Waits for changes of keys.
 ///
 /// Each key has a blocking query, which needs a connection of its own. An agent takes a limited
-/// number of them from one client: keys beyond it are read together every second.
+/// number of them from one client: further keys are polled together, as are those that the agent rejects
+/// in a path.
 pub(crate) struct Watches {
     client: Arc<Client>,
     polled: Mutex<Polled>,
@@ -43,28 +45,41 @@ struct PolledKey {
     changed: oneshot::Sender<()>,
 }
 
-/// Time for which a query waits for a change.
-const QUERY_TIME: Duration = Duration::from_secs(60);
+/// Time for which a query waits for a change. Consul keeps a query and counts its connection even after
+/// the client has hung up, so it must end before an observer or a waiter for a permit looks again.
+const QUERY_TIME: Duration = Duration::from_millis(1500);
 /// Poll interval of the keys that have no query.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Watches {
     pub(crate) fn new(client: &Arc<Client>) -> Arc<Watches> {
         Arc::new(Watches { client: client.clone(), polled: Mutex::default() })
     }
 
-    /// Waits until a key may differ from how it was `seen`.
-    pub(crate) async fn wait_for_change(self: &Arc<Self>, seen: SeenKey) -> Result<()> {
-        match self.client.wait_for_change(&seen.key, seen.query_index, QUERY_TIME).await {
-            Some(answer) => answer,
-            None => {
-                let (changed, receiver) = oneshot::channel();
-                self.add(PolledKey { key: seen.key, modify_index: seen.modify_index, changed })?;
-                // Without an answer it is time to look.
-                _ = receiver.await;
-                Ok(())
+    /// Waits until a key may differ from how it was `seen`. It returns early rather than start a second
+    /// query that could outlast the caller's `patience`.
+    pub(crate) async fn wait_for_change(self: &Arc<Self>, seen: SeenKey, patience: Duration) -> Result<()> {
+        let started = Instant::now();
+        loop {
+            match self.query(&seen).await {
+                Some(Ok(index)) if index == seen.query_index && started.elapsed() + QUERY_TIME * 2 < patience => {}
+                Some(Ok(_)) => return Ok(()),
+                Some(Err(error)) if error.is_retryable() => return Err(error),
+                Some(Err(_)) | None => break,
             }
         }
+        let (changed, receiver) = oneshot::channel();
+        self.add(PolledKey { key: seen.key, modify_index: seen.modify_index, changed })?;
+        // Without an answer it is time to look.
+        _ = receiver.await;
+        Ok(())
+    }
+
+    /// Runs a query in a task, so that it counts against this process's limit for as long as it runs at
+    /// the server, even if the caller gives up.
+    async fn query(&self, seen: &SeenKey) -> Option<Result<u64>> {
+        let (client, key, index) = (self.client.clone(), seen.key.clone(), seen.query_index);
+        tokio::spawn(async move { client.wait_for_change(&key, index, QUERY_TIME).await }).await.ok()?
     }
 
     fn add(self: &Arc<Self>, key: PolledKey) -> Result<()> {
@@ -77,7 +92,7 @@ impl Watches {
         Ok(())
     }
 
-    /// Reads the keys every second, until nobody waits for any.
+    /// Polls the keys, until nobody waits for any.
     async fn poll(self: Arc<Self>) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -86,7 +101,7 @@ impl Watches {
                 return;
             }
             for page in keys.chunks(MAX_TXN_OPS) {
-                match self.client.read(CallKind::Request, page).await {
+                match self.client.read_permitted(CallKind::Request, page).await {
                     Ok(pairs) => self.notify(&pairs),
                     Err(error) => tracing::debug!(%error, "could not read the keys being waited for"),
                 }

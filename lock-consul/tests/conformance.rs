@@ -1,4 +1,5 @@
-//! The conformance suite on Consul: with one server, and with three.
+//! The conformance suite on Consul: with one server, and with three. The shared servers have ACLs, and
+//! their clients have exactly the documented privileges.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,18 +11,23 @@ use lock_consul::{ConsulConfig, ConsulStore};
 use lock_core::{Clock, Fault, Faults, LockStore};
 use lock_testkit::Consul;
 
+#[path = "consul/privileges.rs"]
+mod privileges;
+
 /// A datacenter with this number of servers, which the cases share that do not disturb it. Each
 /// case has its own prefix.
 struct Datacenter {
     count: usize,
     /// `None` for the default, which is as long as the TTL.
     lock_delay: Option<Duration>,
-    shared: OnceLock<Arc<Mutex<Consul>>>,
+    /// The servers, and a token for them.
+    shared: OnceLock<(Arc<Mutex<Consul>>, String)>,
     cases: AtomicU32,
 }
 
 struct Prefix {
     consul: Arc<Mutex<Consul>>,
+    token: Option<String>,
     prefix: String,
     lock_delay: Option<Duration>,
 }
@@ -31,21 +37,25 @@ impl Datacenter {
         Arc::new(Datacenter { count, lock_delay, shared: OnceLock::new(), cases: AtomicU32::new(0) })
     }
 
-    fn prefix(&self, consul: Arc<Mutex<Consul>>) -> Arc<dyn Deployment> {
-        let prefix = format!("case{}/", self.cases.fetch_add(1, Ordering::Relaxed));
-        Arc::new(Prefix { consul, prefix, lock_delay: self.lock_delay })
+    fn prefix(&self, consul: Arc<Mutex<Consul>>, token: Option<String>) -> Arc<dyn Deployment> {
+        let prefix = format!("app/case{}/", self.cases.fetch_add(1, Ordering::Relaxed));
+        Arc::new(Prefix { consul, token, prefix, lock_delay: self.lock_delay })
     }
 }
 
 #[async_trait]
 impl Factory for Datacenter {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
-        let start = || Arc::new(Mutex::new(Consul::start_steady(self.count)));
-        Ok(self.prefix(self.shared.get_or_init(start).clone()))
+        let (consul, token) = self.shared.get_or_init(|| {
+            let consul = Consul::start_with_acl(self.count);
+            let token = consul.create_token(&privileges::documented());
+            (Arc::new(Mutex::new(consul)), token)
+        });
+        Ok(self.prefix(consul.clone(), Some(token.clone())))
     }
 
     async fn deploy_for(&self, _fault: Fault) -> Result<Arc<dyn Deployment>, Failure> {
-        Ok(self.prefix(Arc::new(Mutex::new(Consul::start(self.count)))))
+        Ok(self.prefix(Arc::new(Mutex::new(Consul::start(self.count))), None))
     }
 
     fn ttl(&self) -> Duration {
@@ -72,6 +82,7 @@ impl Deployment for Prefix {
     async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
         let mut config = ConsulConfig::new(locked(&self.consul).endpoints()).prefix(&self.prefix);
         config.lock_delay = self.lock_delay;
+        config.token.clone_from(&self.token);
         // Long, for a busy machine.
         config.response_timeout = Duration::from_secs(10);
         Ok(Arc::new(ConsulStore::connect(config, &Clock::system()).await?))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_consul::{ConsulConfig, ConsulStore};
 use lock_core::{Attempt, Claim, Clock, LockName, LockStore, ReleaseOutcome};
-use lock_testkit::{Consul, ConsulServer, WAIT_TIMEOUT, until};
+use lock_testkit::{Consul, WAIT_TIMEOUT};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::fixture::{secs, shared_server, store, unique_name};
@@ -65,28 +65,6 @@ async fn callers_who_stopped_polling_hold_nobody_up_for_ever() {
     };
     tokio::time::timeout(WAIT_TIMEOUT, granted).await.expect("a grant");
     drop(all);
-}
-
-/// Number of open connections to this server, from this machine.
-fn count_connections(server: &ConsulServer) -> usize {
-    let port: u16 = server.endpoint().rsplit(':').next().unwrap().parse().unwrap();
-    let connections = std::fs::read_to_string("/proc/net/tcp").unwrap();
-    // The third field is the remote address, and the fourth the state: 01 is established.
-    let is_open = |line: &&str| {
-        let fields: Vec<_> = line.split_whitespace().collect();
-        fields[2].ends_with(&format!(":{port:04X}")) && fields[3] == "01"
-    };
-    connections.lines().filter(is_open).count()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn connections_that_nobody_needs_are_closed() {
-    let consul = Consul::start(1);
-    let store = store(consul.endpoints()).await;
-    let claims: Vec<_> = (0..20).map(|_| Claim::new(unique_name("burst"), secs(60))).collect();
-    let granted = futures_util::future::join_all(claims.iter().map(|claim| is_granted(&store, claim))).await;
-    assert!(granted.into_iter().all(|granted| granted) && count_connections(consul.server(0)) > 0);
-    until("the end of the connections", || (count_connections(consul.server(0)) == 0).then_some(()));
 }
 
 #[test]

@@ -12,13 +12,13 @@ fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_leaves_when_it_is_stopped_is_named() {
+async fn a_client_agent_is_no_weakness() {
     let consul = Consul::start(1);
     let client = consul.start_client("client");
     let endpoints = vec![consul.server(0).endpoint(), client.endpoint()];
     let findings = store(endpoints).await.diagnose().await.unwrap();
     let leaving: Vec<_> = with_code(&findings, "leaving").iter().map(|finding| finding.severity).collect();
-    assert_eq!(leaving, [Severity::Info, Severity::Warning], "{findings:?}");
+    assert_eq!(leaving, [Severity::Info], "{findings:?}");
     assert_eq!(with_code(&findings, "shortest-ttl")[0].severity, Severity::Info);
     assert!(with_code(&findings, "shortest-ttl")[0].text.starts_with("100ms"), "{findings:?}");
 }

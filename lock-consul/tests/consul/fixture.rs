@@ -1,17 +1,51 @@
 //! The fixture of the tests: a shared server, locks, and keys as any client sees them.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use lock_consul::{ConsulConfig, ConsulStore};
-use lock_core::{Clock, LockName, Locks};
+use lock_consul::{ConsulConfig, ConsulDriver, ConsulStore};
+use lock_core::{Clock, LockName, LockStore, Locks, Registry, Result};
 use lock_testkit::{Consul, ConsulServer};
 
 /// One server that all tests share that do not disturb it.
 pub(crate) fn shared_server() -> &'static Consul {
     static SHARED: OnceLock<Consul> = OnceLock::new();
     SHARED.get_or_init(|| Consul::start(1))
+}
+
+/// One server with ACLs, shared likewise.
+pub(crate) fn shared_acl_server() -> &'static Consul {
+    static SHARED: OnceLock<Consul> = OnceLock::new();
+    SHARED.get_or_init(|| Consul::start_with_acl(1))
+}
+
+/// The privileges of the first release, which do not include the node of the sessions.
+pub(crate) const FIRST_PRIVILEGES: &str = r#"
+    key_prefix "app/" { policy = "write" }
+    session_prefix "" { policy = "write" }
+    agent_prefix "" { policy = "read" }"#;
+
+pub(crate) async fn open(url: &str) -> Result<Arc<dyn LockStore>> {
+    Registry::new().with(ConsulDriver).open(&url.parse()?, &Clock::system()).await
+}
+
+/// Locks at `consul://{place}`, with timeouts for a busy machine.
+pub(crate) async fn locks_at(place: &str) -> Locks {
+    let joint = if place.contains('?') { '&' } else { '?' };
+    let url = format!("consul://{place}{joint}response_timeout=10s&connect_timeout=10s");
+    Locks::builder_of(open(&url).await.unwrap()).build()
+}
+
+pub(crate) fn port(endpoint: &str) -> u16 {
+    endpoint.rsplit(':').next().unwrap().parse().unwrap()
+}
+
+/// Waits until the leader has removed this agent's node from the catalog. An agent that is stopping may
+/// register it once more, but without the leader's health check.
+pub(crate) fn wait_for_removal(server: &ConsulServer, node: &str) {
+    let read = || server.http("GET", &format!("/v1/health/node/{node}?consistent"), "");
+    lock_testkit::until("the removal of a node", || read().filter(|(_, checks)| checks.trim() == "[]"));
 }
 
 /// A name that no other test has.

@@ -1,36 +1,121 @@
 //! Sessions that end without a release: nobody may get their locks while a holder still believes in
-//! them. An agent that leaves the cluster ends those that were opened through it at once.
+//! them. An agent that leaves the cluster ends the sessions of its node at once.
 
 use std::time::Instant;
 
-use lock_core::{LossReason, Result};
+use lock_core::{BreakMode, ErrorKind, Fault, LossReason, Result};
 use lock_testkit::Consul;
 
-use crate::fixture::{locks, secs, unique_name};
+use crate::fixture::{FIRST_PRIVILEGES, locks, locks_at, secs, shared_server, unique_name, wait_for_removal};
+use crate::privileges;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn when_the_agent_leaves_nobody_gets_the_lock_before_its_holder_knows() -> Result<()> {
-    let (consul, name) = (Consul::start(1), unique_name("leaving"));
+async fn leases_and_blocked_names_outlive_the_agent_that_opened_their_sessions() -> Result<()> {
+    let consul = Consul::start(1);
     let mut client = consul.start_client("client");
-    let (ttl, others) = (secs(10), locks(consul.endpoints(), secs(10)).await);
-    let through_client = locks(vec![format!("127.0.0.1:{}", client.proxy().port())], ttl).await;
-    let guard = through_client.lock(&name).acquire().await?;
-    let permit = through_client.semaphore(&name, 1).acquire().await?;
+    let server = consul.server(0);
+    lock_testkit::until("its node", || {
+        server.http("GET", "/v1/catalog/nodes", "").filter(|(_, nodes)| nodes.contains("\"client\""))
+    });
+    let ours = locks_at(&format!("{},{}/app?lock_delay=0s", client.endpoint(), server.endpoint())).await;
+    let others = locks_at(&format!("{}/app", server.endpoint())).await;
+    let guard = ours.lock("held").ttl(secs(360)).acquire().await?;
+    let permit = ours.semaphore("pool", 1).ttl(secs(360)).acquire().await?;
+    ours.lock("nightly").hold_at_least(secs(3600)).acquire().await?.release().await?;
+    let _evicted = others.lock("broken").ttl(secs(360)).acquire().await?;
+    ours.break_lock("broken", &ours.inspect("broken").await?[0], BreakMode::Revoke).await?.unwrap();
+
+    client.stop();
+    wait_for_removal(server, "client");
+    for name in ["held", "nightly", "broken"] {
+        assert!(others.lock(name).try_acquire().await?.is_none(), "{name} was freed");
+    }
+    assert!(others.semaphore("pool", 1).try_acquire().await?.is_none());
+    guard.renew().await?;
+    permit.renew().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_node_nobody_gets_the_lock_of_an_agent_that_left_before_its_holder_knows() -> Result<()> {
+    let consul = Consul::start_with_acl(1);
+    let (mut client, token) = (consul.start_client("client"), consul.create_token(FIRST_PRIVILEGES));
+    let others = locks_at(&format!("{token}@{}/app", consul.server(0).endpoint())).await;
+    let ours = locks_at(&format!("{token}@127.0.0.1:{}/app?lock_delay=0s", client.proxy().port())).await;
+    let guard = ours.lock("job").ttl(secs(10)).acquire().await?;
+    let permit = ours.semaphore("job", 1).ttl(secs(10)).acquire().await?;
+    let started = Instant::now();
+    ours.lock("nightly").hold_at_least(secs(10)).acquire().await?.release().await?;
     // It is cut off, and its agent leaves: it cannot learn that its session has ended.
     client.proxy().cut();
     client.stop();
-    lock_testkit::until("the end of its sessions", || {
-        let (_, left) = consul.server(0).http("GET", "/v1/session/list?consistent", "")?;
-        (!left.contains("\"client\"")).then_some(())
-    });
+    wait_for_removal(consul.server(0), "client");
     assert!(guard.is_valid() && permit.is_valid(), "the test was too slow");
-    // Both are lost in time, and only then granted to others.
-    let (lock, semaphore) = (others.lock(&name).wait(secs(60)), others.semaphore(&name, 1).wait(secs(60)));
-    let (next, next_permit) = tokio::try_join!(lock.acquire(), semaphore.acquire())?;
-    assert_eq!(guard.check(), Err(LossReason::Expired), "two hold one lock");
-    assert_eq!(permit.check(), Err(LossReason::Expired), "two hold one permit");
-    next.release().await?;
-    next_permit.release().await
+    // All are granted to others only when their time is over.
+    let lock = async {
+        let _next = others.lock("job").wait(secs(60)).acquire().await.unwrap();
+        assert_eq!(guard.check(), Err(LossReason::Expired), "two hold one lock");
+    };
+    let semaphore = async {
+        let _next = others.semaphore("job", 1).wait(secs(60)).acquire().await.unwrap();
+        assert_eq!(permit.check(), Err(LossReason::Expired), "two hold one permit");
+    };
+    let nightly = async {
+        let _next = others.lock("nightly").wait(secs(60)).acquire().await.unwrap();
+        assert!(started.elapsed() >= secs(10), "the minimum hold time was cut short");
+    };
+    tokio::join!(lock, semaphore, nightly);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn until_the_node_is_registered_only_times_that_the_lock_delay_covers_are_granted() -> Result<()> {
+    let consul = Consul::start_with_acl(1);
+    let place = |rules: &str| format!("{}@{}/app", consul.create_token(rules), consul.server(0).endpoint());
+    let ours = locks_at(&place(FIRST_PRIVILEGES)).await;
+    let guard = ours.for_correctness()?.lock("job").ttl(secs(360)).acquire().await?;
+    assert_eq!(guard.ttl(), secs(60));
+    assert!(!ours.guarantees().records_survive.contains(Fault::Crash.into()));
+    for lock in [ours.lock("long").ttl(secs(61)).fixed(), ours.lock("long").hold_at_least(secs(61))] {
+        assert_eq!(lock.acquire().await.unwrap_err().kind(), ErrorKind::InvalidConfig);
+    }
+    // A block that ends on time leaves no lock-delay behind.
+    ours.lock("brief").hold_at_least(secs(1)).acquire().await?.release().await?;
+    ours.lock("brief").wait(secs(60)).acquire().await?.release().await?;
+
+    let long = locks_at(&place(&privileges::documented())).await.lock("long").ttl(secs(360)).acquire().await?;
+    let seen = ours.inspect("long").await?.remove(0);
+    let refused = ours.break_lock("long", &seen, BreakMode::Revoke).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::InvalidConfig, "{refused}");
+    long.release().await?;
+
+    let ours = locks_at(&place(FIRST_PRIVILEGES)).await;
+    assert!(ours.guarantees().records_survive.contains(Fault::Crash.into()));
+    assert_eq!(ours.lock("long").ttl(secs(360)).fixed().acquire().await?.ttl(), secs(360));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_an_operator_removed_is_registered_again() -> Result<()> {
+    let consul = Consul::start(1);
+    let ours = locks(consul.endpoints(), secs(60)).await;
+    consul.server(0).http("PUT", "/v1/catalog/deregister", r#"{"Node":"leasehold-sessions"}"#).unwrap();
+    let _guard = ours.lock("job").try_acquire().await?.unwrap();
+    let (_, sessions) = consul.server(0).http("GET", "/v1/session/node/leasehold-sessions", "").unwrap();
+    assert!(sessions.contains("\"ID\""), "{sessions}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn times_that_no_session_can_keep_are_refused() {
+    const DAY: u64 = 86_400;
+    let ours = locks(shared_server().endpoints(), secs(60)).await;
+    let lock = || ours.lock(unique_name("long"));
+    for lock in [lock().ttl(secs(2 * DAY)).fixed(), lock().hold_at_least(secs(6 * DAY))] {
+        let error = lock.acquire().await.unwrap_err();
+        assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("1day"), "{error}");
+    }
+    assert_eq!(lock().ttl(secs(2 * DAY)).acquire().await.unwrap().ttl(), secs(DAY));
+    assert_eq!(ours.guarantees().limits.shortest_ttl, Some(Consul::SHORTEST_TTL));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,13 +4,21 @@
 
 mod access;
 mod callers;
+mod connections;
 mod diagnosis;
+mod facts;
 mod fail_over;
 mod fence_condition;
 mod fixture;
 mod go;
 mod interop;
+mod late_requests;
 mod layout;
 mod leaving;
+mod maintenance;
+mod operators;
+mod privileges;
+mod refusals;
+mod relay;
 mod replies;
 mod stale_leader;

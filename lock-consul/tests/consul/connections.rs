@@ -1,0 +1,101 @@
+//! An agent takes 200 connections from one address, and counts those of abandoned blocking queries.
+
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use lock_core::{Attempt, Claim, LockStore as _};
+use lock_testkit::{Consul, ConsulServer, until};
+
+use crate::fixture::{locks, port, secs, shared_server, store, unique_name};
+use crate::relay::Relay;
+
+/// Number of open connections to this server, from this machine.
+fn count_connections(server: &ConsulServer) -> usize {
+    let port = port(&server.endpoint());
+    let connections = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    // The third field is the remote address, and the fourth the state: 01 is established.
+    let is_open = |line: &&str| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        fields[2].ends_with(&format!(":{port:04X}")) && fields[3] == "01"
+    };
+    connections.lines().filter(is_open).count()
+}
+
+/// The blocking queries at the server.
+#[derive(Default)]
+struct Queries {
+    started: AtomicUsize,
+    running: AtomicUsize,
+    most: AtomicUsize,
+}
+
+fn count_queries() -> (Relay, Arc<Queries>) {
+    let queries = Arc::new(Queries::default());
+    let counted = queries.clone();
+    let relay = Relay::to(shared_server().server(0), move |request| {
+        if !request.line.contains("&wait=") {
+            return request.forward();
+        }
+        counted.most.fetch_max(counted.running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+        counted.started.fetch_add(1, Ordering::SeqCst);
+        let response = request.forward();
+        counted.running.fetch_sub(1, Ordering::SeqCst);
+        response
+    });
+    (relay, queries)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_observer_leaves_no_queries_behind() {
+    let ((relay, queries), name) = (count_queries(), unique_name("observed"));
+    let _guard = locks(shared_server().endpoints(), secs(60)).await.lock(&name).acquire().await.unwrap();
+    let _observer = locks(vec![relay.endpoint], secs(60)).await.election(&name).observe().await.unwrap();
+    until("four queries", || (queries.started.load(Ordering::SeqCst) >= 4).then_some(()));
+    // On a busy machine, one may outlast the observer's patience.
+    assert!(queries.most.load(Ordering::SeqCst) <= 2, "{:?} queries at once", queries.most);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_waiters_that_give_up_share_a_few_queries() {
+    let ((relay, queries), name) = (count_queries(), unique_name("impatient"));
+    let _guard = locks(shared_server().endpoints(), secs(60)).await.lock(&name).acquire().await.unwrap();
+    let (store, claim) = (store(vec![relay.endpoint]).await, Claim::new(name, secs(60)));
+    let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("two hold one lock") };
+    for _ in 0..3 {
+        join_all((0..20).map(|_| tokio::time::timeout(Duration::from_millis(300), store.wait(&claim, &held)))).await;
+    }
+    until("a query", || (queries.started.load(Ordering::SeqCst) > 0).then_some(()));
+    assert!(queries.most.load(Ordering::SeqCst) <= 8, "{:?} queries at once", queries.most);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn a_holder_renews_while_others_use_up_the_connections_of_its_host() {
+    let consul = Consul::start(1);
+    let server = consul.server(0);
+    let guard = locks(consul.endpoints(), secs(24)).await.lock("job").acquire().await.unwrap();
+    until("the end of the idle connections", || (count_connections(server) <= 1).then_some(()));
+    let _others: Vec<_> = (0..200).map(|_| TcpStream::connect(server.endpoint()).unwrap()).collect();
+    until("a refusal", || {
+        server.http("GET", "/v1/status/leader", "").is_none_or(|(status, _)| status == 429).then_some(())
+    });
+    assert_eq!(guard.validity().renewed().await, Ok(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_that_nobody_needs_are_closed() {
+    let consul = Consul::start(1);
+    let store = store(consul.endpoints()).await;
+    let claims: Vec<_> = (0..20).map(|_| Claim::new(unique_name("burst"), secs(60))).collect();
+    let attempts = join_all(claims.iter().map(|claim| store.request(claim))).await;
+    assert!(attempts.iter().all(|attempt| matches!(attempt, Ok(Attempt::Granted(_)))));
+    assert!(count_connections(consul.server(0)) > 1);
+    until("only the connection for renewals", || (count_connections(consul.server(0)) == 1).then_some(()));
+    for claim in &claims {
+        store.release(claim, Duration::ZERO).await.unwrap();
+    }
+    until("the end of the connections", || (count_connections(consul.server(0)) == 0).then_some(()));
+}
