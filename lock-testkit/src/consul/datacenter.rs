@@ -66,7 +66,13 @@ impl Consul {
 
     /// Creates an ACL token with these rules in HCL, and returns its secret.
     pub fn create_token(&self, rules: &str) -> String {
-        acl::create_token(|path, body| self.servers[0].http("PUT", path, body), rules)
+        let secret = acl::create_token(|path, body| self.servers[0].http("PUT", path, body), rules);
+        // Followers apply it a moment after the leader.
+        let path = format!("/v1/acl/token/self?stale&token={secret}");
+        for server in self.servers.iter().filter(|server| server.process.is_some()) {
+            until("a replicated token", || server.http("GET", &path, "").filter(|(status, _)| *status == 200));
+        }
+        secret
     }
 
     /// Like [`start`](Consul::start), with more settings for every server: members of a JSON
@@ -173,8 +179,10 @@ impl Consul {
     /// A server that autopilot has removed returns without a vote, so the next fault could cost the majority.
     fn wait_for_voters(&self) {
         let count = self.servers.len();
-        let all_vote = |(_, raft): &(u16, String)| {
-            raft.split_whitespace().collect::<String>().matches(r#""Voter":true"#).count() == count
+        let all_vote = |(status, raft): &(u16, String)| {
+            // With a caller's own ACL settings, there is no token to ask with.
+            (*status == 403 && !self.servers[0].has_acl)
+                || raft.split_whitespace().collect::<String>().matches(r#""Voter":true"#).count() == count
         };
         if count > 1 {
             let raft = || self.servers[0].http("GET", "/v1/operator/raft/configuration", "");
