@@ -1,6 +1,6 @@
 //! [`connect`]: from the settings to a store that is ready.
 
-use futures_util::future::join;
+use futures_util::future::try_join;
 use lock_core::{Clock, Error, ErrorKind, Result};
 
 use crate::backend::Backend;
@@ -19,8 +19,9 @@ pub(crate) async fn connect(config: &ConsulConfig, clock: &Clock) -> Result<Back
         Ok::<_, Error>((mark, may_withdraw(&client, &layout).await))
     };
     let probes = Probes { client: &client, deadline: None };
-    let ((facts, ttl_range), keys) = join(Facts::probe(probes, config.durable), keys).await;
-    let (mark, shares_sessions) = keys?;
+    let probed = async { Ok(Facts::probe(probes, config.durable).await) };
+    // Without the realm, the remaining probes are not worth their timeouts.
+    let ((facts, ttl_range), (mark, shares_sessions)) = try_join(probed, keys).await?;
     let ttl_range = match ttl_range {
         // A client agent opens no sessions in another datacenter, but locks can be inspected through it.
         Err(error) if error.kind() == ErrorKind::InvalidConfig => TtlRange::DEFAULT,

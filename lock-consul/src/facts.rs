@@ -1,6 +1,7 @@
 //! [`Facts`]: what is known about a datacenter, and the guarantees that follow.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use futures_util::future::join;
 use lock_core::kit::host_and_port;
@@ -16,6 +17,9 @@ use crate::ttl_range::TtlRange;
 
 /// The fewest voters that survive the loss of one.
 pub(crate) const REDUNDANT_VOTERS: usize = 3;
+
+/// The pause before a probe is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The guarantees of this many voters if every fact holds.
 pub(crate) fn at_best(voters: usize) -> Guarantees {
@@ -94,14 +98,28 @@ impl Probes<'_> {
         answer.unwrap_or_else(|_| Err(Error::refused(ErrorKind::TimedOut, "Consul did not answer in time")))
     }
 
+    /// Repeats a probe once after a passing failure, since its result lasts as long as the handle. A follower
+    /// may not know a token that was just issued.
+    async fn retried<T, F: Future<Output = Result<T>>>(self, probe: impl Fn() -> F) -> Result<T> {
+        self.limited(async {
+            match probe().await {
+                Err(error) if error.is_retryable() || error.to_string().contains("ACL not found") => {}
+                answer => return answer,
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+            probe().await
+        })
+        .await
+    }
+
     pub(crate) async fn get<T: DeserializeOwned>(self, action: &'static str, path: &str) -> Result<T> {
-        let found = self.limited(self.client.get(CallKind::Request, action, path.to_owned())).await?;
+        let found = self.retried(|| self.client.get(CallKind::Request, action, path.to_owned())).await?;
         found.ok_or_else(|| Error::unexpected_reply(format!("{action} failed: {path} was not found")))
     }
 
     async fn sessions(self) -> (Fact, Result<TtlRange>) {
         let (usable, range) = match self.limited(TtlRange::read(self.client, Some(NODE))).await {
-            Ok(range) => (self.limited(session_node::ensure(self.client)).await, Ok(range)),
+            Ok(range) => (self.retried(|| session_node::ensure(self.client)).await, Ok(range)),
             // The token may be limited to the sessions of its agent.
             Err(error) if error.kind() == ErrorKind::Denied => {
                 (Err(error), self.limited(TtlRange::read(self.client, None)).await)

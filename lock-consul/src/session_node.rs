@@ -25,11 +25,7 @@ pub(crate) async fn ensure(client: &Client) -> Result<()> {
     if let Ok(Some(Some(IgnoredAny))) = client.get(CallKind::Request, "reading the catalog", path).await {
         return Ok(());
     }
-    match register(client).await {
-        // The result lasts as long as the handle, so it should not depend on one election.
-        Err(error) if error.is_retryable() => register(client).await,
-        registered => registered,
-    }
+    register(client).await
 }
 
 /// With `SkipNodeUpdate`, this needs no privilege if the node exists.

@@ -1,5 +1,7 @@
 //! A guarantee needs evidence, and a failed probe never prevents locking.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use lock_core::{Evidence, Fault, Finding, Guarantees, Locks, Result, Severity};
 use lock_testkit::{Consul, ConsulServer, until};
 
@@ -51,6 +53,18 @@ async fn durability_that_cannot_be_probed_can_be_declared() -> Result<()> {
     assert_eq!(finding(&declared, "persistence").await.evidence, Some(Evidence::Declared));
     assert!(locks_at(&format!("{}?durable=false", server.endpoint())).await.for_correctness().is_err());
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_that_the_agent_learns_a_moment_later_costs_no_guarantee() -> Result<()> {
+    let is_first = AtomicBool::new(true);
+    let relay = Relay::to(shared_server().server(0), move |request| {
+        match request.line.contains("/v1/agent/self") && is_first.swap(false, Ordering::SeqCst) {
+            true => response(403, "ACL not found"),
+            false => request.forward(),
+        }
+    });
+    locks_at(&relay.endpoint).await.for_correctness().map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
