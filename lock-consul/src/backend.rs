@@ -172,7 +172,7 @@ impl Backend {
 
     /// Opens the session that blocks a name for at least `time`, although nobody holds it.
     pub(crate) async fn open_blocking_session(&self, time: Duration) -> Result<OwnSession> {
-        let (name, ttl) = ("leasehold: blocked after a release".to_owned(), self.ttl_range.fit(time));
+        let (name, ttl) = ("leasehold: blocked after a release".to_owned(), self.ttl_range.fit_block(time));
         // A session for no time at all is destroyed at once, which must free the name.
         let delay = self.needed_delay(if time.is_zero() { time } else { ttl });
         Ok(OwnSession { id: self.open_session(CallKind::Release, name, ttl, delay).await?, ttl })

@@ -13,7 +13,7 @@ use crate::error::INVALID_TTL;
 pub(crate) struct TtlRange {
     /// The setting `session_ttl_min` of the servers.
     pub(crate) shortest: Duration,
-    /// The longest time for which a lease is valid, or a name is blocked.
+    /// The longest time for which a lease is valid.
     pub(crate) longest: Duration,
 }
 
@@ -48,8 +48,13 @@ impl TtlRange {
         Duration::from_millis(whole).max(self.shortest).min(self.longest)
     }
 
+    /// The TTL of a session that blocks a name for this time. It has no holder, so only Consul limits it.
+    pub(crate) fn fit_block(self, time: Duration) -> Duration {
+        TtlRange { longest: LONGEST, ..self }.fit(time)
+    }
+
     pub(crate) fn limits(self) -> LeaseLimits {
-        LeaseLimits::NONE.shortest_ttl(self.fit(Duration::ZERO)).longest_ttl(self.longest).longest_hold(self.longest)
+        LeaseLimits::NONE.shortest_ttl(self.fit(Duration::ZERO)).longest_ttl(self.longest).longest_hold(LONGEST)
     }
 }
 

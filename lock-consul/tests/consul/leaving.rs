@@ -68,16 +68,17 @@ async fn without_the_node_nobody_gets_the_lock_of_an_agent_that_left_before_its_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn until_the_node_is_registered_only_times_that_the_lock_delay_covers_are_granted() -> Result<()> {
+async fn until_the_node_is_registered_only_leases_that_the_lock_delay_covers_are_granted() -> Result<()> {
     let consul = Consul::start_with_acl(1);
     let place = |rules: &str| format!("{}@{}/app", consul.create_token(rules), consul.server(0).endpoint());
     let ours = locks_at(&place(FIRST_PRIVILEGES)).await;
     let guard = ours.for_correctness()?.lock("job").ttl(secs(360)).acquire().await?;
     assert_eq!(guard.ttl(), secs(60));
     assert!(!ours.guarantees().records_survive.contains(Fault::Crash.into()));
-    for lock in [ours.lock("long").ttl(secs(61)).fixed(), ours.lock("long").hold_at_least(secs(61))] {
-        assert_eq!(lock.acquire().await.unwrap_err().kind(), ErrorKind::InvalidConfig);
-    }
+    assert_eq!(ours.lock("long").ttl(secs(61)).fixed().acquire().await.unwrap_err().kind(), ErrorKind::InvalidConfig);
+    // A block has no holder to overlap with, and such tokens could always set a long one.
+    ours.lock("nightly").hold_at_least(secs(3600)).acquire().await?.release().await?;
+    assert!(ours.inspect("nightly").await?[0].vacant);
     // A block that ends on time leaves no lock-delay behind.
     ours.lock("brief").hold_at_least(secs(1)).acquire().await?.release().await?;
     ours.lock("brief").wait(secs(60)).acquire().await?.release().await?;
