@@ -59,7 +59,8 @@ pub use self::postgres::{PgBouncer, PooledPostgres, PostgresServer, ReplicatedPo
 pub use self::process::Process;
 pub use self::proxy::Proxy;
 pub use self::redis::{
-    RedisCluster, RedisSentinels, RedisServer, ReplicatedRedis, SlotMigration, redlock_url, unique_prefix,
+    ManagedRedis, RedisCluster, RedisSentinels, RedisServer, RedisUser, ReplicatedRedis, SlotMigration, redlock_url,
+    unique_prefix,
 };
 pub use self::release::Release;
 pub use self::server::Server;

@@ -5,15 +5,19 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-use super::server::{RedisServer, cli};
+use super::server::{RedisServer, cli, selected_program};
+use crate::kill_on_exit::KillOnExit;
 use crate::{Process, free_port, until};
 
 /// A master, a replica and sentinels.
 #[derive(Debug)]
 pub struct RedisSentinels {
     servers: Vec<RedisServer>,
-    sentinels: Vec<(u16, TempDir, Process)>,
+    sentinels: Vec<Sentinel>,
 }
+
+/// A sentinel's port, and what it owns in the order in which that is dropped.
+type Sentinel = (u16, KillOnExit, Process, TempDir);
 
 impl RedisSentinels {
     /// The service name of the master.
@@ -74,6 +78,21 @@ impl RedisSentinels {
         self.servers.iter_mut().find(|server| server.port() == port).expect("a port of one of the servers")
     }
 
+    /// The ports of the servers and the sentinels.
+    pub fn ports(&self) -> Vec<u16> {
+        self.servers.iter().map(RedisServer::port).chain(self.sentinels.iter().map(|(port, ..)| *port)).collect()
+    }
+
+    /// Orders `SENTINEL FAILOVER`, and returns the new master's port when all sentinels report it. The old
+    /// master accepts writes for several more seconds.
+    #[track_caller]
+    pub fn switch_over(&self) -> u16 {
+        let before = until("a master", || self.master_port());
+        let order = || cli(self.sentinels[0].0, &["SENTINEL", "FAILOVER", Self::SERVICE]);
+        until("an accepted failover", || (order() == "OK").then_some(()));
+        until("another master", || self.master_port().filter(|port| *port != before))
+    }
+
     /// Kills the master and waits until all sentinels report the promoted replica.
     #[track_caller]
     pub fn fail_over(&mut self) {
@@ -85,19 +104,20 @@ impl RedisSentinels {
 }
 
 #[track_caller]
-fn spawn_sentinel(master: u16) -> (u16, TempDir, Process) {
+fn spawn_sentinel(master: u16) -> Sentinel {
     let (port, folder) = (free_port(), tempfile::tempdir().expect("a folder for a sentinel"));
     let path = folder.path().join("sentinel.conf");
     let name = RedisSentinels::SERVICE;
     let folder_name = folder.path().display();
+    // Both settings only shorten timers.
     let text = format!(
         "port {port}\nbind 127.0.0.1\ndir {folder_name}\nlogfile sentinel.log\n\
          sentinel monitor {name} 127.0.0.1 {master} 2\n\
          sentinel down-after-milliseconds {name} 5000\nsentinel failover-timeout {name} 5000\n"
     );
     fs::write(&path, text).expect("a sentinel's configuration");
-    let process = Process::start(
-        Command::new("redis-sentinel").arg(&path).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()),
-    );
-    (port, folder, process)
+    let mut command = Command::new(selected_program());
+    command.arg(&path).arg("--sentinel").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let process = Process::start(&mut command);
+    (port, KillOnExit::kill_and_remove(process.id(), folder.path()), process, folder)
 }

@@ -1,30 +1,35 @@
 //! [`RedisServer`]: a server on a private port.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use tempfile::TempDir;
 
 use crate::folder::new_folder;
+use crate::kill_on_exit::KillOnExit;
 use crate::process::not_installed;
 use crate::server::single_server;
-use crate::{Process, WallClock, free_port, until};
+use crate::{Process, Release, WallClock, free_port, until};
 
 /// A `redis-server` on a private port, with its own folder. Dropped, it is killed and its folder
 /// removed.
 #[derive(Debug)]
 pub struct RedisServer {
     port: u16,
-    folder: TempDir,
     settings: Vec<String>,
+    program: PathBuf,
     clock: Option<WallClock>,
+    // In this order: the guard ends before the process is reaped, and the process before its folder.
+    kill_on_exit: Option<KillOnExit>,
     process: Process,
+    folder: TempDir,
 }
 
 impl RedisServer {
-    /// Starts a server with these settings, such as `["--appendonly", "yes"]`. It has no
-    /// persistence by default.
+    /// Starts a server with these settings, such as `["--appendonly", "yes"]`. By default it has
+    /// no append-only file, and a snapshot takes at least a minute to become due.
     ///
     /// # Panics
     ///
@@ -49,8 +54,10 @@ impl RedisServer {
         let port = free_port();
         let folder = new_folder();
         let settings: Vec<_> = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        let process = spawn(port, &folder, &settings, clock.as_ref());
-        let mut server = RedisServer { port, folder, settings, clock, process };
+        let program = selected_program();
+        let process = spawn(&program, port, &folder, &settings, clock.as_ref());
+        let kill_on_exit = Some(KillOnExit::kill_and_remove(process.id(), folder.path()));
+        let mut server = RedisServer { port, settings, program, clock, kill_on_exit, process, folder };
         server.wait_until_ready();
         server
     }
@@ -94,7 +101,7 @@ impl RedisServer {
     }
 
     /// Its folder, for its files and its unix socket.
-    pub fn folder(&self) -> &std::path::Path {
+    pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
@@ -111,7 +118,37 @@ impl RedisServer {
 
     /// Kills it (`SIGKILL`).
     pub fn kill(&mut self) {
-        self.process.kill();
+        drop(self.process.child().kill());
+        self.kill_on_exit = None;
+        self.process.wait();
+    }
+
+    /// Shuts it down cleanly (`SIGTERM`), as an operator does.
+    #[track_caller]
+    pub fn stop(&mut self) {
+        self.process.terminate();
+        self.process.wait();
+        self.kill_on_exit = None;
+    }
+
+    /// Shuts it down, and starts this release on its data.
+    #[track_caller]
+    pub fn upgrade(&mut self, release: Release) {
+        self.stop();
+        self.program = release.program("redis-server");
+        self.start_again();
+    }
+
+    /// Takes a backup with `redis-cli --rdb`.
+    ///
+    /// # Panics
+    ///
+    /// If no backup is written.
+    #[track_caller]
+    pub fn back_up(&self) {
+        let file = self.folder().join("backup.rdb");
+        self.cli(&["--rdb", &file.to_string_lossy()]);
+        assert!(fs::read(file).is_ok_and(|backup| !backup.is_empty()), "redis-cli --rdb wrote no backup");
     }
 
     /// Kills it and starts it again, on the same port and folder.
@@ -124,7 +161,8 @@ impl RedisServer {
     /// Starts it again after it has ended, on the same port and folder.
     #[track_caller]
     pub fn start_again(&mut self) {
-        self.process = spawn(self.port, &self.folder, &self.settings, self.clock.as_ref());
+        self.process = spawn(&self.program, self.port, &self.folder, &self.settings, self.clock.as_ref());
+        self.kill_on_exit = Some(KillOnExit::kill_and_remove(self.process.id(), self.folder.path()));
         self.wait_until_ready();
     }
 
@@ -153,12 +191,25 @@ impl RedisServer {
 
 single_server!(RedisServer);
 
+impl Drop for RedisServer {
+    fn drop(&mut self) {
+        drop(self.process.child().kill());
+    }
+}
+
+/// The server program of the selected release. Valkey installs one under this name too.
+pub(super) fn selected_program() -> PathBuf {
+    let release = Release::selected(&[Release::Redis8, Release::Valkey9]);
+    release.map_or_else(|| "redis-server".into(), |release| release.program("redis-server"))
+}
+
 #[track_caller]
-fn spawn(port: u16, folder: &TempDir, settings: &[String], clock: Option<&WallClock>) -> Process {
+fn spawn(program: &Path, port: u16, folder: &TempDir, settings: &[String], clock: Option<&WallClock>) -> Process {
     let folder = folder.path().to_str().expect("a temporary folder has a plain name");
-    let mut command = Command::new("redis-server");
-    command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir", folder, "--save", ""]);
-    command.args(["--logfile", "server.log", "--repl-diskless-sync", "yes", "--repl-diskless-sync-delay", "0"]);
+    let mut command = Command::new(program);
+    command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir", folder]);
+    // The delay is only a timer: a master waits for more replicas before it syncs the first.
+    command.args(["--logfile", "server.log", "--repl-diskless-sync-delay", "0"]);
     command.args(settings);
     if let Some(clock) = clock {
         clock.preload_into(&mut command);
