@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use futures_util::future::join;
+
 use super::Quorum;
 use super::call::bounded;
-use crate::contract::Finding;
-use crate::words::Result;
+use super::rules::Rules;
+use crate::contract::{Attempt, Claim, Finding, LockStore};
+use crate::words::{Error, ErrorKind, Fault, Faults, LockName, Result, random};
 
 /// Time limit for the diagnosis of one member. It is longer than that of a call about a lock, since
 /// no lease depends on it, and far shorter than the time for one call to the store.
@@ -17,15 +20,21 @@ impl Quorum {
     pub const FINDING_CODES: &'static [&'static str] = &["majority", "realm", "longest-ttl", "vote"];
 
     pub(super) async fn findings(&self) -> Vec<Finding> {
-        let mut answers = self
-            .each(|at, store| async move { bounded(at, MEMBER_TIMEOUT, async move { store?.diagnose().await }).await });
-        let mut members: Vec<_> = (0..self.len()).map(|_| Ok(Vec::new())).collect();
+        let mut answers = self.each(|at, store| {
+            let rules = self.rules();
+            async move {
+                let findings = bounded(at, MEMBER_TIMEOUT, async { store.clone()?.diagnose().await });
+                let vote = bounded(at, MEMBER_TIMEOUT, async { check_vote(&*store.clone()?, &rules).await });
+                join(findings, vote).await
+            }
+        });
+        let mut members: Vec<_> = (0..self.len()).map(|_| (Ok(Vec::new()), Ok(()))).collect();
         while let Some((at, answer)) = answers.recv().await {
             members[at] = answer;
         }
         let (mut votes, mut findings) = (0, Vec::new());
-        for (at, answer) in members.into_iter().enumerate() {
-            let vote = self.vote_finding(at, &answer);
+        for (at, (answer, vote)) in members.into_iter().enumerate() {
+            let vote = self.vote_finding(at, &answer, vote);
             votes += usize::from(vote.is_ok());
             let vote = vote.unwrap_or_else(|lacking| lacking);
             let own = std::iter::once(vote).chain(answer.unwrap_or_default());
@@ -36,8 +45,8 @@ impl Quorum {
     }
 
     /// The finding about the vote of one member: `Err` if it has none.
-    fn vote_finding(&self, at: usize, answer: &Result<Vec<Finding>>) -> Result<Finding, Finding> {
-        match answer.as_ref().err().cloned().or_else(|| self.roster.trouble(at)) {
+    fn vote_finding(&self, at: usize, answer: &Result<Vec<Finding>>, vote: Result<()>) -> Result<Finding, Finding> {
+        match answer.as_ref().err().cloned().or_else(|| self.roster.trouble(at)).or(vote.err()) {
             Some(error) => Err(Finding::warning("vote", format!("cannot vote: {error}"))),
             None => Ok(Finding::info("vote", "reachable and voting")),
         }
@@ -69,4 +78,24 @@ impl Quorum {
             false => Finding::info("realm", rules.membership.realm.to_string()),
         }
     }
+}
+
+/// Fails if a grant of this member would not count now.
+///
+/// Only a grant reports a member's retention, so one that can lose leases is briefly asked for a random name.
+async fn check_vote(store: &dyn LockStore, rules: &Rules) -> Result<()> {
+    if store.guarantees().records_survive.contains(Faults::of(&[Fault::Crash, Fault::PowerLoss])) {
+        return Ok(());
+    }
+    let name = LockName::new(format!("leasehold-vote-{}", random::hex128())).expect("BUG: this is a valid name");
+    let claim = Claim::new(name, MEMBER_TIMEOUT);
+    let attempt = store.request(&claim).await?;
+    store.release(&claim, Duration::ZERO).await?;
+    let Attempt::Granted(lease) = attempt else { return Ok(()) };
+    let why = match rules.vote_in(&lease) {
+        Ok(Duration::ZERO) => return Ok(()),
+        Ok(wait) => format!("it may have lost leases in a restart, and votes again in {}s", wait.as_secs() + 1),
+        Err(why) => why.to_owned(),
+    };
+    Err(Error::refused(ErrorKind::Unavailable, why))
 }

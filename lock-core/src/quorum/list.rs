@@ -46,10 +46,13 @@ impl Quorum {
         after: Option<&LockName>,
         size: usize,
     ) -> Result<Option<LockName>> {
-        let answers = self.all(|store| {
-            let after = after.cloned();
-            async move { store.list(space, after.as_ref(), size).await }
-        });
+        let answers = self.all_unless_bounded(
+            |store| store.bounds_scans(),
+            |store| {
+                let after = after.cloned();
+                async move { store.list(space, after.as_ref(), size).await }
+            },
+        );
         let (pages, missing) = self.answered(answers.await)?;
         let full = pages.iter().filter(|page| page.len() >= size);
         let horizon = full.filter_map(|page| page.last()).map(|(name, _)| name.clone()).min();

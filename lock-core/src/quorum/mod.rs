@@ -8,6 +8,7 @@ mod diagnose;
 mod driver;
 mod forming;
 mod gathering;
+mod late_releases;
 mod list;
 mod member;
 mod membership;
@@ -36,15 +37,18 @@ use tokio::task::unconstrained;
 use self::ballot::Ballot;
 use self::call::{bounded, too_few};
 pub use self::driver::QuorumDriver;
+use self::late_releases::LateReleases;
 pub use self::member::Member;
 use self::roster::Roster;
 use self::rules::Rules;
 use self::vote::Votes;
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, Lease, LockStore, Publisher, RaiseOutcome,
-    ReleaseOutcome, RenewalBatch, TokenRaiser,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Lease, LockStore, Publisher,
+    RaiseOutcome, ReleaseOutcome, RenewalBatch, TokenRaiser,
 };
-use crate::words::{Effect, Error, FencingToken, Guarantees, HeldBy, LockName, Realm, Result, Space};
+use crate::words::{
+    Effect, Error, ErrorKind, Faults, FencingToken, Guarantees, HeldBy, LeaseLimits, LockName, Realm, Result, Space,
+};
 
 /// A store that decides by majority over several independent stores of any kind. It implements the full
 /// Redlock algorithm, and adds fencing tokens if the members can raise theirs.
@@ -78,6 +82,7 @@ pub struct Quorum {
     roster: Arc<Roster>,
     longest_ttl: Duration,
     member_timeout: Option<Duration>,
+    late_releases: Arc<LateReleases>,
 }
 
 impl Quorum {
@@ -100,7 +105,12 @@ impl Quorum {
     pub async fn open<M: Into<Member>>(members: impl IntoIterator<Item = M>) -> Result<Quorum> {
         let members = members.into_iter().map(Into::into).collect();
         let roster = Roster::open(members).await?;
-        Ok(Quorum { roster, longest_ttl: Quorum::DEFAULT_LONGEST_TTL, member_timeout: None })
+        Ok(Quorum {
+            roster,
+            longest_ttl: Quorum::DEFAULT_LONGEST_TTL,
+            member_timeout: None,
+            late_releases: Arc::default(),
+        })
     }
 
     /// Sets the longest allowed TTL. It must be the same for all clients of these members.
@@ -193,7 +203,11 @@ impl Quorum {
     }
 
     fn votes(&self, claim: &Claim) -> Arc<Votes> {
-        claim.store_state(|| Arc::new(Votes::new(claim, self.len(), self.roster.takes_marks()))).clone()
+        claim
+            .store_state(|| {
+                Arc::new(Votes::new(claim, self.len(), self.roster.takes_marks(), self.late_releases.clone()))
+            })
+            .clone()
     }
 
     /// Calls every member at once, each in a task that runs to its end even if its answer is no
@@ -238,8 +252,22 @@ impl Quorum {
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
+        self.all_unless_bounded(|_| false, call).await
+    }
+
+    /// Like [`all`](Quorum::all), without a timeout for a member that `is_bounded` by its own.
+    async fn all_unless_bounded<T, F>(
+        &self,
+        is_bounded: impl Fn(&dyn LockStore) -> bool,
+        call: impl Fn(Arc<dyn LockStore>) -> F,
+    ) -> Vec<Result<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
         let limit = self.member_timeout.unwrap_or(Duration::from_millis(500));
         let mut answers = self.each(|at, store| {
+            let limit = if store.as_ref().is_ok_and(|store| is_bounded(&**store)) { Duration::MAX } else { limit };
             let call = store.map(&call);
             async move { bounded(at, limit, call?).await }
         });
@@ -265,6 +293,24 @@ impl Quorum {
         Ok((came, failed.len()))
     }
 
+    /// The open members, with their indices.
+    fn stores(&self) -> impl Iterator<Item = (usize, &Arc<dyn LockStore>)> {
+        self.roster.members.iter().enumerate().filter_map(|(at, slot)| Some((at, slot.store.get()?)))
+    }
+
+    /// Replaces the error of a lost ballot if no retry can help, because too many members can lose leases at
+    /// any time.
+    fn explain_lost_ballot(&self, error: Error) -> Error {
+        let is_cause = |fact: &Fact| !fact.holds() && fact.records == Faults::ALL;
+        let causes = self.stores().filter_map(|(at, store)| Some((at, store.facts().into_iter().find(is_cause)?)));
+        let causes: Vec<_> = causes.collect();
+        let Some((at, fact)) = causes.first().filter(|_| causes.len() >= self.rules().too_many()) else { return error };
+        let (count, of, first) = (causes.len(), self.len(), self.roster.describe(*at));
+        let text = format!("{count} of {of} members can never vote, such as {first}: {}", fact.finding().text);
+        let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
+        Error::new(ErrorKind::InvalidConfig, effect, text)
+    }
+
     /// Error of a step that too few members answered.
     fn too_few(&self, there: usize, failed: &[Error], effect: Effect) -> Error {
         too_few(there, self.len(), failed, effect)
@@ -274,7 +320,12 @@ impl Quorum {
 #[async_trait]
 impl LockStore for Quorum {
     fn guarantees(&self) -> Guarantees {
-        self.roster.guarantees()
+        self.roster.guarantees().limits(LeaseLimits::NONE.longest_ttl(self.longest_ttl))
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        let facts = self.stores().flat_map(|(at, store)| store.facts().into_iter().map(move |fact| (at, fact)));
+        facts.map(|(at, fact)| fact.about(self.roster.describe(at))).collect()
     }
 
     fn realm(&self) -> Realm {
@@ -310,7 +361,8 @@ impl LockStore for Quorum {
             return Ok(Attempt::Granted(lease));
         }
         self.withdraw(claim, &votes, &ballot.granted(), limit).await;
-        ballot.refusal(votes.each.iter().any(|vote| vote.may_hold())).map(Attempt::Held)
+        let refusal = ballot.refusal(votes.each.iter().any(|vote| vote.may_hold()));
+        refusal.map(Attempt::Held).map_err(|error| self.explain_lost_ballot(error))
     }
 
     async fn wait(&self, _claim: &Claim, _held: &Contention) -> Result<()> {
@@ -347,6 +399,10 @@ impl LockStore for Quorum {
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         self.list_held(space, after, limit).await
+    }
+
+    fn bounds_scans(&self) -> bool {
+        self.stores().all(|(_, store)| store.bounds_scans())
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {

@@ -13,13 +13,17 @@ impl Quorum {
     /// Releases the claim's lease at all members, and answers by majority.
     pub(super) async fn release_everywhere(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
         let (votes, limit) = (self.votes(claim), self.limit(claim.ttl()));
+        let token = claim.token();
+        if token.zip(votes.token(&self.roster.membership().realm)).is_some_and(|(own, issued)| issued > own) {
+            return Ok(ReleaseOutcome::NotHeld);
+        }
         votes.set_wanted(false);
         votes.forget();
         let had: Vec<_> = votes.each.iter().map(|vote| vote.may_hold()).collect();
         // To all members, including those that did not answer or refused.
         let mut answers = self.each(|at, store| {
-            let vote = votes.each[at].clone();
-            async move { vote.release(at, &*store?, linger, limit).await }
+            let votes = votes.clone();
+            async move { votes.release(at, &*store?, token, linger, limit).await }
         });
         let (mut held, mut not_held, mut forgotten, mut failed) = (0, 0, false, Vec::new());
         while let Some((at, answer)) = answers.recv().await {
@@ -55,18 +59,25 @@ impl Quorum {
     pub(super) async fn withdraw(&self, claim: &Claim, votes: &Arc<Votes>, awaited: &[usize], limit: Duration) {
         votes.set_wanted(false);
         let held: Vec<_> = (0..self.len()).filter(|at| votes.each[*at].may_hold()).collect();
-        if !held.is_empty() {
-            // A fresh holder for each attempt: a release that is applied a second time, late, must
-            // not end a later lease of its holder.
+        // A release without a token could end a later lease of this holder if it were applied again.
+        let is_retired = held.iter().any(|at| !self.roster.has_tokens() || votes.each[*at].claim().is_in_doubt());
+        if is_retired {
             claim.retire();
         }
         let mut left: Vec<_> = awaited.iter().copied().filter(|at| votes.each[*at].may_hold()).collect();
         let mut answers = self.each_of(held, |at, store| {
-            let vote = votes.each[at].clone();
-            async move { vote.release(at, &*store?, Duration::ZERO, limit).await }
+            let (votes, claim) = (votes.clone(), claim.clone());
+            async move {
+                let Ok(store) = store else { return };
+                votes.withdraw(at, &*store, is_retired, limit).await;
+                // A new claim gets this member's vote back.
+                if votes.each[at].is_stale() {
+                    claim.retire();
+                }
+            }
         });
         while !left.is_empty() {
-            let Some((at, _)) = answers.recv().await else { return };
+            let Some((at, ())) = answers.recv().await else { return };
             left.retain(|awaited| *awaited != at);
         }
     }

@@ -110,7 +110,7 @@ async fn renew_at(
     limit: Duration,
 ) -> (Vec<Option<RenewalOutcome>>, Option<Error>) {
     let votes = claims.iter().map(|votes| &votes.each[at]);
-    let asked: Vec<_> = votes.map(|vote| (!vote.is_stale()).then(|| vote.claim.clone())).collect();
+    let asked: Vec<_> = votes.map(|vote| (!vote.is_stale()).then(|| vote.claim())).collect();
     let batch = RenewalBatch::new(clock, asked.iter().flatten().cloned());
     let sent = Instant::now();
     let failure = bounded(at, limit, store.renew(&batch)).await.err();

@@ -8,6 +8,7 @@ use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 
 use super::call::bounded;
+use super::late_releases::LateReleases;
 use super::rules::Rules;
 use crate::contract::{Attempt, Claim, Lease, LockStore, RaiseOutcome, ReleaseOutcome, RenewalOutcome};
 use crate::sync::locked;
@@ -21,17 +22,20 @@ pub(super) struct Votes {
     token: Mutex<Option<FencingToken>>,
     /// False once the claim is given back: who has not been asked yet is then asked no more.
     wanted: AtomicBool,
+    late_releases: Arc<LateReleases>,
 }
 
 /// One claim at one member. Its calls are made one after the other, so that a release does not
 /// overtake the request that it undoes. `turn` orders them; it is the only mutex of a quorum that is
 /// held across an `await`.
 pub(super) struct Vote {
-    pub(super) claim: Claim,
+    /// Has the member's own token. It is replaced after a release, so that a duplicate of that release keeps
+    /// the old token and cannot end a later lease.
+    claim: Mutex<Claim>,
     turn: tokio::sync::Mutex<()>,
     /// True if the member may have, or may still get, a lease of this claim.
     may_hold: AtomicBool,
-    /// A release was cut off, and may still be applied. It could silently end a lease that this
+    /// A release was cut off or had no token, and may still be applied. It could silently end a lease that this
     /// member grants to this holder, so the member has no vote for this claim any more.
     spoiled: AtomicBool,
     known: Mutex<Known>,
@@ -56,10 +60,10 @@ const MIN_GONE: Duration = Duration::from_secs(1);
 const MAX_EARLIER_CALLS: u32 = 4;
 
 impl Votes {
-    pub(super) fn new(claim: &Claim, members: usize, leave_marks: bool) -> Votes {
+    pub(super) fn new(claim: &Claim, members: usize, leave_marks: bool, late_releases: Arc<LateReleases>) -> Votes {
         let vote = || {
             Arc::new(Vote {
-                claim: claim.for_member(leave_marks),
+                claim: Mutex::new(claim.for_member(leave_marks)),
                 turn: tokio::sync::Mutex::new(()),
                 may_hold: AtomicBool::new(false),
                 spoiled: AtomicBool::new(false),
@@ -67,7 +71,7 @@ impl Votes {
             })
         };
         let each = (0..members).map(|_| vote()).collect();
-        Votes { each, token: Mutex::default(), wanted: AtomicBool::new(false) }
+        Votes { each, token: Mutex::default(), wanted: AtomicBool::new(false), late_releases }
     }
 
     /// Notes that the claim is wanted, before members are asked, or no longer, before it is given
@@ -120,7 +124,8 @@ impl Votes {
 
     async fn request(&self, at: usize, store: &dyn LockStore, rules: &Rules, limit: Duration) -> Result<Attempt> {
         let vote = &self.each[at];
-        if vote.is_stale() {
+        let claim = vote.claim();
+        if vote.is_stale() || self.late_releases.is_pending(&claim, at) {
             return Err(silent(at, "an earlier release"));
         }
         // Who gives the claim back says so first, and looks at this afterwards: one of the two sees
@@ -134,23 +139,70 @@ impl Votes {
             ));
         }
         *locked(&vote.known) = Known::Nothing;
-        let answer = bounded(at, limit, store.request(&vote.claim)).await;
+        let token = claim.token();
+        claim.set_token(None);
+        let answer = bounded(at, limit, store.request(&claim)).await;
         let holds = match &answer {
             Ok(Attempt::Granted(lease)) => {
+                claim.set_token(lease.token.as_ref().map(FencingToken::number));
                 let answered = Instant::now();
                 let counts_from = rules.vote_in(lease).ok().and_then(|wait| answered.checked_add(wait));
                 *locked(&vote.known) = Known::Granted { answered, counts_from };
                 true
             }
-            Ok(Attempt::Held(_)) => vote.claim.is_in_doubt(),
+            Ok(Attempt::Held(_)) => claim.is_in_doubt(),
             Err(error) if error.may_have_taken_effect() => {
-                vote.claim.set_in_doubt();
+                claim.set_in_doubt();
                 true
             }
-            Err(_) => before,
+            Err(_) => {
+                claim.set_token(token);
+                before
+            }
         };
         vote.may_hold.store(holds, Ordering::Release);
         answer
+    }
+
+    /// Releases the lease at a member, where the name then lingers. `token` is that of the quorum's lease.
+    pub(super) async fn release(
+        &self,
+        at: usize,
+        store: &dyn LockStore,
+        token: Option<u64>,
+        linger: Duration,
+        limit: Duration,
+    ) -> Result<ReleaseOutcome> {
+        let vote = &self.each[at];
+        let late = self.late_releases.begin(&vote.claim(), at, patience(limit));
+        let _turn = vote.turn(patience(limit)).await;
+        // Only a later claim of this holder can have a lease here.
+        if !vote.may_hold() && !vote.claim().is_in_doubt() {
+            vote.claim().set_token(token);
+        }
+        let answer = vote.release(at, store, linger, limit).await;
+        if !answer.as_ref().is_err_and(Error::may_have_taken_effect) {
+            self.late_releases.settled(late);
+        }
+        answer
+    }
+
+    /// Releases what a lost ballot got at a member. Unless the claim `is_retired`, it will ask again, and the
+    /// member loses its vote if a duplicate of this release could end a later lease.
+    pub(super) async fn withdraw(&self, at: usize, store: &dyn LockStore, is_retired: bool, limit: Duration) {
+        let vote = &self.each[at];
+        let late = self.late_releases.begin(&vote.claim(), at, patience(limit));
+        let _turn = vote.turn(patience(limit)).await;
+        if vote.may_hold() {
+            let claim = vote.claim();
+            if !is_retired && (claim.token().is_none() || claim.is_in_doubt()) {
+                vote.spoiled.store(true, Ordering::Release);
+            }
+            if vote.release(at, store, Duration::ZERO, limit).await.is_err_and(|error| error.may_have_taken_effect()) {
+                return;
+            }
+        }
+        self.late_releases.settled(late);
     }
 
     /// The members that do not have this lease, and have answered so since they were last asked for
@@ -179,6 +231,10 @@ impl Votes {
 }
 
 impl Vote {
+    pub(super) fn claim(&self) -> Claim {
+        locked(&self.claim).clone()
+    }
+
     pub(super) fn may_hold(&self) -> bool {
         self.may_hold.load(Ordering::SeqCst)
     }
@@ -222,7 +278,7 @@ impl Vote {
     async fn turn(&self, patience: Duration) -> Option<MutexGuard<'_, ()>> {
         let turn = tokio::time::timeout(patience, self.turn.lock()).await.ok();
         if turn.is_none() {
-            self.claim.set_in_doubt();
+            self.claim().set_in_doubt();
         }
         turn
     }
@@ -239,21 +295,35 @@ impl Vote {
         let raises = store.token_raiser().ok_or_else(|| {
             Error::refused(ErrorKind::Protocol, format!("member {} no longer supports raising tokens", at + 1))
         })?;
-        bounded(at, limit, raises.raise(&self.claim, token)).await
+        let claim = self.claim();
+        let before = claim.token();
+        claim.set_token(None);
+        let answer = bounded(at, limit, raises.raise(&claim, token)).await;
+        match &answer {
+            Ok(RaiseOutcome::Raised) => claim.set_token(Some(token)),
+            Err(error) if error.may_have_taken_effect() => {}
+            _ => claim.set_token(before),
+        }
+        answer
     }
 
-    /// Gives back the lease of this claim at the member, where the name then lingers.
-    pub(super) async fn release(
+    /// Sends a release. The caller has waited for its turn.
+    async fn release(
         &self,
         at: usize,
         store: &dyn LockStore,
         linger: Duration,
         limit: Duration,
     ) -> Result<ReleaseOutcome> {
-        let _turn = self.turn(patience(limit)).await;
-        let answer = bounded(at, limit, store.release(&self.claim, linger)).await;
+        let claim = self.claim();
+        let answer = bounded(at, limit, store.release(&claim, linger)).await;
         match &answer {
-            Ok(_) => self.may_hold.store(false, Ordering::Release),
+            Ok(_) => {
+                if !claim.is_in_doubt() {
+                    *locked(&self.claim) = claim.for_member(true);
+                }
+                self.may_hold.store(false, Ordering::Release);
+            }
             Err(error) if error.may_have_taken_effect() => self.spoiled.store(true, Ordering::Release),
             Err(_) => {}
         }

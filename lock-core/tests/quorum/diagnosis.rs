@@ -55,3 +55,17 @@ async fn a_fault_of_a_member_is_found_with_its_name() {
     assert_eq!(forgetful.len(), 1);
     assert_eq!(forgetful[0].subject.as_deref(), Some("member 2"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_member_is_not_said_to_vote_until_it_does() {
+    let fixture = Fixture::of(3).await;
+    fixture.memory[1].forget();
+    // Opening registers the member's new data.
+    let quorum = fixture.other().await;
+    for expected in [Severity::Warning, Severity::Info] {
+        tokio::time::sleep(Quorum::DEFAULT_LONGEST_TTL * 2 / 3).await;
+        let findings = quorum.diagnose().await.unwrap();
+        assert_eq!(with_code(&findings, "vote")[1].severity, expected, "{findings:?}");
+        assert!(fixture.memory[1].list(Space::Locks, None, 10).await.unwrap().is_empty());
+    }
+}

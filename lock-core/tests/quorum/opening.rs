@@ -35,7 +35,8 @@ async fn the_realm_is_that_of_the_members_in_any_order() {
 async fn a_quorum_promises_what_every_member_does_and_the_loss_of_a_minority() {
     let crash = Faults::from(Fault::Crash);
     let durable = crash | Fault::PowerLoss.into();
-    let ttl = |clock| Guarantees::NONE.expiry(Expiry::Ttl(clock));
+    let limits = LeaseLimits::NONE.longest_ttl(Quorum::DEFAULT_LONGEST_TTL);
+    let ttl = |clock| Guarantees::NONE.expiry(Expiry::Ttl(clock)).limits(limits);
     let strong = ttl(ClockKind::BootTime).records_survive(durable).tokens_survive(durable).waiting(WaitStyle::Queued);
     let weak = ttl(ClockKind::Wall).records_survive(crash).tokens_survive(crash);
     let of = async |members: &[Guarantees]| {

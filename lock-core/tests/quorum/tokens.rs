@@ -214,3 +214,32 @@ async fn a_token_that_a_break_gives_refuses_the_evicted_holder() {
     let refuses = |token: &FencingToken| token.number() > number(&lease);
     assert!(broken.token.as_ref().is_none_or(refuses), "{:?} after {:?}", broken.token, lease.token);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_ballot_whose_releases_are_answered_keeps_its_holder() {
+    let fixture = Fixture::of(3).await;
+    let (ours, theirs) = (claim(), claim());
+    for store in &fixture.memory[..2] {
+        granted(store, &theirs).await;
+    }
+    assert!(matches!(fixture.quorum.request(&ours).await.unwrap(), Attempt::Held(_)));
+    tokio::time::sleep(LIMIT).await;
+    assert_eq!(fixture.faulty[2].calls(Call::Release), 1);
+    assert!(!ours.is_retired());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_with_an_unanswered_release_has_no_vote_for_a_later_claim_of_that_holder() {
+    for late in [Disturbance::Delay(LIMIT / 2), Disturbance::ApplyLate(5 * SECOND)] {
+        let fixture = Fixture::of(3).await;
+        let old = claim();
+        granted(&*fixture.quorum, &old).await;
+        tokio::time::sleep(LIMIT).await;
+        fixture.faulty[2].script(Call::Release, [late]);
+        assert_eq!(fixture.quorum.release(&old, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+        fixture.always([0], &[Call::Request], Disturbance::Fail);
+        assert!(fixture.quorum.request(&old.for_member(false)).await.is_err(), "{late:?}");
+        tokio::time::sleep(2 * old.ttl()).await;
+        granted(&*fixture.quorum, &old.for_member(false)).await;
+    }
+}

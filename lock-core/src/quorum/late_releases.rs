@@ -1,0 +1,69 @@
+//! [`LateReleases`]: releases that a member may still apply.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::contract::Claim;
+use crate::sync::locked;
+use crate::words::{Holder, LockName};
+
+/// Releases that are in flight or have an unknown outcome, by holder, name and member.
+///
+/// A release returns when a majority has answered. If the same holder then acquires the name again, a slower
+/// member could grant the old lease once more and apply the release afterwards, so it must not vote meanwhile.
+#[derive(Default)]
+pub(super) struct LateReleases(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// The moment until which each release counts as pending.
+    pending: HashMap<Key, Vec<Instant>>,
+    /// The size at which expired entries are next removed.
+    prune_at: usize,
+}
+
+type Key = (Holder, LockName, usize);
+
+/// One pending release. It stays pending for a TTL unless it is [`settled`](LateReleases::settled).
+pub(super) struct LateRelease(Key, Instant);
+
+fn key(claim: &Claim, at: usize) -> Key {
+    (claim.holder(), claim.name().clone(), at)
+}
+
+impl LateReleases {
+    /// Records a release that will have been sent within `delay`.
+    pub(super) fn begin(&self, claim: &Claim, at: usize, delay: Duration) -> LateRelease {
+        const MAX_PENDING_TIME: Duration = Duration::from_secs(365 * 24 * 3600);
+        let (now, mut state) = (Instant::now(), locked(&self.0));
+        if state.pending.len() >= state.prune_at {
+            state.pending.retain(|_, ends| ends.iter().any(|end| *end > now));
+            state.prune_at = 2 * state.pending.len() + 16;
+        }
+        let end = now + delay.saturating_add(claim.ttl()).min(MAX_PENDING_TIME);
+        let ends = state.pending.entry(key(claim, at)).or_default();
+        ends.retain(|end| *end > now);
+        ends.push(end);
+        LateRelease(key(claim, at), end)
+    }
+
+    /// Forgets a release whose outcome is known.
+    pub(super) fn settled(&self, LateRelease(key, end): LateRelease) {
+        let mut state = locked(&self.0);
+        let Some(ends) = state.pending.get_mut(&key) else { return };
+        if let Some(at) = ends.iter().position(|other| *other == end) {
+            ends.swap_remove(at);
+        }
+        if ends.is_empty() {
+            state.pending.remove(&key);
+        }
+    }
+
+    /// True if this member may still apply a release of the claim's holder and name.
+    pub(super) fn is_pending(&self, claim: &Claim, at: usize) -> bool {
+        locked(&self.0).pending.get(&key(claim, at)).is_some_and(|ends| ends.iter().any(|end| *end > Instant::now()))
+    }
+}
