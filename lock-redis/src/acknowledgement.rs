@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lock_core::Result;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority};
-use redis::{Pipeline, Value};
+use redis::{Cmd, Value};
 
 use crate::config::RedisConfig;
 use crate::connection::Connection;
@@ -14,6 +14,7 @@ use crate::connector::Connector;
 use crate::endpoint::Endpoint;
 use crate::error;
 use crate::node::Node;
+use crate::value::millis;
 
 /// Waits until replicas have what was written (`WAIT`). It has connections of its own, since a
 /// server answers nothing else on a connection that waits.
@@ -34,16 +35,18 @@ pub(crate) struct Acknowledgement {
 #[derive(Debug)]
 struct ServerAcks {
     node: Arc<Node>,
-    /// By the key of the marker that is written.
-    batcher: Batcher<String, u32>,
+    /// By the key of the marker that is written. The reply is `None` if this server does not accept that key.
+    batcher: Batcher<String, Option<u32>>,
     required: u32,
     timeout: Duration,
 }
 
+const ACTION: &str = "waiting for replicas";
+
 /// Writes the marker. `WAIT` covers the last write of its own connection, which must be one that
-/// goes to replicas. The `DEL` comes first because a server without memory refuses a `SET` except
+/// goes to replicas. The `PEXPIRE` comes first because a server without memory refuses a `SET` except
 /// after a write that cannot take more.
-const WRITE_MARKER: &str = "redis.call('DEL', KEYS[1]) return redis.call('SET', KEYS[1], '', 'PX', 1000)";
+const WRITE_MARKER: &str = "redis.call('PEXPIRE', KEYS[1], 1000) return redis.call('SET', KEYS[1], '', 'PX', 1000)";
 
 impl Acknowledgement {
     /// `None` if no replica has to acknowledge.
@@ -94,62 +97,56 @@ impl Acknowledgement {
     /// # Errors
     ///
     /// As for a call.
-    pub(crate) async fn count(&self, granted_on: &Connection, key: String) -> Result<u32> {
-        Batcher::run(&self.server(&granted_on.endpoint), key, Priority::Normal).await
+    pub(crate) async fn count(&self, granted_on: &Arc<Connection>, key: String) -> Result<u32> {
+        let server = self.server(&granted_on.endpoint);
+        if let Some(replicas) = Batcher::run(&server, key, Priority::Normal).await? {
+            return Ok(replicas);
+        }
+        // A migrating slot takes no marker. The connection that wrote needs none, but is blocked meanwhile.
+        let answer = server.node.within(ACTION, granted_on, granted_on.send(&server.wait_command())).await;
+        server.replicas_in(answer.map_err(|failure| server.node.error(ACTION, failure))?)
     }
 }
 
 impl BatchExecutor for ServerAcks {
     type Op = String;
-    type Reply = u32;
+    type Reply = Option<u32>;
 
-    fn batcher(&self) -> &Batcher<String, u32> {
+    fn batcher(&self) -> &Batcher<String, Option<u32>> {
         &self.batcher
     }
 
-    async fn execute(self: Arc<Self>, batch: Vec<PendingOp<String, u32>>) {
-        let (keys, replies): (Vec<_>, Vec<_>) = batch.into_iter().map(|pending| (pending.op, pending.reply)).unzip();
-        let answers = self.wait_for_all(keys).await;
-        replies.into_iter().zip(answers).for_each(|(reply, answer)| reply.send(answer));
+    async fn execute(self: Arc<Self>, batch: Vec<PendingOp<String, Option<u32>>>) {
+        // The first marker that the server accepts serves all the remaining callers.
+        let mut answer = Ok(None);
+        for pending in batch {
+            if matches!(answer, Ok(None)) {
+                answer = self.wait_with_key(&pending.op).await;
+            }
+            pending.reply.send(answer.clone());
+        }
     }
 }
 
 impl ServerAcks {
-    /// One acknowledgement for all these keys. The marker has the first key whose slot is still on
-    /// this server.
-    async fn wait_for_all(&self, keys: Vec<String>) -> Vec<Result<u32>> {
-        let mut answers = Vec::with_capacity(keys.len());
-        for key in &keys {
-            let answer = self.wait_with_key(key).await;
-            let has_moved = matches!(&answer, Err((_, true)));
-            let answer = answer.map_err(|(error, _)| error);
-            if has_moved {
-                answers.push(answer);
-                continue;
-            }
-            answers.resize(keys.len(), answer);
-            break;
-        }
-        answers
-    }
-
-    /// One acknowledgement. The flag of a failure is true if the key's slot has moved away.
-    async fn wait_with_key(&self, key: &str) -> Result<u32, (lock_core::Error, bool)> {
-        const ACTION: &str = "waiting for replicas";
-        let answers = self.node.commands_or_error(ACTION, &self.pipeline(key)).await.map_err(|failure| {
-            let has_moved = failure.redirection().is_some();
-            (self.node.error(ACTION, failure), has_moved)
-        })?;
-        match answers.last() {
-            Some(Value::Int(replicas)) => Ok(u32::try_from(*replicas).unwrap_or(0)),
-            _ => Err((error::unexpected_reply(self.node.name(), ACTION), false)),
-        }
-    }
-
-    fn pipeline(&self, key: &str) -> Pipeline {
+    /// One acknowledgement; `None` if the key's slot is migrating or has moved away.
+    async fn wait_with_key(&self, key: &str) -> Result<Option<u32>> {
         let mut pipeline = redis::pipe();
-        pipeline.cmd("EVAL").arg(WRITE_MARKER).arg(1).arg(key);
-        pipeline.cmd("WAIT").arg(self.required).arg(self.timeout.as_millis().max(1) as u64);
-        pipeline
+        pipeline.cmd("EVAL").arg(WRITE_MARKER).arg(1).arg(key).add_command(self.wait_command());
+        match self.node.commands_or_error(ACTION, &pipeline).await {
+            Ok(mut answers) => self.replicas_in(answers.pop().unwrap_or(Value::Nil)).map(Some),
+            Err(failure) if failure.redirection().is_some() => Ok(None),
+            Err(failure) => Err(self.node.error(ACTION, failure)),
+        }
+    }
+
+    fn wait_command(&self) -> Cmd {
+        let mut wait = redis::cmd("WAIT");
+        wait.arg(self.required).arg(millis(self.timeout));
+        wait
+    }
+
+    fn replicas_in(&self, answer: Value) -> Result<u32> {
+        redis::from_redis_value(answer).map_err(|_| error::unexpected_reply(self.node.name(), ACTION))
     }
 }

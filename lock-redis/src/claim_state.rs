@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use lock_core::Claim;
 use lock_core::kit::locked;
+use lock_core::{Claim, Holder};
 
 use crate::subscriptions::Channel;
 
@@ -14,6 +14,15 @@ pub(crate) struct ClaimState {
     /// Keeps its channel subscribed while it waits.
     channel: Mutex<Option<Arc<Channel>>>,
     has_met_sharers: AtomicBool,
+    tombstone: Mutex<Tombstone>,
+}
+
+/// The tombstone that rejects a claim's late requests.
+#[derive(Debug, Default)]
+struct Tombstone {
+    /// Names its key instead of the holder, if an earlier claim of that holder has left one.
+    id: Option<Holder>,
+    is_written: bool,
 }
 
 impl ClaimState {
@@ -30,6 +39,26 @@ impl ClaimState {
     pub(crate) fn set_met_sharers(claim: &Claim, has_met: bool) {
         ClaimState::of(claim).has_met_sharers.store(has_met, Ordering::Release);
     }
+
+    /// Notes that this claim is about to write its tombstone.
+    pub(crate) fn set_withdrawn(claim: &Claim) {
+        locked(&ClaimState::of(claim).tombstone).is_written = true;
+    }
+
+    /// Gives a claim that has met a tombstone another key for its own. Returns false if that was its own.
+    pub(crate) fn avoid_tombstone(claim: &Claim) -> bool {
+        let mut tombstone = locked(&ClaimState::of(claim).tombstone);
+        let is_foreign = !tombstone.is_written && tombstone.id.is_none();
+        if is_foreign {
+            tombstone.id = Some(Holder::fresh());
+        }
+        is_foreign
+    }
+}
+
+/// The name of a claim's tombstone.
+pub(crate) fn tombstone_id(claim: &Claim) -> Holder {
+    claim.store_state_if_any().and_then(|state: &ClaimState| locked(&state.tombstone).id).unwrap_or(claim.holder())
 }
 
 /// True if all that the server can have of a claim is the text of a lock: no share, and no mark.

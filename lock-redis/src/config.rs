@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use lock_core::kit::sql::FailOver;
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
@@ -46,6 +47,11 @@ pub struct RedisConfig {
     /// Time limit for their acknowledgement, by default
     /// [`DEFAULT_WAIT_TIMEOUT`](RedisConfig::DEFAULT_WAIT_TIMEOUT).
     pub wait_timeout: Duration,
+    /// Declares whether an acknowledged write survives a crash and a power loss, on a service whose storage
+    /// cannot be probed. With `None`, the server's settings decide.
+    pub durable: Option<bool>,
+    /// Declares which server can take the master's place. With `None`, the topology and the replicas decide.
+    pub failover: Option<FailOver>,
 }
 
 impl RedisConfig {
@@ -59,7 +65,8 @@ impl RedisConfig {
     pub const DEFAULT_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 
     /// The URL keys of every scheme.
-    const KEYS: [&str; 5] = ["prefix", "connect_timeout", "response_timeout", "wait", "wait_timeout"];
+    const KEYS: [&str; 7] =
+        ["prefix", "connect_timeout", "response_timeout", "wait", "wait_timeout", "durable", "failover"];
 
     /// Creates default settings for these servers.
     pub fn new(topology: Topology) -> RedisConfig {
@@ -77,7 +84,16 @@ impl RedisConfig {
             response_timeout: Self::DEFAULT_RESPONSE_TIMEOUT,
             wait: 0,
             wait_timeout: Self::DEFAULT_WAIT_TIMEOUT,
+            durable: None,
+            failover: None,
         }
+    }
+
+    /// Sets [`durable`](#structfield.durable), as the URL parameter `durable` does.
+    #[must_use]
+    pub fn durable(mut self, durable: bool) -> RedisConfig {
+        self.durable = Some(durable);
+        self
     }
 
     /// Parses a store URL.
@@ -108,6 +124,7 @@ impl RedisConfig {
                 Error::invalid_config(format!("wait={wait} is too large; use at most the number of replicas"))
             })?;
         }
+        (config.durable, config.failover) = (url.flag("durable")?, FailOver::from_url(url)?);
         config.check()?;
         Ok(config)
     }
@@ -177,6 +194,13 @@ impl RedisConfig {
                 self.database
             )));
         }
+        if let (Topology::Sentinels { .. }, Some(FailOver::None | FailOver::Synchronous)) =
+            (&self.topology, self.failover)
+        {
+            return Err(Error::invalid_config(
+                "sentinels always fail over asynchronously; remove the failover parameter",
+            ));
+        }
         self.tls.as_ref().map_or(Ok(()), Tls::check)
     }
 }
@@ -201,6 +225,8 @@ impl fmt::Debug for RedisConfig {
             .field("tls", &self.tls)
             .field("prefix", &self.prefix)
             .field("wait", &self.wait)
+            .field("durable", &self.durable)
+            .field("failover", &self.failover)
             .finish_non_exhaustive()
     }
 }
@@ -251,6 +277,8 @@ mod tests {
             ("redis-cluster://a/1", "no path"),
             ("redis://a?connect_timeout=0s", "1ms to 60s"),
             ("redis://a?wait=many", "whole number"),
+            ("redis://a?failover=maybe", "none, synchronous or asynchronous"),
+            ("redis-sentinel://a/s?failover=synchronous", "remove the failover parameter"),
         ] {
             let error = read(url).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}");

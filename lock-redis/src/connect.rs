@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use futures_util::future::join_all;
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, Guarantees, Result};
 
 use crate::config::RedisConfig;
 use crate::connections::Connections;
 use crate::connector::Connector;
+use crate::guarantees::assess;
 use crate::keys::Keys;
+use crate::sentinel_watch::SentinelWatch;
 use crate::server_info::ServerInfo;
 use crate::store::RedisStore;
 use crate::tokens::Tokens;
@@ -40,7 +43,7 @@ impl RedisStore {
         let keys = Keys::new(&config.prefix, matches!(config.topology, Topology::Cluster(_)))?;
         let tokens = Arc::new(Tokens::default());
         let connections = {
-            let (config, keys, tokens) = (config.clone(), keys.clone(), tokens.clone());
+            let (config, connector, keys, tokens) = (config.clone(), connector.clone(), keys.clone(), tokens.clone());
             Arc::new(PerRuntime::new(move || Connections::new(&config, &connector, &keys, &tokens)))
         };
         let mut store = RedisStore {
@@ -49,6 +52,8 @@ impl RedisStore {
             tokens,
             connections,
             guarantees: Guarantees::NONE,
+            facts: Vec::new(),
+            sentinel_watch: SentinelWatch::default(),
             info_suffixes: InfoSuffixCache::default(),
             has_warned_of_token: AtomicBool::new(false),
             is_background_warm: AtomicBool::new(false),
@@ -58,8 +63,9 @@ impl RedisStore {
             let text = format!("{} is a read-only replica; use the address of its master", replica.name);
             return Err(Error::invalid_config(text));
         }
-        store.guarantees = store.guarantees_of(&servers);
-        for finding in servers.iter().flat_map(|server| server.warnings(store.config.wait)) {
+        store.sentinel_watch.start(&connector)?;
+        (store.facts, store.guarantees) = assess(&servers, &store.config);
+        for finding in servers.iter().flat_map(|server| server.warnings(&store.config)) {
             tracing::warn!(target: "leasehold", store = "redis", "{finding}");
         }
         let id = store.read_realm(false).await?;
@@ -67,14 +73,20 @@ impl RedisStore {
         Ok(store)
     }
 
+    /// Queries all masters. One that is down costs a cluster only the locks of its slots, and promises nothing.
     async fn query_servers(&self) -> Result<Vec<ServerInfo>> {
-        let mut servers = Vec::new();
-        for node in self.connections()?.router.all().await? {
+        let nodes = self.connections()?.router.all().await?;
+        let answers = join_all(nodes.iter().map(|node| async move {
             node.connection().await?;
-            // A query without an answer promises nothing.
-            let unknown = || ServerInfo::parse(node.name(), Vec::new());
-            servers.push(node.server_info().await.unwrap_or_else(|_| unknown()));
-        }
-        Ok(servers)
+            Ok::<_, Error>(node.server_info().await.ok())
+        }))
+        .await;
+        let is_any_up = answers.iter().any(Result::is_ok);
+        let servers = nodes.iter().zip(answers).map(|(node, answer)| match answer {
+            Ok(Some(server)) => Ok(server),
+            Err(error) if !is_any_up || !error.is_retryable() => Err(error),
+            _ => Ok(ServerInfo::parse(node.name(), Vec::new())),
+        });
+        servers.collect()
     }
 }

@@ -55,8 +55,8 @@ impl Connection {
     pub(crate) async fn send_asking(&self, command: &Cmd) -> Result<Value, RedisError> {
         let mut both = redis::pipe();
         both.cmd("ASKING").add_command(command.clone());
-        let answers: (Value, Value) = both.query_async(&mut self.redis()).await?;
-        Ok(answers.1)
+        // The client's own check of a pipeline would lose the error's code and text.
+        self.send_pipeline(&both).await?.into_iter().try_fold(Value::Nil, |_, answer| answer.extract_error())
     }
 
     /// Sends commands in one round trip; an error stands in the place of its answer.

@@ -17,6 +17,7 @@ use crate::config::RedisConfig;
 use crate::endpoint::Endpoint;
 use crate::error;
 use crate::handle::Handle;
+use crate::primary::Primary;
 use crate::subscriptions::Subscriptions;
 use crate::tls::load_certificates;
 use crate::topology::Topology;
@@ -32,6 +33,9 @@ pub(crate) struct Connector {
     credentials: Option<CredentialsProvider>,
     timeout: Duration,
     is_cluster: bool,
+    durable: Option<bool>,
+    /// Shared by all connectors of a store.
+    primary: Arc<Primary>,
     /// A connection of the program, in place of new ones.
     #[cfg(feature = "redis-connection")]
     own: Option<Handle>,
@@ -76,6 +80,8 @@ impl Connector {
             credentials: config.credentials.clone(),
             timeout: config.connect_timeout,
             is_cluster: matches!(config.topology, Topology::Cluster(_)),
+            durable: config.durable,
+            primary: Arc::default(),
             #[cfg(feature = "redis-connection")]
             own: None,
         })
@@ -109,6 +115,16 @@ impl Connector {
     /// True if the servers are nodes of a cluster.
     pub(crate) fn is_cluster(&self) -> bool {
         self.is_cluster
+    }
+
+    /// The operator's declaration of durability.
+    pub(crate) fn durable(&self) -> Option<bool> {
+        self.durable
+    }
+
+    /// The master that all connections share; `None` on a cluster.
+    pub(crate) fn primary(&self) -> Option<&Primary> {
+        (!self.is_cluster).then_some(&self.primary)
     }
 
     /// Connects, and returns the endpoint that was reached: with sentinels the address of the
@@ -200,32 +216,25 @@ impl Connector {
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
     ) -> Result<(MultiplexedConnection, Endpoint)> {
-        let text = format!("{}: no sentinel knows this service", self.endpoint);
-        let mut last = Error::refused(ErrorKind::Unavailable, text);
-        for master in self.nominated_masters(sentinels, service, &mut last).await {
-            let Endpoint::Address(host, port) = &master.endpoint else { continue };
-            let opened = self.open(master.address(host, *port), login, subscriptions.clone()).await;
-            match opened {
-                Ok(mut connection) => match query_role(&mut connection).await {
-                    Some(role) if role != "master" => {
-                        let text = format!("{}: {} is no longer the master", self.endpoint, master.endpoint);
-                        last = Error::refused(ErrorKind::Unavailable, text);
-                    }
-                    _ => return Ok((connection, master.endpoint)),
-                },
-                Err(error) => last = error,
-            }
+        let (host, port) = self.nominated_master(sentinels, service).await?;
+        let mut connection = self.open(self.address(&host, port), login, subscriptions).await?;
+        let master = Endpoint::Address(host, port);
+        if query_role(&mut connection).await.is_some_and(|role| role != "master") {
+            let text = format!("{}: {master} is no longer the master", self.endpoint);
+            return Err(Error::refused(ErrorKind::Unavailable, text));
         }
-        Err(last)
+        Ok((connection, master))
     }
 
-    /// The masters that the sentinels name, by votes, most first. Polling stops when more than half
-    /// of the sentinels agree, or after half of the connect time-out, since one may be gone.
-    async fn nominated_masters(&self, sentinels: &[(String, u16)], service: &str, last: &mut Error) -> Vec<Connector> {
+    /// The master that a majority of the responding sentinels names. Polling stops when more than half of all
+    /// sentinels agree, or after half of the connect time-out, since one may be gone.
+    async fn nominated_master(&self, sentinels: &[(String, u16)], service: &str) -> Result<(String, u16)> {
+        let unavailable = |why: &str| Error::refused(ErrorKind::Unavailable, format!("{}: {why}", self.endpoint));
+        let mut last = unavailable("no sentinel knows this service");
         let mut queries = tokio::task::JoinSet::new();
         for (host, port) in sentinels {
             let (sentinel, service) = (self.for_address(host, *port), service.to_owned());
-            queries.spawn(async move { sentinel.query_sentinel(&service).await });
+            queries.spawn(async move { sentinel.ask_sentinel::<Option<(String, u16)>>(&master_query(&service)).await });
         }
         let mut votes: Vec<((String, u16), usize)> = Vec::new();
         let polling = async {
@@ -235,7 +244,7 @@ impl Connector {
                         Some((_, count)) => *count += 1,
                         None => votes.push((master, 1)),
                     },
-                    Ok(Err(error)) => *last = error,
+                    Ok(Err(error)) => last = error,
                     Ok(Ok(None)) | Err(_) => {}
                 }
                 if votes.iter().any(|(_, count)| *count > sentinels.len() / 2) {
@@ -245,13 +254,12 @@ impl Connector {
         };
         // On a time-out the votes that have arrived count.
         let _ = tokio::time::timeout(self.timeout / 2, polling).await;
-        votes.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        votes.into_iter().map(|((host, port), _)| self.for_address(&host, port)).collect()
-    }
-
-    async fn query_sentinel(&self, service: &str) -> Result<Option<(String, u16)>> {
-        let mut query = redis::cmd("SENTINEL");
-        self.ask_sentinel(query.arg("get-master-addr-by-name").arg(service)).await
+        let total: usize = votes.iter().map(|(_, count)| count).sum();
+        match votes.into_iter().find(|(_, count)| *count > total / 2) {
+            Some((master, _)) => Ok(master),
+            None if total > 0 => Err(unavailable("the sentinels disagree about the master")),
+            None => Err(last),
+        }
     }
 
     /// The answer of the sentinel at this address, over a connection of its own.
@@ -260,13 +268,24 @@ impl Connector {
     ///
     /// As [`connect`](Connector::connect).
     pub(crate) async fn ask_sentinel<T: FromRedisValue>(&self, query: &Cmd) -> Result<T> {
+        let answer = query.query_async(&mut self.open_sentinel(Arc::default()).await?).await;
+        answer.map_err(|error| error::classify_connect(&self.endpoint.to_string(), &error))
+    }
+
+    /// Connects to the sentinel at this address.
+    pub(crate) async fn open_sentinel(&self, subscriptions: Arc<Subscriptions>) -> Result<MultiplexedConnection> {
         let Endpoint::Address(host, port) = &self.endpoint else {
             return Err(Error::invalid_config(format!("{} is not a sentinel address", self.endpoint)));
         };
-        let mut sentinel = self.open(self.address(host, *port), &self.sentinel_login, Arc::default()).await?;
-        let answer = query.query_async(&mut sentinel).await;
-        answer.map_err(|error| error::classify_connect(&self.endpoint.to_string(), &error))
+        self.open(self.address(host, *port), &self.sentinel_login, subscriptions).await
     }
+}
+
+/// Asks a sentinel for the address of a service's master.
+pub(crate) fn master_query(service: &str) -> Cmd {
+    let mut query = redis::cmd("SENTINEL");
+    query.arg("get-master-addr-by-name").arg(service);
+    query
 }
 
 /// The role that a server reports; `None` if this user may not ask. The first write then fails on

@@ -1,8 +1,11 @@
 //! The diagnosis of a [`RedisStore`]: the state and the settings of its servers, read anew.
 
-use futures_util::future::{join_all, join4};
-use lock_core::{Error, Fault, Finding, Result, Severity};
+use futures_util::future::{join_all, join3};
+use lock_core::{Error, Fact, Finding, Result, Severity};
 
+use crate::config::RedisConfig;
+use crate::facts::REPLICAS;
+use crate::guarantees::assess;
 use crate::script::Script;
 use crate::script_call::ScriptCall;
 use crate::sentinels::sentinels_finding;
@@ -37,8 +40,9 @@ impl RedisStore {
             let info = node.server_info().await;
             info.map_err(|failure| (node.name(), node.error("inspecting the server", failure)))
         }));
-        let (answers, realm, shares, sentinels) =
-            join4(answers, self.realm_finding(), self.shares_finding(), sentinels_finding(&self.config)).await;
+        // The check of privileges needs the realm key, which reading the realm creates.
+        let of_data = async { (self.realm_finding().await, self.shares_finding().await) };
+        let (answers, (realm, shares), sentinels) = join3(answers, of_data, sentinels_finding(&self.config)).await;
         let (mut servers, mut silent) = (Vec::new(), Vec::new());
         for answer in answers {
             match answer {
@@ -54,8 +58,8 @@ impl RedisStore {
             Finding::error("server", text).about(*name)
         };
         let mut findings: Vec<_> = silent.iter().map(unanswered).collect();
-        findings.extend(servers.iter().flat_map(|server| server.findings(self.config.wait)));
-        let now = self.guarantees_of(&servers);
+        findings.extend(servers.iter().flat_map(|server| server.findings(&self.config)));
+        let (_, now) = assess(&servers, &self.config);
         findings.extend([Finding::guarantees(&self.guarantees, &now), realm, shares, sentinels]);
         Ok(findings)
     }
@@ -104,23 +108,17 @@ impl RedisStore {
 }
 
 impl ServerInfo {
-    /// The findings about this server, where `wait` replicas must acknowledge a grant.
-    pub(crate) fn findings(&self, wait: u32) -> Vec<Finding> {
-        let findings = [
-            self.server_finding(),
-            self.version_finding(),
-            self.role_finding(),
-            self.eviction_finding(),
-            self.persistence_finding(),
-            self.replicas_finding(wait),
-            self.clock_finding(),
-        ];
-        findings.map(|finding| finding.about(&self.name)).into()
+    /// The findings about this server.
+    pub(crate) fn findings(&self, config: &RedisConfig) -> Vec<Finding> {
+        let about = |finding: Finding| finding.about(&self.name);
+        let state = [self.server_finding(), self.version_finding(), self.role_finding()].map(about);
+        let facts = self.facts(config).map(|fact| self.fact_finding(&fact, config.wait));
+        state.into_iter().chain(facts).chain([about(self.clock_finding())]).collect()
     }
 
     /// The findings to warn of.
-    pub(crate) fn warnings(&self, wait: u32) -> impl Iterator<Item = Finding> {
-        self.findings(wait).into_iter().filter(|finding| finding.severity > Severity::Info)
+    pub(crate) fn warnings(&self, config: &RedisConfig) -> impl Iterator<Item = Finding> + use<> {
+        self.findings(config).into_iter().filter(|finding| finding.severity > Severity::Info)
     }
 
     fn server_finding(&self) -> Finding {
@@ -130,6 +128,9 @@ impl ServerInfo {
     }
 
     fn version_finding(&self) -> Finding {
+        if let Some(version) = &self.valkey_version {
+            return Finding::info("version", format!("Valkey {version}"));
+        }
         match self.version.as_deref() {
             None => Finding::info("version", "unknown: this user may not run INFO"),
             Some(version) if is_older_than(version, 7, 0) => {
@@ -149,38 +150,6 @@ impl ServerInfo {
         }
     }
 
-    fn eviction_finding(&self) -> Finding {
-        const CODE: &str = "maxmemory-policy";
-        match self.setting(CODE) {
-            None => Finding::warning(CODE, not_known("assuming that held locks can be evicted")),
-            Some("noeviction") => Finding::info(CODE, "noeviction"),
-            Some(policy) => {
-                let text = format!("{policy} may evict held locks; set it to noeviction");
-                Finding::warning(CODE, text)
-            }
-        }
-    }
-
-    fn persistence_finding(&self) -> Finding {
-        const CODE: &str = "persistence";
-        let Some(appendonly) = self.setting("appendonly") else {
-            return Finding::warning(CODE, not_known("assuming no persistence"));
-        };
-        let [fsync, rewrite] =
-            ["appendfsync", "no-appendfsync-on-rewrite"].map(|name| self.setting(name).unwrap_or("unknown"));
-        let seen = format!("appendonly {appendonly}, appendfsync {fsync}, no-appendfsync-on-rewrite {rewrite}");
-        let durable = self.durability();
-        if durable.contains(Fault::PowerLoss.into()) {
-            return Finding::info(CODE, seen);
-        }
-        let survives = if durable.is_empty() { "a crash or a power loss" } else { "a power loss" };
-        let text = format!(
-            "{seen}: locks and tokens may not survive {survives}; set appendonly yes, appendfsync always and \
-             no-appendfsync-on-rewrite no"
-        );
-        Finding::warning(CODE, text)
-    }
-
     fn clock_finding(&self) -> Finding {
         match self.clock {
             Some(clock) => clock.finding(),
@@ -188,35 +157,21 @@ impl ServerInfo {
         }
     }
 
-    fn replicas_finding(&self, wait: u32) -> Finding {
-        const CODE: &str = "replicas";
-        match self.replicas {
-            None => Finding::warning(CODE, "unknown: this user may not run INFO; assuming that there are replicas"),
+    /// The finding of a fact. That about replicas also depends on the number that `wait` asks for.
+    fn fact_finding(&self, fact: &Fact, wait: u32) -> Finding {
+        let mut finding = fact.finding();
+        match self.replicas.filter(|_| fact.code == REPLICAS && wait > 0) {
             Some(replicas) if replicas < wait => {
-                let text =
+                finding.severity = Severity::Error;
+                finding.text =
                     format!("{replicas} connected, but wait={wait} must acknowledge, so locks cannot be acquired");
-                Finding::error(CODE, text)
             }
-            Some(0) if self.has_had_replicas && !self.is_replica => {
-                let text = "replicas were connected earlier, and a failover to a lagging one would lose locks and tokens; \
-                     if they are gone for good, restart the server";
-                Finding::warning(CODE, text)
-            }
-            Some(0) => Finding::info(CODE, "none, so no failover is possible"),
-            Some(replicas) if wait == 0 => {
-                let text = format!(
-                    "{replicas} connected; a failover to a lagging replica loses locks and tokens, and wait=N only \
-                     makes that less likely"
-                );
-                Finding::warning(CODE, text)
-            }
-            Some(replicas) => Finding::info(CODE, format!("{replicas} connected, {wait} must acknowledge")),
+            // No other setting would help.
+            Some(_) => finding.severity = Severity::Info,
+            None => {}
         }
+        finding
     }
-}
-
-fn not_known(taken: &str) -> String {
-    format!("unknown: this user may not run CONFIG GET; {taken}")
 }
 
 #[cfg(test)]
@@ -228,7 +183,7 @@ mod tests {
     fn every_fact_is_found_whatever_is_known_of_it() {
         let silent = ServerInfo { name: "s".to_owned(), ..ServerInfo::default() };
         for server in [server("always", Some(0), "noeviction"), server("", Some(2), "allkeys-lru"), silent] {
-            let codes: Vec<_> = server.findings(0).iter().map(|finding| finding.code).collect();
+            let codes: Vec<_> = server.findings(&RedisConfig::default()).iter().map(|finding| finding.code).collect();
             assert_eq!(codes, RedisStore::FINDING_CODES[..codes.len()], "{server:?}");
         }
     }
@@ -236,14 +191,18 @@ mod tests {
     #[test]
     fn replicas_that_wait_asks_for_and_that_are_missing_are_an_error() {
         let server = server("always", Some(1), "noeviction");
-        let severity = |wait| server.replicas_finding(wait).severity;
+        let severity = |wait| {
+            let findings = server.findings(&RedisConfig { wait, ..RedisConfig::default() });
+            findings.iter().find(|finding| finding.code == REPLICAS).unwrap().severity
+        };
         assert_eq!([severity(0), severity(1), severity(2)], [Severity::Warning, Severity::Info, Severity::Error]);
     }
 
     #[test]
     fn a_master_that_was_demoted_is_an_error() {
         let demoted = ServerInfo { is_replica: true, ..server("always", Some(0), "noeviction") };
-        let warnings: Vec<_> = demoted.warnings(0).map(|finding| (finding.severity, finding.code)).collect();
-        assert_eq!(warnings, [(Severity::Error, "role")]);
+        let warnings: Vec<_> =
+            demoted.warnings(&RedisConfig::default()).map(|finding| (finding.severity, finding.code)).collect();
+        assert_eq!(warnings, [(Severity::Error, "role"), (Severity::Warning, "replicas")]);
     }
 }

@@ -38,14 +38,34 @@ fn code(error: &RedisError) -> &str {
     error.code().unwrap_or_default()
 }
 
+/// The server's own words in an error. They end at the first quotation, which may repeat a name or a login.
+fn own_words(error: &RedisError) -> &str {
+    error.detail().and_then(|detail| detail.split(['\'', '`', '"']).next()).unwrap_or_default()
+}
+
+/// The report of a script's failure on a server before 7.0, which has the cause inside it.
+fn old_script_failure(error: &RedisError) -> Option<&str> {
+    own_words(error).strip_prefix("Error running script")
+}
+
 /// `NOSCRIPT`: the server does not have the script, and nothing was run.
 pub(crate) fn is_noscript(error: &RedisError) -> bool {
     error.kind() == redis::ErrorKind::Server(ServerErrorKind::NoScript)
 }
 
 /// Error codes of a server that did nothing and may do it later.
-const RETRYABLE_CODES: [&str; 9] =
-    ["LOADING", "BUSY", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN", "READONLY", "OOM", "MISCONF", "NOREPLICAS"];
+const RETRYABLE_CODES: [&str; 10] = [
+    "LOADING",
+    "BUSY",
+    "MASTERDOWN",
+    "CLUSTERDOWN",
+    "TRYAGAIN",
+    "READONLY",
+    "OOM",
+    "MISCONF",
+    "NOREPLICAS",
+    "UNBLOCKED",
+];
 /// Phrases of an overloaded server or proxy, whatever the error code.
 const OVERLOAD_PHRASES: [&str; 7] =
     ["max number of clients", "too many", "too busy", "overload", "try again", "not ready", "max clients"];
@@ -54,20 +74,24 @@ const OVERLOAD_PHRASES: [&str; 7] =
 /// sentence that reports the failure of a script.
 fn retryable_code(error: &RedisError) -> Option<&'static str> {
     let known = |word: &str| RETRYABLE_CODES.into_iter().find(|known| *known == word);
-    let embedded = || error.detail()?.split_whitespace().find_map(|word| known(word.strip_prefix('-')?));
+    let embedded = || old_script_failure(error)?.split_whitespace().find_map(|word| known(word.strip_prefix('-')?));
     known(code(error)).or_else(embedded)
 }
 
 /// True if the server, or a proxy before it, reports that it is overloaded.
 fn is_overloaded(error: &RedisError) -> bool {
-    let Some(detail) = error.detail() else { return false };
-    let detail = detail.to_ascii_lowercase();
+    let detail = own_words(error).to_ascii_lowercase();
     OVERLOAD_PHRASES.iter().any(|words| detail.contains(words))
 }
 
 /// True if the connection is of no more use: it broke, or its server may not write.
 pub(crate) fn ends_connection(error: &RedisError) -> bool {
     code(error).is_empty() || matches!(retryable_code(error), Some("READONLY" | "MASTERDOWN" | "LOADING"))
+}
+
+/// `READONLY`: the server has become a replica, and nothing was written.
+pub(crate) fn is_read_only(error: &RedisError) -> bool {
+    retryable_code(error) == Some("READONLY")
 }
 
 /// True if only a cluster node answers so: it was given as a single server.
@@ -77,7 +101,7 @@ pub(crate) fn is_cluster_reply(error: &RedisError) -> bool {
 
 /// True if the server is no cluster node.
 pub(crate) fn is_cluster_disabled(error: &RedisError) -> bool {
-    error.detail().is_some_and(|detail| detail.contains("cluster support disabled"))
+    own_words(error).contains("cluster support disabled")
 }
 
 /// `TRYAGAIN`: the slot migrates and its keys are on two nodes. The script did not run.
@@ -113,9 +137,12 @@ const NOT_NOW: &str = "the server is temporarily unavailable";
 const DENIED: &str =
     "permission denied; the user needs access to the lock keys, channels and commands listed in docs/stores/redis.md";
 
-/// True if a script did what its user may not. Redis 7.0 has no error code for it, only a sentence.
+/// True if a script did what its user may not. There is no error code for it, and the wording changed
+/// in 7.0 and in 7.2.
 fn is_denied_in_script(error: &RedisError) -> bool {
-    error.detail().is_some_and(|detail| detail.starts_with("The user executing the script can't"))
+    const BEFORE_7_2: &str = "The user executing the script can";
+    [BEFORE_7_2, "ACL failure in script"].iter().any(|start| own_words(error).starts_with(start))
+        || old_script_failure(error).is_some_and(|report| report.contains(BEFORE_7_2))
 }
 
 /// The error of a call. A refusal with an error code means that nothing was done; without a code
@@ -138,8 +165,8 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
                 (ErrorKind::Unavailable, "the slot is migrating to another node; retry when the migration finishes")
             }
             Some(_) => (ErrorKind::Unavailable, NOT_NOW),
-            // A proxy may say this after the server has done it.
-            None if is_overloaded(&error) => {
+            // A proxy may say the first after the server has done it. A migrating slot stops a script halfway.
+            None if is_overloaded(&error) || own_words(&error).contains("access a non local key") => {
                 let text = format!("{server}: {action}: {NOT_NOW}; the outcome is unknown");
                 return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error);
             }
@@ -156,7 +183,7 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
 /// as no connection left.
 pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
     const LOGIN: &str = "invalid user name or password";
-    let says = |words: &str| error.detail().is_some_and(|detail| detail.contains(words));
+    let says = |words: &str| own_words(error).contains(words);
     let is_login = error.kind() == redis::ErrorKind::AuthenticationFailed;
     let (kind, what) = match code(error) {
         "NOAUTH" => (
@@ -276,6 +303,18 @@ mod tests {
     }
 
     #[test]
+    fn words_of_a_name_or_a_login_are_not_read_as_the_servers() {
+        for name in ["too many", "x -READONLY x", "x -OOM x", "cluster support disabled"] {
+            let error = server_error(&format!("ERR unknown command 'EVALSHA', with args beginning with: '{name}'"));
+            assert!(!ends_connection(&error) && !is_cluster_disabled(&error), "{name}");
+            assert_eq!(classify("redis", "asking", error).kind(), ErrorKind::Protocol, "{name}");
+        }
+        assert!(!ends_connection(&server_error("ERR ACL failure in script: User -READONLY has no permissions")));
+        let old = server_error("ERR unknown command `HELLO`, with args beginning with: `3`, `AUTH`, `DB index`");
+        assert!(classify_connect("redis", &old).to_string().contains(TOO_OLD));
+    }
+
+    #[test]
     fn a_server_that_is_not_there_is_not_said_to_want_tls() {
         let text = |kind: std::io::ErrorKind| classify_connect("redis", &std::io::Error::from(kind).into()).to_string();
         assert_eq!(text(std::io::ErrorKind::ConnectionRefused), "redis: cannot connect: connection refused");
@@ -284,7 +323,8 @@ mod tests {
 
     #[test]
     fn who_is_no_more_a_master_is_left() {
-        for words in ["READONLY You can't write", "MASTERDOWN x", "LOADING x", "ERR @user_script: 20: -READONLY x"] {
+        for words in ["READONLY You can't write", "MASTERDOWN x", "LOADING x", "ERR Error running script: -READONLY x"]
+        {
             assert!(ends_connection(&server_error(words)), "{words}");
         }
         assert!(!ends_connection(&server_error("OOM x")));

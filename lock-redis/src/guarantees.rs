@@ -1,72 +1,33 @@
 //! The guarantees that servers give with their settings.
 
-use lock_core::{ClockKind, Expiry, Fault, Faults, Guarantees, Offers, WaitStyle};
+use lock_core::{ClockKind, Expiry, Fact, Fault, Faults, Guarantees, Offers, WaitStyle};
 
-use crate::server_info::ServerInfo;
-use crate::store::RedisStore;
+use crate::config::RedisConfig;
+use crate::server_info::{CRASH_AND_POWER_LOSS, ServerInfo};
 use crate::topology::Topology;
 
 /// The guarantees of one server that syncs every write before it answers and has no replica that
 /// could take over. An expiry is a moment of its wall clock, so that a step of that clock ends or
 /// prolongs a lease; a counter is not affected.
-pub(crate) const BEST_GUARANTEES: Guarantees = guarantees_with(
-    Faults::of(&[Fault::Crash, Fault::PowerLoss]),
-    Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]),
-);
+pub(crate) const BEST_GUARANTEES: Guarantees = Guarantees::NONE
+    .records_survive(CRASH_AND_POWER_LOSS)
+    .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
+    .expiry(Expiry::Ttl(ClockKind::Wall))
+    .waiting(WaitStyle::Notified)
+    .offers(Offers::ALL);
 
-const fn guarantees_with(records: Faults, tokens: Faults) -> Guarantees {
-    Guarantees::NONE
-        .records_survive(records)
-        .tokens_survive(tokens)
-        .expiry(Expiry::Ttl(ClockKind::Wall))
-        .waiting(WaitStyle::Notified)
-        .offers(Offers::ALL)
-}
-
-impl RedisStore {
-    /// The guarantees of this store, whose servers are these. The messages to a connection of the program
-    /// are not the store's, so that nobody is notified over it.
-    pub(crate) fn guarantees_of(&self, servers: &[ServerInfo]) -> Guarantees {
-        let topology = &self.config.topology;
-        let guarantees = guarantees(servers, topology.may_fail_over());
-        match topology {
-            Topology::OwnConnection => guarantees.waiting(WaitStyle::Polled),
-            _ => guarantees,
-        }
+/// The facts about all these servers, and the guarantees that follow from them.
+pub(crate) fn assess(servers: &[ServerInfo], config: &RedisConfig) -> (Vec<Fact>, Guarantees) {
+    let facts: Vec<_> = match servers {
+        [] => ServerInfo::default().facts(config).into(),
+        _ => servers.iter().flat_map(|server| server.facts(config)).collect(),
+    };
+    let guarantees = BEST_GUARANTEES.given(&facts);
+    match config.topology {
+        // The application receives the messages to its connection.
+        Topology::OwnConnection => (facts, guarantees.waiting(WaitStyle::Polled)),
+        _ => (facts, guarantees),
     }
-}
-
-/// The guarantees of all these servers together. With `may_fail_over` they count as having
-/// replicas, whatever they report.
-fn guarantees(servers: &[ServerInfo], may_fail_over: bool) -> Guarantees {
-    let (mut records, mut tokens) =
-        (BEST_GUARANTEES.records_survive, BEST_GUARANTEES.tokens_survive.unwrap_or_default());
-    if may_fail_over {
-        tokens = tokens - Fault::FailOver.into();
-    }
-    if servers.is_empty() {
-        (records, tokens) = (Faults::NONE, Faults::NONE);
-    }
-    for server in servers {
-        let durable = server.durability();
-        records = records - (Faults::ALL - durable);
-        // A clock step and a pause do not touch the data in memory.
-        tokens = tokens - (Faults::of(&[Fault::Crash, Fault::PowerLoss]) - durable);
-        if server.replicas != Some(0) || server.has_had_replicas || server.is_replica {
-            tokens = tokens - Fault::FailOver.into();
-        }
-        match server.evicts() {
-            Some(false) => {}
-            // Counters have no expiry, so that only some policies reach them; locks have one.
-            _ => {
-                records = Faults::NONE;
-                if server.setting("maxmemory-policy").is_none_or(|policy| !policy.starts_with("volatile")) {
-                    tokens = Faults::NONE;
-                }
-            }
-        }
-    }
-    guarantees_with(records, tokens)
 }
 
 #[cfg(test)]
@@ -76,13 +37,18 @@ mod tests {
     use super::*;
     use crate::server_info::tests::server;
 
+    fn guarantees(servers: &[ServerInfo], may_fail_over: bool) -> Guarantees {
+        let topology = if may_fail_over { Topology::Cluster(Vec::new()) } else { Topology::Socket("s".into()) };
+        assess(servers, &RedisConfig::new(topology)).1
+    }
+
     fn tokens(servers: &[ServerInfo]) -> Faults {
         guarantees(servers, false).tokens_survive.unwrap()
     }
 
     /// The codes of what an operator should look at.
     fn codes(server: &ServerInfo) -> Vec<&'static str> {
-        server.warnings(0).map(|finding| finding.code).collect()
+        server.warnings(&RedisConfig::default()).map(|finding| finding.code).collect()
     }
 
     fn is_for_correctness(servers: &[ServerInfo]) -> bool {

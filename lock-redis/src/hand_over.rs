@@ -4,13 +4,13 @@ use std::time::Instant;
 
 use lock_core::{Claim, HandOver, Lease, Result, async_trait};
 
-use crate::claim_state::is_plain;
+use crate::claim_state::{is_plain, tombstone_id};
 use crate::error;
 use crate::reply::{TokenReply, granted_token, status};
 use crate::script::Script;
 use crate::script_call::ScriptCall;
 use crate::store::RedisStore;
-use crate::value::{flag, holder_prefix, millis};
+use crate::value::{flag, holder_prefix, millis, owner};
 
 #[async_trait]
 impl HandOver for RedisStore {
@@ -19,11 +19,11 @@ impl HandOver for RedisStore {
             return Ok(None);
         }
         let (key, slot) = (self.keys.of_claim(to), self.keys.lock_slot(to.name()));
-        let (holder, taker) = (holder_prefix(from.holder()), holder_prefix(to.holder()));
+        let (owner, taker) = (owner(from), holder_prefix(to.holder()));
         let (ttl, suffix) = (millis(to.ttl()).to_string(), self.info_suffixes.get(to.info()));
         let make_call = |realm_id: &str, known: u64, may_be_new: bool| {
-            let (counter, tombstone) = (self.keys.counter(slot, realm_id), self.keys.tombstone(slot, to.holder()));
-            let arguments = [&*holder, &taker, &ttl, &suffix, &known.to_string(), flag(may_be_new)];
+            let (counter, tombstone) = (self.keys.counter(slot, realm_id), self.keys.tombstone(slot, tombstone_id(to)));
+            let arguments = [&*owner, &taker, &ttl, &suffix, &known.to_string(), flag(may_be_new)];
             ScriptCall::new(Script::HandOver, &[&*key, &counter, &tombstone], &arguments)
         };
         let sent = Instant::now();

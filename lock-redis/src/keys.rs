@@ -121,10 +121,24 @@ impl Keys {
         self.auxiliary(slot, "token:", realm)
     }
 
-    /// The pattern of the counters of a realm, and the suffix of each.
-    pub(crate) fn counters(&self, realm: &str) -> (String, String) {
-        let ending = format!("token:{realm}");
-        (format!("{}{ending}", self.pattern()), ending)
+    /// The pattern of the counters of a realm, and of some other keys.
+    pub(crate) fn counters(&self, realm: &str) -> String {
+        format!("{}token:{realm}", self.pattern())
+    }
+
+    /// True if the keys are spread over the slots of a cluster.
+    pub(crate) fn has_slots(&self) -> bool {
+        self.cluster
+    }
+
+    /// A random id in a cluster slot, which is lost together with the slot's counter.
+    pub(crate) fn origin(&self, slot: u16) -> String {
+        self.auxiliary(slot, "origin", "")
+    }
+
+    /// The copy of a slot's origin, in the slot of the realm.
+    pub(crate) fn registration(&self, slot: u16) -> String {
+        self.auxiliary(self.slot(&self.realm()), "origin:", &slot.to_string())
     }
 
     /// The tombstone of a withdrawn request, which refuses it if it arrives late.

@@ -50,9 +50,10 @@
 //! | `node`, `connection`, `handle` | one server and its connection |
 //! | `own_connection` | a store on the application's connection |
 //! | `connector`, `endpoint` | opening a connection, by sentinels too |
+//! | `primary`, `sentinel_watch` | moving all connections to a new master |
 //! | `subscribing`, `subscriptions` | channels on which releases are published |
 //! | `detached` | work that outlives its caller |
-//! | `server_info`, `guarantees` | a server's report, its guarantees |
+//! | `server_info`, `facts`, `guarantees` | a server's report, and what follows from it |
 //! | `diagnose`, `sentinels` | the findings for operators |
 //! | `error` | classification of the client crate's errors |
 
@@ -71,6 +72,7 @@ mod diagnose;
 mod driver;
 mod endpoint;
 mod error;
+mod facts;
 mod guarantees;
 mod hand_over;
 mod handle;
@@ -80,6 +82,7 @@ mod node;
 mod operator;
 #[cfg(feature = "redis-connection")]
 mod own_connection;
+mod primary;
 mod publication;
 mod quorum_member;
 mod realm;
@@ -92,6 +95,7 @@ mod routed;
 mod router;
 mod script;
 mod script_call;
+mod sentinel_watch;
 mod sentinels;
 mod server_info;
 mod share;
@@ -104,6 +108,8 @@ mod tls;
 mod tokens;
 mod topology;
 mod value;
+
+pub use lock_core::kit::sql::FailOver;
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "the warning is for the programs that use them")]
@@ -130,6 +136,9 @@ pub use self::topology::Topology;
 /// fence.key(&keys).arg(guard.token().to_string()).arg("SET").arg(41).invoke_async(&mut redis).await
 /// # }
 /// ```
+///
+/// The command passes through Lua, which limits it to about 8,000 arguments and rounds integers above 2^53.
+/// The `INCR` and `DECR` commands and `HINCRBY` return such a result exactly, as a string.
 ///
 /// The check and write are atomic, and are replicated together. The fence is only as durable as the data, so
 /// after data loss it may admit a holder that it had rejected. The fence key must not expire or be evicted.

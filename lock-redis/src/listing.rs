@@ -20,6 +20,8 @@ use crate::value::{LockValue, share_with_limit};
 
 /// Limit of keys that one call reads.
 const MAX_INSPECT_BATCH: usize = 256;
+/// Keys that one `SCAN` visits, matching or not. The server does nothing else for these few milliseconds.
+const SCAN_STEP: usize = 4_000;
 
 impl RedisStore {
     /// Up to `limit` held names after `after`, in their order.
@@ -156,7 +158,7 @@ impl RedisStore {
     pub(crate) async fn scan(&self, node: &Arc<Node>, cursor: u64, pattern: &str) -> Result<(u64, Vec<Vec<u8>>)> {
         const ACTION: &str = "listing locks";
         let mut scan = redis::cmd("SCAN");
-        scan.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(1_000);
+        scan.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(SCAN_STEP);
         let answer = Router::command(node, ACTION, &scan).await?;
         redis::from_redis_value(answer).map_err(|_| error::unexpected_reply(node.name(), ACTION))
     }

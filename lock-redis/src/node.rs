@@ -3,8 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use futures_util::FutureExt as _;
 use lock_core::kit::Batcher;
-use lock_core::{Effect, Error, Result, Retention};
+use lock_core::{Effect, Error, ErrorKind, Result, Retention};
 use redis::{Cmd, Pipeline, RedisError, Value};
 use tokio::sync::Semaphore;
 use tokio::time::{error::Elapsed, timeout};
@@ -14,13 +15,14 @@ use crate::connector::Connector;
 use crate::detached::{StartFlag, run_detached};
 use crate::endpoint::Endpoint;
 use crate::error::{self, CallError};
+use crate::primary::Primary;
 use crate::script::Script;
 use crate::script_call::{ScriptCall, has_hash, set_hash};
 use crate::server_info::ServerInfo;
 use crate::subscriptions::{Channel, Subscriptions};
 
 /// One server, with a connection that all callers share and that is made again when needed.
-/// Nothing is ever sent twice here.
+/// A call is sent again only if the server has refused it.
 #[derive(Debug)]
 pub(crate) struct Node {
     connector: Connector,
@@ -124,17 +126,25 @@ impl Node {
     }
 
     async fn connect(&self) -> Result<Arc<Connection>> {
-        let subscriptions = Arc::new(Subscriptions::default());
+        let (subscriptions, primary) = (Arc::new(Subscriptions::default()), self.connector.primary());
+        let announcements = primary.map_or(0, Primary::announcements);
         let (redis, endpoint) = self.connector.connect(subscriptions.clone()).await?;
         let connection = Arc::new(Connection::new(redis, endpoint, subscriptions));
         if self.runs_scripts {
-            self.prepare(&connection).await?;
+            let run_id = self.prepare(&connection).await?.run_id;
+            let Connection { endpoint, subscriptions, .. } = &*connection;
+            if primary.is_some_and(|primary| !primary.admit(announcements, endpoint, run_id, subscriptions)) {
+                let text = format!("{}: the master changed while connecting", self.name);
+                return Err(Error::refused(ErrorKind::Unavailable, text));
+            }
+        } else if let Some(primary) = primary {
+            primary.add(&connection.subscriptions);
         }
         Ok(connection)
     }
 
     /// Reads the server's state and settings, and loads the scripts, in one round trip.
-    async fn prepare(&self, connection: &Arc<Connection>) -> Result<()> {
+    async fn prepare(&self, connection: &Arc<Connection>) -> Result<ServerInfo> {
         const ACTION: &str = "inspecting the server and loading scripts";
         let mut pipeline = ServerInfo::queries();
         let query_count = pipeline.len();
@@ -152,14 +162,14 @@ impl Node {
         // A connection of the program is made again unnoticed: then what was remembered since is unknown.
         let is_known =
             |retention: &Retention| !matches!(connection.endpoint, Endpoint::Own) || *retention == Retention::Complete;
-        if let Some(retention) = server.retention().filter(is_known) {
+        if let Some(retention) = server.retention(self.connector.durable()).filter(is_known) {
             connection.set_retention(retention);
         }
         for (script, hash) in Script::AT_CONNECT.into_iter().zip(loaded) {
             let hash = hash.extract_error().map_err(|error| self.error(ACTION, CallError::Redis(error)))?;
             set_hash(script, hash);
         }
-        Ok(())
+        Ok(server)
     }
 
     /// Gives up a connection that is of no more use. Its waiters ask the store again.
@@ -189,13 +199,22 @@ impl Node {
         let mut redis = connection.redis();
         let answer = timeout(self.response_timeout, redis.send_packed_command(call.command())).await;
         let answer = answer.map(|answer| answer.and_then(Value::extract_error));
-        let answer = match self.handle_outcome(call.script.action(), &connection, answer) {
-            Err(CallError::Redis(error)) if error::is_noscript(&error) => {
-                Box::pin(self.run_as_text(&connection, call, false)).await?
+        let mut answer = self.handle_outcome(call.script.action(), &connection, answer);
+        if matches!(&answer, Err(CallError::Redis(error)) if error::is_noscript(error)) {
+            answer = Box::pin(self.run_as_text(&connection, call, false)).await;
+        }
+        match answer {
+            Err(CallError::Redis(error)) if error::is_read_only(&error) => {
+                self.run_on_new_connection(call).boxed().await
             }
-            answer => answer?,
-        };
-        Ok((answer, connection))
+            answer => Ok((answer?, connection)),
+        }
+    }
+
+    /// Runs a script once more that a replica has refused. The address may lead to the new master by now.
+    async fn run_on_new_connection(self: &Arc<Self>, call: &ScriptCall) -> Result<(Value, Arc<Connection>), CallError> {
+        let connection = self.connection().await.map_err(CallError::Converted)?;
+        Ok((self.run_as_text(&connection, call, false).await?, connection))
     }
 
     /// Runs a script as soon as there is a permit, and then sets `started`. With `asking`, this
@@ -316,6 +335,12 @@ impl Node {
         match outcome {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) => {
+                if error::is_read_only(&error)
+                    && !connection.subscriptions.is_closed()
+                    && let Some(primary) = self.connector.primary()
+                {
+                    primary.leave();
+                }
                 if error::ends_connection(&error) {
                     self.retire(connection);
                 }

@@ -38,8 +38,8 @@ impl RedisStore {
     /// Creates a store that uses only your application's connection: a [`ConnectionManager`], which
     /// reconnects automatically, or a [`MultiplexedConnection`], which does not. Clusters are not supported.
     ///
-    /// Start `config` from [`RedisConfig::default`]. Only the prefix and response timeout apply; the other
-    /// settings come from the connection, and setting them is an error. Requires the `redis-connection`
+    /// Start `config` from [`RedisConfig::default`]. Only the prefix, the response timeout, `durable` and
+    /// `failover` apply; the other settings come from the connection, and setting them is an error. Requires the `redis-connection`
     /// feature, which makes the `redis` crate's version part of this crate's public API.
     ///
     /// ```no_run

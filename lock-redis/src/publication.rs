@@ -16,8 +16,10 @@ use crate::value::information;
 impl Publisher for RedisStore {
     async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
         let (key, shares) = (self.keys.of_claim(claim), self.keys.shares(claim.share().space(), claim.name()));
-        let arguments = [String::from(claim.holder()), information(claim.info(), Some(value))];
-        let call = ScriptCall::new(Script::Publish, &[key, shares], &arguments);
+        let arguments = [String::from(claim.holder()), information(claim.info(), Some(value)), shares.clone()];
+        // A migrating slot refuses a call that names an absent key.
+        let keys = &[key, shares][..if claim.may_be_shared() { 2 } else { 1 }];
+        let call = ScriptCall::new(Script::Publish, keys, &arguments);
         let slot = self.keys.lock_slot(claim.name());
         let (answer, connection) = self.connections()?.router.run(slot, call).await?;
         match answer {

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
-use lock_core::{Error, ErrorKind, Realm, Result, random};
+use futures_util::FutureExt as _;
+use futures_util::future::try_join_all;
+use lock_core::{Effect, Error, ErrorKind, Realm, Result, random};
 
+use crate::error;
 use crate::reply::{TokenReply, status};
 use crate::script::Script;
 use crate::script_call::ScriptCall;
@@ -17,7 +20,11 @@ const MAX_REALM_CHANGES: usize = 4;
 impl RedisStore {
     /// The id of the realm; a new realm begins if there is none, or with `anew`.
     pub(crate) async fn read_realm(&self, anew: bool) -> Result<String> {
-        let key = self.keys.realm();
+        self.read_id(self.keys.realm(), anew).await
+    }
+
+    /// The random id at a key; a new one is written if there is none, or with `anew`.
+    async fn read_id(&self, key: String, anew: bool) -> Result<String> {
         let call = ScriptCall::new(Script::Realm, &[&*key], &[&random::hex128(), flag(anew)]);
         let (answer, connection) = self.connections()?.router.run(self.keys.slot(&key), call).await?;
         let realm = redis::from_redis_value::<String>(answer).ok().filter(|realm| is_realm_id(realm));
@@ -27,9 +34,30 @@ impl RedisStore {
         })
     }
 
-    /// Reads the realm again after a counter was found to be new; true if it is still `id`.
-    async fn is_realm_unchanged(&self, id: &str) -> Result<bool> {
-        let now = self.read_realm(false).await?;
+    /// Registers a cluster slot's origin with the realm. Returns the realm, and the one that it has replaced
+    /// if the slot's data turns out to be lost.
+    async fn register_slot(&self, slot: u16) -> Result<(String, Option<String>)> {
+        let origin = self.read_id(self.keys.origin(slot), false).await?;
+        let keys = [self.keys.realm(), self.keys.registration(slot)];
+        let call = ScriptCall::new(Script::RegisterSlot, &keys, &[random::hex128(), origin]);
+        let (answer, connection) = self.connections()?.router.run(self.keys.slot(&keys[0]), call).await?;
+        match redis::from_redis_value::<(String, String)>(answer) {
+            Ok((realm, replaced)) if is_realm_id(&realm) => Ok((realm, Some(replaced).filter(|id| is_realm_id(id)))),
+            _ => Err(error::unexpected_reply(&connection.endpoint.to_string(), Script::RegisterSlot.action())),
+        }
+    }
+
+    /// Reads the realm again after a slot's counter was found to be new; true if it is still `id`.
+    async fn is_realm_unchanged(&self, slot: u16, id: &str) -> Result<bool> {
+        let (now, replaced) = match self.keys.has_slots() {
+            true => self.register_slot(slot).await?,
+            false => (self.read_realm(false).await?, None),
+        };
+        if let Some(old) = replaced
+            && let Err(error) = self.move_counters(&old, &now).await
+        {
+            tracing::warn!(target: "leasehold", store = "redis", "{error}");
+        }
         if self.tokens.adopt(&now) {
             tracing::warn!(
                 target: "leasehold",
@@ -54,7 +82,7 @@ impl RedisStore {
     ) -> Result<TokenReply> {
         for _ in 0..MAX_REALM_CHANGES {
             let may_be_new = match new_in {
-                Some(id) => self.is_realm_unchanged(&id).await?,
+                Some(id) => self.is_realm_unchanged(slot, &id).boxed().await?,
                 None => false,
             };
             let (realm_id, known) = self.tokens.snapshot(slot);
@@ -79,23 +107,34 @@ impl RedisStore {
         Ok(self.tokens.realm())
     }
 
-    /// Renames the counters of the old realm, so that they continue in the new one.
+    /// Renames the counters of the old realm, so that they continue in the new one and running processes
+    /// notice the change.
     async fn move_counters(&self, old: &str, new: &str) -> Result<()> {
-        let (pattern, ending) = self.keys.counters(old);
-        let connections = self.connections()?;
-        for node in connections.router.all().await? {
+        let moved = match self.keys.has_slots() {
+            true => self.move_slot_counters(old, new).await,
+            false => self.move_counter(0, old, new).await,
+        };
+        moved.map_err(|error| {
+            let text = format!(
+                "the realm {} has started, but running processes may keep the old one until they restart: {error}",
+                realm_from_id(new)
+            );
+            Error::new(error.kind(), Effect::Unknown, text)
+        })
+    }
+
+    async fn move_slot_counters(&self, old: &str, new: &str) -> Result<()> {
+        let pattern = self.keys.counters(old);
+        for node in self.connections()?.router.all().await? {
             let mut cursor = 0;
             loop {
                 let (next, keys) = self.scan(&node, cursor, &pattern).await?;
-                for counter in keys.into_iter().filter_map(|key| String::from_utf8(key).ok()) {
-                    let Some(start) = counter.strip_suffix(&ending) else { continue };
-                    let renamed = format!("{start}token:{new}");
-                    let slot = self.keys.slot(&counter);
-                    connections
-                        .router
-                        .run(slot, ScriptCall::new(Script::MoveCounter, &[counter, renamed], &[]))
-                        .await?;
-                }
+                let slots = keys.iter().filter_map(|key| Some(self.keys.slot(std::str::from_utf8(key).ok()?)));
+                try_join_all(slots.map(|slot| async move {
+                    self.register_slot(slot).await?;
+                    self.move_counter(slot, old, new).await
+                }))
+                .await?;
                 cursor = next;
                 if cursor == 0 {
                     break;
@@ -103,5 +142,10 @@ impl RedisStore {
             }
         }
         Ok(())
+    }
+
+    async fn move_counter(&self, slot: u16, old: &str, new: &str) -> Result<()> {
+        let keys = [self.keys.counter(slot, old), self.keys.counter(slot, new)];
+        self.connections()?.router.run(slot, ScriptCall::new(Script::MoveCounter, &keys, &[])).await.map(drop)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use lock_core::{Claim, Error, ErrorKind, Renewal, RenewalBatch, RenewalOutcome, Result};
+use lock_core::{Claim, Renewal, RenewalBatch, RenewalOutcome, Result};
 use redis::Value as Answer;
 
 use crate::connections::Connections;
@@ -38,8 +38,59 @@ impl RedisStore {
         script: Script,
         entries: Vec<(&Renewal, &Claim)>,
     ) -> Result<()> {
-        let (mut keys, mut arguments) = (Vec::with_capacity(2 * entries.len()), Vec::with_capacity(2 * entries.len()));
-        for (_, claim) in &entries {
+        let routed = match &entries[..] {
+            [(_, claim)] => self.renew_alone(connections, slot, script, claim).await?,
+            _ => {
+                let call = self.renewal_call(script, entries.iter().map(|(_, claim)| *claim));
+                connections.router.run_splittable(slot, call).await?
+            }
+        };
+        // Only a call for several entries leaves any to be renewed alone, so this recurses once at most.
+        let renew_each = |entries: Vec<_>| {
+            join_all(entries.into_iter().map(|entry| Box::pin(self.renew_slot(connections, slot, script, vec![entry]))))
+        };
+        let Routed::Done(answer, connection) = routed else { return renew_each(entries).await.into_iter().collect() };
+        let unexpected = || error::unexpected_reply(&connection.endpoint.to_string(), Script::Renew.action());
+        let Answer::Array(answers) = answer else { return Err(unexpected()) };
+        if answers.len() != entries.len() {
+            return Err(unexpected());
+        }
+        let (mut renewed, mut failed) = (Vec::with_capacity(entries.len()), Vec::new());
+        for (&(entry, claim), answer) in entries.iter().zip(&answers) {
+            match answer {
+                Answer::Int(0) => entry.answer(RenewalOutcome::NotHeld),
+                Answer::Int(1) => renewed.push((entry, claim)),
+                _ if entries.len() > 1 => failed.push((entry, claim)),
+                _ => return Err(unexpected()),
+            }
+        }
+        if !renewed.is_empty() {
+            self.acknowledge_change(connections.acknowledgement.as_ref(), "a renewal", slot, &connection).await?;
+        }
+        for (entry, claim) in renewed {
+            entry.answer(RenewalOutcome::HeldFor(claim.ttl()));
+        }
+        // Alone, an entry gets the server's own error.
+        renew_each(failed).await.into_iter().collect()
+    }
+
+    /// Renews one lease, also while its slot migrates. The result is never a split slot.
+    async fn renew_alone(&self, connections: &Connections, slot: u16, script: Script, claim: &Claim) -> Result<Routed> {
+        let call = |script| self.renewal_call(script, [claim].into_iter());
+        if let done @ Routed::Done(..) = connections.router.run_splittable(slot, call(script)).await? {
+            return Ok(done);
+        }
+        // An upgraded lease has no shares any more, and an absent key counts as migrated.
+        let (answer, connection) = match connections.router.run(slot, call(Script::Renew)).await? {
+            (Answer::Array(answers), connection) if answers == [Answer::Int(1)] => (Answer::Array(answers), connection),
+            _ => connections.router.run(slot, call(script)).await?,
+        };
+        Ok(Routed::Done(answer, connection))
+    }
+
+    fn renewal_call<'c>(&self, script: Script, claims: impl ExactSizeIterator<Item = &'c Claim>) -> ScriptCall {
+        let (mut keys, mut arguments) = (Vec::with_capacity(2 * claims.len()), Vec::with_capacity(2 * claims.len()));
+        for claim in claims {
             keys.push(self.keys.of_claim(claim));
             let ttl = millis(claim.ttl()).to_string();
             match script {
@@ -50,41 +101,6 @@ impl RedisStore {
                 }
             }
         }
-        let call = ScriptCall::new(script, &keys, &arguments);
-        // One share has two keys, but cannot be split: the router retries it with pauses.
-        let routed = match entries.len() {
-            1 => connections.router.run(slot, call).await.map(|(answer, connection)| Routed::Done(answer, connection)),
-            _ => connections.router.run_splittable(slot, call).await,
-        };
-        let (answer, connection) = match routed? {
-            Routed::Done(answer, connection) => (answer, connection),
-            // The slot migrates, and each lock is on one of two nodes.
-            Routed::SlotSplit => {
-                let each =
-                    entries.into_iter().map(|entry| Box::pin(self.renew_slot(connections, slot, script, vec![entry])));
-                return join_all(each).await.into_iter().collect();
-            }
-        };
-        let unexpected = || error::unexpected_reply(&connection.endpoint.to_string(), Script::Renew.action());
-        let Answer::Array(answers) = answer else { return Err(unexpected()) };
-        if answers.len() != entries.len() {
-            return Err(unexpected());
-        }
-        let mut failure = None;
-        for ((entry, _), answer) in entries.iter().zip(&answers) {
-            match answer {
-                Answer::Int(0) => entry.answer(RenewalOutcome::NotHeld),
-                Answer::Int(1) => {}
-                _ => {
-                    let text = format!("{}: renewing: permission denied for this key", connection.endpoint);
-                    failure = Some(Error::refused(ErrorKind::Denied, text));
-                }
-            }
-        }
-        self.acknowledge_change(connections.acknowledgement.as_ref(), "a renewal", slot, &connection).await?;
-        for ((entry, claim), _) in entries.iter().zip(&answers).filter(|(_, answer)| **answer == Answer::Int(1)) {
-            entry.answer(RenewalOutcome::HeldFor(claim.ttl()));
-        }
-        failure.map_or(Ok(()), Err)
+        ScriptCall::new(script, &keys, &arguments)
     }
 }

@@ -1,5 +1,6 @@
 //! Waiting for replicas after a grant or a change.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Claim, Effect, Error, ErrorKind, Result};
@@ -15,7 +16,7 @@ impl RedisStore {
         acknowledgement: &Acknowledgement,
         claim: &Claim,
         slot: u16,
-        granted_on: &Connection,
+        granted_on: &Arc<Connection>,
     ) -> Result<()> {
         let acknowledged = acknowledgement.count(granted_on, self.keys.ack_marker(slot)).await;
         let text = match acknowledged {
@@ -46,7 +47,7 @@ impl RedisStore {
         acknowledgement: Option<&Acknowledgement>,
         what: &str,
         slot: u16,
-        connection: &Connection,
+        connection: &Arc<Connection>,
     ) -> Result<()> {
         let Some(acknowledgement) = acknowledgement else { return Ok(()) };
         let replicas = acknowledgement.count(connection, self.keys.ack_marker(slot)).await?;

@@ -7,7 +7,7 @@ use lock_core::kit::Submission;
 use lock_core::runtime::background;
 use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, HeldBy, Lease, LockName, Result};
 
-use crate::claim_state::is_plain;
+use crate::claim_state::{ClaimState, is_plain, tombstone_id};
 use crate::connections::Connections;
 use crate::error;
 use crate::reply::{RequestReply, TokenReply, status};
@@ -75,6 +75,7 @@ impl RedisStore {
                 let retry_after = remaining.unwrap_or(FOREIGN_POLL_INTERVAL);
                 Ok(Attempt::Held(Contention::new(by, retry_after).with_version(version)))
             }
+            RequestReply::Withdrawn if ClaimState::avoid_tombstone(claim) => Box::pin(self.request_lock(claim)).await,
             RequestReply::Withdrawn => {
                 let text = format!("\"{}\": the request was withdrawn before the server processed it", claim.name());
                 Err(Error::refused(ErrorKind::Closed, text))
@@ -93,7 +94,8 @@ impl RedisStore {
             let (mut ttl, mut highest) = (itoa::Buffer::new(), itoa::Buffer::new());
             let (ttl, highest) = (ttl.format(millis(claim.ttl())), highest.format(known));
             let (holder, suffix) = (holder_prefix(claim.holder()), self.info_suffixes.get(claim.info()));
-            let (counter, tombstone) = (self.keys.counter(slot, realm_id), self.keys.tombstone(slot, claim.holder()));
+            let (counter, tombstone) =
+                (self.keys.counter(slot, realm_id), self.keys.tombstone(slot, tombstone_id(claim)));
             let arguments = [&*holder, ttl, &suffix, highest, flag(may_be_new)];
             ScriptCall::new(Script::Request, &[key, &counter, &tombstone], &arguments)
         };

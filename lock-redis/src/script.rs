@@ -24,17 +24,20 @@ pub(crate) enum Script {
     HandOver,
     Publish,
     InspectShares,
+    RegisterSlot,
     MissingRights,
 }
 
 const READ: &str = include_str!("scripts/read.lua");
 const COMPARE: &str = include_str!("scripts/compare.lua");
 const NEXT_TOKEN: &str = concat!(include_str!("scripts/compare.lua"), include_str!("scripts/next_token.lua"));
+/// Needs [`COMPARE`], which [`NEXT_TOKEN`] includes.
+const OWNS: &str = include_str!("scripts/owns.lua");
 const REQUEST: &str = include_str!("scripts/request.lua");
 const REQUEST_SLOW: &str = include_str!("scripts/request_slow.lua");
 const REQUEST_PARAMETERS: &str = "lock, counter, tombstone, holder, ttl, ending, known, new";
 const RELEASE: &str = include_str!("scripts/release.lua");
-const RELEASE_PARAMETERS: &str = "lock, holder, tombstone, ms";
+const RELEASE_PARAMETERS: &str = "lock, owner, tombstone, ms";
 /// Needs [`READ`].
 const LEASE: &str = include_str!("scripts/lease.lua");
 
@@ -63,27 +66,30 @@ impl Script {
                 format!("local {REQUEST_PARAMETERS} = {given}\n{REQUEST}{READ}{NEXT_TOKEN}{REQUEST_SLOW}")
             }
             Script::Renew => [READ, include_str!("scripts/renew.lua")].concat(),
-            Script::Release => format!("local {RELEASE_PARAMETERS} = KEYS[1], ARGV[1], KEYS[2], ARGV[2]\n{RELEASE}"),
+            Script::Release => {
+                format!("local {RELEASE_PARAMETERS} = KEYS[1], ARGV[1], KEYS[2], ARGV[2]\n{COMPARE}{OWNS}{RELEASE}")
+            }
             Script::Batch => {
                 let request = request_function();
                 let release = format!("local function release({RELEASE_PARAMETERS})\n{RELEASE}end\n");
-                [READ, NEXT_TOKEN, &request, &release, include_str!("scripts/batch.lua")].concat()
+                [READ, NEXT_TOKEN, OWNS, &request, &release, include_str!("scripts/batch.lua")].concat()
             }
             Script::Inspect => [READ, include_str!("scripts/inspect.lua")].concat(),
             Script::Break => [READ, LEASE, NEXT_TOKEN, include_str!("scripts/break.lua")].concat(),
             Script::Raise => [READ, COMPARE, include_str!("scripts/raise.lua")].concat(),
             Script::Realm => include_str!("scripts/realm.lua").to_owned(),
-            Script::MoveCounter => include_str!("scripts/move_counter.lua").to_owned(),
+            Script::MoveCounter => [COMPARE, include_str!("scripts/move_counter.lua")].concat(),
+            Script::RegisterSlot => include_str!("scripts/register_slot.lua").to_owned(),
             Script::Record => include_str!("scripts/record.lua").to_owned(),
             Script::Share => [READ, LEASE, NEXT_TOKEN, include_str!("scripts/share.lua")].concat(),
             Script::RequestAll => {
                 [READ, LEASE, NEXT_TOKEN, &request_function(), include_str!("scripts/request_all.lua")].concat()
             }
             Script::RenewShares => [READ, LEASE, include_str!("scripts/renew_shares.lua")].concat(),
-            Script::ReleaseShare => [READ, LEASE, include_str!("scripts/release_share.lua")].concat(),
+            Script::ReleaseShare => [READ, LEASE, COMPARE, OWNS, include_str!("scripts/release_share.lua")].concat(),
             Script::RaiseShare => [READ, LEASE, COMPARE, include_str!("scripts/raise.lua")].concat(),
             Script::Convert => [READ, LEASE, NEXT_TOKEN, include_str!("scripts/convert.lua")].concat(),
-            Script::HandOver => [READ, NEXT_TOKEN, include_str!("scripts/hand_over.lua")].concat(),
+            Script::HandOver => [READ, NEXT_TOKEN, OWNS, include_str!("scripts/hand_over.lua")].concat(),
             Script::Publish => [READ, LEASE, include_str!("scripts/publish.lua")].concat(),
             Script::InspectShares => [READ, LEASE, include_str!("scripts/inspect_shares.lua")].concat(),
             Script::MissingRights => include_str!("scripts/missing_rights.lua").to_owned(),
@@ -105,7 +111,7 @@ impl Script {
             Script::Convert => "converting a lease",
             Script::HandOver => "handing over a lock",
             Script::Publish => "publishing a value",
-            Script::Realm => "reading the realm",
+            Script::Realm | Script::RegisterSlot => "reading the realm",
             Script::MoveCounter => "migrating a token counter",
             Script::Record => "accessing the quorum record",
             Script::MissingRights => "checking this user's privileges",

@@ -14,24 +14,29 @@ use crate::connector::Connector;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerInfo {
     pub(crate) name: String,
+    /// The version of Redis, or the one with which Valkey is compatible.
     pub(crate) version: Option<String>,
+    pub(crate) valkey_version: Option<String>,
+    /// Identifies the server's process.
+    pub(crate) run_id: Option<String>,
     pub(crate) uptime: Option<Duration>,
     pub(crate) replicas: Option<u32>,
-    /// It has replicas, or has had some that may come back.
+    /// It has had replicas that may come back.
     pub(crate) has_had_replicas: bool,
     pub(crate) is_replica: bool,
-    /// `redis_mode`: `standalone`, `cluster` or `sentinel`.
+    /// `standalone`, `cluster` or `sentinel`.
     pub(crate) mode: Option<String>,
     pub(crate) clock: Option<ClockOffset>,
-    /// The answers to `CONFIG GET`.
+    /// The answers to `CONFIG GET`, and what `INFO` shows of them.
     pub(crate) settings: HashMap<String, String>,
 }
 
+pub(crate) const CRASH_AND_POWER_LOSS: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss]);
+
 /// The sections of `INFO` that are read.
-const INFO_SECTIONS: [&str; 2] = ["server", "replication"];
+const INFO_SECTIONS: [&str; 5] = ["server", "replication", "memory", "persistence", "commandstats"];
 /// The settings that are read with `CONFIG GET`.
-const CONFIG_SETTINGS: [&str; 5] =
-    ["maxmemory-policy", "appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save"];
+const CONFIG_SETTINGS: [&str; 4] = ["maxmemory-policy", "appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
 
 impl ServerInfo {
     /// The queries, one pipeline; [`read`](ServerInfo::read) reads the answers.
@@ -72,30 +77,44 @@ impl ServerInfo {
         let field =
             |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim);
         server.version = field("redis_version").map(str::to_owned);
+        server.valkey_version = field("valkey_version").map(str::to_owned);
+        server.run_id = field("run_id").map(str::to_owned);
         server.uptime = field("uptime_in_seconds").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
-        server.replicas = field("connected_slaves").and_then(|count| count.parse().ok());
+        // Backups use SYNC and announce no port; replicas use PSYNC. A reset of the statistics would hide one.
+        let has_run = |command: &str| field(&format!("cmdstat_{command}")).is_some();
+        let has_only_backups = has_run("sync") && !["psync", "config|resetstat", "config"].into_iter().any(has_run);
+        let is_backup = |line: &&str| has_only_backups && line.starts_with("slave") && line.contains(",port=0,");
+        let backups = u32::try_from(info.lines().filter(is_backup).count()).unwrap_or(0);
+        let connected = field("connected_slaves").and_then(|count| count.parse::<u32>().ok());
+        server.replicas = connected.map(|connected| connected.saturating_sub(backups));
         server.is_replica = field("role").is_some_and(|role| role != "master");
-        server.mode = field("redis_mode").map(str::to_owned);
+        server.mode = field("redis_mode").or_else(|| field("server_mode")).map(str::to_owned);
+        // Managed services block CONFIG.
+        let appendonly = field("aof_enabled").map(|enabled| if enabled == "1" { "yes" } else { "no" });
+        for (name, value) in [("maxmemory-policy", field("maxmemory_policy")), ("appendonly", appendonly)] {
+            if let Some(value) = value {
+                server.settings.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+            }
+        }
         // Traces that replicas leave: the backlog, for an hour unless it is set otherwise; the
         // history of a replica that became this master; and the offset of what was sent, in
         // versions that count nothing else there.
         let is_set =
             |name: &str| field(name).is_some_and(|value| value.bytes().any(|byte| !matches!(byte, b'0' | b'-')));
         let sent = is_set("master_repl_offset")
-            && server.version.as_deref().is_some_and(|version| is_older_than(version, 7, 2));
+            && server.version.as_deref().is_none_or(|version| is_older_than(version, 7, 2));
         server.has_had_replicas =
-            is_set("connected_slaves") || is_set("repl_backlog_active") || is_set("master_replid2") || sent;
+            is_set("master_replid2") || !has_only_backups && (is_set("repl_backlog_active") || sent);
         server
     }
 
     /// Retention that was certain when the server was asked; `None` if it says nothing of itself, or
-    /// may evict locks at any time: then it has none later either.
-    pub(crate) fn retention(&self) -> Option<Retention> {
-        const CRASH_AND_POWER_LOSS: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss]);
+    /// may evict locks at any time: then it has none later either. `durable` is the operator's declaration.
+    pub(crate) fn retention(&self, durable: Option<bool>) -> Option<Retention> {
         if self.evicts() != Some(false) {
             return None;
         }
-        if self.durability().contains(CRASH_AND_POWER_LOSS) {
+        if durable.unwrap_or(self.durability() == CRASH_AND_POWER_LOSS) {
             return Some(Retention::Complete);
         }
         // The uptime is in whole seconds, of which the first and the last may be partial.
@@ -131,7 +150,7 @@ impl ServerInfo {
     /// first, and never syncs.
     pub(crate) fn durability(&self) -> Faults {
         match (self.setting("appendonly"), self.setting("appendfsync"), self.setting("no-appendfsync-on-rewrite")) {
-            (Some("yes"), Some("always"), Some("no")) => Faults::of(&[Fault::Crash, Fault::PowerLoss]),
+            (Some("yes"), Some("always"), Some("no")) => CRASH_AND_POWER_LOSS,
             (Some("yes"), Some("always" | "no"), _) => Fault::Crash.into(),
             _ => Faults::NONE,
         }
@@ -163,25 +182,34 @@ pub(crate) mod tests {
             version: Some("7.0.15".to_owned()),
             uptime: Some(Duration::from_secs(100)),
             replicas,
-            has_had_replicas: false,
-            is_replica: false,
-            mode: None,
-            clock: None,
             settings,
+            ..ServerInfo::default()
         }
     }
 
     #[test]
     fn a_server_remembers_everything_if_it_keeps_every_write_and_else_for_as_long_as_it_has_run() {
-        assert_eq!(server("always", Some(0), "noeviction").retention(), Some(Retention::Complete));
+        assert_eq!(server("always", Some(0), "noeviction").retention(None), Some(Retention::Complete));
         for weaker in ["everysec", "no", ""] {
             let since = Retention::Since(Duration::from_secs(98));
-            assert_eq!(server(weaker, Some(0), "noeviction").retention(), Some(since), "{weaker}");
+            assert_eq!(server(weaker, Some(0), "noeviction").retention(None), Some(since), "{weaker}");
         }
         let since_now = Some(Retention::Since(Duration::ZERO));
-        assert_eq!(ServerInfo { uptime: None, ..server("", Some(0), "noeviction") }.retention(), since_now);
-        assert_eq!(server("always", Some(0), "volatile-lru").retention(), None);
-        assert_eq!(ServerInfo::default().retention(), None);
+        assert_eq!(ServerInfo { uptime: None, ..server("", Some(0), "noeviction") }.retention(None), since_now);
+        assert_eq!(server("always", Some(0), "volatile-lru").retention(None), None);
+        assert_eq!(ServerInfo::default().retention(None), None);
+        assert_eq!(server("", Some(0), "noeviction").retention(Some(true)), Some(Retention::Complete));
+        assert_ne!(server("always", Some(0), "noeviction").retention(Some(false)), Some(Retention::Complete));
+    }
+
+    #[test]
+    fn a_running_backup_is_no_replica() {
+        let replicas = |port: u16, command: &str| {
+            let said =
+                format!("connected_slaves:1\r\nslave0:ip=h,port={port},state=x\r\ncmdstat_{command}:calls=1\r\n");
+            ServerInfo::parse("s", vec![Value::BulkString(said.into_bytes())]).replicas
+        };
+        assert_eq!([replicas(0, "sync"), replicas(6379, "sync"), replicas(0, "psync")], [Some(0), Some(1), Some(1)]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{Attempt, Claim, Contention, ErrorKind, Result};
 
-use crate::claim_state::ClaimState;
+use crate::claim_state::{ClaimState, tombstone_id};
 use crate::reply::TokenReply;
 use crate::script::Script;
 use crate::script_call::ScriptCall;
@@ -25,7 +25,7 @@ impl RedisStore {
     pub(crate) async fn send_share_request(&self, slot: u16, key: &str, claim: &Claim) -> Result<TokenReply> {
         let (share, name) = (claim.share(), claim.name());
         let (shares, mark) = (self.keys.shares(share.space(), name), self.keys.mark(share.space(), name));
-        let tombstone = self.keys.tombstone(slot, claim.holder());
+        let tombstone = self.keys.tombstone(slot, tombstone_id(claim));
         let (holder, ttl) = (String::from(claim.holder()), millis(claim.ttl()).to_string());
         let value = claim.value();
         let information = information(claim.info(), value.as_deref());

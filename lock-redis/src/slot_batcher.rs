@@ -7,6 +7,7 @@ use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission, locked};
 use lock_core::{Claim, ErrorKind, Result};
 use redis::Value;
 
+use crate::claim_state::tombstone_id;
 use crate::error;
 use crate::keys::Keys;
 use crate::reply::TokenReply;
@@ -15,7 +16,7 @@ use crate::router::Router;
 use crate::script::Script;
 use crate::script_call::ScriptCall;
 use crate::tokens::Tokens;
-use crate::value::{holder_prefix, info_suffix, millis, tombstone_ttl_ms};
+use crate::value::{holder_prefix, info_suffix, millis, owner, tombstone_ttl_ms};
 
 /// The batchers of one runtime, by slot, for those that were ever used.
 #[derive(Debug)]
@@ -144,9 +145,9 @@ impl SlotBatcher {
         let mut call = ScriptCall::with_capacity(Script::Batch, key_count, 3 * batch.len() + 3, BYTES * batch.len());
         call.push(&keys.counter(slot, realm_id));
         of(Op::Request).for_each(|claim| call.push(&keys.of_claim(claim)));
-        of(Op::Request).for_each(|claim| call.push(&keys.tombstone(slot, claim.holder())));
+        of(Op::Request).for_each(|claim| call.push(&keys.tombstone(slot, tombstone_id(claim))));
         released().for_each(|claim| call.push(&keys.of_claim(claim)));
-        of(Op::Withdraw).for_each(|claim| call.push(&keys.tombstone(slot, claim.holder())));
+        of(Op::Withdraw).for_each(|claim| call.push(&keys.tombstone(slot, tombstone_id(claim))));
         let mut digits = itoa::Buffer::new();
         call.push(digits.format(known));
         call.push(digits.format(requested));
@@ -160,7 +161,7 @@ impl SlotBatcher {
                 _ => call.push(&info_suffix(claim.info())),
             }
         }
-        released().for_each(|claim| call.push(&holder_prefix(claim.holder())));
+        released().for_each(|claim| call.push(&owner(claim)));
         of(Op::Withdraw).for_each(|claim| call.push(digits.format(tombstone_ttl_ms(claim))));
         call
     }

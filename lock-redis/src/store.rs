@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use lock_core::runtime::PerRuntime;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, Guarantees, HandOver, HeldBy, LockName,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, LockName,
     LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, WaitStyle, async_trait,
 };
 
@@ -15,6 +15,7 @@ use crate::claim_state::ClaimState;
 use crate::config::RedisConfig;
 use crate::connections::Connections;
 use crate::keys::Keys;
+use crate::sentinel_watch::SentinelWatch;
 use crate::tokens::Tokens;
 use crate::value::InfoSuffixCache;
 
@@ -22,7 +23,8 @@ use crate::value::InfoSuffixCache;
 ///
 /// Each runtime uses one connection per server for lock operations and release notifications, and reconnects
 /// as needed. Renewals use a separate connection in the background. With `wait`, each of these has a second
-/// connection for replica acknowledgements. The number of calls in flight per runtime and server is bounded.
+/// connection for replica acknowledgements. One more connection to each sentinel listens for a new master.
+/// The number of calls in flight per runtime and server is bounded.
 ///
 /// # Cancel safety
 ///
@@ -34,6 +36,8 @@ pub struct RedisStore {
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) connections: Arc<PerRuntime<Connections>>,
     pub(crate) guarantees: Guarantees,
+    pub(crate) facts: Vec<Fact>,
+    pub(crate) sentinel_watch: SentinelWatch,
     pub(crate) info_suffixes: InfoSuffixCache,
     /// A warning was given of a lock with a token that its counter cannot have given.
     pub(crate) has_warned_of_token: AtomicBool,
@@ -60,6 +64,10 @@ impl RedisStore {
 impl LockStore for RedisStore {
     fn guarantees(&self) -> Guarantees {
         self.guarantees
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.facts.clone()
     }
 
     fn realm(&self) -> Realm {
@@ -96,13 +104,7 @@ impl LockStore for RedisStore {
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        let in_doubt = claim.is_in_doubt();
-        let released = self.release_claim(claim, linger, in_doubt).await?;
-        if in_doubt {
-            // The tombstone refuses a late request.
-            claim.clear_doubt();
-        }
-        Ok(released)
+        self.release_claim(claim, linger, claim.is_in_doubt()).await
     }
 
     fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
@@ -131,6 +133,10 @@ impl LockStore for RedisStore {
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         self.list_after(space, after, limit).await
+    }
+
+    fn bounds_scans(&self) -> bool {
+        true
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {

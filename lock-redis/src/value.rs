@@ -32,6 +32,15 @@ pub(crate) fn holder_prefix(holder: Holder) -> String {
     holder_prefix
 }
 
+/// Identifies the lease that a claim may release: its holder's prefix, and its token if that is known.
+pub(crate) fn owner(claim: &Claim) -> String {
+    let mut owner = holder_prefix(claim.holder());
+    if let Some(token) = claim.token() {
+        owner.push_str(itoa::Buffer::new().format(token));
+    }
+    owner
+}
+
 /// The suffix after the token: nothing, or a dot and the information.
 pub(crate) fn info_suffix(info: &HolderInfo) -> String {
     if *info == HolderInfo::default() {

@@ -6,7 +6,7 @@
 -- these.
 -- ARGV: highest token known, number of requests, number of releases that leave a tombstone; holder,
 -- TTL and info suffix of each request, where '=' is the suffix of the one before; each releasing
--- holder; TTL of each tombstone in ms.
+-- owner; TTL of each tombstone in ms.
 -- Answers for each request its token, or the answer of `request`; then 1 or 0 for each release.
 local requested, withdrawn = tonumber(ARGV[2]), tonumber(ARGV[3])
 local locks, tombstones, released, holders = 1, 1 + requested, 1 + 2 * requested, 3 + 3 * requested
@@ -31,7 +31,7 @@ local function release_all()
   for at = 1, count do
     local lock = KEYS[released + at]
     -- The same lease can be released twice.
-    if values[at] and string.sub(values[at], 1, 33) == ARGV[holders + at] and not gone[lock] then
+    if owns(ARGV[holders + at], values[at]) and not gone[lock] then
       -- First the command that may be denied, as in `release`.
       redis.call('PUBLISH', lock, '')
       held[#held + 1], gone[lock] = lock, true
@@ -42,7 +42,7 @@ local function release_all()
   end
   for at = 1, withdrawn do
     -- In this order, as in `release`.
-    redis.call('DEL', KEYS[released_end + at])
+    redis.call('PEXPIRE', KEYS[released_end + at], ARGV[tombstone_ttls + at])
     redis.call('SET', KEYS[released_end + at], '', 'PX', ARGV[tombstone_ttls + at])
   end
   if #held > 0 then

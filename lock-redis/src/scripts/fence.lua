@@ -5,13 +5,19 @@
 --
 -- The fence has the token in the same form. Where others share the name, that of the highest holder who
 -- was alone stands before it.
-local mode, number, realm = string.match(ARGV[1], '^([xs])%.(%d+)%.(%S+)$')
-if not mode then
+--
+-- Leading zeros are dropped, since numbers are compared by their length first.
+local TOKEN = '^([xs])%.0*(%d+)%.(%S+)$'
+local mode, number, realm = string.match(ARGV[1], TOKEN)
+if not mode or is_less('18446744073709551615', number) then
   return redis.error_reply('BADTOKEN this is no fencing token: ' .. ARGV[1])
+end
+if #ARGV > 7000 and not pcall(unpack, ARGV, 3) then
+  return redis.error_reply('ERR a script can pass only about 8,000 arguments; split the command')
 end
 local alone, sharing = nil, mode == 's' and number
 for mark in string.gmatch(redis.call('GET', KEYS[2]) or '', '%S+') do
-  local seen_mode, seen, seen_realm = string.match(mark, '^([xs])%.(%d+)%.(%S+)$')
+  local seen_mode, seen, seen_realm = string.match(mark, TOKEN)
   if not seen_mode then
     return redis.error_reply('FENCED the fence has the unknown mark ' .. mark .. '; upgrade this script')
   end
@@ -38,4 +44,14 @@ if sharing then
   marks[#marks + 1] = 's.' .. sharing .. '.' .. realm
 end
 redis.call('SET', KEYS[2], table.concat(marks, ' '))
-return redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3))
+local reply = redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3))
+-- Lua has rounded such a number, so a counter is read again, as text.
+if type(reply) == 'number' and math.abs(reply) >= 2 ^ 53 then
+  local command = string.upper(ARGV[2])
+  if command == 'HINCRBY' then
+    return redis.call('HGET', KEYS[1], ARGV[3])
+  elseif string.find(command, '^INCR') or string.find(command, '^DECR') then
+    return redis.call('GET', KEYS[1])
+  end
+end
+return reply

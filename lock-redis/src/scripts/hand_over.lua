@@ -1,13 +1,13 @@
 -- Gives the lock of a holder to another one, with a fresh token.
--- KEYS: lock, counter, tombstone of the next holder. ARGV: holder, next holder, TTL in ms, info suffix,
+-- KEYS: lock, counter, tombstone of the next holder. ARGV: owner, next holder, TTL in ms, info suffix,
 -- highest token known, 1 if the counter may be new.
 local lock, counter, tombstone = unpack(KEYS)
-local holder, taker, ttl, ending, known, new = unpack(ARGV)
+local owner, taker, ttl, ending, known, new = unpack(ARGV)
 local value, failed = read(lock)
 if failed then
   return failed
 end
-if not value or string.sub(value, 1, 33) ~= holder or redis.call('EXISTS', tombstone) == 1 then
+if not owns(owner, value) or redis.call('EXISTS', tombstone) == 1 then
   return {'refused'}
 end
 local token, raised = next_token(redis.call('INCR', counter), redis.call('GET', counter), counter, known, new)

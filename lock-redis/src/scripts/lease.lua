@@ -22,7 +22,7 @@ local function find_lease(lock, shares, holder)
     end
     return nil
   end
-  if redis.call('TYPE', lock).ok ~= 'zset' then
+  if not shares or redis.call('TYPE', lock).ok ~= 'zset' then
     return nil
   end
   local remaining = (redis.call('ZSCORE', lock, holder) or 0) - clock()
@@ -67,31 +67,32 @@ end
 
 -- Ends the lease with this text and limit. If `vacant` is not empty, it is a holder that nobody has,
 -- which keeps the place taken for `ms`, with this token.
+--
+-- No key is used after its deletion, which a node refuses while the slot migrates.
 local function end_lease(lock, shares, value, limit, vacant, token, ms)
   local left = vacant ~= '' and '.' .. token .. '.!' .. (string.match(value, '^%x+%.%d+%.!?(.*)$') or '')
-  if limit == '1' then
-    -- Also if it is replaced: after a deletion no server refuses a SET for want of memory.
+  if limit == '1' and left then
+    -- After a write that takes no memory, no server refuses a SET for want of it.
+    redis.call('PEXPIRE', lock, ms)
+    redis.call('SET', lock, vacant .. left, 'PX', ms)
+    return
+  elseif limit == '1' then
     redis.call('DEL', lock)
-    if left then
-      redis.call('SET', lock, vacant .. left, 'PX', ms)
-    end
     return
   end
   local holder = string.sub(value, 1, 32)
   redis.call('HDEL', shares, holder)
-  redis.call('ZREM', lock, holder)
   if left then
     redis.call('HSET', shares, vacant, limit .. left)
     extend_share(lock, shares, vacant, ms)
+  elseif redis.call('ZCARD', lock) == 1 then
+    redis.call('DEL', lock, shares)
     return
   end
-  local last = redis.call('ZRANGE', lock, -1, -1, 'WITHSCORES')[2]
-  if last then
-    redis.call('PEXPIRE', lock, last - clock())
-    redis.call('PEXPIRE', shares, last - clock())
-  else
-    redis.call('DEL', shares)
-  end
+  redis.call('ZREM', lock, holder)
+  local remaining = redis.call('ZRANGE', lock, -1, -1, 'WITHSCORES')[2] - clock()
+  redis.call('PEXPIRE', lock, remaining)
+  redis.call('PEXPIRE', shares, remaining)
 end
 
 -- The number of sharers, after those whose leases have ended were deleted; nil if something else is

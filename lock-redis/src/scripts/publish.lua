@@ -1,10 +1,11 @@
 -- Replaces the information after the token of the holder's lease, and tells those who observe it.
--- KEYS: lock, shares. ARGV: holder, information. Answers 1, or 0 if it holds nothing.
+-- KEYS: lock, and the shares if the lease may be that of a sharer. ARGV: holder, information, channel.
+-- Answers 1, or 0 if it holds nothing.
 local value, limit = find_lease(KEYS[1], KEYS[2], ARGV[1])
 if not value then
   return 0
 end
 replace_text(KEYS[1], KEYS[2], limit, string.match(value, '^%x+%.%d+') .. ARGV[2])
 -- A hint, which may be denied.
-redis.pcall('PUBLISH', KEYS[2], '')
+redis.pcall('PUBLISH', ARGV[3], '')
 return 1

@@ -4,7 +4,7 @@ local function read(key)
   if type(value) ~= 'table' then
     return value
   end
-  if string.find(value.err, 'WRONGTYPE', 1, true) then
+  if string.find(value.err, '^WRONGTYPE') then
     return ''
   end
   return nil, value

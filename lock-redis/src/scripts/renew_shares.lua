@@ -1,5 +1,8 @@
 -- As `renew`, for leases that may be those of sharers.
 -- KEYS: for each lease its lock and its shares. ARGV: for each its holder and its TTL in ms.
+if #KEYS == 2 then
+  return {renew_lease(KEYS[1], KEYS[2], ARGV[1], ARGV[2]) and 1 or 0}
+end
 local answers = {}
 for at = 1, #KEYS, 2 do
   local done, value = pcall(renew_lease, KEYS[at], KEYS[at + 1], ARGV[at], ARGV[at + 1])

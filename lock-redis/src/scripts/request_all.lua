@@ -20,15 +20,8 @@ end
 if answer[1] ~= 'held' then
   return answer
 end
-local count
-if answer[2] == '' then
-  -- Its lease may have been converted.
-  local own = renew_lease(lock, shares, holder, ttl)
-  if own then
-    return {'granted', string.match(own, '^%x+%.(%d+)'), 0}
-  end
-  count = count_sharers(lock, shares)
-end
+-- This holder may be one of the sharers, after a downgrade. That is no exclusive lease.
+local count = answer[2] == '' and count_sharers(lock, shares)
 if mark_ms ~= '0' and (waiting == holder or count and not waiting) and redis.call('EXISTS', tombstone) == 0 then
   -- Without memory it is refused: then the claim waits without a mark.
   redis.pcall('SET', mark, holder, 'PX', mark_ms)

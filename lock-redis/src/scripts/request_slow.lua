@@ -9,6 +9,10 @@ if not token then
     return {'withdrawn'}
   end
   if string.sub(value, 1, 33) == holder then
+    -- A late request must not change the expiry of a newer lease of its holder.
+    if redis.call('EXISTS', tombstone) == 1 then
+      return {'withdrawn'}
+    end
     redis.call('PEXPIRE', lock, ttl)
     return {'granted', string.match(value, '^%x+%.(%d+)'), 0}
   end

@@ -6,7 +6,7 @@ mod single;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use lock_testkit::{RedisCluster, RedisSentinels, RedisServer, redlock_url};
+use lock_testkit::{RedisCluster, RedisSentinels, RedisServer, RedisUser, redlock_url};
 
 use self::shared::Shared;
 use self::single::Single;
@@ -14,19 +14,24 @@ use self::single::Single;
 /// The settings of a server that syncs every write.
 const SYNCED: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
+/// The settings of such a server whose user has the documented privileges, and these.
+fn synced_for_user(privileges: &[&'static str]) -> Vec<&'static str> {
+    RedisUser::settings(&[privileges, SYNCED].concat())
+}
+
 fn main() -> ExitCode {
-    let members: Vec<_> = (0..5).map(|_| RedisServer::start(SYNCED)).collect();
+    let members: Vec<_> = (0..5).map(|_| RedisServer::start(&synced_for_user(&[]))).collect();
     let mut deployments =
         vec![("single", Arc::new(Single) as _), ("redlock", Shared::at(&redlock_url(&members), "member_timeout=30s&"))];
     if !lock_testkit::is_full_tier() {
         return lock_conformance::run_each(deployments);
     }
     #[cfg(feature = "redis-connection")]
-    let single = RedisServer::start(SYNCED);
-    let master = RedisServer::start(SYNCED);
+    let single = RedisServer::start(&synced_for_user(&[]));
+    let master = RedisServer::start(&synced_for_user(&["+wait"]));
     let _replica = RedisServer::replica_of(&master, &[]);
-    let sentinels = RedisSentinels::start(&[]);
-    let cluster = RedisCluster::start(&[]);
+    let sentinels = RedisSentinels::start(&RedisUser::settings(&["+role"]));
+    let cluster = RedisCluster::start(&RedisUser::settings(&["+cluster|slots", "+cluster|info", "+asking"]));
     deployments.extend([
         // The replica must acknowledge every grant and renewal.
         ("replicated", Shared::at(&master.url(), "wait=1&wait_timeout=30s&")),

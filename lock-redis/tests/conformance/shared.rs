@@ -9,7 +9,7 @@ use lock_core::{Clock, LockStore, QuorumDriver, Registry, StoreUrl};
 #[cfg(feature = "redis-connection")]
 use lock_redis::RedisConfig;
 use lock_redis::{RedisDriver, RedisStore};
-use lock_testkit::unique_prefix;
+use lock_testkit::{RedisUser, unique_prefix};
 
 /// A URL to which each case adds its prefix.
 pub(crate) struct Shared {
@@ -35,7 +35,7 @@ fn by_url(url: StoreUrl) -> BoxFuture<'static, lock_core::Result<Arc<dyn LockSto
 fn over_connection(url: StoreUrl) -> BoxFuture<'static, lock_core::Result<Arc<dyn LockStore>>> {
     Box::pin(async move {
         let all = RedisConfig::from_url(&url)?;
-        let server = url.to_string().split('?').next().unwrap_or_default().to_owned();
+        let server = url.reveal().split('?').next().unwrap_or_default().to_owned();
         let refused = |error: redis::RedisError| lock_core::Error::invalid_config(error.to_string());
         let client = redis::Client::open(server).map_err(refused)?;
         let patience = redis::aio::ConnectionManagerConfig::new().set_response_timeout(Some(all.response_timeout));
@@ -64,7 +64,7 @@ impl Factory for Shared {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
         // Generous, for a machine that is busy.
         let patience = "connect_timeout=30s&response_timeout=30s";
-        let url = format!("{}{patience}&prefix={}", self.url, unique_prefix());
+        let url = format!("{}{patience}&prefix=lock:{}", RedisUser::login(&self.url), unique_prefix());
         Ok(Arc::new(Prefix { url, open: self.open }))
     }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use lock_conformance::{Deployment, Factory, Failure, async_trait};
 use lock_core::{Fault, Faults, LockStore};
 use lock_redis::{RedisConfig, RedisStore};
-use lock_testkit::RedisServer;
+use lock_testkit::{RedisServer, RedisUser};
 
-use crate::SYNCED;
+use crate::synced_for_user;
 
 /// One server for each case.
 pub(crate) struct Single;
@@ -18,7 +18,7 @@ struct Server(Mutex<RedisServer>);
 #[async_trait]
 impl Factory for Single {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
-        let server = RedisServer::start(SYNCED);
+        let server = RedisServer::start(&synced_for_user(&[]));
         Ok(Arc::new(Server(Mutex::new(server))))
     }
 
@@ -41,7 +41,7 @@ impl Deployment for Server {
     async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
         // Generous, for a machine that is busy.
         let url = self.0.lock().map_err(|_| "poisoned")?.url() + "?connect_timeout=30s&response_timeout=30s";
-        let url = url.parse()?;
+        let url = RedisUser::login(&url).parse()?;
         Ok(Arc::new(RedisStore::connect(RedisConfig::from_url(&url)?).await?))
     }
 

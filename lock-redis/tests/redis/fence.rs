@@ -33,3 +33,29 @@ fn a_text_that_is_no_token_is_refused() {
     assert!(said.contains("BADTOKEN this is no fencing token: 42"), "{said}");
     assert_eq!(server.cli(&["DBSIZE"]), "0");
 }
+
+#[test]
+fn a_token_counts_by_its_value_however_it_is_spelled() {
+    let server = RedisServer::start(&[]);
+    let write = |token: &str| server.cli(&["EVAL", FENCE_SCRIPT, "2", "stock", "fence", token, "SET", "1"]);
+    assert_eq!(write("x.10.r"), "OK");
+    assert!(write("x.007.r").starts_with("FENCED"));
+    assert!(write("x.18446744073709551616.r").starts_with("BADTOKEN"));
+    // An earlier version stored such marks.
+    server.cli(&["SET", "fence", "x.007.r s.008.r"]);
+    assert_eq!(write("x.11.r"), "OK");
+    assert_eq!(server.cli(&["GET", "fence"]), "x.11.r");
+}
+
+#[test]
+fn large_counters_are_exact_and_too_many_arguments_change_nothing() {
+    let server = RedisServer::start(&[]);
+    let run =
+        |command: &[&str]| server.cli(&[&["EVAL", FENCE_SCRIPT, "2", "stock", "fence", "x.1.r"], command].concat());
+    let refusal = run(&[&["RPUSH"][..], &["x"; 8_000]].concat());
+    assert!(refusal.contains("split the command"), "{refusal}");
+    assert_eq!(server.cli(&["DBSIZE"]), "0");
+    assert_eq!(run(&["INCRBY", "9007199254740993"]), "9007199254740993");
+    server.cli(&["DEL", "stock"]);
+    assert_eq!(run(&["hincrby", "field", "-9007199254740993"]), "-9007199254740993");
+}

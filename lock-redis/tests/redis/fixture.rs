@@ -2,15 +2,18 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use lock_conformance::steps;
 pub(crate) use lock_conformance::steps::{codes, name};
-use lock_core::{Attempt, Claim, Error, ErrorKind, FencingToken, Finding, LockStore, Locks, Result};
-use lock_redis::{RedisConfig, RedisStore};
+use lock_core::{
+    Attempt, Claim, Clock, Error, ErrorKind, FencingToken, Finding, LockStore, Locks, QuorumDriver, Registry,
+    RenewalBatch, RenewalOutcome, Result, Share,
+};
+use lock_redis::{RedisConfig, RedisDriver, RedisStore};
 use lock_testkit::{RedisServer, WAIT_TIMEOUT};
 
 /// Far longer than any test: a test that ends within it has not waited for the end of a lease.
@@ -41,6 +44,28 @@ pub(crate) async fn open(url: &str) -> Arc<RedisStore> {
             Err(error) => assert!(error.is_retryable() && started.elapsed() < WAIT_TIMEOUT, "{error:?}"),
         }
     }
+}
+
+/// Opens a store of any Redis scheme, Redlock included, with the timeouts of its URL.
+pub(crate) async fn open_any(url: &str) -> Result<Arc<dyn LockStore>> {
+    Registry::new().with(RedisDriver).with(QuorumDriver::redlock()).open(&url.parse()?, &Clock::system()).await
+}
+
+pub(crate) fn reader(text: &str) -> Claim {
+    Claim::new(name(text), LONG).with_share(Share::Read)
+}
+
+pub(crate) async fn renews(store: &RedisStore, claim: &Claim) -> bool {
+    let batch = RenewalBatch::new(&Clock::system(), [claim.clone()]);
+    store.renew(&batch).await.unwrap();
+    matches!(batch.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(_)))
+}
+
+/// Orders `FAILOVER`, and waits until the two have swapped roles. Connections stay open.
+pub(crate) fn swap_roles(master: &RedisServer, replica: &RedisServer) {
+    lock_testkit::until("an accepted failover", || (master.cli(&["FAILOVER"]) == "OK").then_some(()));
+    lock_testkit::until("the promotion", || replica.cli(&["ROLE"]).starts_with("master").then_some(()));
+    master.wait_until_synced();
 }
 
 pub(crate) fn locks(store: &Arc<RedisStore>) -> Locks {
@@ -93,6 +118,7 @@ pub(crate) struct CountingProxy {
 
 #[derive(Default)]
 struct ProxyState {
+    target: AtomicU16,
     scripts: AtomicUsize,
     holds: Mutex<bool>,
     changed: Condvar,
@@ -101,9 +127,11 @@ struct ProxyState {
 impl CountingProxy {
     pub(crate) fn to(server: &RedisServer) -> CountingProxy {
         let (listener, state) = (TcpListener::bind(("127.0.0.1", 0)).unwrap(), Arc::<ProxyState>::default());
-        let (port, target, counting) = (listener.local_addr().unwrap().port(), server.port(), state.clone());
+        let (port, counting) = (listener.local_addr().unwrap().port(), state.clone());
+        state.target.store(server.port(), Ordering::SeqCst);
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
+                let target = counting.target.load(Ordering::SeqCst);
                 let Ok(server) = TcpStream::connect(("127.0.0.1", target)) else { continue };
                 drop((client.set_nodelay(true), server.set_nodelay(true)));
                 let (asks, answers) = (counting.clone(), counting.clone());
@@ -117,6 +145,11 @@ impl CountingProxy {
 
     pub(crate) fn url(&self) -> String {
         format!("redis://127.0.0.1:{}", self.port)
+    }
+
+    /// Sends new connections to this server and leaves the open ones alone, as a changed DNS name does.
+    pub(crate) fn point_to(&self, server: &RedisServer) {
+        self.state.target.store(server.port(), Ordering::SeqCst);
     }
 
     /// Number of scripts called since the last call of this function.

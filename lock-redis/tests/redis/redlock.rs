@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{
-    Attempt, Claim, Driver, ErrorKind, Fault, Fence, FencingToken, Guarantees, LockStore, Locks, Quorum, QuorumDriver,
+    Attempt, Claim, Driver, ErrorKind, Fault, Fence, FencingToken, Guarantees, LeaseLimits, LockStore, Locks, Quorum,
+    QuorumDriver,
 };
 use lock_testkit::{Proxy, RedisServer, WAIT_TIMEOUT, until};
 
@@ -70,7 +71,8 @@ async fn a_quorum_of_servers_that_sync_every_write_is_for_correctness_and_no_oth
     let members = Members::of((0..3).map(|_| server()).collect());
     let promised = members.direct().await.guarantees();
     assert_eq!(promised.shortfalls(&Guarantees::FOR_CORRECTNESS), []);
-    assert_eq!(promised, QuorumDriver::redlock().kind().at_best, "no more is said before it is opened, and no less");
+    let at_best = QuorumDriver::redlock().kind().at_best.limits(LeaseLimits::NONE.longest_ttl(LONG));
+    assert_eq!(promised, at_best, "no more is said before it is opened, and no less");
     let weak = RedisServer::start(&[]);
     let mixed = quorum(members.servers[..2].iter().chain([&weak]).map(RedisServer::url)).await;
     assert!(!mixed.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());

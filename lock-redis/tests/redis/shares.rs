@@ -4,24 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use lock_core::{
-    Attempt, BreakMode, Claim, Clock, ErrorKind, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Share, Space,
-};
+use lock_core::{Attempt, BreakMode, Claim, ErrorKind, LockStore, ReleaseOutcome, Share, Space};
 use lock_redis::RedisStore;
-use lock_testkit::{RedisCluster, WAIT_TIMEOUT, until};
+use lock_testkit::{RedisCluster, RedisServer, Release, WAIT_TIMEOUT, until};
 
-use crate::fixture::{LONG, calls, grant, is_held, locks, name, open, request, server};
+use crate::fixture::{LONG, calls, grant, is_held, locks, name, open, reader, renews, request, server};
 use crate::security::{PASSWORD, add_user};
-
-fn reader(text: &str) -> Claim {
-    Claim::new(name(text), LONG).with_share(Share::Read)
-}
-
-async fn renews(store: &RedisStore, claim: &Claim) -> bool {
-    let batch = RenewalBatch::new(&Clock::system(), [claim.clone()]);
-    store.renew(&batch).await.unwrap();
-    matches!(batch.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(_)))
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plain_set_is_kept_out_until_the_last_reader_has_left() {
@@ -129,7 +117,18 @@ async fn a_server_without_memory_renews_and_releases_shares_and_grants_none() {
 /// A user who may use plain locks, and no commands of sets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_without_the_rights_of_shares_waits_for_readers_and_is_told_what_it_lacks() {
-    let server = server();
+    wait_without_the_rights_of_shares(server()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
+async fn a_denial_inside_a_script_is_recognised_on_current_servers() {
+    for release in [Release::Redis8, Release::Valkey9] {
+        wait_without_the_rights_of_shares(release.select(server)).await;
+    }
+}
+
+async fn wait_without_the_rights_of_shares(server: RedisServer) {
     add_user(&server, &[]);
     let few = open(&format!("redis://app:{PASSWORD}@127.0.0.1:{}", server.port())).await;
     let store = open(&server.url()).await;
@@ -155,7 +154,7 @@ async fn a_user_without_the_rights_of_shares_waits_for_readers_and_is_told_what_
 }
 
 /// Does all that is done with shares.
-async fn use_shares(store: &Arc<RedisStore>, text: &str) {
+pub(crate) async fn use_shares(store: &Arc<RedisStore>, text: &str) {
     let locks = locks(store);
     let (lock, semaphore) = (locks.rw_lock(text), locks.semaphore(text, 2));
     let (one, two) = (lock.read().await.unwrap(), lock.read().await.unwrap());

@@ -1,0 +1,88 @@
+//! Planned switch-overs, after which the old master is still running.
+
+use std::time::{Duration, Instant};
+
+use lock_core::{Claim, ErrorKind, LockStore, ReleaseOutcome};
+use lock_testkit::{Proxy, RedisSentinels, RedisServer, WAIT_TIMEOUT, until};
+
+use crate::fixture::{CountingProxy, LONG, grant, name, open, reader, renews, server, swap_roles, try_open};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
+async fn a_connected_process_leaves_the_old_master_before_the_sentinels_demote_it() {
+    let mut all = RedisSentinels::start(&[]);
+    let store = open(&all.url()).await;
+    let (old, new) = (all.master_port().unwrap(), all.switch_over());
+    let started = Instant::now();
+    for number in 0.. {
+        grant(&store, &Claim::new(name(&format!("job{number}")), LONG)).await;
+        if all.server(new).cli(&["EXISTS", &format!("lock:job{number}")]) == "1" {
+            break;
+        }
+        assert!(started.elapsed() < WAIT_TIMEOUT, "grants stay at the old master");
+    }
+    assert!(all.server(old).cli(&["ROLE"]).starts_with("master"), "only the demotion moved the process");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
+async fn a_master_that_only_a_minority_of_the_sentinels_names_is_not_used() {
+    let (mut all, stale) = (RedisSentinels::start_with(2, &[]), RedisSentinels::start_with(1, &[]));
+    // The stale sentinel answers first.
+    let slow: Vec<_> = all.ports()[2..].iter().map(|port| Proxy::to(*port)).collect();
+    slow.iter().for_each(|proxy| proxy.delay(Duration::from_millis(100)));
+    let hosts = [stale.ports()[2], slow[0].port(), slow[1].port()].map(|port| format!("127.0.0.1:{port}"));
+    let url = format!("redis-sentinel://{}/{}", hosts.join(","), RedisSentinels::SERVICE);
+    let master = all.master_port().unwrap();
+    let replica = all.ports()[1].to_string();
+    all.server(master).cli(&["REPLICAOF", "127.0.0.1", &replica]);
+    assert_eq!(try_open(&url).await.unwrap_err().kind(), ErrorKind::Unavailable);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn readers_and_releases_follow_a_switch_over_behind_one_address() {
+    let master = server();
+    let replica = RedisServer::replica_of(&master, &[]);
+    let address = CountingProxy::to(&master);
+    let (reading, locking) = (open(&address.url()).await, open(&address.url()).await);
+    let (shared, plain) = (reader("shared"), Claim::new(name("plain"), LONG));
+    grant(&reading, &shared).await;
+    grant(&locking, &plain).await;
+    swap_roles(&master, &replica);
+    address.point_to(&replica);
+    assert!(renews(&reading, &shared).await);
+    assert_eq!(locking.release(&plain, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_connections_move_when_one_finds_another_server_at_the_address() {
+    let old = server();
+    let new = RedisServer::replica_of(&old, &[]);
+    let address = CountingProxy::to(&old);
+    let store = open(&address.url()).await;
+    until("the realm at the replica", || (new.cli(&["DBSIZE"]) == "1").then_some(()));
+    new.cli(&["REPLICAOF", "NO", "ONE"]);
+    address.point_to(&new);
+    // Another runtime makes a new connection.
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.block_on(grant(&store, &Claim::new(name("first"), LONG)))
+        });
+    });
+    grant(&store, &Claim::new(name("second"), LONG)).await;
+    assert_eq!(new.cli(&["EXISTS", "lock:first", "lock:second"]), "2");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_renewal_of_readers_reports_the_real_reason() {
+    let server = server();
+    let store = open(&server.url()).await;
+    let claims = [reader("one"), reader("two")];
+    for claim in &claims {
+        grant(&store, claim).await;
+    }
+    server.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    let error = store.renew(&lock_core::RenewalBatch::new(&lock_core::Clock::system(), claims)).await.unwrap_err();
+    assert!(error.is_retryable() && error.to_string().contains("too few replicas"), "{error}");
+}
