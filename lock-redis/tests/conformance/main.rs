@@ -21,8 +21,10 @@ fn synced_for_user(privileges: &[&'static str]) -> Vec<&'static str> {
 
 fn main() -> ExitCode {
     let members: Vec<_> = (0..5).map(|_| RedisServer::start(&synced_for_user(&[]))).collect();
-    let mut deployments =
-        vec![("single", Arc::new(Single) as _), ("redlock", Shared::at(&redlock_url(&members), "member_timeout=30s&"))];
+    let mut deployments = vec![
+        ("single", Arc::new(Single) as _),
+        ("redlock", Shared::at(&redlock_url(&members), "member_timeout=30s&longest_ttl=10m&")),
+    ];
     if !lock_testkit::is_full_tier() {
         return lock_conformance::run_each(deployments);
     }
