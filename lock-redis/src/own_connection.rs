@@ -39,8 +39,8 @@ impl RedisStore {
     /// reconnects automatically, or a [`MultiplexedConnection`], which does not. Clusters are not supported.
     ///
     /// Start `config` from [`RedisConfig::default`]. Only the prefix, the response timeout, `durable` and
-    /// `failover` apply; the other settings come from the connection, and setting them is an error. Requires the `redis-connection`
-    /// feature, which makes the `redis` crate's version part of this crate's public API.
+    /// `failover` apply; the other settings come from the connection, and setting them is an error. Requires
+    /// the `redis-connection` feature, which makes the `redis` crate's version part of this crate's public API.
     ///
     /// ```no_run
     /// # async fn connect(connection: redis::aio::ConnectionManager) -> lock_core::Result<()> {
