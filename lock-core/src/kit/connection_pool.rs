@@ -70,9 +70,19 @@ impl<C: Connector> ConnectionPool<C> {
 
     /// A pool of up to `size` connections.
     pub fn new(connector: C, size: usize, idle_timeout: Duration) -> Arc<ConnectionPool<C>> {
+        ConnectionPool::with_urgent_reserve(connector, size, 0, idle_timeout)
+    }
+
+    /// A pool of up to `size` connections, and `reserve` more for urgent callers.
+    pub(crate) fn with_urgent_reserve(
+        connector: C,
+        size: usize,
+        reserve: usize,
+        idle_timeout: Duration,
+    ) -> Arc<ConnectionPool<C>> {
         Arc::new(ConnectionPool {
             connector,
-            permits: Arc::new(Semaphore::new(size)),
+            permits: Arc::new(Semaphore::new(size + reserve)),
             line: Arc::new(Semaphore::new(size)),
             in_use: AtomicUsize::new(0),
             idle: IdleConnections::new(idle_timeout),

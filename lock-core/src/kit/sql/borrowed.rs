@@ -10,9 +10,11 @@ use tokio::time::{sleep, timeout};
 use crate::contract::Finding;
 use crate::words::{Error, Result};
 
-/// Fewest connections of a pool: the store keeps one for the steps of its callers and one for its
-/// renewals, and the program needs one.
-const MIN_POOL_CONNECTIONS: u32 = 3;
+/// One connection for lock operations and one for renewals.
+pub(super) const RESERVED_CONNECTIONS: u32 = 2;
+
+/// The application needs a connection too.
+const MIN_POOL_CONNECTIONS: u32 = RESERVED_CONNECTIONS + 1;
 
 /// Checks the size of a pool that lends connections to a store.
 ///
@@ -57,11 +59,9 @@ pub async fn close_with_pool<T>(store: Weak<T>, closed: impl Future<Output = ()>
 pub fn connections_finding(max_per_runtime: usize, is_borrowed: bool) -> Finding {
     let text = match is_borrowed {
         false => format!("up to {max_per_runtime} per runtime, opened by the store"),
-        true => {
-            "taken from the application's pool: leases are renewed only while the pool is open and the runtime that \
-             opened its connections is running"
-                .to_owned()
-        }
+        true => format!(
+            "{RESERVED_CONNECTIONS} taken from the application's pool: leases are renewed only while the pool is open"
+        ),
     };
     Finding::info("connections", text)
 }

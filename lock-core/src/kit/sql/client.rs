@@ -55,9 +55,8 @@ impl<C, L: DerefMut<Target = C>> DerefMut for Client<C, L> {
 impl<L> Drop for Lent<L> {
     fn drop(&mut self) {
         let Some(connection) = self.connection.take() else { return };
-        // The client crate closes it in a task, and panics where there is no runtime for it, as when the
-        // store is dropped after the end of `main`'s.
-        let background = if Handle::try_current().is_err() { background().ok() } else { None };
+        // The client crate closes it in a task. The current runtime may be idle afterwards, or missing.
+        let background = background().ok();
         let _inside = background.as_ref().map(Handle::enter);
         drop(connection);
     }
