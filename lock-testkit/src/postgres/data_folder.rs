@@ -4,6 +4,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use crate::Release;
 use crate::folder::folder_on_disk;
 
 use super::programs::{run, server_program, server_user};
@@ -41,16 +42,12 @@ fn has_room(folder: &str) -> bool {
 
 /// A folder with the initial data of a server (`initdb`).
 #[track_caller]
-pub(super) fn new_database() -> TempDir {
+pub(super) fn new_database(release: Option<Release>, options: &[&str]) -> TempDir {
     let folder = new_folder();
-    let data = data_path(&folder);
-    run(server_program("initdb").args(["-D", &data, "-U", "postgres", "-A", "trust", "-E", "UTF8"]).args([
-        "--locale",
-        "C",
-        "--no-sync",
-        "--wal-segsize",
-        "1",
-    ]));
+    let mut initdb = server_program(release, "initdb");
+    initdb.args(["-D", &data_path(&folder), "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale", "C"]);
+    // Small WAL segments, because many servers are in memory at once.
+    run(initdb.args(["--no-sync", "--wal-segsize", "1"]).args(options));
     folder
 }
 

@@ -1,6 +1,7 @@
 //! PostgreSQL on private ports.
 
 mod data_folder;
+mod operations;
 mod pgbouncer;
 mod pooled;
 mod process_tree;

@@ -39,11 +39,17 @@ impl PgBouncer {
         PgBouncer::start_with(server, "ignore_startup_parameters = options,extra_float_digits\n")
     }
 
+    /// Like [`start`](PgBouncer::start), but it requires a password: `secret` for the user `app`.
+    #[track_caller]
+    pub fn start_with_passwords(server: &PostgresServer) -> PgBouncer {
+        PgBouncer::start_with(server, "auth_type = scram-sha-256\n")
+    }
+
     #[track_caller]
     fn start_with(server: &PostgresServer, settings: &str) -> PgBouncer {
         let folder = new_folder();
         let (users, ini) = (folder.path().join("users.txt"), folder.path().join("pgbouncer.ini"));
-        fs::write(&users, "\"postgres\" \"\"\n").expect("a list of users");
+        fs::write(&users, "\"postgres\" \"\"\n\"app\" \"secret\"\n").expect("a list of users");
         for _ in 0..4 {
             let port = free_port();
             let text = format!(

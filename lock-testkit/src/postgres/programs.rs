@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::getuid;
 
+use crate::Release;
 use crate::process::not_installed;
 
 #[track_caller]
@@ -16,8 +17,18 @@ pub(crate) fn run(command: &mut Command) {
 }
 
 /// A server program of PostgreSQL, run as the user of servers.
-pub(super) fn server_program(name: &str) -> Command {
-    unprivileged(&path_of(name))
+pub(super) fn server_program(release: Option<Release>, name: &str) -> Command {
+    unprivileged(&path_in(release, name))
+}
+
+/// The release of a new server, or `None` for Debian's.
+pub(super) fn selected_release() -> Option<Release> {
+    Release::selected(&[Release::Postgres18])
+}
+
+/// The path of a program of this release.
+pub(super) fn path_in(release: Option<Release>, name: &str) -> PathBuf {
+    release.map_or_else(|| path_of(name), |release| release.program(name))
 }
 
 /// A program, run as the user of servers.

@@ -10,20 +10,23 @@ use tempfile::TempDir;
 
 use super::data_folder::{data_path, new_database, new_folder};
 use super::process_tree::{children_of, is_gone, signal_all};
-use super::programs::{faketime_library, path_of, run, server_program, server_user, unprivileged};
+use super::programs::{
+    faketime_library, path_in, path_of, run, selected_release, server_program, server_user, unprivileged,
+};
 use crate::kill_on_exit::KillOnExit;
 use crate::process::{is_stopped, not_installed};
 use crate::server::single_server;
-use crate::{Process, free_port, until};
+use crate::{Process, Release, free_port, until};
 
 /// A PostgreSQL server on a private port, with its own data folder. It runs as an unprivileged
 /// user, as it must, even if the tests run as root. Dropped, it is killed and its folder removed.
 #[derive(Debug)]
 pub struct PostgresServer {
     port: u16,
-    folder: TempDir,
+    pub(super) folder: TempDir,
+    pub(super) release: Option<Release>,
     settings: Vec<String>,
-    process: Process,
+    pub(super) process: Process,
     kill_on_exit: KillOnExit,
 }
 
@@ -35,7 +38,8 @@ impl PostgresServer {
     /// If it does not start.
     #[track_caller]
     pub fn start(settings: &[&str]) -> PostgresServer {
-        PostgresServer::launch(new_database(), settings)
+        let release = selected_release();
+        PostgresServer::launch(release, new_database(release, &[]), settings)
     }
 
     /// Starts a server with its own wall clock, which [`set_clock`](PostgresServer::set_clock)
@@ -46,9 +50,10 @@ impl PostgresServer {
     /// If it does not start.
     #[track_caller]
     pub fn start_with_clock() -> PostgresServer {
-        let folder = new_database();
+        let release = selected_release();
+        let folder = new_database(release, &[]);
         fs::write(folder.path().join(CLOCK_FILE), "+0\n").expect("a clock");
-        PostgresServer::launch(folder, &[])
+        PostgresServer::launch(release, folder, &[])
     }
 
     /// Makes the user that servers run as the owner of a file, and its only reader.
@@ -98,10 +103,10 @@ impl PostgresServer {
     pub fn standby_of(primary: &PostgresServer, settings: &[&str]) -> PostgresServer {
         let folder = new_folder();
         let port = primary.port.to_string();
-        run(server_program("pg_basebackup")
+        run(server_program(primary.release, "pg_basebackup")
             .args(["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-D", &data_path(&folder)])
             .args(["-R", "-X", "stream", "-c", "fast", "--no-sync"]));
-        let standby = PostgresServer::launch(folder, settings);
+        let standby = PostgresServer::launch(primary.release, folder, settings);
         until("a standby that is fed", || {
             (primary.psql("select count(*) from pg_stat_replication where state = 'streaming'") != "0").then_some(())
         });
@@ -109,15 +114,15 @@ impl PostgresServer {
     }
 
     #[track_caller]
-    fn launch(folder: TempDir, settings: &[&str]) -> PostgresServer {
+    fn launch(release: Option<Release>, folder: TempDir, settings: &[&str]) -> PostgresServer {
         let settings: Vec<_> = settings.iter().map(|setting| (*setting).to_owned()).collect();
         // Another process may take the port before the server binds it.
         for _ in 0..4 {
             let port = free_port();
-            let mut process = spawn(port, &folder, &settings);
+            let mut process = spawn(release, port, &folder, &settings);
             if wait_until_ready(port, &mut process) {
                 let kill_on_exit = KillOnExit::quit_and_remove(process.id(), folder.path());
-                return PostgresServer { port, folder, settings, process, kill_on_exit };
+                return PostgresServer { port, folder, release, settings, process, kill_on_exit };
             }
         }
         panic!("PostgreSQL does not start: {}", fs::read_to_string(folder.path().join("log")).unwrap_or_default())
@@ -188,7 +193,7 @@ impl PostgresServer {
     /// Starts it again after it has ended, on the same port and data.
     #[track_caller]
     pub fn start_again(&mut self) {
-        self.process = spawn(self.port, &self.folder, &self.settings);
+        self.process = spawn(self.release, self.port, &self.folder, &self.settings);
         assert!(wait_until_ready(self.port, &mut self.process), "PostgreSQL does not start again: {}", self.log());
         self.kill_on_exit = KillOnExit::quit_and_remove(self.process.id(), self.folder.path());
     }
@@ -246,15 +251,15 @@ impl Drop for PostgresServer {
 const CLOCK_FILE: &str = "clock";
 
 #[track_caller]
-fn spawn(port: u16, folder: &TempDir, settings: &[String]) -> Process {
+fn spawn(release: Option<Release>, port: u16, folder: &TempDir, settings: &[String]) -> Process {
     let clock = folder.path().join(CLOCK_FILE);
     let mut command = match clock.exists() {
-        false => server_program("postgres"),
+        false => server_program(release, "postgres"),
         true => {
             // Only in the server: `setpriv` would leave files of faketime behind that belong to the
             // first user.
             let mut command = unprivileged(Path::new("env"));
-            command.arg(format!("LD_PRELOAD={}", faketime_library().display())).arg(path_of("postgres"));
+            command.arg(format!("LD_PRELOAD={}", faketime_library().display())).arg(path_in(release, "postgres"));
             command.env("FAKETIME_TIMESTAMP_FILE", clock);
             command.envs([("FAKETIME_NO_CACHE", "1"), ("DONT_FAKE_MONOTONIC", "1"), ("FAKETIME_DISABLE_SHM", "1")]);
             command
@@ -265,14 +270,12 @@ fn spawn(port: u16, folder: &TempDir, settings: &[String]) -> Process {
     let defaults = [
         "listen_addresses=127.0.0.1",
         "unix_socket_directories=",
+        // Many servers run at once.
         "shared_buffers=16MB",
+        // Parallel tests share one server. The test of the connection count sets the default.
         "max_connections=200",
-        "max_wal_senders=4",
+        // A killed server would leak POSIX shared memory.
         "dynamic_shared_memory_type=mmap",
-        // A new standby is fed at once, and a killed server starts at once.
-        "checkpoint_timeout=1h",
-        "min_wal_size=2MB",
-        "logging_collector=off",
         "autovacuum_naptime=5s",
     ];
     for setting in defaults.into_iter().chain(settings.iter().map(String::as_str)) {
