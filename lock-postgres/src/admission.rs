@@ -35,13 +35,26 @@ impl FenceCondition {
     pub async fn admit(&self, transaction: &mut Transaction<'_, Postgres>, holder: impl Into<Sequencer>) -> Result<()> {
         const ACTION: &str = "checking a fencing token";
         let holder = holder.into();
-        let sql = if holder.token().is_shared() { self.check_share() } else { self.check() };
-        let check = sqlx::query(AssertSqlSafe(sql.to_owned()))
-            .bind(holder.name().as_str())
-            // No token of a table is greater.
-            .bind(i64::try_from(holder.token().number()).unwrap_or(i64::MAX))
-            .bind(holder.holder().to_string());
-        match check.fetch_optional(&mut **transaction).await {
+        let check = |sql: &str| {
+            sqlx::query(AssertSqlSafe(sql.to_owned()))
+                .bind(holder.name().as_str())
+                // No token of a table is greater.
+                .bind(i64::try_from(holder.token().number()).unwrap_or(i64::MAX))
+                .bind(holder.holder().to_string())
+        };
+        let is_shared = holder.token().is_shared();
+        let sql = if is_shared { self.check_share() } else { self.check() };
+        let mut found = check(sql).fetch_optional(&mut **transaction).await;
+        // The permit of a one-permit semaphore has an exclusive token, but is stored as a share.
+        if !is_shared && matches!(found, Ok(None)) {
+            found = check(&self.check_only_permit).fetch_optional(&mut **transaction).await;
+            // A role that cannot use the shares table holds no permit.
+            if found.as_ref().is_err_and(|failed| matches!(error::sqlstate(failed).as_deref(), Some("42501" | "42P01")))
+            {
+                found = Ok(None);
+            }
+        }
+        match found {
             Ok(Some(_)) => Ok(()),
             // The lock changed hands after the first statement of a transaction with a snapshot.
             Err(failed) if !error::is_serialization_conflict(&failed) => {

@@ -48,6 +48,9 @@ pub struct PostgresConfig {
     pub pooler: Option<bool>,
     /// The database's failover mode, or `None` to detect it when connecting.
     pub failover: Option<FailOver>,
+    /// Declares whether a commit survives a power loss, for a service whose storage does not depend on
+    /// `fsync`. `None` reads the server's settings.
+    pub durable: Option<bool>,
     /// The maximum number of connections per runtime, by default
     /// [`DEFAULT_CONNECTIONS`](PostgresConfig::DEFAULT_CONNECTIONS). Renewals run on a dedicated runtime, so
     /// a program with one runtime uses twice as many. The process's waiters share one more.
@@ -89,12 +92,13 @@ impl PostgresConfig {
     /// Seven days.
     pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-    const KEYS: [&str; 17] = [
+    const KEYS: [&str; 18] = [
         "table",
         "mode",
         "key_form",
         "pooler",
         "failover",
+        "durable",
         "connections",
         "connect_timeout",
         "response_timeout",
@@ -124,6 +128,7 @@ impl PostgresConfig {
             mode: Mode::Rows,
             pooler: None,
             failover: None,
+            durable: None,
             connections: Self::DEFAULT_CONNECTIONS,
             connect_timeout: Self::DEFAULT_CONNECT_TIMEOUT,
             response_timeout: Self::DEFAULT_RESPONSE_TIMEOUT,
@@ -170,6 +175,7 @@ impl PostgresConfig {
         config.table = Table::parse(url.value("table").unwrap_or(default))?;
         config.pooler = url.flag("pooler")?;
         config.failover = FailOver::from_url(url)?;
+        config.durable = url.flag("durable")?;
         config.set_limits(url)?;
         config.check()?;
         Ok(config)
@@ -306,6 +312,7 @@ impl fmt::Debug for PostgresConfig {
             .field("mode", &self.mode)
             .field("pooler", &self.pooler)
             .field("failover", &self.failover)
+            .field("durable", &self.durable)
             .field("connections", &self.connections)
             .finish_non_exhaustive()
     }

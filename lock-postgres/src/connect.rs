@@ -11,12 +11,11 @@ use crate::connection::ConnectionKind;
 use crate::database::Database;
 use crate::fence::FenceCondition;
 use crate::pruner::Pruner;
-use crate::realm_cache::RealmCache;
 use crate::row_decoder::RowDecoder;
 use crate::server_status::ServerStatus;
 use crate::statements::Statements;
 use crate::store::PostgresStore;
-use crate::tables::{self, SharesTable, TableInfo};
+use crate::tables::{self, SharesTable};
 use crate::wakeups::Wakeups;
 
 impl PostgresStore {
@@ -32,7 +31,7 @@ impl PostgresStore {
     ///
     /// # Cancel safety
     ///
-    /// Read-only, except that it may record in the meta table that a standby exists.
+    /// Read-only, except that it may record a standby in the meta table, or start a new realm for copied data.
     pub async fn connect(config: PostgresConfig) -> Result<PostgresStore> {
         config.check()?;
         if config.mode != Mode::Rows {
@@ -43,9 +42,10 @@ impl PostgresStore {
     }
 
     /// Creates a store that uses your application's pool. It reserves one connection for lock operations and
-    /// one for renewals, so that your queries cannot delay them. It changes their session settings, so it
-    /// closes them when it is dropped. It also opens one connection outside the pool, for release
-    /// notifications.
+    /// one for renewals, so that your queries cannot delay them. All runtimes share these two, and so do all
+    /// stores over this pool that have the same timeouts. They are opened with the pool's options and
+    /// `after_connect` hook, and closed when the last such store is dropped. Each store also opens one
+    /// connection outside the pool, for release notifications.
     ///
     /// Start `config` from [`PostgresConfig::default`]. Only the table and timeouts apply; hosts,
     /// credentials, TLS and the connection count come from the pool, and setting them is an error. Requires
@@ -62,16 +62,14 @@ impl PostgresStore {
     ///
     /// # What the store cannot promise here
     ///
-    /// - Leases are renewed only while the pool is open and the runtime that opened its connections is
-    ///   running, so release your locks before closing the pool. A store with dedicated connections has
-    ///   neither limit.
+    /// - Leases are renewed only while the pool is open, so release your locks before closing it.
     /// - A broken connection is replaced from the pool. If the pool is exhausted, the store waits up to the
     ///   connect timeout and a held lock can be lost, so leave spare capacity.
     ///
     /// # Errors
     ///
     /// As for [`connect`](PostgresStore::connect); and
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a pool of fewer than 3 connections.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if the application would have no connection left.
     ///
     /// # Cancel safety
     ///
@@ -80,31 +78,29 @@ impl PostgresStore {
     pub async fn from_pool(pool: sqlx::PgPool, config: PostgresConfig) -> Result<PostgresStore> {
         config.check()?;
         config.check_borrowing()?;
-        let (closed, lender) = (pool.close_event(), crate::lender::Lender::new(pool)?);
-        let store = PostgresStore::over(Database::borrow(&config, lender).await?).await?;
-        store.database.reserve_renewals(closed).await?;
-        Ok(store)
+        PostgresStore::over(Database::borrow(&config, crate::lender::Lender::new(pool)?).await?).await
     }
 
     async fn over(database: Database) -> Result<PostgresStore> {
         let config = database.config().clone();
-        let TableInfo { realm, is_logged, shares } = tables::read(&database).await?;
-        let server = ServerStatus::read(&database, is_logged, shares).await?;
+        let table = tables::open(&database).await?;
+        let server = ServerStatus::read(&database, Some(&table)).await?;
         server.warn();
         let guarantees = server.guarantees(Mode::Rows);
         let (database, statements) = (Arc::new(database), Arc::new(Statements::new(&config.table)));
         let decoder = Arc::new(RowDecoder {
-            realm: RealmCache::new(realm),
+            realm: table.realm_cache(),
             retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()),
             notifies: database.kind() == ConnectionKind::Direct,
             poll_interval: config.poll_interval,
         });
-        let has_shares = shares == SharesTable::Ready;
+        let has_shares = table.shares == SharesTable::Ready;
         let pruner = Arc::new(Pruner::new(&statements, &config, has_shares));
         Ok(PostgresStore {
             batcher: Batcher::new(&database, &statements, &decoder, &pruner),
             wakeups: Wakeups::new(&database),
             guarantees,
+            facts: server.facts,
             decoder,
             pruner,
             has_shares,

@@ -8,16 +8,15 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use crate::config::PostgresConfig;
 #[cfg(feature = "sqlx-pool")]
 use crate::connection::set_session;
-use crate::connection::{ConnectionKind, SETTINGS};
+use crate::connection::{ConnectionKind, SETTINGS, set_local};
 
 /// A host of the URL, with its port; `None`: as the environment says.
 pub(crate) type Host<'a> = Option<&'a (String, Option<u16>)>;
 
 /// The settings of a direct connection. A plan that was prepared while a table was empty must be
 /// right for a large one too, and the server must notice when this process is gone.
-const DIRECT_SETTINGS: [(&str, &str); 9] = [
+const DIRECT_SETTINGS: [(&str, &str); 8] = [
     ("default_transaction_isolation", "read committed"),
-    ("default_transaction_read_only", "off"),
     // Else a statement for a few entries seems cheaper with a plan of its own, and is planned anew each
     // time, which costs more than all that it does.
     ("plan_cache_mode", "force_generic_plan"),
@@ -60,6 +59,13 @@ pub(crate) fn connect_options(
 
 fn statement_timeout(config: &PostgresConfig) -> String {
     format!("{}ms", config.response_timeout.as_millis())
+}
+
+/// The statements that give one transaction behind a pooler its settings.
+pub(crate) fn pooled_settings(config: &PostgresConfig) -> String {
+    let statement_timeout = statement_timeout(config);
+    let all = SETTINGS.into_iter().chain([("statement_timeout", statement_timeout.as_str())]);
+    format!("set transaction isolation level read committed; {}", all.map(set_local).collect::<Vec<_>>().join("; "))
 }
 
 /// The statements that give an open connection the settings of a direct one.

@@ -1,12 +1,15 @@
 //! [`Connection`]: one connection to the primary.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use lock_core::kit::sql;
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgConnectOptions, PgRow};
 use sqlx::{AssertSqlSafe, PgConnection, Postgres};
+use tokio::time::Instant;
 
+use crate::current_primary::{CurrentPrimary, PrimaryCheck};
 use crate::statement::{Statement, Value};
 
 /// The way in which steps go over a connection.
@@ -31,7 +34,37 @@ pub(crate) struct Connection {
     pub(crate) server: Arc<str>,
     /// The options that it was opened with, for a second connection that listens.
     pub(crate) options: PgConnectOptions,
+    pub(crate) backend: Backend,
 }
+
+/// The server's side of a connection.
+pub(crate) struct Backend {
+    pub(crate) check: PrimaryCheck,
+    checked: Instant,
+    /// The start of each message through a pooler.
+    preamble: String,
+    /// Finds it in `pg_stat_activity`.
+    condition: String,
+    is_busy: bool,
+}
+
+impl Backend {
+    pub(crate) fn new(check: PrimaryCheck, preamble: String, condition: String) -> Backend {
+        Backend { check, checked: Instant::now(), preamble, condition, is_busy: false }
+    }
+}
+
+impl Drop for Backend {
+    fn drop(&mut self) {
+        // A commit that waits for a standby notices neither a timeout nor a closed connection.
+        if self.is_busy {
+            self.check.primary.abandon(std::mem::take(&mut self.condition));
+        }
+    }
+}
+
+/// How long a connection is used before it asks again whether its server is the primary.
+const PRIMARY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The search path of all statements: only the system catalog, so that no function or operator of
 /// the same name in another schema of the user's path is called instead, one that puts the clock
@@ -62,6 +95,38 @@ fn assignment((name, value): (&str, &str)) -> String {
 }
 
 impl Connection {
+    /// Makes the server of this new connection the store's primary, and terminates the backends that earlier
+    /// connections abandoned.
+    pub(crate) async fn register(&mut self, primary: &Arc<CurrentPrimary>, host: usize) {
+        self.backend.check.primary = primary.clone();
+        let abandoned = primary.reached(host, self.backend.check.state.started);
+        if abandoned.is_empty() {
+            return;
+        }
+        let sql = format!(
+            "{}; select pg_terminate_backend(pid) from pg_stat_activity where state = 'active' and ({})",
+            set_local(SEARCH_PATH),
+            abandoned.join(" or ")
+        );
+        if let Err(error) = sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut *self.client).await {
+            tracing::debug!(target: "leasehold", store = "postgres", %error, "could not terminate abandoned backends");
+        }
+    }
+
+    /// Returns whether the server is still the writable primary. It has no time limit.
+    pub(crate) async fn is_primary(&mut self) -> Result<bool, sqlx::Error> {
+        let Backend { check, checked, .. } = &mut self.backend;
+        if !check.is_current() || checked.elapsed() < PRIMARY_CHECK_INTERVAL {
+            return Ok(check.is_current());
+        }
+        let row = sqlx::raw_sql(AssertSqlSafe(check.sql.clone())).fetch_one(&mut *self.client).await?;
+        let is_primary = check.update(&row)?;
+        if is_primary {
+            *checked = Instant::now();
+        }
+        Ok(is_primary)
+    }
+
     /// Runs one statement, without a time limit.
     pub(crate) async fn run(
         &mut self,
@@ -69,7 +134,8 @@ impl Connection {
         statement: &Statement,
         values: &[Value],
     ) -> Result<Vec<PgRow>, sqlx::Error> {
-        match kind {
+        self.backend.is_busy = true;
+        let rows = match kind {
             ConnectionKind::Direct => {
                 let mut query = sqlx::query(AssertSqlSafe(statement.sql.clone()));
                 for value in values {
@@ -85,13 +151,11 @@ impl Connection {
             ConnectionKind::Pooled => {
                 // One message is one transaction, and one transaction is on one server connection.
                 // The settings are local to it.
-                let text = format!(
-                    "set transaction isolation level read committed, read write; {}; {}",
-                    SETTINGS.map(set_local).join("; "),
-                    statement.inlined(values)
-                );
+                let text = format!("{}; {}", self.backend.preamble, statement.inlined(values));
                 sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(&mut *self.client).await
             }
-        }
+        };
+        self.backend.is_busy = false;
+        rows
     }
 }

@@ -2,14 +2,9 @@
 
 use std::sync::Arc;
 
-#[cfg(feature = "sqlx-pool")]
-use lock_core::kit::sql::close_with_pool;
-use lock_core::runtime::PerRuntime;
-#[cfg(feature = "sqlx-pool")]
-use lock_core::runtime::background;
+use lock_core::kit::Batcher;
+use lock_core::kit::sql::Pools;
 use lock_core::{Effect, Error, Result};
-#[cfg(feature = "sqlx-pool")]
-use sqlx::pool::CloseEvent;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, Row as _};
 use tokio::sync::oneshot;
@@ -17,19 +12,19 @@ use tokio::time::timeout;
 
 use crate::config::PostgresConfig;
 use crate::connection::{Connection, ConnectionKind};
+use crate::current_primary::PrimaryCheck;
 use crate::error::{self, StepError};
 #[cfg(feature = "sqlx-pool")]
 use crate::lender::Lender;
-use crate::pool::{Pool, PrimaryConnector, Reply, RunStatement as _};
-use crate::primary::{connect, detect_pooler};
+use crate::pool::{Pool, PrimaryConnector, Reply, RunStatement as _, take_primary};
+use crate::primary::detect_pooler;
 use crate::statement::{Statement, Value};
 
-/// The connections to the primary. Each runtime has its own pool, in which renewals pass by all other
-/// steps.
+/// The connections to the primary. Renewals pass by all other steps that wait for one.
 #[derive(Debug)]
 pub(crate) struct Database {
     connector: PrimaryConnector,
-    pools: PerRuntime<Arc<Pool>>,
+    pools: Pools<PrimaryConnector>,
 }
 
 impl Database {
@@ -39,12 +34,14 @@ impl Database {
         if let Some(mode) = config.tls_mode {
             mode.check_files(&config.tls)?;
         }
+        let primary = Arc::default();
         let (kind, first) = match config.pooler {
             Some(true) => (ConnectionKind::Pooled, None),
             Some(false) => (ConnectionKind::Direct, None),
-            None => detect_pooler(config).await?,
+            None => detect_pooler(config, &primary).await?,
         };
-        let database = Database::new(PrimaryConnector::new(Arc::new(config.clone()), kind));
+        let connector = PrimaryConnector::new(Arc::new(config.clone()), kind, primary);
+        let database = Database { pools: Pools::dedicated(connector.clone(), config.connections), connector };
         match first {
             Some(first) => database.pool()?.add(first),
             // So that a failure is reported here, and not at the first lock.
@@ -61,29 +58,9 @@ impl Database {
             None => lender.has_pooler(config).await?,
         };
         let kind = if has_pooler { ConnectionKind::Pooled } else { ConnectionKind::Direct };
-        let database = Database::new(PrimaryConnector::new(Arc::new(config.clone()), kind).borrowing(lender));
-        drop(database.pool()?.acquire().await?);
-        Ok(database)
-    }
-
-    /// Takes the connection for renewals out of the program's own pool, before its queries have all. All
-    /// of them are given back when the program closes the pool.
-    #[cfg(feature = "sqlx-pool")]
-    pub(crate) async fn reserve_renewals(self: &Arc<Self>, closed: CloseEvent) -> Result<()> {
-        let close_idle = |database: &Database| database.pools.all().iter().for_each(|pool| pool.close_idle());
-        background()?.spawn(close_with_pool(Arc::downgrade(self), closed, close_idle));
-        let database = self.clone();
-        let reserving = background()?.spawn(async move { database.pool()?.acquire().await.map(drop) });
-        reserving.await.unwrap_or_else(|_| Err(error::runtime_ended()))
-    }
-
-    fn new(connector: PrimaryConnector) -> Database {
-        let pools = PerRuntime::new({
-            let connector = connector.clone();
-            let idle_timeout = if connector.is_borrowing() { Pool::BORROWED_IDLE_TIMEOUT } else { Pool::IDLE_TIMEOUT };
-            move || Pool::new(connector.clone(), connector.config.connections, idle_timeout)
-        });
-        Database { connector, pools }
+        let (loan, closed) = (lender.loan(config, kind), lender.close_event());
+        let connector = PrimaryConnector::new(Arc::new(config.clone()), kind, Arc::default()).borrowing(lender);
+        Ok(Database { pools: Pools::borrowed(loan, connector.clone(), closed).await?, connector })
     }
 
     pub(crate) fn kind(&self) -> ConnectionKind {
@@ -92,7 +69,7 @@ impl Database {
 
     /// True if the connections are those of the program's own pool.
     pub(crate) fn is_borrowed(&self) -> bool {
-        self.connector.is_borrowing()
+        self.pools.is_borrowed()
     }
 
     pub(crate) fn config(&self) -> &PostgresConfig {
@@ -101,32 +78,54 @@ impl Database {
 
     /// Opens a connection to the primary outside the pools, on this runtime.
     pub(crate) async fn connect(&self) -> Result<Connection> {
-        connect(self.config(), self.kind()).await
+        self.connector.open().await
     }
 
-    /// The options of one more connection to the primary, with the login that is right now.
-    pub(crate) async fn options(&self) -> Result<PgConnectOptions> {
-        let mut pooled = self.pool()?.acquire().await?;
-        let connection = pooled.take().await?;
-        let options = connection.options.clone();
-        pooled.put_back(connection);
-        drop(pooled);
-        self.connector.with_current_login(options).await
+    /// The options of one more connection to the primary, with the login that is right now, and its check.
+    pub(crate) async fn options(&self) -> Result<(PgConnectOptions, PrimaryCheck)> {
+        let pool = self.pool()?;
+        let copy = async move {
+            let mut pooled = pool.acquire().await?;
+            let (connection, _) = take_primary(&mut pooled).await?;
+            let copied = (connection.options.clone(), connection.backend.check.clone());
+            pooled.put_back(connection);
+            Ok::<_, Error>(copied)
+        };
+        let (options, check) = self.pools.run(copy).await??;
+        Ok((self.connector.with_current_login(options).await?, check))
     }
 
-    /// The pool of this runtime.
+    /// The pool for a task of [`batcher`](Database::batcher).
     pub(crate) fn pool(&self) -> Result<Arc<Pool>> {
-        Ok(Arc::clone(&*self.pools.get()?))
+        self.pools.get()
+    }
+
+    /// Makes `batcher` run its tasks where the connections are.
+    pub(crate) fn batcher<Op: Send + 'static, Out: Send + 'static>(
+        &self,
+        batcher: Batcher<Op, Out>,
+    ) -> Batcher<Op, Out> {
+        self.pools.batcher(batcher)
     }
 
     /// Runs one statement, in a task: a caller whose future is not polled would keep its connection,
     /// which may be the only one. If the caller has gone before it is sent, it is not sent.
     pub(crate) async fn run(&self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
+        self.run_in_task(statement, values, false).await
+    }
+
+    /// Runs one statement that renews, before all that wait for a connection.
+    pub(crate) async fn renew(&self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
+        self.run_in_task(statement, values, true).await
+    }
+
+    async fn run_in_task(&self, statement: &Statement, values: &[Value], is_urgent: bool) -> Result<Reply, StepError> {
         let pool = self.pool().map_err(StepError::for_all)?;
         let (statement, values) = (statement.clone(), values.to_vec());
         let (reply, outcome) = oneshot::channel();
-        tokio::spawn(async move {
-            let outcome = match pool.acquire().await {
+        self.pools.runtime().map_err(StepError::for_all)?.spawn(async move {
+            let acquired = if is_urgent { pool.acquire_urgent().await } else { pool.acquire().await };
+            let outcome = match acquired {
                 Ok(_) if reply.is_closed() => return,
                 Ok(mut connection) => connection.run(&statement, &values).await,
                 Err(error) => Err(StepError::for_all(error)),
@@ -134,12 +133,6 @@ impl Database {
             drop(reply.send(outcome));
         });
         outcome.await.unwrap_or_else(|_| Err(StepError::for_all(error::runtime_ended())))
-    }
-
-    /// Runs one statement that renews, before all that wait for a connection.
-    pub(crate) async fn renew(&self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
-        let pool = self.pool().map_err(StepError::for_all)?;
-        pool.acquire_urgent().await.map_err(StepError::for_all)?.run(statement, values).await
     }
 
     /// Runs statements without values, as one message.

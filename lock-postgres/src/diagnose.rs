@@ -1,11 +1,12 @@
 //! The diagnosis of both stores: the server, its standbys and the tables, read anew.
 
-use lock_core::kit::sql::{FailOver, connections_finding};
-use lock_core::{Finding, Guarantees, Realm, Result, Severity};
+use lock_core::kit::sql::connections_finding;
+use lock_core::{Fact, Finding, Guarantees, Realm, Result, Severity};
+use sqlx::Row as _;
 
 use crate::connection::ConnectionKind;
 use crate::database::Database;
-use crate::server_status::ServerStatus;
+use crate::server_status::{ServerStatus, probe};
 use crate::tables::{self, SharesTable};
 
 /// The codes of the findings of both stores. Every answer has each of them.
@@ -14,6 +15,7 @@ pub(crate) const FINDING_CODES: &[&str] = &[
     "fsync",
     "synchronous-commit",
     "table",
+    "access",
     "standby",
     "pooler",
     "connections",
@@ -32,13 +34,10 @@ pub(crate) async fn findings(database: &Database, promised: &Guarantees, known: 
         Err(error) if error.is_retryable() => return Err(error),
         table => table,
     };
-    let (is_logged, shares) = match &table {
-        Ok(table) => (table.is_logged, table.shares),
-        Err(_) => (false, SharesTable::Missing),
-    };
-    let server = ServerStatus::read(database, is_logged, shares).await?;
+    let server = ServerStatus::read(database, table.as_ref().ok()).await?;
     let mut findings = server.findings();
     findings.push(commit_finding(database).await.about(&*server.server));
+    findings.push(access_finding(database).await.about(&*server.server));
     findings.push(connections_finding(database.config().connections, database.is_borrowed()));
     match table {
         Ok(table) => findings.push(realm_finding(&table.realm, known)),
@@ -69,6 +68,34 @@ async fn commit_finding(database: &Database) -> Finding {
     }
 }
 
+/// The roles that may change the tables although nobody granted it on purpose: `PUBLIC`, and those of the
+/// owner's default privileges, unless the current user depends on them.
+const READ_ACCESS: &str = "select
+        string_agg(distinct case a.grantee when 0 then 'PUBLIC' else a.grantee::regrole::text end, ', ') as roles
+    from pg_class c, aclexplode(c.relacl) a
+    where c.oid in (to_regclass('{t}'), to_regclass('{m}'), to_regclass('{s}')) and not c.relrowsecurity
+        and a.privilege_type in ('INSERT', 'UPDATE', 'DELETE') and a.grantee <> c.relowner
+        and (a.grantee = 0 or (pg_has_role(c.relowner, 'usage') or not pg_has_role(a.grantee, 'usage')) and exists (
+            select from pg_default_acl d, aclexplode(d.defaclacl) g
+            where d.defaclrole = c.relowner and d.defaclobjtype = 'r' and d.defaclnamespace in (0, c.relnamespace)
+                and g.grantee = a.grantee))";
+
+async fn access_finding(database: &Database) -> Finding {
+    const CODE: &str = "access";
+    let sql = database.config().table.with_names(READ_ACCESS);
+    match probe::<Option<String>>(database, &sql, |row| row.try_get("roles")).await {
+        Ok(None) => Finding::info(CODE, "default privileges open the tables to no other role"),
+        Ok(Some(roles)) => {
+            let text = format!(
+                "{roles} can take or delete any lock, through public or default privileges; unless that is intended, \
+                 revoke them, or use a separate schema with table=SCHEMA.leasehold"
+            );
+            Finding::warning(CODE, text)
+        }
+        Err(cause) => Finding::info(CODE, format!("unknown: {cause}")),
+    }
+}
+
 fn realm_finding(now: &Realm, known: &Realm) -> Finding {
     if now == known {
         return Finding::info("realm", now.to_string());
@@ -90,15 +117,14 @@ impl ServerStatus {
 
     /// The findings about the server and its table.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        let findings = [
-            self.version_finding(),
-            self.fsync_finding(),
-            self.table_finding(),
-            self.standby_finding(),
-            self.pooler_finding(),
-            self.clock_finding(),
-        ];
-        findings.map(|finding| finding.about(&*self.server)).into()
+        let mut findings = vec![self.version_finding().about(&*self.server)];
+        findings.extend(self.facts.iter().map(Fact::finding));
+        let table = findings.iter_mut().find(|finding| finding.code == "table" && finding.severity == Severity::Info);
+        if let Some((table, shares)) = table.zip(self.shares_finding()) {
+            *table = shares.about(&*self.server);
+        }
+        findings.extend([self.pooler_finding(), self.clock_finding()].map(|finding| finding.about(&*self.server)));
+        findings
     }
 
     fn version_finding(&self) -> Finding {
@@ -109,56 +135,19 @@ impl ServerStatus {
         }
     }
 
-    fn fsync_finding(&self) -> Finding {
-        let on = |is_on| if is_on { "on" } else { "off" };
-        let seen = format!("fsync {}, full_page_writes {}", on(self.has_fsync), on(self.has_full_page_writes));
-        match self.has_fsync && self.has_full_page_writes {
-            true => Finding::info("fsync", seen),
-            false => {
-                let text = "a power loss can lose locks and tokens; turn both on";
-                Finding::warning("fsync", format!("{seen}: {text}"))
-            }
-        }
-    }
-
-    fn table_finding(&self) -> Finding {
-        let text = match (self.is_logged, self.shares) {
-            (true, SharesTable::Ready) => return Finding::info("table", "the table is WAL-logged"),
-            (false, _) => {
-                "the table is unlogged, so a crash empties it and tokens restart; run alter table … set logged"
-            }
-            (true, SharesTable::Missing) => {
+    fn shares_finding(&self) -> Option<Finding> {
+        let text = match self.shares {
+            SharesTable::Ready => return None,
+            SharesTable::Missing => {
                 "the table is from an earlier version, without read locks and semaphores; run `leasehold init URL` \
                  to add them"
             }
-            (true, SharesTable::Denied) => {
+            SharesTable::Denied => {
                 "read locks and semaphores are unavailable; grant this user the privileges on the shares table \
                  listed in docs/stores/postgres.md"
             }
         };
-        Finding::warning("table", text)
-    }
-
-    fn standby_finding(&self) -> Finding {
-        let declared = if self.declared.is_some() { ", as declared by failover=" } else { "" };
-        match self.failover() {
-            FailOver::None => Finding::info("standby", format!("none that could take over{declared}")),
-            FailOver::Synchronous => {
-                let text = format!("{} connected, each with every commit{declared}", self.standbys);
-                Finding::info("standby", text)
-            }
-            FailOver::Asynchronous => {
-                let signs = match self.standby_signs.is_empty() {
-                    true => String::new(),
-                    false => format!(" (none is connected now, but {})", self.standby_signs.join(", ")),
-                };
-                let text = format!(
-                    "a lagging standby may be able to take over{signs}, which could cause two holders and duplicate \
-                     tokens; set synchronous_standby_names, or declare your setup with failover="
-                );
-                Finding::warning("standby", text)
-            }
-        }
+        Some(Finding::warning("table", text))
     }
 
     fn clock_finding(&self) -> Finding {
@@ -172,8 +161,8 @@ impl ServerStatus {
         match self.connection {
             ConnectionKind::Direct => Finding::info("pooler", "no pooler that shares connections was detected"),
             ConnectionKind::Pooled => {
-                let text = "a pooler shares connections, so waiters poll instead of being notified of releases; connect \
-                     directly to the server, or use session pooling";
+                let text = "a pooler is in use, so in any pool mode waiters poll instead of being notified of \
+                     releases; connect directly to the server";
                 Finding::warning("pooler", text)
             }
         }

@@ -33,6 +33,16 @@ pub(crate) fn is_termination_notice(error: &sqlx::Error) -> bool {
     matches!(sqlstate(error).as_deref(), Some("57P01" | "57P02" | "57P05"))
 }
 
+/// True if the server refused to write.
+pub(crate) fn is_read_only(error: &sqlx::Error) -> bool {
+    sqlstate(error).as_deref() == Some("25006")
+}
+
+/// The server's own message, if `error` has one.
+pub(crate) fn cause(error: &Error) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string)
+}
+
 /// The error of a step.
 pub(crate) struct StepError {
     pub(crate) error: Error,
@@ -106,7 +116,9 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
 
 /// The error of an attempt to connect.
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
-    let (kind, what) = match sqlstate(error).as_deref() {
+    let message = message(error);
+    let sqlstate = sqlstate(error);
+    let (kind, what) = match sqlstate.as_deref().map(|code| pooler_sqlstate(code, &message)) {
         Some(sqlstate) if sqlstate.starts_with("28") => {
             (ErrorKind::Denied, "the server rejected the user, password or certificate")
         }
@@ -121,8 +133,21 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
         }
         None => (ErrorKind::Unavailable, "cannot connect"),
     };
-    let message = message(error);
-    Error::refused(kind, format!("{server}: {what}: {}", certificate_refusal(&message).unwrap_or(message)))
+    // A server's message can quote the user's text.
+    let refusal = certificate_refusal(&message).filter(|_| sqlstate.is_none());
+    Error::refused(kind, format!("{server}: {what}: {}", refusal.unwrap_or(message)))
+}
+
+/// PgBouncer reports every error as 08P01, so its message has to give the real code.
+fn pooler_sqlstate<'a>(sqlstate: &'a str, message: &str) -> &'a str {
+    let starts = |texts: &[&str]| texts.iter().any(|text| message.starts_with(text));
+    match sqlstate {
+        "08P01" if starts(&["no such database"]) => "3D000",
+        "08P01" if starts(&["database \""]) && message.ends_with("\" does not exist") => "3D000",
+        "08P01" if starts(&["no such user", "login rejected", "password authentication failed"]) => "28000",
+        "08P01" if message.ends_with(" authentication failed") => "28000",
+        other => other,
+    }
 }
 
 /// True if TLS failed between the two sides. Failures of the handshake itself are reported as

@@ -23,6 +23,8 @@ pub struct FenceCondition {
     demand: String,
     check_share: String,
     demand_share: String,
+    #[cfg(feature = "sqlx-pool")]
+    pub(crate) check_only_permit: String,
 }
 
 impl FenceCondition {
@@ -49,6 +51,12 @@ impl FenceCondition {
             check: format!("select 1 from {held}"),
             demand_share: demand(&share),
             check_share: format!("select 1 from {share}"),
+            #[cfg(feature = "sqlx-pool")]
+            check_only_permit: format!(
+                "select 1 from {} where name = chr(1) || $1 and token = $2 and holder = $3 and not revoked \
+                 for key share",
+                table.shares()
+            ),
         }
     }
 

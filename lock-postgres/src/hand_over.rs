@@ -4,7 +4,7 @@ use lock_core::{Claim, HandOver, Lease, Result, async_trait};
 
 use crate::description::Description;
 use crate::error;
-use crate::row::to_micros;
+use crate::row::{to_micros, token_limit};
 use crate::statement::Value;
 use crate::store::PostgresStore;
 
@@ -18,6 +18,7 @@ impl HandOver for PostgresStore {
             Value::text(to.holder()),
             Value::Number(to_micros(to.ttl())),
             Value::Text(Description::of(to)),
+            Value::Number(token_limit(from)),
         ];
         let reply = self.database.run(statement, &values).await?;
         let Some(row) = reply.rows.first() else { return Ok(None) };

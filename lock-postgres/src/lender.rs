@@ -1,16 +1,19 @@
 //! [`Lender`]: the program's own pool, which lends connections to the store.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use lock_core::kit::sql::{Lent, check_pool_size, pool_closed};
+use lock_core::kit::sql::{Lent, Loan, check_pool_size, pool_closed};
 use lock_core::{Effect, Error, Result, random};
+use sqlx::pool::{CloseEvent, PoolConnection};
 use sqlx::postgres::PgConnectOptions;
-use sqlx::{AssertSqlSafe, Connection as _, PgConnection, PgPool, Row as _};
+use sqlx::{AssertSqlSafe, Connection as _, PgConnection, PgPool, Postgres, Row as _};
 use tokio::time::timeout;
 
 use crate::config::PostgresConfig;
 use crate::connect_options::{MARK_SETTING, direct_settings};
 use crate::connection::{Client, Connection, ConnectionKind};
+use crate::current_primary::CurrentPrimary;
 use crate::error;
 use crate::primary::check_server;
 
@@ -21,6 +24,12 @@ pub(crate) struct Lender {
     /// The server and the database, for messages.
     server: Arc<str>,
 }
+
+/// Inside a transaction, the two times differ. sqlx does not know of a transaction whose `begin()` was cancelled.
+const IS_IDLE: &str = "select pg_catalog.now() operator(pg_catalog.=) pg_catalog.statement_timestamp()";
+
+/// How long to wait for a replaced connection to close. It cannot while its runtime is idle.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Lender {
     /// # Errors
@@ -39,24 +48,67 @@ impl Lender {
         PgConnectOptions::clone(&self.pool.connect_options())
     }
 
+    /// Describes the pool, so that stores with the same connection settings can share connections.
+    pub(crate) fn loan(&self, config: &PostgresConfig, kind: ConnectionKind) -> Loan {
+        let options = self.pool.options();
+        Loan {
+            pool: std::ptr::from_ref(options).addr(),
+            max_connections: options.get_max_connections(),
+            settings: format!("{kind:?} {:?} {:?}", config.connect_timeout, config.response_timeout),
+        }
+    }
+
+    pub(crate) fn close_event(&self) -> CloseEvent {
+        self.pool.close_event()
+    }
+
+    /// Takes a slot of the pool, and replaces its connection with a new one from the same options and hooks.
+    /// The old one may have any session state, and works only while the runtime that opened it is driven.
+    async fn take_slot(&self) -> Result<PoolConnection<Postgres>, sqlx::Error> {
+        // `acquire` pings an idle connection, which hangs if that runtime is idle.
+        let mut slot = match self.pool.try_acquire() {
+            Some(slot) => slot,
+            None => self.pool.acquire().await?,
+        };
+        slot.close_on_drop();
+        let opener = self.pool.options().clone().max_connections(1).min_connections(0);
+        let opener = opener.idle_timeout(None).max_lifetime(None).connect_lazy_with(self.options());
+        let new = opener.acquire().await?.detach();
+        let old = std::mem::replace(&mut *slot, new);
+        drop(timeout(CLOSE_TIMEOUT, old.close()).await);
+        Ok(slot)
+    }
+
     /// Takes a connection out of the pool, checks that it leads to the primary, and gives it the
     /// settings of a direct one.
-    pub(crate) async fn lend(&self, config: &PostgresConfig, kind: ConnectionKind) -> Result<Connection> {
+    pub(crate) async fn lend(
+        &self,
+        config: &PostgresConfig,
+        kind: ConnectionKind,
+        primary: &Arc<CurrentPrimary>,
+    ) -> Result<Connection> {
         let limit = config.connect_timeout;
         let lending = async {
-            let mut connection = self.pool.acquire().await.map_err(|failed| match failed {
+            let slot = self.take_slot().await.map_err(|failed| match failed {
                 sqlx::Error::PoolClosed => pool_closed(&self.server),
                 failed => error::classify_connect(&self.server, &failed),
             })?;
-            connection.close_on_drop();
-            let mut client = Client::Lent(Lent::new(connection));
+            let mut client = Client::Lent(Lent::new(slot));
+            let is_idle =
+                sqlx::raw_sql(IS_IDLE).fetch_one(&mut *client).await.and_then(|row| row.try_get::<bool, _>(0));
+            if !is_idle.map_err(|failed| error::classify_connect(&self.server, &failed))? {
+                let text = "the pool's after_connect hook leaves a transaction open; commit it there";
+                return Err(Error::invalid_config(format!("{}: {text}", self.server)));
+            }
             let mark = random::hex128();
             if kind == ConnectionKind::Direct {
                 let settings = sqlx::raw_sql(AssertSqlSafe(direct_settings(config, &mark)));
                 let set = settings.execute(&mut *client).await;
                 set.map_err(|failed| error::classify_connect(&self.server, &failed))?;
             }
-            check_server(client, self.options(), &self.server, kind, &mark).await
+            let mut connection = check_server(config, client, self.options(), &self.server, kind, &mark).await?;
+            connection.register(primary, 0).await;
+            Ok(connection)
         };
         let late = |_| {
             let what = format_args!("{}: getting a connection from the application's pool", self.server);

@@ -34,12 +34,15 @@
 //! | `driver` | opening stores by URL |
 //! | `connect`, `connect_options`, `primary`, `relay` | opening a store; connecting to the primary |
 //! | `connection`, `pool`, `database` | one connection; a pool of them; the pools of a store |
+//! | `current_primary` | following the primary |
+//! | `replication` | standbys that could take over; confirming commits on synchronous ones |
 //! | `lender` | the connections of the program's own pool |
 //! | `statement`, `statements` | a statement with its parameters; the SQL for lease rows |
 //! | `store` | [`PostgresStore`], the contract |
 //! | `batcher` | requests and releases in batches |
 //! | `columns`, `row`, `description` | what a row says |
-//! | `row_decoder`, `realm_cache` | from a row to the outcome of a request |
+//! | `row_decoder` | from a row to the outcome of a request |
+//! | `realm_id`, `realm_cache` | the realm |
 //! | `shares` | readers, permits, conversions and published values |
 //! | `renew`, `release`, `hand_over`, `operator`, `pruner` | renewing, releasing and passing on leases, breaking locks, removing old rows |
 //! | `waiting`, `wakeups` | waiting for a release; notifications of releases |
@@ -59,6 +62,7 @@ mod config;
 mod connect;
 mod connect_options;
 mod connection;
+mod current_primary;
 mod database;
 mod description;
 mod diagnose;
@@ -75,9 +79,11 @@ mod pool;
 mod primary;
 mod pruner;
 mod realm_cache;
+mod realm_id;
 mod relay;
 mod release;
 mod renew;
+mod replication;
 mod row;
 mod row_decoder;
 mod schema;

@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use lock_core::kit::{self, ConnectionPool, Connector};
 use lock_core::{Effect, Error, Result};
-use sqlx::Connection as _;
 use sqlx::postgres::{PgConnectOptions, PgRow};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::PostgresConfig;
 use crate::connect_options::with_login;
 use crate::connection::{Connection, ConnectionKind};
+use crate::current_primary::CurrentPrimary;
 use crate::error::{self, StepError};
 #[cfg(feature = "sqlx-pool")]
 use crate::lender::Lender;
 use crate::primary::connect;
+use crate::replication::confirm_commit;
 use crate::statement::{Statement, Value};
 
 /// Connections of one runtime to the primary.
@@ -28,15 +29,21 @@ pub(crate) type PooledConnection = kit::PooledConnection<PrimaryConnector>;
 pub(crate) struct PrimaryConnector {
     pub(crate) config: Arc<PostgresConfig>,
     pub(crate) kind: ConnectionKind,
+    primary: Arc<CurrentPrimary>,
     #[cfg(feature = "sqlx-pool")]
     lender: Option<Lender>,
 }
 
 impl PrimaryConnector {
-    pub(crate) fn new(config: Arc<PostgresConfig>, kind: ConnectionKind) -> PrimaryConnector {
+    pub(crate) fn new(
+        config: Arc<PostgresConfig>,
+        kind: ConnectionKind,
+        primary: Arc<CurrentPrimary>,
+    ) -> PrimaryConnector {
         PrimaryConnector {
             config,
             kind,
+            primary,
             #[cfg(feature = "sqlx-pool")]
             lender: None,
         }
@@ -46,13 +53,6 @@ impl PrimaryConnector {
     #[cfg(feature = "sqlx-pool")]
     pub(crate) fn borrowing(self, lender: Lender) -> PrimaryConnector {
         PrimaryConnector { lender: Some(lender), ..self }
-    }
-
-    pub(crate) fn is_borrowing(&self) -> bool {
-        #[cfg(feature = "sqlx-pool")]
-        return self.lender.is_some();
-        #[cfg(not(feature = "sqlx-pool"))]
-        false
     }
 
     pub(crate) fn with_kind(&self, kind: ConnectionKind) -> PrimaryConnector {
@@ -71,9 +71,9 @@ impl PrimaryConnector {
     pub(crate) async fn open(&self) -> Result<Connection> {
         #[cfg(feature = "sqlx-pool")]
         if let Some(lender) = &self.lender {
-            return lender.lend(&self.config, self.kind).await;
+            return lender.lend(&self.config, self.kind, &self.primary).await;
         }
-        connect(&self.config, self.kind).await
+        connect(&self.config, self.kind, &self.primary).await
     }
 }
 
@@ -85,7 +85,7 @@ impl Connector for PrimaryConnector {
     }
 
     async fn is_alive(&self, connection: &mut Connection) -> bool {
-        matches!(timeout(self.config.response_timeout, connection.client.ping()).await, Ok(Ok(())))
+        matches!(timeout(self.config.response_timeout, connection.is_primary()).await, Ok(Ok(true)))
     }
 }
 
@@ -106,26 +106,27 @@ const MAX_CONFLICT_RETRIES: usize = 5;
 /// Runs statements.
 pub(crate) trait RunStatement {
     /// Runs a statement. It is sent again if it conflicted with another transaction and was rolled
-    /// back, or if the server had ended the connection while it was idle.
+    /// back, if the server has become read-only, or if it had ended the connection while it was idle.
     async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError>;
 }
 
 impl RunStatement for PooledConnection {
     async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
-        let (mut conflicts, mut termination) = (0, None);
+        let (mut conflicts, mut termination, mut has_moved) = (0, None, false);
         loop {
-            let was_idle = self.is_reused();
             // This future owns the connection meanwhile: if it is dropped, the connection is
             // closed.
-            let mut connection = match self.take().await {
-                Ok(connection) => connection,
+            let (mut connection, was_idle) = match take_primary(self).await {
+                Ok(taken) => taken,
                 // The statement that was sent before may have been executed.
                 Err(error) => return Err(termination.unwrap_or_else(|| StepError::for_all(error))),
             };
             let PrimaryConnector { config, kind, .. } = self.connector();
-            let limit = config.response_timeout;
-            match timeout(limit, connection.run(*kind, statement, values)).await {
+            let (kind, limit) = (*kind, config.response_timeout);
+            let deadline = Instant::now() + limit;
+            match timeout_at(deadline, connection.run(kind, statement, values)).await {
                 Ok(Ok(rows)) => {
+                    confirm_commit(&mut connection, kind, statement, deadline).await.map_err(StepError::for_all)?;
                     let (system, server) = (connection.system.clone(), connection.server.clone());
                     self.put_back(connection);
                     return Ok(Reply { rows, system, server, was_resent: termination.is_some() });
@@ -133,6 +134,11 @@ impl RunStatement for PooledConnection {
                 Ok(Err(failed)) if error::is_serialization_conflict(&failed) && conflicts < MAX_CONFLICT_RETRIES => {
                     conflicts += 1;
                     self.put_back(connection);
+                }
+                Ok(Err(failed)) if error::is_read_only(&failed) && !has_moved => {
+                    has_moved = true;
+                    connection.backend.check.demote();
+                    self.close_idle();
                 }
                 Ok(Err(failed)) if was_idle && error::is_termination_notice(&failed) => {
                     termination = Some(StepError::classify(&connection.server, statement.action, failed));
@@ -146,6 +152,19 @@ impl RunStatement for PooledConnection {
             }
         }
     }
+}
+
+/// Takes the connection out, or replaces it if its server is no longer the primary. Also returns whether it
+/// was idle.
+pub(crate) async fn take_primary(pooled: &mut PooledConnection) -> Result<(Connection, bool)> {
+    let was_idle = pooled.is_reused();
+    let mut connection = pooled.take().await?;
+    if pooled.connector().is_alive(&mut connection).await {
+        return Ok((connection, was_idle));
+    }
+    drop(connection);
+    pooled.close_idle();
+    Ok((pooled.take().await?, false))
 }
 
 /// The error of a statement. The connection is kept unless it is of no more use.
@@ -177,7 +196,7 @@ mod tests {
     async fn connections_of_a_burst_are_closed_when_nobody_used_them_for_a_while() {
         let server = PostgresServer::start(&[]);
         let config = Arc::new(PostgresConfig::from_url(&server.url().parse().unwrap()).unwrap());
-        let connector = PrimaryConnector::new(config, ConnectionKind::Direct);
+        let connector = PrimaryConnector::new(config, ConnectionKind::Direct, Arc::default());
         let pool = Pool::new(connector, 4, Duration::from_millis(300));
         let mut acquired = Vec::new();
         for _ in 0..4 {

@@ -10,24 +10,36 @@ use sqlx::{Connection as _, PgConnection, Row as _};
 use tokio::time::{Instant, timeout};
 
 use crate::config::PostgresConfig;
-use crate::connect_options::{Host, connect_options};
-use crate::connection::{Client, Connection, ConnectionKind, SEARCH_PATH, set_local};
+use crate::connect_options::{Host, connect_options, pooled_settings};
+use crate::connection::{Backend, Client, Connection, ConnectionKind, SEARCH_PATH, set_local};
+use crate::current_primary::{CurrentPrimary, PrimaryCheck, STARTED, ServerState};
 use crate::error;
 use crate::relay::Relay;
 
-const SERVER_CHECK: &str = "select current_setting('leasehold.connection', true) as mark, pg_is_in_recovery() as standby, \
+const SERVER_CHECK: &str = "select current_setting('leasehold.connection', true) as mark, pg_backend_pid() as pid, \
      current_setting('server_encoding') as encoding, current_setting('transaction_isolation') as isolation, \
-     has_function_privilege('pg_control_system()', 'execute') as may_ask";
+     has_function_privilege('pg_control_system()', 'execute') as may_ask, \
+     has_table_privilege('pg_db_role_setting', 'select') as may_read_defaults, \
+     ceil(date_part('epoch', clock_timestamp()))::bigint as clock";
 
-/// Connects to the primary among the hosts, with the login that is right now. Each host has the whole
-/// connect time-out.
-pub(crate) async fn connect(config: &PostgresConfig, kind: ConnectionKind) -> Result<Connection> {
+/// Connects to the primary among the hosts, with the login that is right now. The last known primary is
+/// tried first. Each host has the whole connect time-out.
+pub(crate) async fn connect(
+    config: &PostgresConfig,
+    kind: ConnectionKind,
+    primary: &Arc<CurrentPrimary>,
+) -> Result<Connection> {
     let config = &*config.logged_in().await?;
-    let mut refusal = None;
-    let hosts: Vec<_> = config.hosts.iter().map(Some).chain(config.hosts.is_empty().then_some(None)).collect();
-    for host in hosts {
+    let (mut refusal, known) = (None, primary.host());
+    let hosts = config.hosts.iter().map(Some).chain(config.hosts.is_empty().then_some(None));
+    let mut hosts: Vec<_> = hosts.enumerate().collect();
+    hosts.sort_by_key(|(position, _)| *position != known);
+    for (position, host) in hosts {
         match connect_to_host(config, host, kind).await {
-            Ok(connection) => return Ok(connection),
+            Ok(mut connection) => match timeout(config.connect_timeout, connection.register(primary, position)).await {
+                Ok(()) => return Ok(connection),
+                Err(_) => drop(refusal.get_or_insert_with(|| too_late(config, host))),
+            },
             // The refusal of a host that is up explains more than the silence of one that is down.
             Err(error) if is_final(&error) => refusal = Some(error),
             Err(error) => drop(refusal.get_or_insert(error)),
@@ -38,8 +50,11 @@ pub(crate) async fn connect(config: &PostgresConfig, kind: ConnectionKind) -> Re
 
 /// Detects whether a pooler that shares connections is in the way. If none is, the connection that
 /// found it out is of use.
-pub(crate) async fn detect_pooler(config: &PostgresConfig) -> Result<(ConnectionKind, Option<Connection>)> {
-    match connect(config, ConnectionKind::Direct).await {
+pub(crate) async fn detect_pooler(
+    config: &PostgresConfig,
+    primary: &Arc<CurrentPrimary>,
+) -> Result<(ConnectionKind, Option<Connection>)> {
+    match connect(config, ConnectionKind::Direct, primary).await {
         Ok(connection) => Ok((ConnectionKind::Direct, Some(connection))),
         Err(error) if error.kind() == ErrorKind::TooWeak => Ok((ConnectionKind::Pooled, None)),
         Err(error) => Err(error),
@@ -61,12 +76,15 @@ fn location(config: &PostgresConfig, host: Host<'_>) -> String {
 }
 
 async fn connect_to_host(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind) -> Result<Connection> {
-    let (limit, server) = (config.connect_timeout, location(config, host));
+    let limit = config.connect_timeout;
     let deadline = Instant::now() + limit;
     let addresses = timeout(limit, resolve(&connect_options(config, host, kind, "")?)).await.unwrap_or_default();
-    connect_to_addresses(config, host, kind, &addresses, deadline).await.map_err(|late| {
-        late.unwrap_or_else(|| Error::no_answer(format_args!("{server}: connecting"), limit, Effect::None))
-    })
+    let connected = connect_to_addresses(config, host, kind, &addresses, deadline).await;
+    connected.map_err(|failure| failure.unwrap_or_else(|| too_late(config, host)))
+}
+
+fn too_late(config: &PostgresConfig, host: Host<'_>) -> Error {
+    Error::no_answer(format_args!("{}: connecting", location(config, host)), config.connect_timeout, Effect::None)
 }
 
 /// The addresses of a host whose name has several; else none.
@@ -127,7 +145,7 @@ async fn connect_by_ssl_mode(
         connected => connected,
     };
     match client {
-        Ok((client, options)) => check_server(Client::Own(client), options, &server, kind, &mark).await,
+        Ok((client, options)) => check_server(config, Client::Own(client), options, &server, kind, &mark).await,
         // A pooler refuses settings that it does not pass on.
         Err(failure) if kind == ConnectionKind::Direct && error::is_unknown_setting(&failure) => {
             Err(pooler_error(&server))
@@ -158,6 +176,7 @@ async fn open_client(
 
 /// Checks that a new connection leads to the primary, in the way that was expected.
 pub(crate) async fn check_server(
+    config: &PostgresConfig,
     mut client: Client,
     options: PgConnectOptions,
     server: &str,
@@ -173,24 +192,34 @@ pub(crate) async fn check_server(
     if kind == ConnectionKind::Direct && (seen.as_deref() != Some(mark) || isolation != "read committed") {
         return Err(pooler_error(server));
     }
-    if row.try_get::<bool, _>("standby").map_err(unexpected)? {
-        let text = format!("{server}: the server is a read-only standby");
-        return Err(Error::refused(ErrorKind::Unavailable, text));
-    }
     let encoding: String = row.try_get("encoding").map_err(unexpected)?;
     if encoding != "UTF8" {
         let text = format!("{server}: the database encoding is {encoding}, but lock names need UTF8");
         return Err(Error::invalid_config(text));
     }
-    let system = match row.try_get::<bool, _>("may_ask").map_err(unexpected)? {
-        false => String::new(),
-        true => {
-            let sql = "select system_identifier::pg_catalog.text from pg_catalog.pg_control_system()";
-            let row = sqlx::raw_sql(sql).fetch_one(&mut *client);
-            row.await.and_then(|row| row.try_get(0)).map_err(failure)?
+    let may = |column: &str| row.try_get::<bool, _>(column).map_err(unexpected);
+    let sql = format!("{}; {}", set_local(SEARCH_PATH), ServerState::query(may("may_read_defaults")?));
+    let system = if may("may_ask")? { "(select system_identifier::text from pg_control_system())" } else { "''" };
+    let first = sqlx::raw_sql(sqlx::AssertSqlSafe(format!("{sql}, {system} as system")));
+    let found = first.fetch_one(&mut *client).await.map_err(failure)?;
+    let state = ServerState::decode(&found).map_err(unexpected)?;
+    if state.is_read_only {
+        let text = format!("{server}: the server is a read-only standby, or default_transaction_read_only is on");
+        return Err(Error::refused(ErrorKind::Unavailable, text));
+    }
+    let system: String = found.try_get("system").map_err(unexpected)?;
+    let (pid, clock): (i32, i64) = (row.try_get("pid").map_err(unexpected)?, row.try_get("clock").map_err(unexpected)?);
+    let tag = format!("/* leasehold {mark} */");
+    let condition = match kind {
+        // The times rule out a reused process ID.
+        ConnectionKind::Direct => {
+            format!("pid = {pid} and backend_start <= to_timestamp({clock}) and {STARTED} = {}", state.started)
         }
+        ConnectionKind::Pooled => format!("starts_with(query, '{tag}')"),
     };
-    Ok(Connection { client, system: Arc::from(system), server: Arc::from(server), options })
+    let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), state };
+    let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition);
+    Ok(Connection { client, system: Arc::from(system), server: Arc::from(server), options, backend })
 }
 
 /// The error if settings did not reach the server. [`detect_pooler`] knows it by its kind.

@@ -7,7 +7,7 @@ use lock_core::{Claim, Holder, ReleaseOutcome, Result};
 use sqlx::Row as _;
 
 use crate::error;
-use crate::row::to_micros;
+use crate::row::{to_micros, token_limit};
 use crate::shares::may_have_mark;
 use crate::statement::Value;
 use crate::store::PostgresStore;
@@ -41,6 +41,7 @@ impl PostgresStore {
             Value::text(self.database.config().table.channel()),
             Value::Number(to_micros(linger)),
             Value::text(Holder::fresh()),
+            Value::Number(token_limit(claim)),
         ];
         let statement = &self.statements.release_lingering;
         let reply = self.database.run(statement, &values).await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use lock_core::kit::sql::name_of_row;
-use lock_core::{HeldBy, Holder, LockName, Share};
+use lock_core::{Claim, HeldBy, Holder, LockName, Share};
 use sqlx::Row as _;
 use sqlx::postgres::PgRow;
 
@@ -84,6 +84,11 @@ fn micros(micros: i64) -> Duration {
 /// Nobody waits for a row in the server, who would keep others from the connection meanwhile.
 pub(crate) fn locked_row_pauses() -> impl Iterator<Item = Duration> + Send {
     (1..=20).map(|tried| Duration::from_millis(5 * tried))
+}
+
+/// The greatest token of a lease that this claim may end.
+pub(crate) fn token_limit(claim: &Claim) -> i64 {
+    claim.token().and_then(|token| i64::try_from(token).ok()).unwrap_or(i64::MAX)
 }
 
 /// The longest lease, of a thousand years.

@@ -1,8 +1,7 @@
 //! The layout of the tables, and the script that creates them.
 
-use lock_core::random;
-
 use crate::config::{Mode, PostgresConfig};
+use crate::realm_id::origin;
 use crate::table::Table;
 
 /// The layout version of this program.
@@ -16,7 +15,12 @@ const SCHEMA: &str = "begin;
 set local search_path = pg_catalog, pg_temp;
 -- Two who do this at once do it one after the other.
 select pg_advisory_xact_lock(hashtext('leasehold'));
-create schema if not exists \"{schema}\";
+-- Even with \"if not exists\", creating a schema needs the CREATE privilege on the database.
+do $$ begin
+    if to_regnamespace('\"{schema}\"') is null then
+        create schema \"{schema}\";
+    end if;
+end $$;
 create table if not exists {m} (
     id integer primary key check (id = 1),
     version integer not null,
@@ -26,6 +30,8 @@ create table if not exists {m} (
     pruned_to text not null default '',
     standby_seen timestamptz
 );
+-- Tokens restart in a new lease table, so it needs a new realm.
+update {m} set realm = '' where to_regclass('{t}') is null;
 create table if not exists {t} (
     name text collate \"C\" primary key,
     holder text,
@@ -37,8 +43,20 @@ create table if not exists {t} (
     waited_for boolean not null default false,
     place text
 ) with ({settings});
-insert into {m} (id, version, mode, realm, floor)
-    values (1, {version}, '{mode}', '{realm}', 0) on conflict do nothing;
+-- The realm's ID: the cluster, a random number, and a check that ties it to this table.
+do $$ declare
+    cluster_id bigint := 0;
+    drawn bigint := ('x' || left(gen_random_uuid()::text, 8))::bit(32)::bigint;
+    origin bigint := {origin};
+begin
+    if has_function_privilege('pg_control_system()', 'execute') then
+        select system_identifier into cluster_id from pg_control_system();
+    end if;
+    insert into {m} as m (id, version, mode, realm, floor)
+        values (1, {version}, '{mode}', lpad(to_hex(cluster_id), 16, '0') || lpad(to_hex(drawn), 8, '0')
+            || lpad(to_hex((drawn + origin) % 4294967296), 8, '0'), 0)
+        on conflict (id) do update set realm = excluded.realm where m.realm = '';
+end $$;
 {shares}-- What tables of layout 1 lack, and an index that earlier programs made and none needs.
 do $$ declare unneeded text; begin
     if (select version from {m} where id = 1) < {version} then
@@ -80,11 +98,7 @@ const TABLE_OPTIONS: &str = "fillfactor = 70, autovacuum_vacuum_threshold = 500,
 /// layout. They are idempotent.
 pub(crate) fn script(config: &PostgresConfig) -> String {
     let table = &config.table;
-    let schema = match table.schema() {
-        // It exists, and not every user may create a schema.
-        "public" => SCHEMA.replace("create schema if not exists \"{schema}\";\n", ""),
-        other => SCHEMA.replace("{schema}", other),
-    };
+    let schema = SCHEMA.replace("{schema}", table.schema()).replace("{origin}", &origin());
     let shares = match config.mode {
         Mode::Rows => SHARES_SCHEMA,
         Mode::Advisory(_) => "",
@@ -94,7 +108,6 @@ pub(crate) fn script(config: &PostgresConfig) -> String {
         .replace("{settings}", TABLE_OPTIONS)
         .replace("{version}", &VERSION.to_string())
         .replace("{mode}", mode(config.mode))
-        .replace("{realm}", &random::hex128())
 }
 
 /// The text for the mode in the table. A table belongs to one mode, since the two do not exclude

@@ -5,12 +5,17 @@ use std::sync::Arc;
 
 use lock_core::kit::sql::with_literals;
 
+use crate::table::Table;
+
 /// One statement, with the parameters `$1`, `$2`, …
 #[derive(Clone, Debug)]
 pub(crate) struct Statement {
     /// The action, for messages.
     pub(crate) action: &'static str,
     pub(crate) sql: Arc<str>,
+    /// Set if the reply counts only once the synchronous standbys have caught up: a harmless write, whose
+    /// commit waits for them.
+    pub(crate) barrier: Option<Arc<str>>,
 }
 
 /// The value of a parameter.
@@ -24,7 +29,14 @@ pub(crate) enum Value {
 
 impl Statement {
     pub(crate) fn new(action: &'static str, sql: impl Into<Arc<str>>) -> Statement {
-        Statement { action, sql: sql.into() }
+        Statement { action, sql: sql.into(), barrier: None }
+    }
+
+    /// A statement that changes a lease in `table`, or decides a request.
+    pub(crate) fn write(action: &'static str, table: &Table, sql: &str) -> Statement {
+        // A row lock is WAL-logged, and this one blocks no other statement.
+        let barrier = table.with_names("select 1 from {m} where id = 1 for key share");
+        Statement { barrier: Some(barrier.into()), ..Statement::new(action, table.with_names(sql)) }
     }
 
     /// The statement with its values as literals, for the protocol without parameters. Texts are

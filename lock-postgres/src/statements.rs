@@ -13,7 +13,6 @@ use crate::table::Table;
 /// The statements for one table.
 #[derive(Clone, Debug)]
 pub(crate) struct Statements {
-    pub(crate) meta: Statement,
     pub(crate) request: SingleOrBatch,
     pub(crate) insert: SingleOrBatch,
     pub(crate) hand_over: Statement,
@@ -29,7 +28,6 @@ pub(crate) struct Statements {
     pub(crate) list: Statement,
     pub(crate) revoke: Statement,
     pub(crate) free: Statement,
-    pub(crate) new_realm: Statement,
     /// Prunes rows after `$3`.
     pub(crate) prune: Statement,
     /// Prunes rows after those that any process visited last.
@@ -45,18 +43,6 @@ pub(crate) struct SingleOrBatch {
     pub(crate) single: Statement,
     pub(crate) batch: Statement,
 }
-
-/// `$2` is the table of leases, and `$3` that of shares, which this user may use or not.
-const META: &str = "select version, mode, realm,
-    (select c.relpersistence::text from pg_class c join pg_namespace n on n.oid = c.relnamespace
-     where n.nspname = $1 and c.relname = $2) as persistence,
-    (select has_table_privilege(c.oid, 'select') and has_table_privilege(c.oid, 'insert')
-         and has_table_privilege(c.oid, 'update') and has_table_privilege(c.oid, 'delete')
-     from pg_class c join pg_namespace n on n.oid = c.relnamespace
-     where n.nspname = $1 and c.relname = $3) as may_share,
-    coalesce((select c.relpersistence = 'p' from pg_class c join pg_namespace n on n.oid = c.relnamespace
-     where n.nspname = $1 and c.relname = $3), true) as shares_logged
-    from {m} where id = 1";
 
 /// The source of claims: `$1` the names, `$2` the holders, `$3` the TTLs, `$4` the holder
 /// information.
@@ -121,7 +107,8 @@ const INSERT: &str = concat!(
 /// its caller gave up.
 const HAND_OVER: &str = concat!(
     "with c as materialized (
-         select l.name from {t} l where l.name = $1 and l.holder = $2 and l.expires_at > clock_timestamp()
+         select l.name from {t} l where l.name = $1 and l.holder = $2 and l.token <= $6
+             and l.expires_at > clock_timestamp()
          for update of l skip locked),
      u as (
          update {t} l set
@@ -140,11 +127,16 @@ const HAND_OVER: &str = concat!(
 
 /// Registers a waiter on the lease that was seen; returns whether one is registered now. If so, the
 /// lock has not been released yet, and the release will send a notification.
-const REGISTER_WAITER: &str = "with u as (
-        update {t} set waited_for = true
-        where name = $1 and holder = $2 and not waited_for and expires_at > clock_timestamp() returning 1)
-    select exists (select from u)
-        or exists (select from {t} where name = $1 and holder = $2 and waited_for) as announced";
+///
+/// It skips a locked row, behind which it would block the connection for all other names.
+const REGISTER_WAITER: &str = "with h as materialized (
+        select name, waited_for from {t} where name = $1 and holder = $2 and expires_at > clock_timestamp()),
+    c as materialized (
+        select l.name from {t} l join h on h.name = l.name
+        where l.holder = $2 and not h.waited_for for no key update of l skip locked),
+    u as (update {t} l set waited_for = true from c where l.name = c.name returning 1)
+    select exists (select from u) or exists (select from h where waited_for) as announced,
+        exists (select from h) as held";
 
 /// Renews leases that are held and have not expired. A row that another transaction has locked is
 /// left out, so that it does not delay the others: it is neither renewed nor lost, and asked for again.
@@ -167,18 +159,18 @@ const RENEW: &str = "with w as materialized (
     from w where w.entry not in (select u.entry from u)";
 
 /// Releases a lock. It sends a notification only if a waiter is registered: all notifications of a
-/// server go through one queue.
+/// server go through one queue. Like every release, it leaves a newer lease of the same holder alone.
 const RELEASE: &str = "update {t} set holder = null, info = null, revoked = false
-    where name = $1 and holder = $2
+    where name = $1 and holder = $2 and token <= $4
     returning 1::bigint as entry, expires_at > clock_timestamp() as held, false as locked,
         case when waited_for then pg_notify($3, $1) end";
 
 /// The same for a batch. A row that another transaction has locked is left out, so that it does not
 /// delay the others.
 const RELEASE_BATCH: &str = "with w as materialized (
-        select * from unnest($1::text[], $2::text[]) with ordinality as w(name, holder, entry)),
+        select * from unnest($1::text[], $2::text[], $4::bigint[]) with ordinality as w(name, holder, token, entry)),
     c as materialized (
-        select w.* from w join {t} l on l.name = w.name and l.holder = w.holder
+        select w.* from w join {t} l on l.name = w.name and l.holder = w.holder and l.token <= w.token
         for no key update of l skip locked),
     u as (
         update {t} l set holder = null, info = null, revoked = false
@@ -187,13 +179,13 @@ const RELEASE_BATCH: &str = "with w as materialized (
     select u.entry, u.held, case when u.waited_for then pg_notify($3, u.name) end, false as locked from u
     union all
     select w.entry, null, null, true from w join {t} l on l.name = w.name and l.holder = w.holder
-    where w.entry not in (select u.entry from u)";
+    where l.token <= w.token and w.entry not in (select u.entry from u)";
 
 /// Releases a lock that lingers for `$4` microseconds if it was held: a holder that does not exist
 /// (`$5`) has it meanwhile. Waiters are notified, since its end has changed.
 const RELEASE_LINGERING: &str = "with o as materialized (
         select l.name, l.expires_at > clock_timestamp() as held, l.waited_for from {t} l
-        where l.name = $1 and l.holder = $2 for no key update),
+        where l.name = $1 and l.holder = $2 and l.token <= $6 for no key update),
     u as (
         update {t} l set
             holder = case when o.held then $5 end,
@@ -260,8 +252,6 @@ const FREE: &str = concat!(
     " from o l, u, {m} m where m.id = 1"
 );
 
-const NEW_REALM: &str = "update {m} set realm = $1 where id = 1 returning realm";
-
 /// One step of pruning: of the next `$2` rows in the order of names, removes those that nobody has
 /// locked for `$1` microseconds. The floor is raised to their tokens in the same transaction, so
 /// that no token is given twice. A row that another transaction has locked stays. A statement that
@@ -282,8 +272,8 @@ const PRUNE: &str = "with w as materialized (
     select s.last, (select count(*) from d) as removed from s";
 
 impl SingleOrBatch {
-    fn new(action: &'static str, sql: &str) -> SingleOrBatch {
-        let of = |claims| Statement::new(action, sql.replace("{claims}", claims));
+    fn new(action: &'static str, table: &Table, sql: &str) -> SingleOrBatch {
+        let of = |claims| Statement::write(action, table, &sql.replace("{claims}", claims));
         SingleOrBatch { single: of(SINGLE_CLAIM), batch: of(CLAIM_BATCH) }
     }
 }
@@ -291,29 +281,28 @@ impl SingleOrBatch {
 impl Statements {
     pub(crate) fn new(table: &Table) -> Statements {
         let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
-        let of_claims = |action, sql: &str| SingleOrBatch::new(action, &table.with_names(sql));
+        let write = |action, sql: &str| Statement::write(action, table, sql);
+        let of_claims = |action, sql: &str| SingleOrBatch::new(action, table, sql);
         let prune = |after: &str, pruned_to: &str, if_needed: &str| {
             let sql = PRUNE.replace("{after}", after).replace("{pruned_to}", pruned_to);
             make("removing old rows", &sql.replace("{if_needed}", if_needed))
         };
         Statements {
-            meta: make("inspecting the tables", META),
             request: of_claims("acquiring a lock", REQUEST),
             insert: of_claims("acquiring a lock", INSERT),
-            hand_over: make("handing over a lock", HAND_OVER),
+            hand_over: write("handing over a lock", HAND_OVER),
             register_waiter: make("waiting for a lock", REGISTER_WAITER),
-            renew: make("renewing", RENEW),
-            release: make("releasing a lock", RELEASE),
-            release_batch: make("releasing a lock", RELEASE_BATCH),
-            release_lingering: make("releasing a lock", RELEASE_LINGERING),
-            publish: make("publishing a value", PUBLISH),
+            renew: write("renewing", RENEW),
+            release: write("releasing a lock", RELEASE),
+            release_batch: write("releasing a lock", RELEASE_BATCH),
+            release_lingering: write("releasing a lock", RELEASE_LINGERING),
+            publish: write("publishing a value", PUBLISH),
             announce: make("publishing a value", ANNOUNCE),
-            raise: make("raising a token", RAISE),
+            raise: write("raising a token", RAISE),
             inspect: make("inspecting a lock", INSPECT),
             list: make("listing locks", LIST),
-            revoke: make("breaking a lock", REVOKE),
-            free: make("breaking a lock", FREE),
-            new_realm: make("starting a new realm", NEW_REALM),
+            revoke: write("breaking a lock", REVOKE),
+            free: write("breaking a lock", FREE),
             prune: prune("$3", "m.pruned_to", "exists (select from c)"),
             prune_next: prune("(select pruned_to from {m} where id = 1)", "s.last", "true"),
             shares: ShareStatements::new(table),

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use lock_core::kit::sql::{Home, row_name_of};
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Finding, Guarantees, HandOver,
-    HeldBy, Holder, LockName, LockStore, Publisher, RaiseOutcome, Realm, ReleaseOutcome, RenewalBatch, Result, Space,
+    Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver,
+    HeldBy, LockName, LockStore, Publisher, RaiseOutcome, Realm, ReleaseOutcome, RenewalBatch, Result, Space,
     TokenRaiser, async_trait,
 };
 use sqlx::Row as _;
@@ -19,7 +19,7 @@ use crate::row_decoder::RowDecoder;
 use crate::statement::Value;
 use crate::statements::Statements;
 use crate::wakeups::Wakeups;
-use crate::{diagnose, error};
+use crate::{diagnose, error, tables};
 
 /// The PostgreSQL store, which keeps leases as table rows. Readers and permit holders each have their own
 /// row.
@@ -40,6 +40,7 @@ pub struct PostgresStore {
     /// There is a table of shares that this user may use.
     pub(crate) has_shares: bool,
     pub(crate) guarantees: Guarantees,
+    pub(crate) facts: Vec<Fact>,
     pub(crate) wakeups: Wakeups,
 }
 
@@ -57,6 +58,10 @@ const LOCKED_ROW_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 impl LockStore for PostgresStore {
     fn guarantees(&self) -> Guarantees {
         self.guarantees
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.facts.clone()
     }
 
     fn realm(&self) -> Realm {
@@ -123,12 +128,7 @@ impl LockStore for PostgresStore {
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        let new = Holder::fresh().to_string();
-        let reply = self.database.run(&self.statements.new_realm, &[Value::text(&new)]).await?;
-        match reply.rows.is_empty() {
-            true => Err(error::unexpected_reply(&reply.server, self.statements.new_realm.action)),
-            false => Ok(self.decoder.realm.update(&reply, &new)),
-        }
+        tables::new_realm(&self.database, &self.decoder.realm).await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {

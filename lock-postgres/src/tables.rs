@@ -1,21 +1,93 @@
 //! [`read`] and [`init`]: check the tables, and create them.
 
-use lock_core::{Error, Realm, Result};
+use lock_core::{Error, ErrorKind, Realm, Result};
 use sqlx::Row as _;
 
 use crate::config::{Mode, PostgresConfig};
 use crate::database::Database;
-use crate::statement::Value;
-use crate::statements::Statements;
-use crate::{error, realm_cache, schema};
+use crate::realm_cache::RealmCache;
+use crate::realm_id::{RealmId, origin};
+use crate::statement::{Statement, Value};
+use crate::{error, schema};
+
+/// `$2` is the table of leases, and `$3` that of shares, which this user may use or not. Layout 1 has no
+/// column `standby_seen`.
+const META: &str = "select m.version, m.mode, m.realm, to_jsonb(m) ->> 'standby_seen' is not null as standby_seen,
+    {origin} as origin,
+    (select c.relpersistence::text from pg_class c join pg_namespace n on n.oid = c.relnamespace
+     where n.nspname = $1 and c.relname = $2) as persistence,
+    (select has_table_privilege(c.oid, 'select') and has_table_privilege(c.oid, 'insert')
+         and has_table_privilege(c.oid, 'update') and has_table_privilege(c.oid, 'delete')
+     from pg_class c join pg_namespace n on n.oid = c.relnamespace
+     where n.nspname = $1 and c.relname = $3) as may_share,
+    coalesce((select c.relpersistence = 'p' from pg_class c join pg_namespace n on n.oid = c.relnamespace
+     where n.nspname = $1 and c.relname = $3), true) as shares_logged,
+    (row_security_active(to_regclass('{t}')) or row_security_active(to_regclass('{m}'))
+        or row_security_active(to_regclass('{s}'))) is true as has_row_security
+    from (select) as one left join {m} m on m.id = 1";
+
+/// The tables in which row-level security can hide rows from this user. A hidden reader would not keep a
+/// writer out.
+const FILTERED_TABLES: &str = "select t::text as name
+    from unnest(array[to_regclass('{t}'), to_regclass('{m}'), to_regclass('{s}')]) as t
+    where row_security_active(t) and (
+        select bool_or(p.polpermissive and pg_get_expr(p.polqual, p.polrelid) = 'true')
+            and bool_and(p.polpermissive or pg_get_expr(p.polqual, p.polrelid) = 'true')
+        from pg_policy p where p.polrelid = t and p.polcmd in ('*', 'r')
+            and exists (select from unnest(p.polroles) as r where r = 0 or pg_has_role(r, 'usage'))) is not true";
+
+/// Replaces the realm's ID with `$1`, if it is `$2` or `$2` is empty.
+const NEW_REALM: &str = "update {m} set realm = $1 where id = 1 and $2 in (realm, '') returning realm";
 
 /// The facts about the tables.
 #[derive(Debug)]
 pub(crate) struct TableInfo {
     pub(crate) realm: Realm,
+    id: String,
+    system: String,
+    origin: u32,
     /// Writes to them go to the server's log (WAL).
     pub(crate) is_logged: bool,
+    pub(crate) has_seen_standby: bool,
     pub(crate) shares: SharesTable,
+}
+
+impl TableInfo {
+    pub(crate) fn realm_cache(&self) -> RealmCache {
+        RealmCache::new(self.realm.clone(), self.origin)
+    }
+
+    /// Writes a new ID, if the current one is `expected` or that is empty. Returns it if it was written.
+    async fn replace_id(&self, database: &Database, expected: &str) -> Result<Option<String>> {
+        let id = RealmId::fresh(&self.id, &self.system, self.origin).to_string();
+        let statement = Statement::write(NEW_REALM_ACTION, &database.config().table, NEW_REALM);
+        let reply = database.run(&statement, &[Value::text(&id), Value::text(expected)]).await?;
+        Ok((!reply.rows.is_empty()).then_some(id))
+    }
+}
+
+const NEW_REALM_ACTION: &str = "starting a new realm";
+
+/// As [`read`], but starts a new realm first if the data is a copy, whose tokens the original also issues.
+pub(crate) async fn open(database: &Database) -> Result<TableInfo> {
+    let table = read(database).await?;
+    if !RealmId::has_moved(&table.id, &table.system, table.origin) {
+        return Ok(table);
+    }
+    if table.replace_id(database, &table.id).await?.is_some() {
+        let text = "the lock tables were restored, copied or upgraded, so a new realm began; fences must adopt it";
+        tracing::warn!(target: "leasehold", store = "postgres", "{text}");
+    }
+    read(database).await
+}
+
+/// Starts a new realm.
+pub(crate) async fn new_realm(database: &Database, cache: &RealmCache) -> Result<Realm> {
+    let table = read(database).await?;
+    match table.replace_id(database, "").await? {
+        Some(id) => Ok(cache.update(&table.system, &id)),
+        None => Err(error::unexpected_reply(&database.config().location(), NEW_REALM_ACTION)),
+    }
 }
 
 /// The state of the table of shares.
@@ -32,16 +104,28 @@ pub(crate) enum SharesTable {
 /// Checks that the tables exist, and are those that this configuration needs.
 pub(crate) async fn read(database: &Database) -> Result<TableInfo> {
     let (table, mode) = (&database.config().table, database.config().mode);
-    let statement = Statements::new(table).meta;
+    let statement = Statement::new("inspecting the tables", table.with_names(&META.replace("{origin}", &origin())));
     let values = [table.schema().to_owned(), table.name().to_owned(), table.shares_name()].map(Value::Text);
     let reply = database.run(&statement, &values).await?;
     let unexpected = || error::unexpected_reply(&reply.server, statement.action);
     let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
-    let Some(row) = reply.rows.first() else {
+    let row = reply.rows.first().ok_or_else(unexpected)?;
+    if row.try_get("has_row_security").map_err(|_| unexpected())? {
+        let filtered = Statement::new(statement.action, table.with_names(FILTERED_TABLES));
+        if let Some(filtered) = database.run(&filtered, &[]).await?.rows.first() {
+            let name: String = filtered.try_get("name").map_err(|_| unexpected())?;
+            let text = format!(
+                "{}: row-level security hides rows of {name} from this user; disable it, or run `create policy \
+                 leasehold on {name} to USER using (true)`",
+                reply.server
+            );
+            return Err(Error::refused(ErrorKind::Denied, text));
+        }
+    }
+    let Some(version) = row.try_get::<Option<i32>, _>("version").map_err(|_| unexpected())? else {
         return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));
     };
     let text = |column: &str| row.try_get::<String, _>(column).map_err(|_| unexpected());
-    let version: i32 = row.try_get("version").map_err(|_| unexpected())?;
     if let Some(mismatch) = schema::mismatch(table, mode, version, &text("mode")?) {
         return Err(refuse(mismatch));
     }
@@ -49,8 +133,14 @@ pub(crate) async fn read(database: &Database) -> Result<TableInfo> {
     let Some(persistence) = persistence else {
         return Err(refuse(format!("the table {table} is missing; run `leasehold init URL`")));
     };
+    let origin = row.try_get::<i64, _>("origin").ok().and_then(|origin| u32::try_from(origin).ok());
+    let (id, origin) = (text("realm")?, origin.ok_or_else(unexpected)?);
     Ok(TableInfo {
-        realm: Realm::new(realm_cache::realm_text(&reply.system, &text("realm")?)),
+        realm: Realm::new(RealmId::realm_text(&id, &reply.system, origin)),
+        id,
+        system: reply.system.to_string(),
+        origin,
+        has_seen_standby: row.try_get("standby_seen").map_err(|_| unexpected())?,
         is_logged: persistence == "p" && row.try_get("shares_logged").map_err(|_| unexpected())?,
         shares: match (mode, row.try_get::<Option<bool>, _>("may_share").map_err(|_| unexpected())?) {
             (Mode::Advisory(_), _) | (Mode::Rows, Some(true)) => SharesTable::Ready,
@@ -75,6 +165,18 @@ pub(crate) async fn read(database: &Database) -> Result<TableInfo> {
 pub async fn init(config: PostgresConfig) -> Result<()> {
     config.check()?;
     let database = Database::open(&config).await?;
-    database.script("creating the tables", schema::script(&config)).await?;
-    read(&database).await.map(|_| ())
+    database.script("creating the tables", schema::script(&config)).await.map_err(|failed| match failed.kind() {
+        ErrorKind::Denied => {
+            let text = format!(
+                "{}: creating the table {}: {}; init needs CREATE on the schema, or on the database if the schema is \
+                 missing, and must own existing tables; choose another schema with table=SCHEMA.leasehold",
+                config.location(),
+                config.table,
+                error::cause(&failed)
+            );
+            Error::refused(ErrorKind::Denied, text)
+        }
+        _ => failed,
+    })?;
+    open(&database).await.map(|_| ())
 }

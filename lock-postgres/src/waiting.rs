@@ -1,14 +1,20 @@
 //! Waiting for a release.
 
+use std::time::Duration;
+
 use lock_core::kit::sql::row_name_of;
 use lock_core::{Claim, Contention, Result};
 use sqlx::Row as _;
+use tokio::time::timeout;
 
 use crate::connection::ConnectionKind;
 use crate::error;
 use crate::row_decoder::Obstacle;
 use crate::statement::Value;
 use crate::store::PostgresStore;
+
+/// The longest pause between two attempts to register on a locked row.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 impl PostgresStore {
     /// Waits until what is in the way is released. It pends where nobody would announce that.
@@ -31,11 +37,19 @@ impl PostgresStore {
         self.wakeups.ensure_listening().await?;
         // Only now, so that no notification is missed from here on. If the lease ended before,
         // there will be none.
-        let reply = self.database.run(statement, &values).await?;
-        let announced = reply.rows.first().and_then(|row| row.try_get("announced").ok());
-        if announced.ok_or_else(|| error::unexpected_reply(&reply.server, statement.action))? {
-            subscription.recv().await;
+        let mut pause = Duration::from_millis(1);
+        loop {
+            let reply = self.database.run(statement, &values).await?;
+            let flag = |column: &str| reply.rows.first().and_then(|row| row.try_get::<bool, _>(column).ok());
+            if flag("announced").ok_or_else(|| error::unexpected_reply(&reply.server, statement.action))? {
+                subscription.recv().await;
+                return Ok(());
+            }
+            // A lease that is held but not announced has a locked row.
+            if flag("held") != Some(true) || timeout(pause, subscription.recv()).await.is_ok() {
+                return Ok(());
+            }
+            pause = (pause * 2).min(MAX_PAUSE);
         }
-        Ok(())
     }
 }

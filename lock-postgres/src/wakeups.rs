@@ -7,11 +7,13 @@ use std::time::Duration;
 use lock_core::kit::locked;
 use lock_core::runtime::background;
 use lock_core::{Effect, Error, Result};
+use sqlx::AssertSqlSafe;
 use sqlx::postgres::{PgListener, PgPoolOptions};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
+use crate::current_primary::PrimaryCheck;
 use crate::database::Database;
 use crate::error;
 use crate::pool::Pool;
@@ -137,9 +139,9 @@ impl Wakeups {
 /// for long.
 async fn listen(database: Arc<Database>, subscribers: Arc<Subscribers>, state: watch::Sender<ListenerState>) {
     match open_listener(&database, &database.config().table.channel()).await {
-        Ok(mut listener) => {
+        Ok((mut listener, check)) => {
             state.send_replace(ListenerState::Listening);
-            forward(&mut listener, database.config().response_timeout, &subscribers).await;
+            forward(&mut listener, check, database.config().response_timeout, &subscribers).await;
             // In this order: whoever subscribes later listens anew, and whoever subscribed before
             // is notified.
             state.send_replace(ListenerState::Ended(None));
@@ -149,17 +151,17 @@ async fn listen(database: Arc<Database>, subscribers: Arc<Subscribers>, state: w
     }
 }
 
-/// Passes notifications on to the subscribers.
-async fn forward(listener: &mut PgListener, limit: Duration, subscribers: &Subscribers) {
+/// Passes notifications on to the subscribers, while the server is the primary.
+async fn forward(listener: &mut PgListener, mut check: PrimaryCheck, limit: Duration, subscribers: &Subscribers) {
     let mut last_needed = Instant::now();
-    loop {
+    while check.is_current() {
         match timeout(LIVENESS_CHECK_INTERVAL, listener.try_recv()).await {
             Ok(Ok(Some(notification))) => subscribers.notify(notification.payload()),
             // `None`: the connection broke, and notifications were lost meanwhile.
             Ok(_) => return,
             Err(_) if !subscribers.is_empty() => {
-                let ping = sqlx::Executor::execute(&mut *listener, "select 1");
-                if !matches!(timeout(limit, ping).await, Ok(Ok(_))) {
+                let state = sqlx::raw_sql(AssertSqlSafe(check.sql.clone())).fetch_one(&mut *listener);
+                if !matches!(timeout(limit, state).await.map(|row| check.update(&row?)), Ok(Ok(true))) {
                     return;
                 }
                 last_needed = Instant::now();
@@ -171,12 +173,12 @@ async fn forward(listener: &mut PgListener, limit: Duration, subscribers: &Subsc
 }
 
 /// A connection to the primary that listens on a channel, and does not reconnect by itself.
-async fn open_listener(database: &Database, channel: &str) -> Result<PgListener> {
+async fn open_listener(database: &Database, channel: &str) -> Result<(PgListener, PrimaryCheck)> {
     const ACTION: &str = "listening for releases";
     let (server, limit) = (database.config().location(), database.config().connect_timeout);
     let opening = async {
         // Those of a connection to the primary, which may be another server now.
-        let options = database.options().await?;
+        let (options, check) = database.options().await?;
         // The client listens only on a connection of a pool.
         let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
         let listening = async {
@@ -192,7 +194,7 @@ async fn open_listener(database: &Database, channel: &str) -> Result<PgListener>
         let hello = Statement::new(ACTION, "select pg_notify($1, '')");
         database.run(&hello, &[Value::text(channel)]).await?;
         match listener.try_recv().await {
-            Ok(Some(_)) => Ok(listener),
+            Ok(Some(_)) => Ok((listener, check)),
             _ => Err(Error::no_answer(format_args!("{server}: {ACTION}"), limit, Effect::None)),
         }
     };

@@ -1,6 +1,8 @@
 //! [`Command`]: a message to the task of a connection that has advisory locks.
 
-use lock_core::{Claim, Holder, LockName, Realm, Result};
+use std::sync::Arc;
+
+use lock_core::{Claim, Holder, LockName, Result};
 use tokio::sync::oneshot;
 
 use crate::key::AdvisoryKey;
@@ -30,6 +32,8 @@ pub(super) struct PendingHandOver {
 /// A release, and the caller that waits for its outcome: whether the lock was held.
 pub(super) struct PendingRelease {
     pub(super) lock: LockId,
+    /// A lease with a greater token stays.
+    pub(super) token: i64,
     pub(super) reply: oneshot::Sender<Result<bool>>,
 }
 
@@ -50,8 +54,8 @@ impl LockId {
 /// The outcome of a request for a lock.
 #[derive(Clone, Debug)]
 pub(super) enum Acquisition {
-    /// This connection has the lock, with this row.
-    Granted(Box<Row>, Realm),
+    /// This connection has the lock, with this row, on the system with this identifier.
+    Granted(Box<Row>, Arc<str>),
     /// Another holder has it.
     Held,
 }

@@ -11,9 +11,8 @@ use super::store::AdvisoryStore;
 use crate::config::{Mode, PostgresConfig};
 use crate::connection::ConnectionKind;
 use crate::database::Database;
-use crate::realm_cache::RealmCache;
 use crate::server_status::ServerStatus;
-use crate::tables::{self, TableInfo};
+use crate::tables;
 
 impl AdvisoryStore {
     /// Connects and checks the server and tables. `clock` timestamps the sessions, and must be the clock
@@ -27,7 +26,7 @@ impl AdvisoryStore {
     ///
     /// # Cancel safety
     ///
-    /// This method is read-only and cancel safe.
+    /// As for [`PostgresStore::connect`](crate::PostgresStore::connect).
     pub async fn connect(config: PostgresConfig, clock: &Clock) -> Result<AdvisoryStore> {
         config.check()?;
         let Mode::Advisory(form) = config.mode else {
@@ -43,8 +42,8 @@ impl AdvisoryStore {
             );
             return Err(Error::invalid_config(text));
         }
-        let TableInfo { realm, is_logged, shares } = tables::read(&database).await?;
-        let server = ServerStatus::read(&database, is_logged, shares).await?;
+        let table = tables::open(&database).await?;
+        let server = ServerStatus::read(&database, Some(&table)).await?;
         server.warn();
         let database = Arc::new(database);
         let statements = Arc::new(AdvisoryStatements::new(&config.table));
@@ -52,7 +51,8 @@ impl AdvisoryStore {
             guarantees: server.guarantees(config.mode),
             connections: Arc::new(LockConnections::new(database.clone(), statements.clone(), clock.clone())),
             sessions: Sessions::new(),
-            realm: RealmCache::new(realm),
+            realm: table.realm_cache(),
+            facts: server.facts,
             database,
             form,
             statements,

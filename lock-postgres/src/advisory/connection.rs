@@ -12,6 +12,7 @@ use super::statements::AdvisoryStatements;
 use super::task::Task;
 use crate::connection::Connection;
 use crate::key::AdvisoryKey;
+use crate::row::token_limit;
 
 /// One connection that has advisory locks. It belongs to a task of its own, which runs one
 /// statement at a time, for all that came during the one before: a caller that is cancelled aborts
@@ -67,7 +68,8 @@ impl LockConnection {
 
     /// Releases the lock of this claim; returns whether it had one.
     pub(super) async fn release(&self, claim: &Claim, key: AdvisoryKey) -> Option<Result<bool>> {
-        self.call(|reply| Command::Release(PendingRelease { lock: LockId::of(claim, key), reply })).await
+        let (lock, token) = (LockId::of(claim, key), token_limit(claim));
+        self.call(|reply| Command::Release(PendingRelease { lock, token, reply })).await
     }
 
     /// The holders that still have their locks on this connection.

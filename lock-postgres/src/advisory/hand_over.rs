@@ -20,10 +20,10 @@ impl HandOver for AdvisoryStore {
         connection.session.carry(to);
         taker.set_connection(&connection);
         match connection.hand_over(from, to, self.form.key(to.name())?).await {
-            Some(Ok(Acquisition::Granted(row, realm))) => {
+            Some(Ok(Acquisition::Granted(row, system))) => {
                 giver.set_granted(false);
                 taker.set_granted(true);
-                Ok(Some(self.lease(to, connection, &row, realm)))
+                Ok(Some(self.lease(to, connection, &row, &system)))
             }
             // The server frees what a connection had that has ended.
             None | Some(Ok(Acquisition::Held)) => Ok(None),

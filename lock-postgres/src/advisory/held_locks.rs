@@ -4,17 +4,17 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Claim, Effect, Error, Holder, Realm, Result};
+use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result};
 use sqlx::Row as _;
 use sqlx::postgres::PgRow;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::command::{Acquisition, LockId, PendingAcquire, PendingHandOver};
 use super::statements::AdvisoryStatements;
 use crate::connection::{Connection, ConnectionKind};
 use crate::error::{self, StepError};
 use crate::key::AdvisoryKey;
-use crate::realm_cache::realm_text;
+use crate::replication::confirm_commit;
 use crate::row::{Row, to_micros};
 use crate::statement::{Statement, Value};
 
@@ -134,32 +134,33 @@ impl HeldLocks {
         Ok(passed)
     }
 
-    /// Releases these locks; returns for each whether it was held.
+    /// Releases these locks, unless their tokens exceed the given ones; returns for each whether it was held.
     ///
     /// It does not wait for a transaction that has locked the row: the other locks of this
     /// connection would go without a heartbeat meanwhile.
-    pub(super) async fn release(&mut self, locks: &[&LockId]) -> Result<Vec<Result<bool>>, StepError> {
+    pub(super) async fn release(&mut self, locks: &[(&LockId, i64)]) -> Result<Vec<Result<bool>>, StepError> {
         let mut released: Vec<_> = locks.iter().map(|_| Ok(false)).collect();
-        let held: Vec<_> = (0..locks.len()).filter(|index| self.has(locks[*index])).collect();
+        let held: Vec<_> = (0..locks.len()).filter(|index| self.has(locks[*index].0)).collect();
         if held.is_empty() {
             return Ok(released);
         }
-        let ids = || held.iter().map(|index| locks[*index]);
+        let ids = || held.iter().map(|index| locks[*index].0);
         let values = [
             Value::Texts(ids().map(|lock| lock.name.to_string()).collect()),
             Value::Texts(ids().map(|lock| lock.holder.to_string()).collect()),
             Value::Texts(ids().map(|lock| lock.key.to_string()).collect()),
             Value::Numbers(ids().map(|lock| lock.key.number()).collect()),
+            Value::Numbers(held.iter().map(|index| locks[*index].1).collect()),
         ];
         let statement = &self.statements.clone().release;
-        // A row that is missing has another holder: the lock was broken just now, and the next
-        // heartbeat sees whether it goes on blocking.
+        // A row that is missing has a newer lease or another holder: then the lock was broken just now,
+        // and the next heartbeat sees whether it goes on blocking.
         for row in self.run(statement, &values).await? {
             let index = held[self.index_of(statement, &row, held.len())?];
             released[index] = match self.flag(statement, &row, "locked")? {
                 true => Err(error::row_locked(&self.connection.server, statement.action)),
                 false => {
-                    self.held.remove(&locks[index].key);
+                    self.held.remove(&locks[index].0.key);
                     Ok(true)
                 }
             };
@@ -202,7 +203,7 @@ impl HeldLocks {
             }
         }
         self.unlock(broken).await?;
-        match self.release(&unwanted.iter().collect::<Vec<_>>()).await {
+        match self.release(&unwanted.iter().map(|lock| (lock, i64::MAX)).collect::<Vec<_>>()).await {
             Err(failed) if failed.error.may_have_taken_effect() => Err(failed.error),
             // The next heartbeat tries again with what is left.
             _ => Ok(holders),
@@ -233,8 +234,26 @@ impl HeldLocks {
     /// Runs one statement, with a time limit.
     async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Vec<PgRow>, StepError> {
         let server = self.connection.server.clone();
-        match timeout(self.limit, self.connection.run(ConnectionKind::Direct, statement, values)).await {
-            Ok(Ok(rows)) => Ok(rows),
+        let deadline = Instant::now() + self.limit;
+        let connection = &mut self.connection;
+        let running = async {
+            match connection.is_primary().await? {
+                true => connection.run(ConnectionKind::Direct, statement, values).await.map(Some),
+                false => Ok(None),
+            }
+        };
+        match timeout_at(deadline, running).await {
+            // Without rows nothing was granted, and an unknown outcome would end all other locks.
+            Ok(Ok(Some(rows))) if rows.is_empty() => Ok(rows),
+            Ok(Ok(Some(rows))) => {
+                let confirmed = confirm_commit(&mut self.connection, ConnectionKind::Direct, statement, deadline).await;
+                confirmed.map(|()| rows).map_err(StepError::for_all)
+            }
+            // This error closes the connection, whose locks exclude nobody on the new primary.
+            Ok(Ok(None)) => {
+                let text = format!("{server}: the server is no longer the primary");
+                Err(StepError::for_all(Error::new(ErrorKind::Unavailable, Effect::Unknown, text)))
+            }
             Ok(Err(failed)) => Err(StepError::classify(&server, statement.action, failed)),
             Err(_) => {
                 let what = format_args!("{server}: {}", statement.action);
@@ -245,8 +264,7 @@ impl HeldLocks {
 
     fn granted(&self, statement: &Statement, row: &PgRow) -> Result<Acquisition, StepError> {
         let row = Row::read(row).ok_or_else(|| StepError::for_all(self.unexpected_reply(statement)))?;
-        let realm = Realm::new(realm_text(&self.connection.system, &row.realm));
-        Ok(Acquisition::Granted(Box::new(row), realm))
+        Ok(Acquisition::Granted(Box::new(row), self.connection.system.clone()))
     }
 
     fn unexpected_reply(&self, statement: &Statement) -> Error {

@@ -10,7 +10,7 @@ use crate::error;
 use crate::key::AdvisoryKey;
 use crate::pool::Reply;
 use crate::row::Row;
-use crate::statement::Value;
+use crate::statement::{Statement, Value};
 
 /// Maximum number of reads of a lock that another program seems to have.
 const MAX_READS: usize = 5;
@@ -22,9 +22,14 @@ const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl AdvisoryStore {
     /// The holder of the lock with this key.
-    pub(super) async fn read_holder(&self, name: &LockName, key: AdvisoryKey) -> Result<Option<HeldBy>> {
+    pub(super) async fn read_holder(
+        &self,
+        statement: &Statement,
+        name: &LockName,
+        key: AdvisoryKey,
+    ) -> Result<Option<HeldBy>> {
         let values = [Value::text(name), Value::text(key)];
-        let reply = self.database.run(&self.statements.inspect, &values).await?;
+        let reply = self.database.run(statement, &values).await?;
         let Some(row) = reply.rows.first() else { return Ok(None) };
         // Without a row of its holder: another program has it, or this one under another name of
         // the same key.
@@ -34,13 +39,13 @@ impl AdvisoryStore {
     /// As [`read_holder`](AdvisoryStore::read_holder), waiting for a row that is not there yet: it
     /// is written just after its lock is granted.
     pub(super) async fn read_settled_holder(&self, name: &LockName, key: AdvisoryKey) -> Result<Option<HeldBy>> {
-        let mut by = self.read_holder(name, key).await?;
+        let mut by = self.read_holder(&self.statements.inspect, name, key).await?;
         for _ in 0..MAX_READS {
             if by.as_ref().is_none_or(|by| by.holder.is_some()) {
                 break;
             }
             tokio::time::sleep(READ_INTERVAL).await;
-            by = self.read_holder(name, key).await?;
+            by = self.read_holder(&self.statements.inspect, name, key).await?;
         }
         Ok(by)
     }

@@ -1,6 +1,6 @@
 //! Requesting locks over the connections that have them.
 
-use lock_core::{Attempt, Claim, Contention, Effect, Error, ErrorKind, FencingToken, Lease, Realm, Result, Retention};
+use lock_core::{Attempt, Claim, Contention, Effect, Error, ErrorKind, FencingToken, Lease, Result, Retention};
 
 use super::claim_state::ClaimState;
 use super::command::Acquisition;
@@ -23,12 +23,13 @@ impl AdvisoryStore {
                 // The server has freed what that connection had.
                 Some(Err(error)) if is_connection_lost(&error) => {}
                 Some(Err(error)) => return Err(error),
-                Some(Ok(Acquisition::Granted(row, realm))) => {
+                Some(Ok(Acquisition::Granted(row, system))) => {
                     ClaimState::of(claim).set_granted(true);
-                    return Ok(Attempt::Granted(self.lease(claim, connection, &row, realm)));
+                    return Ok(Attempt::Granted(self.lease(claim, connection, &row, &system)));
                 }
                 Some(Ok(Acquisition::Held)) => {
-                    let by = self.read_holder(claim.name(), key).await?.unwrap_or_default();
+                    let by =
+                        self.read_holder(&self.statements.contention, claim.name(), key).await?.unwrap_or_default();
                     return Ok(Attempt::Held(Contention::new(by, self.database.config().poll_interval)));
                 }
             }
@@ -38,8 +39,8 @@ impl AdvisoryStore {
         Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
     }
 
-    pub(super) fn lease(&self, claim: &Claim, connection: LockConnection, row: &Row, realm: Realm) -> Lease {
-        let token = Some(FencingToken::new(self.realm.adopt(realm), row.token));
+    pub(super) fn lease(&self, claim: &Claim, connection: LockConnection, row: &Row, system: &str) -> Lease {
+        let token = Some(FencingToken::new(self.realm.update(system, &row.realm), row.token));
         let retention = Retention::Since(row.up);
         if claim.is_fixed() {
             return Lease::new(claim.ttl(), token, retention);

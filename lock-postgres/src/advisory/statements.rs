@@ -17,11 +17,12 @@ pub(crate) struct AdvisoryStatements {
     pub(crate) release: Statement,
     pub(crate) unlock: Statement,
     pub(crate) inspect: Statement,
+    /// The same for a request that was not granted.
+    pub(crate) contention: Statement,
     pub(crate) list: Statement,
     pub(crate) revoke: Statement,
     pub(crate) probe: Statement,
     pub(crate) evict: Statement,
-    pub(crate) new_realm: Statement,
 }
 
 /// The advisory locks of this database that are held, with their connections.
@@ -136,10 +137,11 @@ const HEARTBEAT: &str = "
 /// lock was released, as it ends the connections of all.
 const RELEASE: &str = concat!(
     "with w as materialized (
-         select * from unnest($1::text[], $2::text[], $3::text[], $4::bigint[])
-             with ordinality as w(name, holder, key, number, entry)),
+         select * from unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[])
+             with ordinality as w(name, holder, key, number, token, entry)),
      c as materialized (
-         select w.* from w join {t} l on l.name = w.name and l.holder = w.holder for no key update of l skip locked),
+         select w.* from w join {t} l on l.name = w.name and l.holder = w.holder and l.token <= w.token
+         for no key update of l skip locked),
      u as (
          update {t} l set holder = null, info = null, revoked = false, place = null
          from c w where l.name = w.name and l.holder = w.holder
@@ -149,7 +151,7 @@ const RELEASE: &str = concat!(
      select u.entry, false as locked from u
      union all
      select w.entry, true from w join {t} l on l.name = w.name and l.holder = w.holder
-     where w.entry not in (select u.entry from u)"
+     where l.token <= w.token and w.entry not in (select u.entry from u)"
 );
 
 const UNLOCK: &str =
@@ -222,20 +224,21 @@ const EVICT: &str = concat!(
 impl AdvisoryStatements {
     pub(crate) fn new(table: &Table) -> AdvisoryStatements {
         let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
+        let write = |action, sql: &str| Statement::write(action, table, sql);
         AdvisoryStatements {
-            acquire: make("acquiring a lock", ACQUIRE),
-            insert: make("acquiring a lock", INSERT),
-            hand_over: make("handing over a lock", HAND_OVER),
+            acquire: write("acquiring a lock", ACQUIRE),
+            insert: write("acquiring a lock", INSERT),
+            hand_over: write("handing over a lock", HAND_OVER),
             read_own_row: make("acquiring a lock", READ_OWN_ROW),
             heartbeat: make("renewing", HEARTBEAT),
             release: make("releasing a lock", RELEASE),
             unlock: make("releasing a lock", UNLOCK),
             inspect: make("inspecting a lock", INSPECT),
+            contention: write("acquiring a lock", INSPECT),
             list: make("listing locks", LIST),
-            revoke: make("breaking a lock", REVOKE),
+            revoke: write("breaking a lock", REVOKE),
             probe: make("breaking a lock", PROBE),
-            evict: make("breaking a lock", EVICT),
-            new_realm: make("starting a new realm", "update {m} set realm = $1 where id = 1 returning realm"),
+            evict: write("breaking a lock", EVICT),
         }
     }
 }

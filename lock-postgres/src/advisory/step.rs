@@ -48,7 +48,7 @@ impl Step for PendingRelease {
     type Outcome = bool;
 
     async fn execute(steps: &[Self], locks: &mut HeldLocks) -> Outcomes<bool> {
-        locks.release(&steps.iter().map(|release| &release.lock).collect::<Vec<_>>()).await
+        locks.release(&steps.iter().map(|release| (&release.lock, release.token)).collect::<Vec<_>>()).await
     }
 
     fn into_reply(self) -> oneshot::Sender<Result<bool>> {

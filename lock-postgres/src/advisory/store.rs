@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use lock_core::kit::Sessions;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, Guarantees, HandOver, HeldBy, Holder,
-    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, LockName,
+    LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, async_trait,
 };
 
 use super::claim_state::ClaimState;
@@ -19,7 +19,7 @@ use crate::key::KeyForm;
 use crate::realm_cache::RealmCache;
 use crate::row::Row;
 use crate::statement::Value;
-use crate::{diagnose, error};
+use crate::{diagnose, error, tables};
 
 /// A PostgreSQL store that uses advisory locks, to exclude existing code that uses them.
 ///
@@ -39,6 +39,7 @@ pub struct AdvisoryStore {
     pub(super) connections: Arc<LockConnections>,
     pub(super) sessions: Sessions<LockConnections>,
     pub(super) guarantees: Guarantees,
+    pub(super) facts: Vec<Fact>,
     pub(super) realm: RealmCache,
 }
 
@@ -46,6 +47,10 @@ pub struct AdvisoryStore {
 impl LockStore for AdvisoryStore {
     fn guarantees(&self) -> Guarantees {
         self.guarantees
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.facts.clone()
     }
 
     fn realm(&self) -> Realm {
@@ -124,12 +129,7 @@ impl LockStore for AdvisoryStore {
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        let new = Holder::fresh().to_string();
-        let reply = self.database.run(&self.statements.new_realm, &[Value::text(&new)]).await?;
-        match reply.rows.is_empty() {
-            true => Err(error::unexpected_reply(&reply.server, self.statements.new_realm.action)),
-            false => Ok(self.realm.update(&reply, &new)),
-        }
+        tables::new_realm(&self.database, &self.realm).await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {

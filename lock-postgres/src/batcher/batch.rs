@@ -32,7 +32,7 @@ where
     Op: Send + 'static,
     Reply: Send + 'static,
 {
-    kit::Batcher::new("postgres", max_entries).with_in_flight(1, database.config().connections)
+    database.batcher(kit::Batcher::new("postgres", max_entries).with_in_flight(1, database.config().connections))
 }
 
 /// A connection for this batch, as [`ConnectionPool::acquire_for`](kit::ConnectionPool::acquire_for).

@@ -10,7 +10,7 @@ use super::batch::{MAX_BATCH_CLAIMS, PendingRelease, batcher, connect, entry_of,
 use crate::database::Database;
 use crate::error::{self, StepError};
 use crate::pool::{PooledConnection, RunStatement as _};
-use crate::row::locked_row_pauses;
+use crate::row::{locked_row_pauses, token_limit};
 use crate::statement::{Statement, Value};
 use crate::statements::Statements;
 
@@ -113,12 +113,18 @@ impl ReleaseSender {
         match releases {
             [pending] if statement.sql == self.statements.release.sql => {
                 let claim = &pending.op;
-                vec![Value::text(claim.name()), Value::text(claim.holder()), Value::text(&self.channel)]
+                vec![
+                    Value::text(claim.name()),
+                    Value::text(claim.holder()),
+                    Value::text(&self.channel),
+                    Value::Number(token_limit(claim)),
+                ]
             }
             releases => vec![
                 Value::Texts(releases.iter().map(|pending| pending.op.name().to_string()).collect()),
                 Value::Texts(releases.iter().map(|pending| pending.op.holder().to_string()).collect()),
                 Value::text(&self.channel),
+                Value::Numbers(releases.iter().map(|pending| token_limit(&pending.op)).collect()),
             ],
         }
     }

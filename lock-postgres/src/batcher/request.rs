@@ -16,6 +16,9 @@ use crate::row_decoder::{ObservedRow, RowDecoder};
 use crate::statement::Value;
 use crate::statements::{SingleOrBatch, Statements};
 
+/// A request with a longer value is sent alone, after the others, so that it cannot make them time out.
+const MAX_BATCHED_VALUE_BYTES: usize = 64 * 1024;
+
 /// Sends batches of requests.
 #[derive(Debug)]
 pub(super) struct RequestSender {
@@ -82,7 +85,10 @@ impl RequestSender {
         statement: &SingleOrBatch,
         groups: Vec<Vec<PendingRequest>>,
     ) -> Vec<Vec<PendingRequest>> {
-        let (mut parts, mut missing) = (vec![groups], Vec::new());
+        let is_large = |claim: &Claim| claim.value().is_some_and(|value| value.len() > MAX_BATCHED_VALUE_BYTES);
+        let (large, small): (Vec<_>, Vec<_>) = groups.into_iter().partition(|same_name| is_large(&same_name[0].op));
+        let parts = large.into_iter().map(|same_name| vec![same_name]).chain([small]);
+        let (mut parts, mut missing): (Vec<_>, _) = (parts.filter(|part| !part.is_empty()).collect(), Vec::new());
         while let Some(mut part) = parts.pop() {
             let claims: Vec<_> = part.iter().map(|same_name| same_name[0].op.clone()).collect();
             match self.run(connection, statement, &claims).await {

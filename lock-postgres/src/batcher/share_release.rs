@@ -12,7 +12,7 @@ use super::batch::{MAX_BATCH_SHARES, Pending, batcher, connect, entry_of, withou
 use crate::database::Database;
 use crate::error::{self, StepError};
 use crate::pool::{PooledConnection, RunStatement as _};
-use crate::row::to_micros;
+use crate::row::{to_micros, token_limit};
 use crate::statement::Value;
 use crate::statements::Statements;
 
@@ -94,6 +94,7 @@ impl ShareReleaseSender {
             Value::Numbers(all().map(|(_, linger)| if linger.is_zero() { 0 } else { to_micros(*linger) }).collect()),
             Value::Texts(all().map(|_| Holder::fresh().to_string()).collect()),
             Value::text(&self.channel),
+            Value::Numbers(all().map(|(claim, _)| token_limit(claim)).collect()),
         ];
         let statement = &self.statements.shares.release;
         let reply = connection.run(statement, &values).await?;

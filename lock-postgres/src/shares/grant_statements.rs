@@ -231,13 +231,14 @@ const UPGRADE: &str = concat!(
 impl GrantStatements {
     pub(crate) fn new(table: &Table) -> GrantStatements {
         let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
+        let write = |action, sql: &str| Statement::write(action, table, sql);
         GrantStatements {
-            grant: make("acquiring a shared lock", &GRANT.replace("{is_asking}", IS_ASKING)),
+            grant: write("acquiring a shared lock", &GRANT.replace("{is_asking}", IS_ASKING)),
             insert_free: make("acquiring a shared lock", INSERT_FREE),
-            take_over: make("acquiring a lock", TAKE_OVER),
+            take_over: write("acquiring a lock", TAKE_OVER),
             mark: make("waiting for a lock", MARK),
-            downgrade: make("converting a lease", DOWNGRADE),
-            upgrade: make("converting a lease", UPGRADE),
+            downgrade: write("converting a lease", DOWNGRADE),
+            upgrade: write("converting a lease", UPGRADE),
         }
     }
 }

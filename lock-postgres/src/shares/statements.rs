@@ -43,13 +43,14 @@ const REGISTER_WAITER: &str = "with c as materialized (
 /// a holder that does not exist (`$4`). With the last share the name's row becomes free, so that the
 /// next lock needs no look at shares.
 const RELEASE: &str = "with w as materialized (
-        select * from unnest($1::text[], $2::text[], $3::bigint[], $4::text[])
-            with ordinality as w(name, holder, linger, vacant, entry)),
+        select * from unnest($1::text[], $2::text[], $3::bigint[], $4::text[], $6::bigint[])
+            with ordinality as w(name, holder, linger, vacant, token, entry)),
     s as materialized (select l.name, l.token from {t} l where l.name in (select w.name from w)),
     f as materialized (
-        select h.* from w join {s} h on h.name = w.name and h.holder = w.holder for update of h skip locked),
+        select h.* from w join {s} h on h.name = w.name and h.holder = w.holder and h.token <= w.token
+        for update of h skip locked),
     b as materialized (
-        select h.* from w join {s} h on h.name = w.name and h.holder = w.holder
+        select h.* from w join {s} h on h.name = w.name and h.holder = w.holder and h.token <= w.token
         where not exists (select from f where f.name = h.name and f.holder = h.holder)
         for no key update of h skip locked),
     d as (delete from {s} h using f where h.name = f.name and h.holder = f.holder),
@@ -63,7 +64,8 @@ const RELEASE: &str = "with w as materialized (
         insert into {s} (name, holder, token, most, since, expires_at, info, revoked)
         select a.name, w.vacant, a.token, a.most, a.since, clock_timestamp() + w.linger * interval '1 microsecond',
             a.info, true
-        from a join w on w.name = a.name and w.holder = a.holder where a.held and w.linger > 0
+        from a join w on w.name = a.name and w.holder = a.holder and a.token <= w.token
+        where a.held and w.linger > 0
         on conflict do nothing),
     c as materialized (
         select l.name, l.token, l.waited_for from {t} l
@@ -79,10 +81,11 @@ const RELEASE: &str = "with w as materialized (
         from c join s on s.name = c.name and s.token = c.token where l.name = c.name
         returning l.name, c.waited_for)
     select w.entry, coalesce(a.held, false) as held,
-        a.name is null and exists (select from {s} h where h.name = w.name and h.holder = w.holder) as locked,
+        a.name is null and exists (
+            select from {s} h where h.name = w.name and h.holder = w.holder and h.token <= w.token) as locked,
         case when a.waited_for or exists (select from u where u.name = w.name and u.waited_for)
             then pg_notify($5, w.name) end
-    from w left join a on a.name = w.name and a.holder = w.holder";
+    from w left join a on a.name = w.name and a.holder = w.holder and a.token <= w.token";
 
 /// Renews shares that are held and have not expired, as leases are renewed: see
 /// [`Statements::renew`](crate::statements::Statements). The name's row says that there are shares,
@@ -201,19 +204,20 @@ const PRUNE: &str = "with w as materialized (
 impl ShareStatements {
     pub(crate) fn new(table: &Table) -> ShareStatements {
         let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
+        let write = |action, sql: &str| Statement::write(action, table, sql);
         let list = |of_space: &str| make("listing locks", &LIST.replace("{of_space}", of_space));
         let prune = |after: &str| make("removing old rows", &PRUNE.replace("{after}", after));
         ShareStatements {
             register_waiter: make("waiting for a lock", REGISTER_WAITER),
-            release: make("releasing a shared lock", RELEASE),
-            renew: make("renewing", RENEW),
-            publish: make("publishing a value", PUBLISH),
-            raise: make("raising a token", RAISE),
+            release: write("releasing a shared lock", RELEASE),
+            renew: write("renewing", RENEW),
+            publish: write("publishing a value", PUBLISH),
+            raise: write("raising a token", RAISE),
             inspect: make("inspecting a lock", INSPECT),
             list_locks: list("l.name >= ' '"),
             list_permits: list("l.name < ' '"),
-            revoke: make("breaking a lock", REVOKE),
-            free: make("breaking a lock", FREE),
+            revoke: write("breaking a lock", REVOKE),
+            free: write("breaking a lock", FREE),
             prune: prune("$3"),
             prune_next: prune("(select pruned_to from {m} where id = 1)"),
         }

@@ -29,7 +29,7 @@ fn over_pool(url: StoreUrl) -> Opening {
         let all = PostgresConfig::from_url(&url)?;
         let options = sqlx::postgres::PgConnectOptions::new_without_pgpass();
         let (host, port) = &all.hosts[0];
-        let options = options.host(host).port(port.unwrap_or(5432)).username("postgres").database("postgres");
+        let options = options.host(host).port(port.unwrap_or(5432)).username("app").database("postgres");
         let options = options.application_name(&format!("leasehold {}", all.table));
         let mut config = PostgresConfig::default();
         (config.table, config.prune_after) = (all.table, all.prune_after);
@@ -37,6 +37,13 @@ fn over_pool(url: StoreUrl) -> Opening {
         let pool = sqlx::postgres::PgPoolOptions::new().max_connections(4).connect_lazy_with(options);
         Ok(Arc::new(PostgresStore::from_pool(pool, config).await?) as _)
     })
+}
+
+/// Starts a server with the role `app`, which gets only the documented privileges.
+fn start_server() -> Arc<PostgresServer> {
+    let server = PostgresServer::start(&[]);
+    server.psql("create role app login");
+    Arc::new(server)
 }
 
 /// One server for all cases.
@@ -53,7 +60,7 @@ pub(crate) struct PostgresFactory {
 impl PostgresFactory {
     /// Directly to the server, with these keys of a URL.
     pub(crate) fn directly(keys: &'static str) -> PostgresFactory {
-        let server = Arc::new(PostgresServer::start(&[]));
+        let server = start_server();
         PostgresFactory { url: server.url(), open: by_url, keys, deployments: AtomicU32::new(0), _pooler: None, server }
     }
 
@@ -65,7 +72,7 @@ impl PostgresFactory {
 
     /// Through a pooler that shares connections.
     pub(crate) fn pooled(keys: &'static str) -> PostgresFactory {
-        let server = Arc::new(PostgresServer::start(&[]));
+        let server = start_server();
         let pooler = PgBouncer::start(&server);
         let (url, deployments) = (pooler.url(), AtomicU32::new(0));
         PostgresFactory { url, open: by_url, keys, deployments, _pooler: Some(pooler), server }
@@ -93,6 +100,17 @@ impl Factory for PostgresFactory {
             }
         };
         Registry::new().with(PostgresDriver).init(&patient(&url)?).await?;
+        let (database, tables) = match self.ends_sessions() {
+            false => ("postgres", format!("{name}.lease, {name}.lease_shares")),
+            true => (name.as_str(), format!("{name}.lease")),
+        };
+        let grants = format!(
+            "grant usage on schema {name} to app; grant select, insert, update, delete on {tables} to app;
+             grant select, update on {name}.lease_meta to app"
+        );
+        let granted = self.server.psql_command().args(["-d", database, "-c", &grants]).status();
+        assert!(granted.is_ok_and(|status| status.success()), "{grants}");
+        let url = url.replace("postgres@", "app@");
         Ok(Arc::new(Schema { url, open: self.open, name, server: self.server.clone() }))
     }
 

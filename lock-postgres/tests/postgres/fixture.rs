@@ -84,3 +84,30 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
+
+/// Starts a server with the default tables, and the role `app` with exactly the documented privileges.
+pub(crate) async fn server_with_app(settings: &[&str]) -> PostgresServer {
+    let server = PostgresServer::start(settings);
+    init(&server.url()).await.unwrap();
+    server.psql(
+        "create role app login;
+         grant select, insert, update, delete on leasehold, leasehold_shares to app;
+         grant select, update on leasehold_meta to app",
+    );
+    server
+}
+
+/// The same URL for the role `app`.
+pub(crate) fn as_app(url: &str) -> String {
+    url.replace("postgres@", "app@")
+}
+
+/// The URL of both servers, for the role `app`.
+pub(crate) fn url_of_both(first: &PostgresServer, second: &PostgresServer) -> String {
+    format!("postgres://app@127.0.0.1:{},127.0.0.1:{}/postgres", first.port(), second.port())
+}
+
+/// The reason why a new process is refused for correctness, if it is.
+pub(crate) async fn refusal(url: &str) -> Option<String> {
+    locks(&open(url).await).for_correctness().err().map(|error| error.to_string())
+}

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
 mod advisory;
+mod commits;
 mod connections;
 mod credentials;
 mod diagnosis;
@@ -14,13 +15,19 @@ mod fixture;
 mod idle;
 mod limits;
 mod load;
+mod maintenance;
+mod managed;
 #[cfg(feature = "sqlx-pool")]
 mod own_pool;
 mod pooler;
 mod pruning;
+mod read_only;
+mod realm;
 mod rights;
 mod rows;
 mod shares;
+mod standbys;
 mod tables;
 mod tls;
+mod tokens;
 mod waiting;

@@ -180,3 +180,98 @@ fn a_store_can_be_dropped_after_its_runtime() {
     drop(store);
     drop(table);
 }
+
+fn worker_runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+#[test]
+fn idle_and_ended_runtimes_cost_no_connection_and_stop_no_lock() {
+    let opener = worker_runtime();
+    let (table, pool, store) = opener.block_on(async {
+        let table = Table::new().await;
+        let pool = pool(&table, 5).await;
+        let store = borrow(&table, &pool).await;
+        (table, pool, store)
+    });
+    let locks = locks(&store);
+    let mut idle = vec![opener];
+    for worker in 0..8 {
+        let runtime = worker_runtime();
+        runtime.block_on(async {
+            let guard = locks.lock("job").wait(lock_testkit::WAIT_TIMEOUT).acquire().await.unwrap();
+            guard.renew().await.unwrap();
+            guard.release().await.unwrap();
+        });
+        if worker % 4 != 0 {
+            idle.push(runtime);
+        }
+    }
+    assert_eq!(pool.size() as usize - pool.num_idle(), 2);
+    drop(table);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stores_over_one_pool_share_two_connections() {
+    let tables = [Table::new().await, Table::new().await, Table::new().await];
+    let pool = pool(&tables[0], 3).await;
+    let mut guards = Vec::new();
+    for table in &tables {
+        guards.push(locks(&borrow(table, &pool).await).lock("job").acquire().await.unwrap());
+    }
+    sqlx::query("select 1").execute(&pool).await.unwrap();
+    let mut patient = config(&tables[0]);
+    patient.response_timeout *= 2;
+    let error = PostgresStore::from_pool(pool, patient).await.unwrap_err();
+    assert!(error.to_string().contains("max_connections=3 is too small"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_inside_a_transaction_hides_no_grant() {
+    let table = Table::new().await;
+    let left_open = pool(&table, 3).await;
+    let mut taken = Vec::new();
+    for _ in 0..3 {
+        // As after a cancelled `begin()`, sqlx does not know of this transaction.
+        let mut connection = left_open.acquire().await.unwrap();
+        sqlx::raw_sql("begin").execute(&mut *connection).await.unwrap();
+        taken.push(connection);
+    }
+    drop(taken);
+    until("their return", || left_open.num_idle() == 3).await;
+    let opened_by_hook = PgPoolOptions::new()
+        .after_connect(|connection, _| {
+            Box::pin(async move { sqlx::raw_sql("begin").execute(connection).await.map(drop) })
+        })
+        .connect_lazy(&table.server.url())
+        .unwrap();
+    let visible = format!("select count(holder) from {}", table.name);
+    let guard = locks(&borrow(&table, &left_open).await).lock("job").acquire().await.unwrap();
+    assert_eq!(table.server.psql(&visible), "1");
+    guard.release().await.unwrap();
+    let error = PostgresStore::from_pool(opened_by_hook, config(&table)).await.unwrap_err();
+    assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("transaction"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_permit_is_admitted_and_a_downgraded_writer_is_not() {
+    let table = Table::new().await;
+    let pool = pool(&table, 4).await;
+    let store = borrow(&table, &pool).await;
+    let (fence, locks) = (store.fence_condition(), locks(&store).for_correctness().unwrap());
+    let admit = async |holder: Sequencer| {
+        let mut transaction = pool.begin().await.unwrap();
+        let admitted = fence.admit(&mut transaction, holder).await.map_err(|error| error.kind());
+        transaction.rollback().await.unwrap();
+        admitted
+    };
+    let permit = locks.semaphore("one", 1).acquire().await.unwrap();
+    let sequencer = permit.sequencer();
+    assert_eq!(admit(sequencer.clone()).await, Ok(()));
+    permit.release().await.unwrap();
+    assert_eq!(admit(sequencer).await, Err(ErrorKind::Fenced));
+    let writer = locks.rw_lock("ledger").write().await.unwrap();
+    let sequencer = writer.sequencer();
+    let _reader = writer.downgrade().await.unwrap();
+    assert_eq!(admit(sequencer).await, Err(ErrorKind::Fenced));
+}

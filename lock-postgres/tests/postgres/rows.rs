@@ -84,6 +84,24 @@ async fn a_row_that_is_locked_holds_up_no_other_renewal() {
     assert_eq!(again.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(LONG)));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiter_does_not_block_the_connection_behind_a_locked_row() {
+    let table = Table::new().await;
+    let (store, holder) = (table.open().await, Claim::new(name("job"), LONG));
+    grant(&*store, &holder).await;
+    let other = lock_row(&table, "job");
+    until_locked(&table, "job").await;
+    let claim = Claim::new(name("job"), LONG);
+    let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("it is held") };
+    let mut waiting = store.wait(&claim, &held);
+    // A statement that waits for the row fails after the lock timeout of one second.
+    let early = tokio::time::timeout(Duration::from_secs(2), &mut waiting).await;
+    assert!(early.is_err(), "{early:?}");
+    other.end();
+    let (waited, released) = tokio::join!(waiting, store.release(&holder, Duration::ZERO));
+    waited.and(released).unwrap();
+}
+
 /// Many holders take turns on few names, while rows are pruned: no token is given twice, and none
 /// is lower than before.
 async fn take_turns(stores: &[Arc<PostgresStore>], pruned: bool) {
