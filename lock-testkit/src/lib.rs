@@ -49,7 +49,7 @@ pub use self::cluster::Cluster;
 pub use self::compat::*;
 pub use self::consul::{Consul, ConsulServer};
 pub use self::disk::Disk;
-pub use self::etcd::{Etcd, EtcdMember};
+pub use self::etcd::{Etcd, EtcdGrpcProxy, EtcdMember};
 pub use self::folder::new_folder;
 pub use self::go::{GoProgram, GoPrograms};
 pub use self::maintenance::Maintenance;

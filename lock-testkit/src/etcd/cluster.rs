@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::member::{ELECTION_TIMEOUT, EtcdMember};
+use super::member::{ELECTION_TIMEOUT, EtcdMember, program};
 use crate::cluster::cluster;
 use crate::folder::new_folder;
 use crate::{Proxy, free_port, until};
@@ -18,8 +18,8 @@ use crate::{Proxy, free_port, until};
 /// it grants is one second.
 #[derive(Debug)]
 pub struct Etcd {
-    members: Vec<EtcdMember>,
-    _folder: TempDir,
+    pub(super) members: Vec<EtcdMember>,
+    pub(super) folder: TempDir,
 }
 
 impl Etcd {
@@ -59,12 +59,14 @@ impl Etcd {
         };
         let cluster = ports.iter().zip(&peer_proxies).enumerate().map(peer).collect::<Vec<_>>().join(",");
         let member = |(i, ((client_port, peer_port), peer_proxy)): (usize, ((u16, u16), Option<Proxy>))| EtcdMember {
+            program: program(),
             name: format!("m{i}"),
             data: folder.path().join(format!("m{i}")),
             log: folder.path().join(format!("m{i}.log")),
             client_port,
             peer_port,
             cluster: cluster.clone(),
+            joins: false,
             token: Etcd::DEFAULT_CLUSTER_TOKEN.to_owned(),
             args: args.iter().map(|arg| (*arg).to_owned()).collect(),
             proxy: Proxy::to(client_port),
@@ -73,7 +75,7 @@ impl Etcd {
             kill_on_exit: None,
         };
         let members = ports.into_iter().zip(peer_proxies).enumerate().map(member).collect();
-        let mut etcd = Etcd { members, _folder: folder };
+        let mut etcd = Etcd { members, folder };
         etcd.start_all();
         etcd
     }
@@ -157,7 +159,9 @@ impl Etcd {
     ///
     /// If that fails.
     pub fn back_up(&self, to: &Path) {
-        let output = self.etcdctl().args(["snapshot", "save"]).arg(to).output().expect("etcdctl runs");
+        // A snapshot is requested from exactly one endpoint.
+        let output =
+            etcdctl_at(&self.endpoints()[..1]).args(["snapshot", "save"]).arg(to).output().expect("etcdctl runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
@@ -234,10 +238,14 @@ impl Etcd {
 
     /// A command `etcdctl` for this cluster.
     pub fn etcdctl(&self) -> Command {
-        let mut command = Command::new("etcdctl");
-        command.env("ETCDCTL_API", "3").arg("--endpoints").arg(self.endpoints().join(","));
-        command
+        etcdctl_at(&self.endpoints())
     }
+}
+
+fn etcdctl_at(endpoints: &[String]) -> Command {
+    let mut command = Command::new("etcdctl");
+    command.env("ETCDCTL_API", "3").arg("--endpoints").arg(endpoints.join(","));
+    command
 }
 
 cluster!(Etcd, members, client_port);

@@ -8,20 +8,28 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::kill_on_exit::KillOnExit;
-use crate::{Process, Proxy, until};
+use crate::{Process, Proxy, Release, until};
 
 /// The election time-out.
 pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The `etcd` program of the selected release. Every release is operated with Debian's `etcdctl`.
+pub(super) fn program() -> PathBuf {
+    Release::selected(&[Release::Etcd37]).map_or_else(|| "etcd".into(), |release| release.program("etcd"))
+}
+
 /// One member of an [`Etcd`](crate::Etcd).
 #[derive(Debug)]
 pub struct EtcdMember {
+    pub(super) program: PathBuf,
     pub(super) name: String,
     pub(super) data: PathBuf,
     pub(super) log: PathBuf,
     pub(super) client_port: u16,
     pub(super) peer_port: u16,
     pub(super) cluster: String,
+    /// True if it was added to a running cluster.
+    pub(super) joins: bool,
     /// The cluster token.
     pub(super) token: String,
     pub(super) args: Vec<String>,
@@ -60,6 +68,16 @@ impl EtcdMember {
         }
     }
 
+    /// Stops it as a service manager does (`SIGTERM`). A leader hands over its leadership first.
+    pub fn stop(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            process.terminate();
+            // Dropped before the process is reaped, after which its id can be reused.
+            self.kill_on_exit = None;
+            process.wait();
+        }
+    }
+
     /// Starts it on its data, and waits until it answers.
     pub fn start(&mut self) {
         self.spawn();
@@ -74,9 +92,11 @@ impl EtcdMember {
         let peer = format!("http://127.0.0.1:{}", self.peer_port);
         let advertised = self.advertised_peer_url();
         let log = File::options().create(true).append(true).open(&self.log).expect("a log");
-        let mut command = Command::new("etcd");
+        let mut command = Command::new(&self.program);
+        let state = if self.joins { "existing" } else { "new" };
+        // Apart from addresses and logging, only the two timers differ from etcd's defaults.
         command
-            .args(["--name", &self.name, "--initial-cluster", &self.cluster, "--initial-cluster-state", "new"])
+            .args(["--name", &self.name, "--initial-cluster", &self.cluster, "--initial-cluster-state", state])
             .args(["--initial-cluster-token", &self.token])
             .args(&self.args)
             .arg("--data-dir")
@@ -103,12 +123,22 @@ impl EtcdMember {
     }
 
     pub(super) fn is_leader(&self) -> bool {
-        let Some(status) = self.http("POST /v3/maintenance/status", "{}") else { return false };
-        let text = |key: &str| {
+        self.ids().is_some_and(|(own, leader)| own == leader)
+    }
+
+    /// Its id in hex, as `etcdctl` takes it.
+    pub(super) fn id(&self) -> String {
+        format!("{:x}", until("the id of a member", || self.ids()).0)
+    }
+
+    /// Its own id, and that of the leader that it knows.
+    fn ids(&self) -> Option<(u64, u64)> {
+        let status = self.http("POST /v3/maintenance/status", "{}")?;
+        let number = |key: &str| {
             let (_, rest) = status.split_once(&format!("\"{key}\":\""))?;
-            rest.split_once('"').map(|(value, _)| value.to_owned())
+            rest.split_once('"')?.0.parse().ok()
         };
-        text("leader").is_some_and(|leader| Some(leader) == text("member_id"))
+        number("member_id").zip(number("leader"))
     }
 
     /// Sends one request over plain HTTP; `None` if there is no answer within 2 seconds.
