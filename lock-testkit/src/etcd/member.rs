@@ -123,22 +123,17 @@ impl EtcdMember {
     }
 
     pub(super) fn is_leader(&self) -> bool {
-        self.ids().is_some_and(|(own, leader)| own == leader)
+        // Unlike the status, metrics need no login.
+        let metrics = self.http("GET /metrics", "").unwrap_or_default();
+        metrics.lines().any(|line| line == "etcd_server_is_leader 1")
     }
 
     /// Its id in hex, as `etcdctl` takes it.
     pub(super) fn id(&self) -> String {
-        format!("{:x}", until("the id of a member", || self.ids()).0)
-    }
-
-    /// Its own id, and that of the leader that it knows.
-    fn ids(&self) -> Option<(u64, u64)> {
-        let status = self.http("POST /v3/maintenance/status", "{}")?;
-        let number = |key: &str| {
-            let (_, rest) = status.split_once(&format!("\"{key}\":\""))?;
-            rest.split_once('"')?.0.parse().ok()
-        };
-        number("member_id").zip(number("leader"))
+        until("the id of a member", || {
+            let metrics = self.http("GET /metrics", "")?;
+            Some(metrics.split_once("etcd_server_id{server_id=\"")?.1.split_once('"')?.0.to_owned())
+        })
     }
 
     /// Sends one request over plain HTTP; `None` if there is no answer within 2 seconds.
