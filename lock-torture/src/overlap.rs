@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use leasehold::{LockName, Space};
+use lock_conformance::history::ObservedLease;
 
 use crate::journal::LeaseEntry;
 
-/// A moment at which more workers believed in their leases of a name than its limits admit.
+/// A moment at which more workers had leases of a name than its limits admit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overlap {
     /// The name.
@@ -16,15 +17,33 @@ pub struct Overlap {
     pub space: Space,
     /// When the last of them came.
     pub from: Duration,
-    /// When the first of them knew that its lease had ended.
+    /// When the first of their leases ended.
     pub until: Duration,
     /// The workers, by their numbers from 0, and the numbers of their tokens.
     pub holders: Vec<(usize, u64)>,
 }
 
+/// Where a lease is taken to end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LeaseEnd {
+    /// When its holder last found it valid.
+    Believed,
+    /// At its release or expiry, until which the store had to keep it.
+    Promised,
+}
+
+impl LeaseEnd {
+    fn of(self, lease: &ObservedLease) -> Duration {
+        match self {
+            LeaseEnd::Believed => lease.believed_until,
+            LeaseEnd::Promised => lease.believed_until.max(lease.expires.min(lease.released.unwrap_or(Duration::MAX))),
+        }
+    }
+}
+
 /// All overlaps among these leases, in the order of time. Unlike the laws of a history they need no
 /// tokens, and so are found across realms.
-pub(crate) fn overlaps<'j>(leases: impl Iterator<Item = &'j LeaseEntry>) -> Vec<Overlap> {
+pub(crate) fn overlaps<'j>(leases: impl Iterator<Item = &'j LeaseEntry>, end: LeaseEnd) -> Vec<Overlap> {
     let mut by_name: HashMap<_, Vec<&LeaseEntry>> = HashMap::new();
     // Nobody overlaps with an empty belief.
     for entry in leases.filter(|entry| entry.lease.lease.returned < entry.lease.lease.believed_until) {
@@ -36,7 +55,7 @@ pub(crate) fn overlaps<'j>(leases: impl Iterator<Item = &'j LeaseEntry>) -> Vec<
         let mut believing: Vec<&LeaseEntry> = Vec::new();
         for entry in entries {
             let from = entry.lease.lease.returned;
-            believing.retain(|earlier| earlier.lease.lease.believed_until > from);
+            believing.retain(|earlier| end.of(&earlier.lease.lease) > from);
             believing.push(entry);
             let limit = believing.iter().map(|entry| entry.lease.lease.share.limit()).fold(u32::MAX, u32::min);
             if believing.len() > limit as usize {
@@ -44,10 +63,7 @@ pub(crate) fn overlaps<'j>(leases: impl Iterator<Item = &'j LeaseEntry>) -> Vec<
                     name: entry.lease.name.clone(),
                     space: entry.lease.lease.share.space(),
                     from,
-                    until: believing
-                        .iter()
-                        .map(|entry| entry.lease.lease.believed_until)
-                        .fold(Duration::MAX, Duration::min),
+                    until: believing.iter().map(|entry| end.of(&entry.lease.lease)).fold(Duration::MAX, Duration::min),
                     holders: believing.iter().map(|entry| (entry.worker, entry.lease.lease.token)).collect(),
                 });
             }
@@ -61,7 +77,6 @@ pub(crate) fn overlaps<'j>(leases: impl Iterator<Item = &'j LeaseEntry>) -> Vec<
 mod tests {
     use leasehold::{Holder, Realm, Share};
     use lock_conformance::contention::Observation;
-    use lock_conformance::history::ObservedLease;
 
     use super::*;
 
@@ -76,7 +91,7 @@ mod tests {
     #[test]
     fn only_those_who_exclude_each_other_overlap_and_only_while_they_believe() {
         let found = |entries: &[LeaseEntry]| {
-            overlaps(entries.iter())
+            overlaps(entries.iter(), LeaseEnd::Believed)
                 .iter()
                 .map(|overlap| (overlap.from.as_secs(), overlap.until.as_secs()))
                 .collect::<Vec<_>>()

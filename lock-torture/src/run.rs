@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use leasehold::store::kit::locked;
-use leasehold::{BreakMode, Error, ErrorKind, Guarantees, Locks, Result, Space, registry};
+use leasehold::{BreakMode, Error, ErrorKind, Evidence, Finding, Guarantees, Locks, Result, Space, registry};
 use lock_conformance::Random;
 
 use crate::deployment::Deployment;
 use crate::figures::Figures;
 use crate::journal::Journal;
 use crate::nemesis::{StoreNemesis, WorkerNemesis};
-use crate::overlap::{Overlap, overlaps};
+use crate::overlap::{LeaseEnd, Overlap, overlaps};
 use crate::plan::Plan;
 use crate::resource::Resource;
 use crate::time::now;
@@ -30,6 +30,8 @@ pub struct Run {
     pub(crate) figures: Figures,
     /// The first broken law of each history, in words.
     pub(crate) violation: Option<String>,
+    /// A bug of the server's version, as the store's diagnosis describes it.
+    pub(crate) known_bug: Option<String>,
     /// Number of processes that took locks.
     pub(crate) workers: usize,
     pub(crate) started: Duration,
@@ -52,11 +54,13 @@ pub struct Run {
 pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool + Sync) -> Result<Run> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::invalid_config(format!("cannot start the async runtime: {error}")))?;
-    let promised = runtime.block_on(prepare(&deployment))?;
+    let (promised, known_bug) = runtime.block_on(prepare(&deployment))?;
     let journal = Arc::new(Mutex::new(Journal::new(plan.journal.as_deref())?));
     let orders = orders(plan, &deployment, Resource::start(&journal)?.port());
     let mut random = Random::new(plan.seed);
     let (of_workers, of_store) = (Random::new(random.next_u64()), Random::new(random.next_u64()));
+    // Compiling them can take seconds, which must not count as part of the run.
+    let clocks = WorkerNemesis::build_clocks(orders.len());
 
     let (started, end, has_failed) = (now(), Instant::now() + plan.duration, AtomicBool::new(false));
     let is_over = || {
@@ -67,7 +71,7 @@ pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool +
     let workers = std::thread::scope(|scope| {
         let nemesis = StoreNemesis::new(&mut deployment, &journal, of_store, plan.fault_interval, plan.ttl);
         scope.spawn(|| nemesis.run(is_over));
-        let workers = WorkerNemesis::start(orders, &journal, of_workers, plan.fault_interval).run(is_over);
+        let workers = WorkerNemesis::start(orders, clocks, &journal, of_workers, plan.fault_interval).run(is_over);
         has_failed.store(workers.is_err(), Ordering::Relaxed);
         workers
     });
@@ -76,18 +80,16 @@ pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool +
     let workers = workers?;
 
     let journal = std::mem::take(&mut *locked(&journal));
-    let overlaps = overlaps(journal.leases());
-    let figures = Figures::of(&journal, &overlaps);
-    let broken = journal.observations().check().err();
-    let violation = broken.map(|(subject, violation)| format!("\"{}\": {violation}", subject.name));
-    Ok(Run { plan: plan.clone(), store, promised, journal, overlaps, figures, violation, workers, started, ended })
+    let run = Run::of(plan, store, promised, journal);
+    Ok(Run { known_bug, workers, started, ended, ..run })
 }
 
 /// Time limit for the first answer of a server that was started for this run.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Makes what the store needs, if it was started for this run. Returns what it promises.
-async fn prepare(deployment: &Deployment) -> Result<Guarantees> {
+/// Makes what the store needs, if it was started for this run. Returns what it promises, and a known bug of
+/// its server.
+async fn prepare(deployment: &Deployment) -> Result<(Guarantees, Option<String>)> {
     let started = Instant::now();
     loop {
         match try_prepare(deployment).await {
@@ -100,20 +102,28 @@ async fn prepare(deployment: &Deployment) -> Result<Guarantees> {
     }
 }
 
-async fn try_prepare(deployment: &Deployment) -> Result<Guarantees> {
+async fn try_prepare(deployment: &Deployment) -> Result<(Guarantees, Option<String>)> {
     if deployment.is_own() {
         registry().init(&deployment.url().parse()?).await?;
     }
     let locks = leasehold::connect(deployment.url()).await?;
     let promised = locks.guarantees();
+    // Without a diagnosis, the report only lacks a hint.
+    let known_bug = known_bug(locks.diagnose().await.unwrap_or_default());
     locks.close().await;
     match promised.tokens_survive {
-        Some(_) => Ok(promised),
+        Some(_) => Ok((promised, known_bug)),
         None => {
             let text = "cannot test this store: it has no fencing tokens, which the checker needs to order leases";
             Err(Error::refused(ErrorKind::TooWeak, text))
         }
     }
+}
+
+/// The first finding that the server's version has a bug. A version that is merely untested has none.
+fn known_bug(findings: Vec<Finding>) -> Option<String> {
+    let is_bug = |finding: &Finding| finding.code == "version" && finding.evidence == Some(Evidence::Refuted);
+    findings.into_iter().find(is_bug).map(|finding| finding.text)
 }
 
 /// What each worker is told.
@@ -152,6 +162,29 @@ async fn free(locks: &Locks, name: &str, space: Space) {
 }
 
 impl Run {
+    /// Checks a journal.
+    fn of(plan: &Plan, store: String, promised: Guarantees, journal: Journal) -> Run {
+        let broken = journal.observations().check().err();
+        let violation = broken.map(|(subject, violation)| format!("\"{}\": {violation}", subject.name));
+        // The checker also rejects a grant beside a lease that the store ended early, whose holder may never have
+        // seen the overlap. The figures and the timeline must show what it rejects.
+        let end = if violation.is_some() { LeaseEnd::Promised } else { LeaseEnd::Believed };
+        let overlaps = overlaps(journal.leases(), end);
+        Run {
+            plan: plan.clone(),
+            store,
+            promised,
+            figures: Figures::of(&journal, &overlaps),
+            journal,
+            overlaps,
+            violation,
+            known_bug: None,
+            workers: plan.workers,
+            started: Duration::ZERO,
+            ended: Duration::ZERO,
+        }
+    }
+
     /// What was observed.
     pub fn journal(&self) -> &Journal {
         &self.journal
@@ -172,11 +205,72 @@ impl Run {
         Verdict::of(&self.figures, self.violation.as_ref())
     }
 
+    /// The verdict in a few words. Tokens can be wrong although no leases overlap.
+    pub(crate) fn headline(&self) -> String {
+        match self.verdict() {
+            Verdict::Broken if self.overlaps.is_empty() => "lock guarantees were violated".to_owned(),
+            verdict => verdict.to_string(),
+        }
+    }
+
     pub(crate) fn conclusion(&self) -> String {
-        let conclusion = self.verdict().conclusion(&self.figures, &self.promised);
+        let conclusion = self.verdict().conclusion(&self.figures, &self.promised, self.known_bug.as_deref());
         match &self.violation {
             Some(violation) => format!("{conclusion} First violation: {violation}."),
             None => conclusion,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leasehold::{Holder, LockName, Realm};
+    use lock_conformance::contention::Observation;
+    use lock_conformance::history::ObservedLease;
+
+    use super::*;
+    use crate::journal::LeaseEntry;
+    use crate::report::{page, summary};
+
+    /// A run with these leases, each a token and the milliseconds of its grant, last valid check and release.
+    fn run_with(leases: [[u64; 4]; 2]) -> Run {
+        let (plan, mut journal) = (Plan::default(), Journal::default());
+        for (worker, [token, times @ ..]) in leases.into_iter().enumerate() {
+            let [returned, believed_until, released] = times.map(Duration::from_millis);
+            let (invoked, expires, released) = (returned, Duration::MAX, Some(released));
+            let lease =
+                ObservedLease { token, invoked, returned, believed_until, expires, released, ..Default::default() };
+            let (name, realm) = (LockName::new(&plan.names()[0]).expect("a name"), Realm::new("a"));
+            let lease = Observation { name, realm, holder: Holder::fresh(), conversions: 0, lease };
+            journal.note_lease(LeaseEntry { worker, lease });
+        }
+        Run::of(&plan, "etcd://host".to_owned(), Guarantees::of_consensus(3), journal)
+    }
+
+    const ENDED_EARLY: [[u64; 4]; 2] = [[282, 4_930, 5_525, 5_807], [367, 5_697, 5_698, 5_698]];
+
+    #[test]
+    fn a_lease_that_the_store_ended_early_is_in_the_headline_the_table_and_the_timeline() {
+        let page = page(&run_with(ENDED_EARLY));
+        for shown in ["<h1>Locks were held twice", "1 of 2 leases", r#""overlaps":[[0,false,5697.0,5698.0,[0,1]]]"#] {
+            assert!(page.contains(shown), "{shown}");
+        }
+    }
+
+    #[test]
+    fn a_falling_token_alone_is_not_called_a_double_hold() {
+        let run = run_with([[9, 100, 150, 200], [8, 300, 350, 400]]);
+        let text = summary(&run);
+        assert_eq!((run.verdict(), run.figures().double_holds), (Verdict::Broken, 0));
+        assert!(!text.contains("held twice") && !text.contains("conflicting leases"), "{text}");
+    }
+
+    #[test]
+    fn a_known_bug_of_the_server_is_named() {
+        let mut bug = Finding::info("version", "3.4.23 revokes leases early");
+        bug.evidence = Some(Evidence::Refuted);
+        let known_bug = known_bug(vec![Finding::warning("version", "untested"), bug]);
+        let text = summary(&Run { known_bug, ..run_with(ENDED_EARLY) });
+        assert!(text.contains("known bug") && text.contains("3.4.23 revokes leases early"), "{text}");
     }
 }

@@ -31,7 +31,7 @@ impl Verdict {
     }
 
     /// What somebody who reads the report should conclude, in a few sentences.
-    pub(crate) fn conclusion(self, figures: &Figures, promised: &Guarantees) -> String {
+    pub(crate) fn conclusion(self, figures: &Figures, promised: &Guarantees, known_bug: Option<&str>) -> String {
         let mut text = match self {
             Verdict::Void => {
                 return "The run had too few leases or faults to draw a conclusion. Increase --for, or check why \
@@ -45,6 +45,9 @@ impl Verdict {
                 figures.faults(),
                 figures.leases / 3
             ),
+            Verdict::Broken if figures.double_holds == 0 => {
+                "No leases overlapped, but tokens or renewals were out of order under these faults.".to_owned()
+            }
             Verdict::Broken => "The store granted conflicting leases under these faults.".to_owned(),
         };
         if self == Verdict::Broken {
@@ -60,8 +63,12 @@ impl Verdict {
                     " This is within its guarantees: leases expire by the server's wall clock, so they end early \
                      when it jumps forward."
                 }
+                () if known_bug.is_some() => "",
                 () => " This violates its guarantees, and indicates a bug in the store or in leasehold.",
             };
+            if let Some(bug) = known_bug {
+                text += &format!(" The server has a known bug that may be the cause: {bug}.");
+            }
         }
         text + match (figures.lost_updates, figures.fence_failures) {
             (0, 0) => " No updates were lost, with or without the fence.",

@@ -31,14 +31,20 @@ pub(crate) struct WorkerNemesis {
 }
 
 impl WorkerNemesis {
+    /// Builds a wall clock for each worker; none without a C compiler.
+    pub(crate) fn build_clocks(workers: usize) -> Vec<WallClock> {
+        let count = if WallClock::is_available() { workers } else { 0 };
+        (0..count).map(|_| WallClock::new()).collect()
+    }
+
     /// Starts a worker for each of these orders.
     pub(crate) fn start(
         orders: Vec<Order>,
+        clocks: Vec<WallClock>,
         journal: &Arc<Mutex<Journal>>,
         mut random: Random,
         interval: Duration,
     ) -> WorkerNemesis {
-        let clocks: Vec<_> = orders.iter().filter(|_| WallClock::is_available()).map(|_| WallClock::new()).collect();
         let start = |order: &Order| start(order, &clocks, &mut random, journal);
         let workers: Vec<_> = orders.iter().map(start).collect();
         let (journal, started) = (journal.clone(), workers.len());

@@ -14,8 +14,7 @@ const SCRIPT: &str = include_str!("timeline.js");
 
 /// The report of a run: one HTML page that needs nothing else.
 pub fn page(run: &Run) -> String {
-    let verdict = run.verdict();
-    let class = match verdict {
+    let class = match run.verdict() {
         Verdict::Kept => "kept",
         Verdict::Broken => "broken",
         Verdict::Void => "void",
@@ -35,7 +34,7 @@ pub fn page(run: &Run) -> String {
         ("{{style}}", STYLE.to_owned()),
         ("{{script}}", SCRIPT.to_owned()),
         ("{{class}}", class.to_owned()),
-        ("{{verdict}}", capitalized(&verdict.to_string())),
+        ("{{verdict}}", capitalized(&run.headline())),
         ("{{conclusion}}", escape(&run.conclusion())),
         ("{{rows}}", rows),
         ("{{subtitle}}", escape(&subtitle)),
@@ -47,7 +46,7 @@ pub fn page(run: &Run) -> String {
 
 /// The outcome of a run and its figures as text, some lines.
 pub fn summary(run: &Run) -> String {
-    let mut text = format!("{}\n{}\n", run.verdict(), run.conclusion());
+    let mut text = format!("{}\n{}\n", run.headline(), run.conclusion());
     for (what, figure) in rows(run) {
         let _ = write!(text, "\n{what:46}  {figure}");
     }
