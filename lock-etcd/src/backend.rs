@@ -7,10 +7,12 @@ use futures_util::future::{join, try_join_all};
 use lock_core::kit::Sessions;
 use lock_core::kit::locked;
 use lock_core::runtime::PerRuntime;
-use lock_core::{Clock, Error, HeldBy, Realm, Result};
+use lock_core::{Clock, Error, Fact, Guarantees, HeldBy, Realm, Result};
 
 use crate::call::{CallError, CallKind, CallReply};
+use crate::config::EtcdConfig;
 use crate::connections::CallPermit;
+use crate::facts::{self, ClusterFacts};
 use crate::heartbeat::Heartbeat;
 use crate::holder_record;
 use crate::key_layout::KeyLayout;
@@ -31,36 +33,41 @@ pub(crate) struct Backend {
     pub(crate) clock: Clock,
     /// The realm of the data. Only an operator begins another.
     realm_mark: Mutex<Arc<RealmMark>>,
-    /// Number of voting members.
-    pub(crate) voters: usize,
+    /// The facts at the time of connecting, and the guarantees that follow from them.
+    pub(crate) facts: Vec<Fact>,
+    pub(crate) guarantees: Guarantees,
+    /// The operator's declaration.
+    pub(crate) durable: Option<bool>,
     pub(crate) sessions: Sessions<Backend>,
     pub(crate) heartbeat: Heartbeat,
     pub(crate) watches: Watches,
     pub(crate) key_pool: Arc<KeyPool>,
 }
 
-/// Maximum number of keys in one read: etcd takes transactions of up to 128 operations.
+/// Maximum number of keys in one read: by default, etcd takes transactions of up to 128 operations.
 const MAX_KEYS_PER_READ: usize = 64;
+
+/// The number of keys in one read if etcd takes fewer. The two keys of an upgrade must be read together.
+const MIN_KEYS_PER_READ: usize = 2;
 
 impl Backend {
     /// Connects, lists the members, and reads the realm's mark.
-    pub(crate) async fn connect(members: Members, prefix: String, clock: &Clock) -> Result<Backend> {
-        let (members, layout) = (Arc::new(members), KeyLayout::new(prefix));
-        let list = |client: Arc<Client>| async move { client.cluster_client().member_list().await };
-        let listed = members.call(CallKind::Request, "connecting", list).await?;
-        let (one_cluster, realm_mark) =
-            join(members.check_one_cluster(listed.member), RealmMark::load_or_create(&members, &layout)).await;
-        one_cluster?;
+    pub(crate) async fn connect(members: Members, config: &EtcdConfig, clock: &Clock) -> Result<Backend> {
+        let (members, layout) = (Arc::new(members), KeyLayout::new(&config.prefix));
+        let (realm_mark, voters) = join(RealmMark::load_or_create(&members, &layout), members.count_voters()).await;
         let realm_mark = Mutex::new(Arc::new(realm_mark?));
-        let voters = listed.value.members().iter().filter(|member| !member.is_learner()).count();
+        members.check_one_cluster(members.preferred()).await?;
+        let facts = ClusterFacts::new(voters, [facts::sync(None, config.durable)]);
         let of_sender = members.clone();
         Ok(Backend {
             txn_senders: PerRuntime::new(move || TxnSender::new(of_sender.clone())),
             clock: clock.clone(),
             realm_mark,
-            voters,
+            guarantees: facts.guarantees(),
+            facts: facts.facts,
+            durable: config.durable,
             sessions: Sessions::new(),
-            heartbeat: Heartbeat { members: members.clone(), key: layout.tombstone_prefix().into_bytes() },
+            heartbeat: Heartbeat::new(members.clone(), layout.tombstone_prefix().into_bytes()),
             watches: Watches::new(members.clone()),
             key_pool: KeyPool::new(),
             members,
@@ -141,7 +148,13 @@ impl Backend {
                 Ok::<_, Error>(LockKey::firsts(&reply))
             }
         };
-        let found = try_join_all(keys.chunks(MAX_KEYS_PER_READ).map(read)).await?.concat();
+        let found = match try_join_all(keys.chunks(MAX_KEYS_PER_READ).map(read)).await {
+            Err(error) if !error.is_retryable() && keys.len() > MIN_KEYS_PER_READ => {
+                try_join_all(keys.chunks(MIN_KEYS_PER_READ).map(read)).await?
+            }
+            found => found?,
+        };
+        let found = found.concat();
         if found.len() != keys.len() {
             return Err(Error::unexpected_reply("an etcd transaction returned unexpected results"));
         }

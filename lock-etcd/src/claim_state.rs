@@ -25,8 +25,12 @@ impl ClaimState {
         locked(&self.entry).clone()
     }
 
-    pub(crate) fn set_entry(&self, entry: QueueEntry) {
-        *locked(&self.entry) = Some(entry);
+    /// Notes the entry, and puts the claim on the entry's session: from here on its key is no orphan there.
+    pub(crate) fn set_entry(&self, claim: &Claim, entry: &QueueEntry) {
+        *locked(&self.entry) = Some(entry.clone());
+        if let Some(lease) = &entry.shared_lease {
+            lease.session.carry(claim);
+        }
     }
 
     pub(crate) fn clear_entry(&self) {

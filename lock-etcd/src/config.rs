@@ -30,9 +30,11 @@ pub struct EtcdConfig {
     pub response_timeout: Duration,
     /// The timeout for connecting to one member. The default is one second.
     pub connect_timeout: Duration,
+    /// Declares whether acknowledged writes survive a power loss. See [`durable`](EtcdConfig::durable()).
+    pub durable: Option<bool>,
 }
 
-const URL_KEYS: [&str; 2] = ["connect_timeout", "response_timeout"];
+const URL_KEYS: [&str; 3] = ["connect_timeout", "response_timeout", "durable"];
 /// Wider than in other stores, because the first release had no upper limit.
 const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(24 * 3_600);
 /// Parameter names of the first release, each with its current name.
@@ -51,6 +53,7 @@ impl EtcdConfig {
             tls: None,
             response_timeout: DEFAULT_TIMEOUT,
             connect_timeout: DEFAULT_TIMEOUT,
+            durable: None,
         }
     }
 
@@ -61,8 +64,16 @@ impl EtcdConfig {
         self
     }
 
+    /// Declares whether acknowledged writes survive a power loss. Pass `false` for members that run with
+    /// `--unsafe-no-fsync`, which cannot be detected when connecting.
+    #[must_use]
+    pub fn durable(mut self, durable: bool) -> EtcdConfig {
+        self.durable = Some(durable);
+        self
+    }
+
     /// Parses a URL: `etcd://[user:password@]host[:port],host/prefix`, or `etcds://` for TLS. The parameters
-    /// are `connect_timeout` and `response_timeout`, and the TLS files `ca`, `certificate` and `key`.
+    /// are `connect_timeout`, `response_timeout` and `durable`, and the TLS files `ca`, `certificate` and `key`.
     ///
     /// # Errors
     ///
@@ -92,6 +103,7 @@ impl EtcdConfig {
         let timeout = |key: &str| url.duration_in(key, &TIMEOUT_RANGE).map(|given| given.unwrap_or(DEFAULT_TIMEOUT));
         config.response_timeout = timeout("response_timeout")?;
         config.connect_timeout = timeout("connect_timeout")?;
+        config.durable = url.flag("durable")?;
         Ok(config)
     }
 }
@@ -99,10 +111,10 @@ impl EtcdConfig {
 /// Reads the files, for the client.
 pub(crate) fn load_tls(tls: &Tls) -> Result<etcd_client::TlsOptions> {
     let files = tls.read()?;
-    let mut options = etcd_client::TlsOptions::new();
-    if let Some(ca) = &files.ca {
-        options = options.ca_certificate(etcd_client::Certificate::from_pem(ca.bytes()));
-    }
+    let mut options = match &files.ca {
+        Some(ca) => etcd_client::TlsOptions::new().ca_certificate(etcd_client::Certificate::from_pem(ca.bytes())),
+        None => etcd_client::TlsOptions::new().with_native_roots(),
+    };
     if let Some((certificate, key)) = &files.identity {
         options = options.identity(etcd_client::Identity::from_pem(certificate.bytes(), key.bytes()));
     }
@@ -126,6 +138,7 @@ impl fmt::Debug for EtcdConfig {
             .field("tls", &self.tls)
             .field("response_timeout", &self.response_timeout)
             .field("connect_timeout", &self.connect_timeout)
+            .field("durable", &self.durable)
             .finish()
     }
 }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmType, Client, StatusResponse};
 use futures_util::future::{join, join_all, join4};
-use lock_core::{Error, ErrorKind, Finding, Guarantees, Result};
+use lock_core::{Error, ErrorKind, Finding, Result};
 
 use crate::backend::Backend;
 use crate::call::CallKind;
 use crate::error::AttemptError;
+use crate::facts::{self, ClusterFacts, sync_finding, version_finding};
 use crate::lease_grant::grant;
 use crate::log_syncs::LogSyncs;
 use crate::realm_mark::RealmMark;
@@ -38,19 +39,23 @@ impl Backend {
     /// The error of the cluster, if no endpoint answers.
     pub(crate) async fn findings(&self) -> Result<Vec<Finding>> {
         let before = self.log_syncs().await;
-        let endpoints = join_all((0..self.members.len()).map(|index| self.endpoint_findings(index)));
+        let endpoints = join_all((0..self.members.len()).map(|index| self.status(index)));
         // A lease is granted and revoked meanwhile, which every member writes into its log.
-        let (endpoints, cluster) = join(endpoints, self.cluster_findings()).await;
+        let (endpoints, (voters, [alarms, shortest_ttl, realm])) = join(endpoints, self.cluster_findings()).await;
         let after = self.log_syncs().await;
         let is_silent = |failed: &AttemptError| !failed.reached || failed.error.kind() == ErrorKind::TimedOut;
         if endpoints.iter().all(|endpoint| endpoint.as_ref().is_err_and(is_silent)) {
             return Err(endpoints.into_iter().find_map(Result::err).expect("BUG: there is an endpoint").error);
         }
-        let mut findings = Vec::new();
+        let (mut findings, mut syncs) = (Vec::new(), Vec::new());
         for (index, endpoint) in endpoints.into_iter().enumerate() {
+            let is_synced = LogSyncs::is_synced(before[index], after[index]);
+            syncs.push(facts::sync(is_synced, self.durable));
             match endpoint {
-                Ok(found) => {
-                    let found = found.into_iter().chain([LogSyncs::finding(before[index], after[index])]);
+                Ok(status) => {
+                    let version = version_finding(status.version(), matches!(voters, Ok(1)));
+                    let found =
+                        [role_finding(&status), version, size_finding(&status), sync_finding(is_synced, self.durable)];
                     findings.extend(found.map(|finding| finding.about(self.members.endpoint(index))));
                 }
                 Err(failed) => {
@@ -59,12 +64,18 @@ impl Backend {
                 }
             }
         }
-        findings.extend(cluster);
+        let now = ClusterFacts::new(voters, syncs);
+        let guarantees = Finding::guarantees(&self.guarantees, &now.guarantees());
+        findings.extend([now.quorum_finding(), alarms, shortest_ttl, guarantees, realm]);
         Ok(findings)
     }
 
     /// The counters of each member, as far as it tells them.
     async fn log_syncs(&self) -> Vec<Option<LogSyncs>> {
+        // A proxy passes on the metrics of any one member, which may be another each time.
+        if self.members.is_proxied() {
+            return vec![None; self.members.len()];
+        }
         let limit = self.members.timeout() / METRICS_TIMEOUT_DIVISOR;
         let ask = |index| async move {
             tokio::time::timeout(limit, LogSyncs::read(self.members.endpoint(index))).await.ok().flatten()
@@ -72,13 +83,13 @@ impl Backend {
         join_all((0..self.members.len()).map(ask)).await
     }
 
-    async fn endpoint_findings(&self, index: usize) -> Result<[Finding; 3], AttemptError> {
+    async fn status(&self, index: usize) -> Result<StatusResponse, AttemptError> {
         let status = |client: Arc<Client>| async move { client.maintenance_client().status().await };
-        let status = self.members.call_member(index, "reading the status", &status).await?;
-        Ok([role_finding(&status), version_finding(status.version()), size_finding(&status)])
+        self.members.call_member(index, "reading the status", &status).await
     }
 
-    async fn cluster_findings(&self) -> [Finding; 5] {
+    /// The number of voters, and the findings `alarms`, `shortest-ttl` and `realm`.
+    async fn cluster_findings(&self) -> (Result<usize>, [Finding; 3]) {
         let alarms = async {
             let get = |client: Arc<Client>| async move {
                 client.maintenance_client().alarm(AlarmAction::Get, AlarmType::None, None).await
@@ -87,22 +98,16 @@ impl Backend {
             let raised = reply.alarms().iter().map(|alarm| format!("{:?} at {:x}", alarm.alarm(), alarm.member_id()));
             Ok(raised.collect::<Vec<_>>())
         };
-        let voters = async {
-            let list = |client: Arc<Client>| async move { client.cluster_client().member_list().await };
-            let reply = self.members.call(CallKind::Request, "listing the members", list).await?.value;
-            Ok(reply.members().iter().filter(|member| !member.is_learner()).count())
-        };
+        let voters = self.members.count_voters();
         let shortest_ttl = async {
             let (lease_id, ttl) = grant(&self.members, Duration::from_secs(1)).await?;
             self.revoke(lease_id).await;
             Ok(ttl)
         };
-        let mark = RealmMark::load(&self.members, &self.layout);
+        let mark = RealmMark::load(&self.members, &self.layout, "reading the realm");
         let (alarms, voters, shortest_ttl, mark) =
             join4(self.limited(alarms), self.limited(voters), self.limited(shortest_ttl), self.limited(mark)).await;
-        let now = Guarantees::of_consensus(*voters.as_ref().unwrap_or(&self.voters));
-        [
-            quorum_finding(&voters),
+        let findings = [
             alarms_finding(&alarms),
             match shortest_ttl {
                 Ok(ttl) => Finding::shortest_ttl(ttl, "--election-timeout"),
@@ -111,9 +116,9 @@ impl Backend {
                     format!("cannot grant a lease, so locks cannot be acquired: {error}"),
                 ),
             },
-            Finding::guarantees(&Guarantees::of_consensus(self.voters), &now),
             self.realm_finding(mark),
-        ]
+        ];
+        (voters, findings)
     }
 
     async fn limited<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
@@ -149,19 +154,6 @@ fn role_finding(status: &StatusResponse) -> Finding {
     }
 }
 
-fn version_finding(version: &str) -> Finding {
-    match may_revoke_early(version) {
-        false => Finding::info("version", version),
-        true => {
-            let text = format!(
-                "{version:?} may expire a renewed lease early after a leader pause, which only a fence protects \
-                 against; use 3.4.31, 3.5.13, 3.6 or later"
-            );
-            Finding::warning("version", text)
-        }
-    }
-}
-
 fn size_finding(status: &StatusResponse) -> Finding {
     let (size, quota) = (status.db_size(), status.db_size_quota());
     // Servers before 3.6 do not tell their quota.
@@ -179,13 +171,6 @@ fn size_finding(status: &StatusResponse) -> Finding {
     }
 }
 
-fn quorum_finding(voters: &Result<usize>) -> Finding {
-    match voters {
-        Ok(voters) => Finding::quorum(*voters),
-        Err(error) => Finding::error("quorum", format!("cannot list the members: {error}")),
-    }
-}
-
 fn alarms_finding(alarms: &Result<Vec<String>>) -> Finding {
     match alarms {
         Ok(alarms) if alarms.is_empty() => Finding::info("alarms", "no active alarms"),
@@ -197,32 +182,11 @@ fn alarms_finding(alarms: &Result<Vec<String>>) -> Finding {
     }
 }
 
-/// True for servers that revoke leases by an order of an earlier leader, and for texts that are no
-/// version. The fix, etcd#16822, is in 3.6, and in these versions of the lines before.
-fn may_revoke_early(version: &str) -> bool {
-    let mut numbers = version.split(['.', '-']).map(|part| part.parse::<u32>().ok());
-    match (numbers.next().flatten(), numbers.next().flatten(), numbers.next().flatten()) {
-        (Some(3), Some(4), Some(patch)) => patch < 31,
-        (Some(major), Some(minor), Some(patch)) => (major, minor, patch) < (3, 5, 13),
-        _ => true,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use lock_core::{Effect, Severity};
 
     use super::*;
-
-    #[test]
-    fn old_servers_are_named() {
-        let old = ["3.3.27", "3.4.23", "3.4.30", "3.5.0", "3.5.12", ""].map(|version| (version, true));
-        let new = ["3.4.31", "3.5.13", "3.6.0-rc.1", "4.0.0"].map(|version| (version, false));
-        for (version, old) in old.into_iter().chain(new) {
-            assert_eq!(may_revoke_early(version), old, "{version}");
-            assert_eq!(version_finding(version).severity > Severity::Info, old, "{version}");
-        }
-    }
 
     #[test]
     fn alarms_stop_the_store_and_those_that_cannot_be_read_are_a_warning() {

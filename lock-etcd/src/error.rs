@@ -31,12 +31,14 @@ enum ServerError {
     OutOfSpace,
     /// The call, or what it writes, has more bytes than the member takes.
     TooLarge,
+    /// Not etcd's error: the client found no CA to trust.
+    NoSystemCas,
     Denied,
 }
 
 /// Errors of etcd by a part of their text. The gRPC code is not enough: it is "unknown" for many of
 /// etcd's errors, and a proxy loses the others.
-const SERVER_ERRORS: [(&str, ServerError); 27] = [
+const SERVER_ERRORS: [(&str, ServerError); 28] = [
     ("requested lease not found", ServerError::LeaseNotFound),
     // A JWT names the revision of all users and roles, and any change of them outdates it.
     ("revision of auth store is old", ServerError::LoginExpired),
@@ -64,6 +66,7 @@ const SERVER_ERRORS: [(&str, ServerError); 27] = [
     ("database space exceeded", ServerError::OutOfSpace),
     ("request is too large", ServerError::TooLarge),
     ("received message larger than max", ServerError::TooLarge),
+    ("no native certs found", ServerError::NoSystemCas),
     ("permission denied", ServerError::Denied),
     ("authentication failed", ServerError::Denied),
     ("authentication is not enabled", ServerError::Denied),
@@ -104,6 +107,7 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> At
         (Some(ServerError::TimedOut), _) => (ErrorKind::TimedOut, Effect::Unknown, true),
         (Some(ServerError::OutOfSpace), _) => (ErrorKind::Unavailable, Effect::None, false),
         (Some(ServerError::Denied | ServerError::LoginExpired), _) => (ErrorKind::Denied, Effect::None, false),
+        (Some(ServerError::NoSystemCas), _) => (ErrorKind::InvalidConfig, Effect::None, false),
         (Some(ServerError::LeaseNotFound | ServerError::TooLarge), _) => (ErrorKind::Protocol, Effect::None, false),
         (None, UNAUTHENTICATED | PERMISSION_DENIED) => (ErrorKind::Denied, Effect::None, false),
         // Never sent: no server listens there, or it does not finish the handshake.
@@ -117,9 +121,10 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> At
         (None, _) => (ErrorKind::Unavailable, Effect::Unknown, true),
     };
     let reached = kind != ErrorKind::Denied && (from_server || !never_sent(&all));
-    let hint = match contains("user name is empty") {
-        true => "; etcd requires a login, use etcd://USER:PASSWORD@HOST",
-        false => "",
+    let hint = match server_error {
+        Some(ServerError::NoSystemCas) => "; set ca to a CA file",
+        _ if contains("user name is empty") => "; etcd requires a login, use etcd://USER:PASSWORD@HOST",
+        _ => "",
     };
     let text = format!("{action} failed at etcd member {member}: {}{hint}", refusal.unwrap_or_else(|| message(causes)));
     AttemptError {

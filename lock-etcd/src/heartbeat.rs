@@ -1,11 +1,13 @@
 //! [`Heartbeat`]: renewals of etcd leases that no stale leader can confirm.
 
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use etcd_client::{Client, LeaseKeepAliveResponse, LeaseKeepAliveStream, LeaseKeeper, ResponseHeader};
 use lock_core::kit::locked;
 use lock_core::{Clock, Effect, Error, ErrorKind, Moment, Result};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::call::CallKind;
 use crate::connections::Connections;
@@ -19,12 +21,20 @@ use crate::reply::Reply;
 /// then a keepalive. It counts only if the keepalive's raft term is not older than the read's. Then
 /// the member that replied was the leader when the read was sent, or became it later, and keeps the
 /// lease for a full TTL from that moment at least.
+///
+/// A `grpc-proxy` does not forward keepalives. It starts renewing the lease itself when a stream opens, and
+/// answers with the replies to those renewals, which are rare and may be older than the request. So behind a
+/// proxy each heartbeat opens a stream, closes it, and then asks how long the lease lasts.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
-    pub(crate) members: Arc<Members>,
+    members: Arc<Members>,
     /// The key that is read; it need not exist.
-    pub(crate) key: Vec<u8>,
+    key: Vec<u8>,
+    idle_streams: Arc<Semaphore>,
 }
+
+/// Maximum number of streams that stay open between heartbeats. Servers limit the streams of a connection.
+const MAX_IDLE_STREAMS: usize = 16;
 
 /// The outcome of a heartbeat that was answered.
 #[derive(Clone, Copy, Debug)]
@@ -44,31 +54,33 @@ pub(crate) struct KeepAliveStream {
     member: usize,
     keeper: LeaseKeeper,
     replies: LeaseKeepAliveStream,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
-/// A new stream of keepalives with its first reply; `None` if there is no such lease.
-struct OpenedStream(Option<(KeepAliveStream, LeaseKeepAliveResponse)>);
+/// The outcome of opening a stream, which sends one keepalive whose reply the client does not return.
+enum Opened {
+    /// There is no such lease.
+    Gone,
+    /// No reply to a second keepalive is known.
+    Unconfirmed,
+    /// The stream, with the reply to a second keepalive.
+    Confirmed(Box<KeepAliveStream>, LeaseKeepAliveResponse),
+}
 
-impl Reply for OpenedStream {
+impl Reply for Opened {
     fn header(&self) -> Option<&ResponseHeader> {
-        self.0.as_ref().and_then(|(_, reply)| reply.header())
-    }
-}
-
-/// The reply to a keepalive.
-#[derive(Clone, Copy, Debug)]
-struct KeepAlive {
-    term: u64,
-    ttl: i64,
-}
-
-impl From<LeaseKeepAliveResponse> for KeepAlive {
-    fn from(reply: LeaseKeepAliveResponse) -> KeepAlive {
-        KeepAlive { term: reply.header().map_or(0, |header| header.raft_term()), ttl: reply.ttl() }
+        match self {
+            Opened::Confirmed(_, reply) => reply.header(),
+            Opened::Gone | Opened::Unconfirmed => None,
+        }
     }
 }
 
 impl Heartbeat {
+    pub(crate) fn new(members: Arc<Members>, key: Vec<u8>) -> Heartbeat {
+        Heartbeat { members, key, idle_streams: Arc::new(Semaphore::new(MAX_IDLE_STREAMS)) }
+    }
+
     /// Sends one heartbeat for this lease, on the stream in `slot`, or on a new one that is put
     /// there.
     pub(crate) async fn send(
@@ -78,32 +90,59 @@ impl Heartbeat {
         slot: &Mutex<Option<KeepAliveStream>>,
     ) -> Result<HeartbeatOutcome> {
         let since = clock.now();
-        let read_term = self.read_term().await?;
-        let Some(kept) = self.keep_alive(lease_id, slot).await? else { return Ok(HeartbeatOutcome::Gone) };
-        if kept.ttl <= 0 {
-            return Ok(HeartbeatOutcome::Gone);
-        }
-        if kept.term < read_term {
-            let text = format!("a stale etcd leader (term {}, now {read_term}) responded to a renewal", kept.term);
-            return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));
-        }
-        Ok(HeartbeatOutcome::Alive { since, ttl: Duration::from_secs(kept.ttl.unsigned_abs()) })
+        let read = self.read().await?;
+        let ttl = match self.keep_alive(lease_id, slot).await? {
+            Opened::Gone => None,
+            Opened::Unconfirmed => self.lasts(clock, since, lease_id, &read).await?,
+            Opened::Confirmed(_, reply) if reply.ttl() <= 0 => None,
+            Opened::Confirmed(mut stream, reply) => {
+                check_term(reply.header(), &read)?;
+                stream.permit = stream.permit.take().or_else(|| self.idle_streams.clone().try_acquire_owned().ok());
+                *locked(slot) = stream.permit.is_some().then_some(*stream);
+                Some(Duration::from_secs(reply.ttl().unsigned_abs()))
+            }
+        };
+        Ok(ttl.map_or(HeartbeatOutcome::Gone, |ttl| HeartbeatOutcome::Alive { since, ttl }))
     }
 
-    /// The raft term of a linearizable read.
-    async fn read_term(&self) -> Result<u64> {
+    /// The header of a linearizable read.
+    async fn read(&self) -> Result<ResponseHeader> {
         let read = |client: Arc<Client>| {
             let key = self.key.clone();
             async move { client.kv_client().get(key, None).await }
         };
-        let reply = self.members.call(CallKind::Heartbeat, "reading before a renewal", read).await?.value;
-        reply
-            .header()
-            .map(|header| header.raft_term())
-            .ok_or_else(|| Error::unexpected_reply("an etcd read response has no header"))
+        let mut reply = self.members.call(CallKind::Heartbeat, "reading before a renewal", read).await?.value;
+        reply.take_header().ok_or_else(|| Error::unexpected_reply("an etcd read response has no header"))
     }
 
-    async fn keep_alive(&self, lease_id: i64, slot: &Mutex<Option<KeepAliveStream>>) -> Result<Option<KeepAlive>> {
+    /// How long the lease lasts at least, counted from `since`; `None` if there is no such lease.
+    ///
+    /// A member fills this reply's header after it has looked, and may have learnt of a new term in between. So
+    /// only the answer of a member that has shown the term before counts. A proxy may choose another member for
+    /// each call; this ends when one is chosen again.
+    async fn lasts(
+        &self,
+        clock: &Clock,
+        since: Moment,
+        lease_id: i64,
+        read: &ResponseHeader,
+    ) -> Result<Option<Duration>> {
+        let ask = |client: Arc<Client>| async move { client.lease_client().time_to_live(lease_id, None).await };
+        let mut current_members = HashSet::from([read.member_id()]);
+        loop {
+            let elapsed = clock.now().since(since);
+            let reply = self.members.call(CallKind::Heartbeat, "confirming a renewal", ask).await?.value;
+            check_term(reply.header(), read)?;
+            if !current_members.insert(reply.header().map_or(0, ResponseHeader::member_id)) {
+                // A later leader restarts the countdown, so no more than the granted TTL is certain.
+                let granted = Duration::from_secs(reply.granted_ttl().unsigned_abs());
+                let lasts = |left| Duration::from_secs(left).saturating_add(elapsed).min(granted);
+                return Ok(u64::try_from(reply.ttl()).ok().map(lasts));
+            }
+        }
+    }
+
+    async fn keep_alive(&self, lease_id: i64, slot: &Mutex<Option<KeepAliveStream>>) -> Result<Opened> {
         let connections = self.members.connections()?;
         let stream = locked(slot).take();
         let is_usable = |stream: &KeepAliveStream| {
@@ -114,32 +153,49 @@ impl Heartbeat {
             let reply = tokio::time::timeout(self.members.timeout(), stream.keep_alive()).await;
             if let Ok(Ok(reply)) = reply {
                 self.members.identity().check(self.members.endpoint(stream.member), &reply, 0)?;
-                *locked(slot) = Some(stream);
-                return Ok(Some(reply.into()));
+                return Ok(Opened::Confirmed(Box::new(stream), reply));
             }
         }
-        let open = |client: Arc<Client>| open_stream(client, Arc::downgrade(&connections), lease_id);
-        let opened = self.members.call(CallKind::Heartbeat, "renewing", open).await?;
-        let Some((mut stream, reply)) = opened.value.0 else { return Ok(None) };
-        stream.member = opened.member;
-        *locked(slot) = Some(stream);
-        Ok(Some(reply.into()))
+        let open = |client: Arc<Client>| self.open_stream(client, Arc::downgrade(&connections), lease_id);
+        let mut opened = self.members.call(CallKind::Heartbeat, "renewing", open).await?;
+        if let Opened::Confirmed(stream, _) = &mut opened.value {
+            stream.member = opened.member;
+        }
+        Ok(opened.value)
+    }
+
+    async fn open_stream(
+        &self,
+        client: Arc<Client>,
+        connections: Weak<Connections>,
+        lease_id: i64,
+    ) -> Result<Opened, etcd_client::Error> {
+        let (keeper, replies) = match client.lease_client().keep_alive(lease_id).await {
+            // The client reports a TTL of 0 so. A proxy may send it for a lease with less than a second left.
+            Err(etcd_client::Error::LeaseKeepAliveError(_)) if !self.members.is_proxied() => return Ok(Opened::Gone),
+            Err(etcd_client::Error::LeaseKeepAliveError(_)) => return Ok(Opened::Unconfirmed),
+            opened => opened?,
+        };
+        if self.members.is_proxied() {
+            return Ok(Opened::Unconfirmed);
+        }
+        let mut stream = KeepAliveStream { connections, member: usize::MAX, keeper, replies, permit: None };
+        // A proxy that passes on the real member list shows only by not answering.
+        match tokio::time::timeout(self.members.timeout() / 2, stream.keep_alive()).await {
+            Ok(reply) => Ok(Opened::Confirmed(Box::new(stream), reply?)),
+            Err(_) => Ok(Opened::Unconfirmed),
+        }
     }
 }
 
-async fn open_stream(
-    client: Arc<Client>,
-    connections: Weak<Connections>,
-    lease_id: i64,
-) -> Result<OpenedStream, etcd_client::Error> {
-    let (keeper, replies) = match client.lease_client().keep_alive(lease_id).await {
-        // The client reports a TTL of 0 so.
-        Err(etcd_client::Error::LeaseKeepAliveError(_)) => return Ok(OpenedStream(None)),
-        opened => opened?,
-    };
-    let mut stream = KeepAliveStream { connections, member: usize::MAX, keeper, replies };
-    let reply = stream.keep_alive().await?;
-    Ok(OpenedStream(Some((stream, reply))))
+/// Fails if the reply is of an older raft term than the read before it.
+fn check_term(reply: Option<&ResponseHeader>, read: &ResponseHeader) -> Result<()> {
+    let (term, current) = (reply.map_or(0, ResponseHeader::raft_term), read.raft_term());
+    if term < current {
+        let text = format!("a stale etcd leader (term {term}, now {current}) responded to a renewal");
+        return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));
+    }
+    Ok(())
 }
 
 impl KeepAliveStream {

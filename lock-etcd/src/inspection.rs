@@ -1,7 +1,6 @@
 //! Reading who holds a name, and who waits for it.
 
 use std::collections::{BTreeSet, HashMap};
-use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use lock_core::{HeldBy, LockName, Result, Space};
 
 use crate::backend::Backend;
 use crate::call::CallKind;
+use crate::collision::{self, is_entry};
 use crate::connections::MAX_IN_FLIGHT;
 use crate::key_layout::range_end;
 use crate::line::{Line, limit_of};
@@ -30,25 +30,23 @@ pub(crate) struct LeaseTimes {
 impl Backend {
     /// The holders of a name, with the time for which their leases last.
     pub(crate) async fn read_holders(&self, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
-        Ok(self.read_holders_of(space, slice::from_ref(name)).await?.into_iter().flatten().collect())
+        let keys = self.read_holder_keys(space, name).await?;
+        Ok(self.describe_with_times(vec![(name, keys.1)]).await?.concat())
     }
 
-    /// The holders of each of these names. The names are read concurrently, and each lease once: all
-    /// locks of a process may share one.
-    async fn read_holders_of(&self, space: Space, names: &[LockName]) -> Result<Vec<Vec<HeldBy>>> {
-        let keys = try_join_all(names.iter().map(|name| self.read_holder_keys(space, name))).await?;
-        let leases = keys.iter().flat_map(|(_, keys)| keys).map(|key| key.lease_id).filter(|lease_id| *lease_id != 0);
+    /// Describes the holders of each of these names. Each lease is read once: all locks of a process may share
+    /// one.
+    async fn describe_with_times(&self, keys: Vec<(&LockName, Vec<LockKey>)>) -> Result<Vec<Vec<HeldBy>>> {
+        let leases = keys.iter().flat_map(|(_, keys)| keys).map(|key| key.lease_id);
         let leases: BTreeSet<_> = leases.collect();
         let remaining = try_join_all(leases.iter().map(|lease_id| self.read_lease_times(*lease_id))).await?;
         let remaining: HashMap<_, _> = leases.into_iter().zip(remaining).collect();
         let with_remaining = |(mut by, key): (HeldBy, &LockKey)| {
-            if let Some(remaining) = remaining.get(&key.lease_id) {
-                // Without one, the lease has just ended.
-                by.remaining = Some(remaining.as_ref()?.remaining);
-            }
+            // Without one, the lease has just ended.
+            by.remaining = Some(remaining.get(&key.lease_id)?.as_ref()?.remaining);
             Some(by)
         };
-        let descriptions = names.iter().zip(&keys).map(|(name, (_, keys))| self.describe(name, keys));
+        let descriptions = keys.iter().map(|(name, keys)| self.describe(name, keys));
         let descriptions = try_join_all(descriptions).await?.into_iter().zip(&keys);
         Ok(descriptions.map(|(by, (_, keys))| by.into_iter().zip(keys).filter_map(with_remaining).collect()).collect())
     }
@@ -65,9 +63,15 @@ impl Backend {
         Ok(holders)
     }
 
-    /// The keys of the holders of a name, and the revision at which they were read. For a lock that
-    /// is the head of its queue, which is read alone.
+    /// The keys of the holders of a name, and the revision at which they were read. Fails if one is not a lock's.
     pub(crate) async fn read_holder_keys(&self, space: Space, name: &LockName) -> Result<(i64, Vec<LockKey>)> {
+        let (revision, keys) = self.read_admitted(space, name).await?;
+        collision::check(&self.layout.range(space, name), &keys)?;
+        Ok((revision, keys))
+    }
+
+    /// The admitted keys of a name. For a lock that is the head of its queue, which is read alone.
+    async fn read_admitted(&self, space: Space, name: &LockName) -> Result<(i64, Vec<LockKey>)> {
         let range = self.layout.range(space, name);
         let first = GetOptions::new().with_prefix().with_sort(SortTarget::Create, SortOrder::Ascend).with_limit(1);
         let reply = self.get(range.clone(), first).await?;
@@ -89,22 +93,24 @@ impl Backend {
             by.ahead = Some(*ahead);
             by
         };
-        Ok(line.waiting.iter().map(waiting).collect())
+        let range = self.layout.range(space, name);
+        Ok(line.waiting.iter().filter(|(_, key)| is_entry(&range, key)).map(waiting).collect())
     }
 
-    /// All keys of a name, as they were at one revision.
+    /// The keys that a name had at the revision of the first page, without those that left before their page.
+    ///
+    /// Later pages are not read at that revision, because a compaction can remove it.
     async fn read_line(&self, space: Space, name: &LockName) -> Result<(i64, Line)> {
         let range = self.layout.range(space, name);
         let (mut from, end, mut keys) = (range.clone(), range_end(&range), Vec::new());
         let mut revision = 0;
         loop {
-            let page =
-                GetOptions::new().with_range(end.clone()).with_limit(MAX_ENTRIES_PER_PAGE).with_revision(revision);
+            let page = GetOptions::new().with_range(end.clone()).with_limit(MAX_ENTRIES_PER_PAGE);
             let page = self.get(from, page).await?;
             if revision == 0 {
                 revision = page.header().map_or(0, |header| header.revision());
             }
-            keys.extend(page.kvs().iter().map(LockKey::of));
+            keys.extend(page.kvs().iter().filter(|kv| kv.create_revision() <= revision).map(LockKey::of));
             match page.kvs().last().filter(|_| page.more()) {
                 Some(last) => from = [last.key(), &[0]].concat(),
                 None => return Ok((revision, Line::new(&range, keys))),
@@ -132,7 +138,13 @@ impl Backend {
         let names: Vec<_> = names.into_iter().collect();
         let mut held = Vec::new();
         for names in names.chunks(MAX_IN_FLIGHT) {
-            let holders = self.read_holders_of(space, names).await?;
+            let keys = try_join_all(names.iter().map(|name| self.read_admitted(space, name))).await?;
+            let entries = names.iter().zip(keys).map(|(name, (_, mut keys))| {
+                let range = self.layout.range(space, name);
+                keys.retain(|key| is_entry(&range, key));
+                (name, keys)
+            });
+            let holders = self.describe_with_times(entries.collect()).await?;
             held.extend(names.iter().cloned().zip(holders).filter(|(_, holders)| !holders.is_empty()));
             if held.len() >= limit {
                 break;
@@ -142,7 +154,8 @@ impl Backend {
         Ok(held)
     }
 
-    /// The names of all queues, sorted: etcd's own order is that of the encoded keys.
+    /// The names that may have a queue, sorted: etcd's own order is that of the encoded keys. From etcd 3.7, a
+    /// reply without values has no leases either.
     async fn list_names(&self, space: Space) -> Result<BTreeSet<LockName>> {
         let mut names = BTreeSet::new();
         let mut from = self.layout.prefix_of(space).into_bytes();
@@ -153,7 +166,7 @@ impl Backend {
         loop {
             let page = GetOptions::new().with_range(end.clone()).with_keys_only().with_limit(MAX_KEYS_PER_PAGE);
             let page = self.get(from, page).await?;
-            names.extend(page.kvs().iter().filter_map(|kv| self.layout.name_of(space, kv.key(), kv.lease())));
+            names.extend(page.kvs().iter().filter_map(|kv| self.layout.name_of(space, kv.key())));
             match page.kvs().last().filter(|_| page.more()) {
                 Some(last) => from = [last.key(), &[0]].concat(),
                 None => return Ok(names),

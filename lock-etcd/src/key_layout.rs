@@ -126,7 +126,7 @@ impl KeyLayout {
 
     /// The name in whose queue this key may be, written by us or by another program with etcd's own
     /// recipe.
-    pub(crate) fn name_of(&self, space: Space, key: &[u8], lease_id: i64) -> Option<LockName> {
+    pub(crate) fn name_of(&self, space: Space, key: &[u8]) -> Option<LockName> {
         let key = std::str::from_utf8(key).ok()?.strip_prefix(&self.prefix)?;
         let (folder, entry) = key.rsplit_once('/')?;
         let name = match space {
@@ -139,7 +139,7 @@ impl KeyLayout {
         let name = name.unwrap_or(folder);
         let id = entry.split_once('-').map_or(entry, |(id, _)| id);
         let is_entry = i64::from_str_radix(id, 16).is_ok() || entry.starts_with(CANDIDATE);
-        if name.contains('/') || lease_id == 0 || !is_entry {
+        if name.contains('/') || !is_entry {
             return None;
         }
         decode_name(name).filter(|decoded| encode(decoded) == name)
@@ -181,9 +181,9 @@ mod tests {
             for share in [Share::Lock, Share::Read, Share::Permit(NonZeroU32::MIN)] {
                 let range = names.range(share.space(), &name(text));
                 let key = [&range[..], folder(share).as_bytes(), b"7b-1"].concat();
-                assert_eq!(names.name_of(share.space(), &key, 0x7b), Some(name(text)), "{text}");
+                assert_eq!(names.name_of(share.space(), &key), Some(name(text)), "{text}");
                 let other = if share.space() == Space::Locks { Space::Permits } else { Space::Locks };
-                assert_eq!(names.name_of(other, &key, 0x7b), None, "{text}");
+                assert_eq!(names.name_of(other, &key), None, "{text}");
                 assert_eq!(limit_of_folder(&range, &key), Some(share.limit()).filter(|_| share != Share::Lock));
             }
             let range = names.range(Space::Locks, &name(text));
@@ -194,24 +194,23 @@ mod tests {
             assert!(!names.tombstone(1, Holder::from_u128(5)).starts_with(&range), "{text}");
             assert!(!names.realm_key().starts_with(&range), "{text}");
             assert!(!names.leader_key(&name(text)).starts_with(&range), "{text}");
-            assert_eq!(names.name_of(Space::Locks, &names.leader_key(&name(text)), 1), None, "{text}");
+            assert_eq!(names.name_of(Space::Locks, &names.leader_key(&name(text))), None, "{text}");
         }
     }
 
     #[test]
     fn a_name_without_slash_is_where_other_programs_look_for_it() {
         assert_eq!(KeyLayout::new("").range(Space::Locks, &name("job")), b"job/");
-        assert_eq!(KeyLayout::new("").name_of(Space::Locks, b"job/694d7c", 0x694d7c), Some(name("job")));
+        assert_eq!(KeyLayout::new("").name_of(Space::Locks, b"job/694d7c"), Some(name("job")));
     }
 
     #[test]
     fn keys_of_others_are_no_locks() {
         let names = KeyLayout::new("app/");
         for key in ["app/a/b/7b", "other/a/7b", "app/a", "app/a/zz", "app/%41/7b", "app/%gone/7b-1", "app/%realm"] {
-            assert_eq!(names.name_of(Space::Locks, key.as_bytes(), 0x7b), None, "{key}");
-            assert_eq!(names.name_of(Space::Permits, key.as_bytes(), 0x7b), None, "{key}");
+            assert_eq!(names.name_of(Space::Locks, key.as_bytes()), None, "{key}");
+            assert_eq!(names.name_of(Space::Permits, key.as_bytes()), None, "{key}");
         }
-        assert_eq!(names.name_of(Space::Locks, b"app/a/7b", 0), None, "a key without a lease is no holder");
     }
 
     #[test]
@@ -228,7 +227,7 @@ mod tests {
     #[test]
     fn the_record_of_a_candidate_is_one_part_of_its_key() {
         let key = candidate_key(b"app/a/", br#"{"text":"b/c"}"#);
-        assert_eq!(KeyLayout::new("app/").name_of(Space::Locks, &key, 1), Some(name("a")));
+        assert_eq!(KeyLayout::new("app/").name_of(Space::Locks, &key), Some(name("a")));
         assert_eq!(candidate_record(&key), Some(&br#"{"text":"b\u002fc"}"#[..]));
         assert_eq!(candidate_record(b"app/a/7b-1"), None);
     }

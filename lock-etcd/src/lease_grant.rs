@@ -19,6 +19,17 @@ pub(crate) async fn grant(members: &Members, ttl: Duration) -> Result<(i64, Dura
     Ok((granted.id(), Duration::from_secs(u64::try_from(granted.ttl()).unwrap_or(0))))
 }
 
+/// Behind a proxy, a renewal is confirmed by the lease's remaining time, which etcd rounds down to whole seconds.
+/// A TTL below this one cannot spare that second.
+const MIN_PROXIED_TTL: Duration = Duration::from_secs(5);
+
+/// Grants a lease for a claim. Behind a proxy, a short one gets an extra second that the returned TTL omits.
+pub(crate) async fn grant_renewable(members: &Members, ttl: Duration) -> Result<(i64, Duration)> {
+    let margin = Duration::from_secs(u64::from(members.is_proxied() && ttl < MIN_PROXIED_TTL));
+    let (lease_id, granted) = grant(members, ttl + margin).await?;
+    Ok((lease_id, granted.saturating_sub(margin)))
+}
+
 /// A TTL in whole seconds, rounded up.
 pub(crate) fn whole_seconds(ttl: Duration) -> u64 {
     ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0)

@@ -39,8 +39,8 @@
 //!
 //! - TTLs are rounded up to whole seconds and to etcd's minimum.
 //! - If no member is reachable for a TTL, every guard is lost at its deadline.
-//! - etcd before 3.4.31, and 3.5 before 3.5.13, may expire a renewed lease early after a leader pause. Only
-//!   a fence or a [`FenceCondition`] protects against that; `diagnose` reports such servers.
+//! - An etcd leader that was paused may expire a renewed lease early when it resumes. Only a fence or a
+//!   [`FenceCondition`] protects against that.
 //!
 //! # Map of the files
 //!
@@ -56,11 +56,13 @@
 //! | `conversion`, `key_change` | conversions of shares, and published values |
 //! | `leader_record` | the record of a leader, with its epoch |
 //! | `place` | the place of a waiter in the queue |
+//! | `promotion` | the move of an admitted waiter to its long lease |
+//! | `collision` | keys below a name that are not locks |
 //! | `release` | releases, and the withdrawal of waiters |
 //! | `renewal` | renewals, and the deletion of orphaned keys |
 //! | `inspection`, `line` | who holds a name, and who waits for it |
 //! | `operator` | the eviction of holders |
-//! | `diagnose`, `log_syncs` | the state of a cluster |
+//! | `facts`, `diagnose`, `log_syncs` | the state of a cluster, and its guarantees |
 //! | `transactions` | the transactions on the queue of one lock |
 //! | `queue_view`, `released_entry`, `lock_key` | the replies to them |
 //! | `sharer_transactions`, `sharer_view` | the transactions of sharers, and their replies |
@@ -79,6 +81,7 @@
 mod backend;
 mod call;
 mod claim_state;
+mod collision;
 mod compat;
 mod config;
 mod connections;
@@ -86,6 +89,7 @@ mod conversion;
 mod diagnose;
 mod driver;
 mod error;
+mod facts;
 mod fail_over;
 mod fence_condition;
 mod heartbeat;
@@ -105,6 +109,7 @@ mod operator;
 #[cfg(feature = "etcd-client")]
 mod own_client;
 mod place;
+mod promotion;
 mod queue_entry;
 mod queue_view;
 mod realm_mark;

@@ -1,6 +1,5 @@
 //! [`LogSyncs`]: whether a member syncs its log, by its own counters.
 
-use lock_core::Finding;
 use lock_core::kit::ask_plainly;
 
 /// The counters of a member, as its metrics tell them.
@@ -9,8 +8,6 @@ pub(crate) struct LogSyncs {
     applied: u64,
     syncs: u64,
 }
-
-const CODE: &str = "sync";
 
 /// Number of writes of which one at least was written while the member was looked at, and not only
 /// applied then.
@@ -34,34 +31,23 @@ impl LogSyncs {
         Some(LogSyncs { applied, syncs: counter("etcd_disk_wal_fsync_duration_seconds_count")? })
     }
 
-    /// The finding `sync`, by the counters before and after a few writes.
-    pub(crate) fn finding(before: Option<LogSyncs>, after: Option<LogSyncs>) -> Finding {
-        let (Some(before), Some(after)) = (before, after) else {
-            return Finding::info(CODE, "unknown: metrics are read only without TLS");
-        };
-        if after.syncs != before.syncs {
-            return Finding::info(CODE, "the log is synced to disk");
-        }
-        if after.applied.saturating_sub(before.applied) < MIN_WRITES {
-            return Finding::info(CODE, "unknown: no writes occurred during the check");
-        }
-        let text = "the log is not synced to disk, so a power loss can lose locks and tokens; remove --unsafe-no-fsync";
-        Finding::error(CODE, text)
+    /// Whether the log is synced, by the counters before and after a few writes; `None` if they do not tell.
+    pub(crate) fn is_synced(before: Option<LogSyncs>, after: Option<LogSyncs>) -> Option<bool> {
+        let (before, after) = before.zip(after)?;
+        let has_synced = after.syncs != before.syncs;
+        (has_synced || after.applied.saturating_sub(before.applied) >= MIN_WRITES).then_some(has_synced)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use lock_core::Severity;
-
     use super::*;
 
     #[test]
-    fn a_member_that_writes_and_does_not_sync_is_an_error() {
+    fn a_member_that_writes_and_does_not_sync_is_detected() {
         let at = |applied, syncs| Some(LogSyncs { applied, syncs });
-        let severity = |after| LogSyncs::finding(at(10, 2), after).severity;
-        assert_eq!([severity(at(12, 3)), severity(at(11, 2)), severity(None)], [Severity::Info; 3]);
-        assert_eq!(severity(at(12, 2)), Severity::Error);
+        let observed = [at(12, 3), at(11, 2), None, at(12, 2)].map(|after| LogSyncs::is_synced(at(10, 2), after));
+        assert_eq!(observed, [Some(true), None, None, Some(false)]);
     }
 
     #[test]

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use etcd_client::{Client, ConnectOptions, Txn, TxnResponse};
+use etcd_client::{Client, ConnectOptions, MemberListResponse, Txn, TxnResponse};
 use lock_core::runtime::PerRuntime;
 use lock_core::{CredentialsProvider, Error, ErrorKind, Result};
 use tokio::sync::Notify;
@@ -40,6 +40,8 @@ pub(crate) struct Members {
     preferred: AtomicUsize,
     /// Notified when another member is preferred: a watch at the old one ends then.
     preferred_changed: Notify,
+    /// An endpoint has turned out to be a `grpc-proxy`.
+    is_proxied: AtomicBool,
 }
 
 /// Keepalive interval. Etcd refuses clients that ping more often than every five seconds.
@@ -84,6 +86,7 @@ impl Members {
             connections: PerRuntime::new(move || Connections::new(count, None)),
             preferred: AtomicUsize::new(0),
             preferred_changed: Notify::new(),
+            is_proxied: AtomicBool::new(false),
         })
     }
 
@@ -268,10 +271,32 @@ impl Members {
         Ok(reply)
     }
 
+    /// True if an endpoint has turned out to be a `grpc-proxy`.
+    pub(crate) fn is_proxied(&self) -> bool {
+        self.is_proxied.load(Ordering::Relaxed)
+    }
+
+    /// Counts the voting members.
+    pub(crate) async fn count_voters(&self) -> Result<usize> {
+        let listed = self.call(CallKind::Request, "listing the members", |client| self.list(client)).await?.value;
+        if is_of_proxy(&listed) {
+            return Err(Error::invalid_config("the endpoint is a grpc-proxy, which lists only proxies"));
+        }
+        Ok(listed.members().iter().filter(|member| !member.is_learner()).count())
+    }
+
+    async fn list(&self, client: Arc<Client>) -> Result<MemberListResponse, etcd_client::Error> {
+        let listed = client.cluster_client().member_list().await?;
+        if is_of_proxy(&listed) {
+            self.is_proxied.store(true, Ordering::Relaxed);
+        }
+        Ok(listed)
+    }
+
     /// Checks that the other members belong to the cluster of the member `first`. A member that
     /// does not reply soon is checked when it first replies.
     pub(crate) async fn check_one_cluster(&self, first: usize) -> Result<()> {
-        let list = |client: Arc<Client>| async move { client.cluster_client().member_list().await };
+        let list = |client| self.list(client);
         let check = |index| async move {
             let reply = self.call_member(index, "connecting", &list);
             drop(tokio::time::timeout(self.timeout / RETRY_INTERVAL_DIVISOR, reply).await);
@@ -372,6 +397,11 @@ impl Members {
             self.preferred_changed.notify_waiters();
         }
     }
+}
+
+/// A proxy answers the member list itself, without a header.
+fn is_of_proxy(listed: &MemberListResponse) -> bool {
+    listed.header().is_none()
 }
 
 impl fmt::Debug for Members {

@@ -18,13 +18,6 @@ impl Backend {
         let is_seen = |by: &HeldBy| by.holder == seen.holder && (seen.holder.is_some() || by.info == seen.info);
         let found = holders.into_iter().map(|key| (self.held_by(&key), key)).find(|(by, _)| is_seen(by));
         let Some((mut evicted, key)) = found else { return Ok(None) };
-        if key.lease_id == 0 {
-            return Err(Error::invalid_config(format!(
-                "the key {:?} has no lease, so it is data and not a lock, and was left alone; use another prefix or \
-                 lock name",
-                String::from_utf8_lossy(&key.key)
-            )));
-        }
         let Some(times) = self.read_lease_times(key.lease_id).await? else { return Ok(None) };
         evicted.remaining = Some(times.remaining);
         // The holder can renew until its key has moved, and is then valid for a whole TTL.

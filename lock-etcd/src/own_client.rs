@@ -16,9 +16,9 @@ const OWN_CLIENT: &str = "the application's client";
 impl EtcdStore {
     /// Creates a store that uses only your application's etcd client.
     ///
-    /// Start `config` from [`EtcdConfig::default`]. Only the prefix and response timeout apply; endpoints,
-    /// credentials, TLS and the connect timeout come from the client, and setting them is an error. Requires
-    /// the `etcd-client` feature, which makes that crate's version part of this crate's public API.
+    /// Start `config` from [`EtcdConfig::default`]. Only the prefix, response timeout and `durable` apply;
+    /// endpoints, credentials, TLS and the connect timeout come from the client, and setting them is an error.
+    /// Requires the `etcd-client` feature, which makes that crate's version part of this crate's public API.
     ///
     /// ```no_run
     /// # async fn connect(client: etcd_client::Client) -> lock_core::Result<()> {
@@ -56,6 +56,6 @@ impl EtcdStore {
         refuse_beside("your own client", &set)?;
         let alone = EtcdConfig { endpoints: vec![OWN_CLIENT.to_owned()], ..config.clone() };
         let members = Members::new(&alone)?.over(client, OWN_CLIENT);
-        Ok(EtcdStore { backend: Arc::new(Backend::connect(members, config.prefix, clock).await?) })
+        Ok(EtcdStore { backend: Arc::new(Backend::connect(members, &config, clock).await?) })
     }
 }

@@ -32,6 +32,7 @@ pub(crate) struct QueueEntry {
     pub(crate) ttl: Duration,
     /// The shared lease, if `lease_id` belongs to one; `None` for a lease of the claim's own.
     pub(crate) shared_lease: Option<Arc<SharedLease>>,
+    pub(crate) placement: Placement,
     /// The key's create revision; 0 while it is unknown.
     pub(crate) create_revision: i64,
     /// The revision of the first reading that found the key at the head of the queue.
@@ -48,6 +49,17 @@ pub(crate) struct QueueEntry {
     pub(crate) leader_key: Option<Vec<u8>>,
     /// What a conversion or a publication has made of the key; `None` for most.
     pub(crate) rewrite: Option<Box<Rewrite>>,
+}
+
+/// Which lease an entry is on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Placement {
+    /// A lease of the claim's TTL.
+    Final,
+    /// The short lease on which a claim with a long TTL waits.
+    Queue,
+    /// The entry names its final lease, but the key may still be on the short lease with this id.
+    Leaving(i64),
 }
 
 /// What a conversion or a publication has made of a key. It is noted before the call is sent, whose
@@ -69,13 +81,8 @@ pub(crate) struct Rewrite {
 pub(crate) const MAX_SHORT_QUEUE: u32 = 32;
 
 impl QueueEntry {
-    pub(crate) fn new(
-        range: Vec<u8>,
-        pooled_key: Arc<PooledKey>,
-        claim: &Claim,
-        lease_id: i64,
-        ttl: Duration,
-    ) -> QueueEntry {
+    /// An entry that has yet to be [put on a lease](QueueEntry::put_on).
+    pub(crate) fn new(range: Vec<u8>, pooled_key: Arc<PooledKey>, claim: &Claim, placement: Placement) -> QueueEntry {
         let share = claim.share();
         // Etcd's own elections have the layout of its mutex, with the leader's value.
         let candidate = claim.value().filter(|_| share.is_exclusive() && share.space() == Space::Locks);
@@ -90,9 +97,10 @@ impl QueueEntry {
             pooled_key,
             value_if_free,
             value_if_queued,
-            lease_id,
-            ttl,
+            lease_id: 0,
+            ttl: Duration::ZERO,
             shared_lease: None,
+            placement,
             create_revision: 0,
             token: None,
             handed_over_at: None,
@@ -119,11 +127,11 @@ impl QueueEntry {
         (self.create_revision, self.token, self.rewrite) = (0, None, None);
     }
 
-    /// Puts the entry on a shared lease.
-    pub(crate) fn on_shared_lease(mut self, shared_lease: Arc<SharedLease>) -> QueueEntry {
-        shared_lease.add_key_bytes(self.key.len());
-        self.shared_lease = Some(shared_lease);
-        self
+    pub(crate) fn put_on(&mut self, lease_id: i64, ttl: Duration, shared_lease: Option<Arc<SharedLease>>) {
+        if let Some(lease) = &shared_lease {
+            lease.add_key_bytes(self.key.len());
+        }
+        (self.lease_id, self.ttl, self.shared_lease) = (lease_id, ttl, shared_lease);
     }
 
     /// True if this key is the claim's own. An operator who revokes a lock puts its key on another

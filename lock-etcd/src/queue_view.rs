@@ -86,13 +86,18 @@ impl QueueView {
         Some((LockKey::first(head)?, count))
     }
 
-    /// The view of a release of this process that read the entry as the head of the queue at
-    /// `revision`.
+    /// The view of an entry that another transaction found admitted at `revision`: a release of this process, or
+    /// the move to its final lease.
     pub(crate) fn of_head(entry: &QueueEntry, revision: i64) -> QueueView {
         let mut view = QueueView::empty(revision);
         view.own = Some(key_of(entry, &entry.value_if_queued, entry.create_revision));
         view.head = view.own.clone();
         view
+    }
+
+    /// The claim's own key, if it has the lock or its share of it.
+    pub(crate) fn admitted(&self, entry: &QueueEntry) -> Option<&LockKey> {
+        self.own.as_ref().filter(|own| entry.owns(own) && self.is_granted(own))
     }
 
     /// True if the claim's own key has the lock, or its share of it.
@@ -103,9 +108,8 @@ impl QueueView {
     /// The claim's own key, if it is a candidate's that had to wait and leads from now on: its record
     /// is still to be written.
     pub(crate) fn newly_leading(&self, entry: &QueueEntry) -> Option<LockKey> {
-        let own = self.own.as_ref().filter(|_| entry.leader_key.is_some() && entry.token.is_none())?;
-        let had_to_wait = own.create_revision != self.revision;
-        (had_to_wait && entry.owns(own) && self.is_granted(own)).then(|| own.clone())
+        let own = self.admitted(entry).filter(|_| entry.leader_key.is_some() && entry.token.is_none())?;
+        (own.create_revision != self.revision).then(|| own.clone())
     }
 
     pub(crate) fn empty(revision: i64) -> QueueView {

@@ -22,19 +22,19 @@ pub(crate) struct RealmMark {
 
 impl RealmMark {
     /// Loads the mark; `None` if there is none.
-    pub(crate) async fn load(members: &Members, names: &KeyLayout) -> Result<Option<RealmMark>> {
+    pub(crate) async fn load(members: &Members, names: &KeyLayout, action: &str) -> Result<Option<RealmMark>> {
         let key = names.realm_key();
         let read = |client: Arc<Client>| {
             let key = key.clone();
             async move { client.kv_client().get(key, None).await }
         };
-        let read = members.call(CallKind::Request, "reading the realm", read).await?.value;
+        let read = members.call(CallKind::Request, action, read).await?.value;
         read.kvs().first().map(|kv| RealmMark::parse(members, key, kv.value().to_vec())).transpose()
     }
 
     /// Loads the mark; creates it if there is none.
     pub(crate) async fn load_or_create(members: &Members, names: &KeyLayout) -> Result<RealmMark> {
-        if let Some(mark) = RealmMark::load(members, names).await? {
+        if let Some(mark) = RealmMark::load(members, names, "connecting").await? {
             return Ok(mark);
         }
         let (key, mark) = (names.realm_key(), random_mark());

@@ -9,7 +9,7 @@ use crate::claim_state::ClaimState;
 use crate::holder_record::encode_vacant;
 use crate::lease_grant::grant;
 use crate::lock_key::LockKey;
-use crate::queue_entry::QueueEntry;
+use crate::queue_entry::{Placement, QueueEntry};
 use crate::released_entry::{ReleasedEntry, parse_next_head};
 use crate::transactions;
 
@@ -20,14 +20,18 @@ impl Backend {
         let state = ClaimState::of(claim);
         state.set_released(true);
         let Some(entry) = state.entry() else { return Ok(ReleaseOutcome::NotHeld) };
-        // A request that arrives after the release must create nothing. A lease of the claim's own
-        // is revoked instead.
-        let needs_tombstone = (claim.is_in_doubt() || state.is_in_doubt()) && entry.shared_lease.is_some();
-        let tombstone = needs_tombstone.then(|| self.layout.tombstone(entry.lease_id, claim.holder()));
+        let tombstone = self.tombstone_of(claim, &entry);
         if !linger.is_zero() && entry.token.is_some() && self.vacate(&entry, linger, tombstone.as_deref()).await? {
             return Ok(ReleaseOutcome::Held);
         }
         self.withdraw_entry(claim, &entry, tombstone.as_deref()).await
+    }
+
+    /// The key that keeps a late request from creating the entry again, if one may still arrive. A lease of the
+    /// claim's own is revoked instead.
+    pub(crate) fn tombstone_of(&self, claim: &Claim, entry: &QueueEntry) -> Option<Vec<u8>> {
+        let is_in_doubt = claim.is_in_doubt() || ClaimState::of(claim).is_in_doubt();
+        (is_in_doubt && entry.shared_lease.is_some()).then(|| self.layout.tombstone(entry.lease_id, claim.holder()))
     }
 
     /// Puts a record without a holder in the place of the claim's entry, on a lease of the time for
@@ -65,6 +69,9 @@ impl Backend {
         tombstone: Option<&[u8]>,
     ) -> Result<ReleaseOutcome> {
         self.watches.remove_entry(entry);
+        if matches!(entry.placement, Placement::Leaving(_)) {
+            Box::pin(self.abandon_promotion(entry)).await?;
+        }
         let deletion = self.watches.start_deletion(&entry.range, &entry.key);
         let txn = transactions::release(entry, tombstone, deletion.is_some());
         let reply = match self.transact_together("releasing", entry, None, txn).await {

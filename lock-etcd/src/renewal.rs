@@ -13,7 +13,7 @@ use crate::backend::Backend;
 use crate::call::CallKind;
 use crate::claim_state::ClaimState;
 use crate::heartbeat::HeartbeatOutcome;
-use crate::lease_grant::{grant, whole_seconds};
+use crate::lease_grant::{grant_renewable, whole_seconds};
 use crate::lock_key::LockKey;
 use crate::queue_entry::QueueEntry;
 use crate::shared_lease::SharedLease;
@@ -26,7 +26,8 @@ impl Backend {
             client.lease_client().time_to_live(lease_id, Some(with_keys)).await
         };
         let reply = self.members.call(CallKind::Heartbeat, "listing a session's keys", read).await?.value;
-        Ok((reply.ttl() > 0).then(|| reply.keys().to_vec()))
+        // etcd rounds the remaining time down, and reports -1 for a missing lease.
+        Ok((reply.ttl() >= 0).then(|| reply.keys().to_vec()))
     }
 
     /// True if the claim's key exists and is its own. If an upgrade may have moved it, both places
@@ -49,7 +50,7 @@ impl SessionBackend for Backend {
 
     async fn open(&self, ttl: Duration) -> Result<Arc<SharedLease>> {
         let pending = Session::start(&self.clock);
-        let (lease_id, granted) = grant(&self.members, ttl).await?;
+        let (lease_id, granted) = grant_renewable(&self.members, ttl).await?;
         let lease = SharedLease::new(pending.established(lease_id as u64, granted), lease_id);
         self.members.identity().register_session(&lease.session);
         Ok(Arc::new(lease))
@@ -114,7 +115,7 @@ impl SessionBackend for Backend {
         let claimed = claimed_keys(lease);
         let is_orphan = |key: &LockKey| key.lease_id == lease.id && !claimed.contains(&key.key);
         let delete = |key: LockKey| async move {
-            let unchanged = Compare::create_revision(&key.key[..], CompareOp::Equal, key.create_revision);
+            let unchanged = Compare::mod_revision(&key.key[..], CompareOp::Equal, key.mod_revision);
             let delete = Txn::new().when([unchanged]).and_then([TxnOp::delete(key.key, None)]);
             self.transact(CallKind::Release, "deleting an orphaned key", delete).await.map(drop)
         };
@@ -140,5 +141,7 @@ fn claimed_keys(lease: &SharedLease) -> HashSet<Vec<u8>> {
         claimed.extend(entry.keys().map(<[u8]>::to_vec));
         claimed.extend(entry.leader_key);
     }
+    // Read last: a key is departing before its claim leaves the session.
+    claimed.extend(lease.departing_keys());
     claimed
 }

@@ -1,11 +1,12 @@
 //! [`SharedLease`]: an etcd lease that carries the locks of one TTL.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use lock_core::Session;
-use lock_core::kit::SessionHandle;
+use lock_core::kit::{SessionHandle, locked};
 
 use crate::heartbeat::KeepAliveStream;
 
@@ -17,6 +18,19 @@ pub(crate) struct SharedLease {
     pub(crate) stream: Mutex<Option<KeepAliveStream>>,
     /// Approximate size of the keys on it.
     key_bytes: AtomicUsize,
+    departing: Mutex<HashSet<Vec<u8>>>,
+}
+
+/// Keeps a key that is moving to another lease from being deleted as an orphan, until it is dropped.
+pub(crate) struct Departure<'a> {
+    lease: &'a SharedLease,
+    key: Vec<u8>,
+}
+
+impl Drop for Departure<'_> {
+    fn drop(&mut self) {
+        locked(&self.lease.departing).remove(&self.key);
+    }
 }
 
 /// Maximum size of the keys on a lease. Every renewal reads them in one message, and etcd's
@@ -25,7 +39,22 @@ const MAX_KEY_BYTES: usize = 2 << 20;
 
 impl SharedLease {
     pub(crate) fn new(session: Session, id: i64) -> SharedLease {
-        SharedLease { session, id, stream: Mutex::default(), key_bytes: AtomicUsize::new(0) }
+        SharedLease {
+            session,
+            id,
+            stream: Mutex::default(),
+            key_bytes: AtomicUsize::new(0),
+            departing: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn departure(&self, key: &[u8]) -> Departure<'_> {
+        locked(&self.departing).insert(key.to_vec());
+        Departure { lease: self, key: key.to_vec() }
+    }
+
+    pub(crate) fn departing_keys(&self) -> HashSet<Vec<u8>> {
+        locked(&self.departing).clone()
     }
 
     /// Counts a new key of this length.

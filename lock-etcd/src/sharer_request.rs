@@ -22,12 +22,13 @@ impl Backend {
         claim: &Claim,
         state: &ClaimState,
         entry: &mut QueueEntry,
+        queues: bool,
     ) -> Result<SharerView, CallError> {
         let tombstone = self.layout.tombstone(entry.lease_id, claim.holder());
         let (mut seen, mut tries) = (0, 0);
         loop {
             tries += 1;
-            let txn = sharer_transactions::acquire(entry, &tombstone, seen, claim.queues());
+            let txn = sharer_transactions::acquire(entry, &tombstone, seen, queues);
             let reply = self.transact_request(state, entry, txn).await?;
             let mut view = SharerView::parse(entry, &reply).map_err(CallError::of)?;
             match view.own.as_ref().filter(|own| entry.owns(own)) {
@@ -40,7 +41,7 @@ impl Backend {
                 }
                 // No step can count the keys of a line and write. So a claim that does not queue
                 // looks first, and enters if nobody came since.
-                None if view.is_admitted && !claim.queues() && tries < MAX_TRIES => seen = view.revision,
+                None if view.is_admitted && !queues && tries < MAX_TRIES => seen = view.revision,
                 None => {
                     view.is_admitted = false;
                     return Ok(view);

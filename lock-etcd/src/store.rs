@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use lock_core::kit::suggest_certificate;
 use lock_core::{
-    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Finding, Guarantees, HeldBy, Holder, Lease,
-    LockName, LockStore, Offers, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Share, Space, TokenRaiser,
+    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Holder,
+    Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Share, Space, TokenRaiser,
     async_trait,
 };
 
@@ -49,7 +49,7 @@ impl EtcdStore {
     pub async fn connect(config: EtcdConfig, clock: &Clock) -> Result<EtcdStore> {
         let members = Members::new(&config)?;
         let explain = |error| if config.tls.is_some() { suggest_certificate(error) } else { error };
-        Ok(EtcdStore { backend: Arc::new(Backend::connect(members, config.prefix, clock).await.map_err(explain)?) })
+        Ok(EtcdStore { backend: Arc::new(Backend::connect(members, &config, clock).await.map_err(explain)?) })
     }
 
     /// Returns the condition that fences this holder's writes inside etcd, or `None` if it does not hold the
@@ -76,7 +76,11 @@ impl EtcdStore {
 #[async_trait]
 impl LockStore for EtcdStore {
     fn guarantees(&self) -> Guarantees {
-        Guarantees::of_consensus(self.backend.voters).offers(Offers::ALL)
+        self.backend.guarantees
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.backend.facts.clone()
     }
 
     fn realm(&self) -> Realm {

@@ -1,4 +1,5 @@
-//! The conformance suite on etcd: with one member, with three, and over a client of the program.
+//! The conformance suite on etcd: with one member, with three, over a client of the program, and behind
+//! `grpc-proxy`.
 
 use std::collections::HashSet;
 use std::process::ExitCode;
@@ -6,56 +7,80 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use etcd_client::{Client, GetOptions};
+use etcd_client::{Client, ConnectOptions, GetOptions};
 use futures_util::future::BoxFuture;
 use lock_conformance::{Deployment, Factory, Failure, async_trait};
 use lock_core::{Clock, Fault, Faults, LockStore};
 use lock_etcd::{EtcdConfig, EtcdStore};
-use lock_testkit::{Etcd, until};
+use lock_testkit::{Etcd, EtcdGrpcProxy, until};
+
+/// A user with the documented privileges on the keys that begin with `case`.
+const LOGIN: (&str, &str) = ("app", "s3cret");
 
 /// A cluster with this number of members, which the cases share that do not disturb it. Each case
 /// has its own prefix.
 struct Cluster {
     members: usize,
     open: Open,
-    etcd: OnceLock<Arc<Mutex<Etcd>>>,
+    /// The arguments of the proxy through which clients connect, if there is one.
+    proxy: Option<&'static [&'static str]>,
+    servers: OnceLock<Arc<Servers>>,
     cases: AtomicU32,
 }
 
+struct Servers {
+    etcd: Mutex<Etcd>,
+    proxy: Option<EtcdGrpcProxy>,
+}
+
+impl Cluster {
+    fn start(&self) -> Arc<Servers> {
+        // A cheaper password hash only shortens logins.
+        let etcd = Etcd::start_with(self.members, &["--bcrypt-cost", "4"]);
+        let proxy = self.proxy.map(|args| etcd.start_grpc_proxy(args));
+        // The proxy renews leases without the client's login.
+        if proxy.is_none() {
+            etcd.require_login(LOGIN.0, LOGIN.1, "case");
+        }
+        Arc::new(Servers { etcd: Mutex::new(etcd), proxy })
+    }
+}
+
 struct Prefix {
-    etcd: Arc<Mutex<Etcd>>,
+    servers: Arc<Servers>,
     open: Open,
     prefix: String,
 }
 
-/// Opens a store at these endpoints, with this prefix.
-type Open = fn(Vec<String>, String) -> BoxFuture<'static, lock_core::Result<EtcdStore>>;
+type Open = fn(EtcdConfig) -> BoxFuture<'static, lock_core::Result<EtcdStore>>;
 
-fn directly(endpoints: Vec<String>, prefix: String) -> BoxFuture<'static, lock_core::Result<EtcdStore>> {
-    let config = EtcdConfig::new(endpoints).prefix(prefix);
+fn directly(config: EtcdConfig) -> BoxFuture<'static, lock_core::Result<EtcdStore>> {
     Box::pin(async { EtcdStore::connect(config, &Clock::system()).await })
 }
 
 #[cfg(feature = "etcd-client")]
-fn over_client(endpoints: Vec<String>, prefix: String) -> BoxFuture<'static, lock_core::Result<EtcdStore>> {
+fn over_client(config: EtcdConfig) -> BoxFuture<'static, lock_core::Result<EtcdStore>> {
     Box::pin(async move {
-        let client = Client::connect(endpoints, None).await;
-        let client = client.map_err(|error| lock_core::Error::invalid_config(error.to_string()))?;
-        EtcdStore::from_client(client, EtcdConfig::default().prefix(prefix), &Clock::system()).await
+        let client = client(&config).await.map_err(|error| lock_core::Error::invalid_config(error.to_string()))?;
+        EtcdStore::from_client(client, EtcdConfig::default().prefix(config.prefix), &Clock::system()).await
     })
+}
+
+async fn client(config: &EtcdConfig) -> Result<Client, etcd_client::Error> {
+    let options = config.login.clone().map(|(user, password)| ConnectOptions::new().with_user(user, password));
+    Client::connect(&config.endpoints, options).await
 }
 
 #[async_trait]
 impl Factory for Cluster {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
-        let etcd = self.etcd.get_or_init(|| Arc::new(Mutex::new(Etcd::start(self.members)))).clone();
+        let servers = self.servers.get_or_init(|| self.start()).clone();
         let prefix = format!("case{}/", self.cases.fetch_add(1, Ordering::Relaxed));
-        Ok(Arc::new(Prefix { etcd, open: self.open, prefix }))
+        Ok(Arc::new(Prefix { servers, open: self.open, prefix }))
     }
 
     async fn deploy_for(&self, _fault: Fault) -> Result<Arc<dyn Deployment>, Failure> {
-        let etcd = Arc::new(Mutex::new(Etcd::start(self.members)));
-        Ok(Arc::new(Prefix { etcd, open: self.open, prefix: "case/".to_owned() }))
+        Ok(Arc::new(Prefix { servers: self.start(), open: self.open, prefix: "case/".to_owned() }))
     }
 
     fn ttl(&self) -> Duration {
@@ -79,17 +104,17 @@ impl Factory for Cluster {
 #[async_trait]
 impl Deployment for Prefix {
     async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
-        Ok(Arc::new((self.open)(self.endpoints(), self.prefix.clone()).await?))
+        Ok(Arc::new((self.open)(self.config()).await?))
     }
 
     async fn inflict(&self, fault: Fault) -> Result<(), Failure> {
-        let etcd = self.etcd.clone();
-        let inflict = move || inflict(&mut etcd.lock().unwrap_or_else(PoisonError::into_inner), fault);
+        let servers = self.servers.clone();
+        let inflict = move || inflict(&mut servers.etcd.lock().unwrap_or_else(PoisonError::into_inner), fault);
         Ok(tokio::task::spawn_blocking(inflict).await?)
     }
 
     async fn end_sessions(&self) -> Result<(), Failure> {
-        let client = Client::connect(self.endpoints(), None).await?;
+        let client = client(&self.config()).await?;
         let keys = client.kv_client().get(self.prefix.as_str(), Some(GetOptions::new().with_prefix())).await?;
         // The mark of the realm is on no lease.
         let leases: HashSet<i64> = keys.kvs().iter().map(|kv| kv.lease()).filter(|lease| *lease != 0).collect();
@@ -101,8 +126,14 @@ impl Deployment for Prefix {
 }
 
 impl Prefix {
-    fn endpoints(&self) -> Vec<String> {
-        self.etcd.lock().unwrap_or_else(PoisonError::into_inner).endpoints()
+    fn config(&self) -> EtcdConfig {
+        if let Some(proxy) = &self.servers.proxy {
+            return EtcdConfig::new([proxy.endpoint()]).prefix(&self.prefix);
+        }
+        let endpoints = self.servers.etcd.lock().unwrap_or_else(PoisonError::into_inner).endpoints();
+        let mut config = EtcdConfig::new(endpoints).prefix(&self.prefix);
+        config.login = Some((LOGIN.0.to_owned(), LOGIN.1.to_owned()));
+        config
     }
 }
 
@@ -134,14 +165,16 @@ fn inflict(etcd: &mut Etcd, fault: Fault) {
 }
 
 fn main() -> ExitCode {
-    let of = |members, open: Open| {
-        Arc::new(Cluster { members, open, etcd: OnceLock::new(), cases: AtomicU32::new(0) }) as Arc<dyn Factory>
+    let of = |members, open: Open, proxy| {
+        Arc::new(Cluster { members, open, proxy, servers: OnceLock::new(), cases: AtomicU32::new(0) })
+            as Arc<dyn Factory>
     };
-    let mut deployments = vec![("one", of(1, directly))];
+    let mut deployments = vec![("one", of(1, directly, None))];
     if lock_testkit::is_full_tier() {
-        deployments.push(("three", of(3, directly)));
+        deployments.push(("three", of(3, directly, None)));
+        deployments.push(("proxy", of(1, directly, Some(&["--namespace", "team/"]))));
         #[cfg(feature = "etcd-client")]
-        deployments.push(("own client", of(1, over_client)));
+        deployments.push(("own client", of(1, over_client, None)));
     }
     lock_conformance::run_each(deployments)
 }

@@ -2,6 +2,7 @@
 
 mod change_log;
 mod name_watch;
+mod stream;
 mod subscription;
 mod task;
 mod watched;
@@ -14,6 +15,7 @@ use lock_core::{HeldBy, Result, Share};
 
 use self::change_log::{Change, ChangeLog};
 use self::name_watch::{NameWatch, NextHead, PendingDeletion};
+use self::stream::SharedStream;
 use self::subscription::Subscription;
 use self::task::WatchTask;
 use self::watched::{WatchMap, Watched};
@@ -34,6 +36,7 @@ use crate::queue_entry::{MAX_SHORT_QUEUE, QueueEntry};
 /// The watches run in the background, since the runtime of the first waiter may stand still.
 pub(crate) struct Watches {
     members: Arc<Members>,
+    stream: SharedStream,
     /// Lock order: this map first, then the state of a watch.
     by_range: Arc<Mutex<WatchMap<NameWatch>>>,
     /// For sharers and observers.
@@ -42,7 +45,12 @@ pub(crate) struct Watches {
 
 impl Watches {
     pub(crate) fn new(members: Arc<Members>) -> Watches {
-        Watches { members, by_range: Arc::default(), changes: Arc::default() }
+        Watches {
+            stream: SharedStream::new(members.clone()),
+            members,
+            by_range: Arc::default(),
+            changes: Arc::default(),
+        }
     }
 
     /// Completes when the predecessor of this entry, which stood at revision `seen`, may have gone.
@@ -126,14 +134,9 @@ impl Watches {
             return Ok(watch.clone());
         }
         let background = lock_core::runtime::background()?;
-        let watch = Arc::new(W::new());
+        let (responses, watch) = (self.stream.subscribe(range, W::REPORTS_WRITES)?, Arc::new(W::new()));
         by_range.insert(range.to_vec(), watch.clone());
-        let task = WatchTask {
-            members: self.members.clone(),
-            by_range: watches.clone(),
-            range: range.to_vec(),
-            watch: watch.clone(),
-        };
+        let task = WatchTask { responses, by_range: watches.clone(), range: range.to_vec(), watch: watch.clone() };
         background.spawn(task.run());
         Ok(watch)
     }

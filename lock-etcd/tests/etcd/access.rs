@@ -35,8 +35,21 @@ async fn open(url: &str) -> Result<()> {
     locks.lock("job").acquire().await?.release().await
 }
 
+/// The variable that makes the TLS test open this URL and do nothing else.
+const CHILD_URL: &str = "LEASEHOLD_TEST_TLS_URL";
+
+/// Opens `url` in a new process, because the system's CAs are chosen by the environment.
+fn opens_with_system_ca(url: &str, ca: &str) -> bool {
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    child.arg("access::with_tls_").env(CHILD_URL, url).env("SSL_CERT_FILE", ca).env_remove("SSL_CERT_DIR");
+    child.output().unwrap().status.success()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_are_refused() {
+    if let Ok(url) = std::env::var(CHILD_URL) {
+        return open(&url).await.unwrap();
+    }
     let folder = tempfile::tempdir().unwrap();
     let at = |file: &str| folder.path().join(file).display().to_string();
     authority(folder.path(), "right", "IP:127.0.0.1");
@@ -61,6 +74,12 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
     let good = url("127.0.0.1", "right", "right");
     until("a lock over TLS", || async { open(&good).await.is_ok() }).await;
 
+    let without_ca = good.replace(&format!("ca={}&", at("right.pem")), "");
+    assert!(opens_with_system_ca(&without_ca, &at("right.pem")), "the system's CAs were not trusted");
+    assert!(!opens_with_system_ca(&without_ca, &at("wrong.pem")), "an unknown CA was trusted");
+    let other_ca = url("127.0.0.1", "wrong", "right");
+    assert!(!opens_with_system_ca(&other_ca, &at("right.pem")), "the system's CAs were trusted beside `ca`");
+
     let wrong_authority = open(&url("127.0.0.1", "wrong", "right")).await.unwrap_err();
     assert_eq!(wrong_authority.kind(), ErrorKind::Denied, "{wrong_authority:?}");
     let wrong_name = open(&url("localhost", "right", "right")).await.unwrap_err();
@@ -74,18 +93,7 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_gets_into_its_own_prefix_and_no_text_shows_the_password() {
     let etcd = Etcd::start(1);
-    for line in [
-        "user add root:r00t",
-        "user grant-role root root",
-        "role add app",
-        "role grant-permission app readwrite --prefix=true app/",
-        "user add app:s3cret",
-        "user grant-role app app",
-        "auth enable",
-    ] {
-        let status = etcd.etcdctl().args(line.split_whitespace()).stdout(Stdio::null()).status().unwrap();
-        assert!(status.success(), "{line}");
-    }
+    etcd.require_login("app", "s3cret", "app/");
     let endpoint = &etcd.endpoints()[0];
     let good = format!("etcd://app:s3cret@{endpoint}/app");
     open(&good).await.unwrap();

@@ -50,6 +50,13 @@ pub(crate) const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
+/// Runs `etcdctl` with these words, and returns its output.
+pub(crate) fn ctl(etcd: &Etcd, line: &str) -> String {
+    let output = etcd.etcdctl().args(line.split_whitespace()).output().unwrap();
+    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
 /// The keys of a lock, as any client of etcd sees them.
 pub(crate) fn keys(etcd: &Etcd, name: &str) -> Vec<String> {
     let output = etcd.etcdctl().args(["get", "--prefix", "--keys-only"]).arg(format!("{name}/")).output().unwrap();

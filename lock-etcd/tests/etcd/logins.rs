@@ -9,25 +9,10 @@ use lock_core::{Clock, Locks, Registry};
 use lock_etcd::EtcdDriver;
 use lock_testkit::Etcd;
 
-use crate::fixture::{secs, until, within_bound};
-
-fn ctl(etcd: &Etcd, line: &str) {
-    let output = etcd.etcdctl().args(line.split_whitespace()).output().unwrap();
-    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-}
+use crate::fixture::{ctl, secs, until, within_bound};
 
 fn enable(etcd: &Etcd) {
-    for line in [
-        "user add root:r00t",
-        "user grant-role root root",
-        "role add app",
-        "role grant-permission app readwrite --prefix=true app/",
-        "user add app:s3cret",
-        "user grant-role app app",
-        "auth enable",
-    ] {
-        ctl(etcd, line);
-    }
+    etcd.require_login("app", "s3cret", "app/");
 }
 
 /// Any change of a user or a role.

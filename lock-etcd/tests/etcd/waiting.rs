@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, LockName, LockStore};
+use lock_core::{Attempt, Claim, Converter, LockName, LockStore, ReleaseOutcome, Share};
 use lock_testkit::Etcd;
 
 use crate::fixture::{keys, locks, secs, shared_server, store, unique_name, until, within_bound};
@@ -89,4 +89,14 @@ async fn a_fixed_lease_has_an_etcd_lease_of_its_own_and_ends_without_renewal() {
     until("its key's end", || async { keys(etcd, name.as_str()).is_empty() }).await;
     assert!(renewed.is_valid());
     renewed.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_writer_that_has_become_a_reader_is_not_granted_the_lock_by_a_request() {
+    let ours = store(shared_server().endpoints()).await;
+    let claim = Claim::new(unique_name("downgraded"), secs(30)).with_share(Share::Write);
+    let Attempt::Granted(lease) = ours.request(&claim).await.unwrap() else { panic!("the lock was held") };
+    ours.convert(&claim, lease.token.unwrap().number(), Share::Read).await.unwrap().unwrap();
+    assert!(matches!(ours.request(&claim).await.unwrap(), Attempt::Held(_)));
+    assert_eq!(ours.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
