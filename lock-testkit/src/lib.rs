@@ -53,7 +53,7 @@ pub use self::etcd::{Etcd, EtcdGrpcProxy, EtcdMember};
 pub use self::folder::new_folder;
 pub use self::go::{GoProgram, GoPrograms};
 pub use self::maintenance::Maintenance;
-pub use self::mariadb::MariaDb;
+pub use self::mariadb::{MariaDb, MySqlGroup};
 pub use self::port::free_port;
 pub use self::postgres::{PgBouncer, PooledPostgres, PostgresServer, ReplicatedPostgres};
 pub use self::process::Process;

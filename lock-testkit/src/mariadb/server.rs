@@ -3,20 +3,23 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
 
 use tempfile::TempDir;
 
+use super::programs::Programs;
 use crate::kill_on_exit::KillOnExit;
-use crate::postgres::{faketime_library, new_folder, new_folder_in_memory, run, unprivileged};
+use crate::postgres::{faketime_library, unprivileged};
 use crate::process::not_installed;
 use crate::server::single_server;
-use crate::{Process, free_port, until};
+use crate::{Process, Release, free_port, until};
 
 /// A MariaDB server on a private port, with its own data folder. It runs as an unprivileged user, as
 /// it must, even if the tests run as root. Dropped, it is killed and its folder removed.
+///
+/// It is a MySQL server if [`Release::MySql84`] or [`Release::MySql9`] is selected when it is created.
 #[derive(Debug)]
 pub struct MariaDb {
+    programs: Programs,
     port: u16,
     folder: TempDir,
     options: Vec<String>,
@@ -28,16 +31,6 @@ pub struct MariaDb {
 /// clock of its own.
 const CLOCK_FILE: &str = "clock";
 
-/// What a server runs when it starts: its user of the tests, and its database.
-const INIT: &str = "create user if not exists root@'127.0.0.1' identified by '';
-grant all privileges on *.* to root@'127.0.0.1' with grant option;
-create database if not exists locks;
-";
-
-/// The options that the data was made with, and that a server needs again.
-const DATA_OPTIONS: [&str; 3] =
-    ["--innodb-log-file-size=8M", "--innodb-flush-method=fsync", "--innodb-use-native-aio=off"];
-
 impl MariaDb {
     /// Starts a server with these options, such as `["--innodb-flush-log-at-trx-commit=2"]`.
     ///
@@ -46,7 +39,15 @@ impl MariaDb {
     /// If it does not start.
     #[track_caller]
     pub fn start(options: &[&str]) -> MariaDb {
-        MariaDb::launch(new_data(), options)
+        let programs = Programs::selected();
+        MariaDb::launch(programs, programs.new_data(), free_port, options)
+    }
+
+    /// Starts a server on a port that other servers already know.
+    #[track_caller]
+    pub(super) fn start_on(port: u16, options: &[&str]) -> MariaDb {
+        let programs = Programs::selected();
+        MariaDb::launch(programs, programs.new_data(), || port, options)
     }
 
     /// Starts a server with its own wall clock, which [`set_clock`](MariaDb::set_clock) sets.
@@ -56,9 +57,10 @@ impl MariaDb {
     /// If it does not start.
     #[track_caller]
     pub fn start_with_clock() -> MariaDb {
-        let folder = new_data();
+        let programs = Programs::selected();
+        let folder = programs.new_data();
         fs::write(folder.path().join(CLOCK_FILE), "+0\n").expect("a clock");
-        MariaDb::launch(folder, &[])
+        MariaDb::launch(programs, folder, free_port, &[])
     }
 
     /// Sets its wall clock this many seconds ahead of the machine's, or behind it, and no other clock.
@@ -71,16 +73,15 @@ impl MariaDb {
     }
 
     #[track_caller]
-    fn launch(folder: TempDir, options: &[&str]) -> MariaDb {
-        fs::write(folder.path().join("init.sql"), INIT).expect("statements for the start");
+    fn launch(programs: Programs, folder: TempDir, port: impl Fn() -> u16, options: &[&str]) -> MariaDb {
         let options: Vec<_> = options.iter().map(|option| (*option).to_owned()).collect();
         // Another process may take the port before the server binds it.
         for _ in 0..4 {
-            let port = free_port();
-            let mut process = spawn(port, &folder, &options);
-            if wait_until_ready(&folder, &mut process) {
+            let port = port();
+            let mut process = spawn(programs, port, &folder, &options);
+            if wait_until_ready(programs, &folder, &mut process) {
                 let kill_on_exit = KillOnExit::kill_and_remove(process.id(), folder.path());
-                return MariaDb { port, folder, options, process, kill_on_exit };
+                return MariaDb { programs, port, folder, options, process, kill_on_exit };
             }
         }
         panic!("MariaDB does not start: {}", fs::read_to_string(folder.path().join("log")).unwrap_or_default())
@@ -116,7 +117,7 @@ impl MariaDb {
     /// The error output of the client.
     #[track_caller]
     pub fn try_sql(&self, sql: &str) -> Result<String, String> {
-        let output = client(&self.folder).args(["-e", sql]).stdin(Stdio::null()).output();
+        let output = client(self.programs, &self.folder).args(["-e", sql]).stdin(Stdio::null()).output();
         let output = output.unwrap_or_else(|error| not_installed("mariadb", &error));
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
@@ -126,12 +127,27 @@ impl MariaDb {
 
     /// Its own client, connected to this server, without statements.
     pub fn client(&self) -> Command {
-        client(&self.folder)
+        client(self.programs, &self.folder)
     }
 
     /// Kills it (`SIGKILL`).
     pub fn kill(&mut self) {
         self.process.kill();
+    }
+
+    /// Shuts it down cleanly (`SIGTERM`), and waits until it has ended.
+    #[track_caller]
+    pub fn stop(&mut self) {
+        self.process.terminate();
+        self.process.wait();
+    }
+
+    /// Shuts MySQL down, and starts a later release on the same port and data.
+    #[track_caller]
+    pub fn upgrade_to(&mut self, release: Release) {
+        self.stop();
+        self.programs = Programs(Some(release));
+        self.start_again();
     }
 
     /// Kills it and starts it again, on the same port and data.
@@ -144,8 +160,12 @@ impl MariaDb {
     /// Starts it again after it has ended, on the same port and data.
     #[track_caller]
     pub fn start_again(&mut self) {
-        self.process = spawn(self.port, &self.folder, &self.options);
-        assert!(wait_until_ready(&self.folder, &mut self.process), "MariaDB does not start again: {}", self.log());
+        self.process = spawn(self.programs, self.port, &self.folder, &self.options);
+        assert!(
+            wait_until_ready(self.programs, &self.folder, &mut self.process),
+            "MariaDB does not start again: {}",
+            self.log()
+        );
         self.kill_on_exit = KillOnExit::kill_and_remove(self.process.id(), self.folder.path());
     }
 
@@ -167,62 +187,38 @@ impl MariaDb {
 
 single_server!(MariaDb);
 
-/// A folder with the data of a new server. It is made once for the process, which takes seconds, and
-/// copied.
 #[track_caller]
-fn new_data() -> TempDir {
-    static TEMPLATE: OnceLock<(TempDir, KillOnExit)> = OnceLock::new();
-    let (template, _) = TEMPLATE.get_or_init(|| {
-        // Not on the disk of those who come first.
-        let folder = new_folder_in_memory();
-        let mut install = unprivileged(Path::new("/usr/bin/mariadb-install-db"));
-        let data = format!("--datadir={}", folder.path().join("data").display());
-        install.args(["--no-defaults", "--basedir=/usr", "--skip-test-db", "--auth-root-authentication-method=normal"]);
-        run(install.arg(data).arg(own_tmpdir(&folder)).args(DATA_OPTIONS));
-        // What is static is not dropped.
-        let remove = KillOnExit::remove(folder.path());
-        (folder, remove)
-    });
-    let folder = new_folder();
-    run(Command::new("cp").arg("-a").arg(template.path().join("data")).arg(folder.path()));
-    folder
-}
-
-/// A server that starts removes the temporary tables in its folder for them, also those of others.
-fn own_tmpdir(folder: &TempDir) -> String {
-    format!("--tmpdir={}", folder.path().display())
-}
-
-#[track_caller]
-fn spawn(port: u16, folder: &TempDir, options: &[String]) -> Process {
-    const SERVER: &str = "/usr/sbin/mariadbd";
+fn spawn(programs: Programs, port: u16, folder: &TempDir, options: &[String]) -> Process {
     let path = |name: &str| folder.path().join(name).display().to_string();
     let mut command = match folder.path().join(CLOCK_FILE).exists() {
-        false => unprivileged(Path::new(SERVER)),
+        false => unprivileged(&programs.server()),
         true => {
             // Only in the server: `setpriv` would leave files of faketime behind that belong to the
             // first user.
             let mut command = unprivileged(Path::new("env"));
-            command.arg(format!("LD_PRELOAD={}", faketime_library().display())).arg(SERVER);
+            command.arg(format!("LD_PRELOAD={}", faketime_library().display())).arg(programs.server());
             command.env("FAKETIME_TIMESTAMP_FILE", path(CLOCK_FILE));
             command.envs([("FAKETIME_NO_CACHE", "1"), ("DONT_FAKE_MONOTONIC", "1"), ("FAKETIME_DISABLE_SHM", "1")]);
             command
         }
     };
     let log = fs::File::options().create(true).append(true).open(folder.path().join("log")).expect("a log");
-    command.args(["--no-defaults", "--basedir=/usr", "--bind-address=127.0.0.1", "--skip-name-resolve"]);
-    command.args(
-        [("datadir", "data"), ("socket", "socket"), ("pid-file", "pid"), ("init-file", "init.sql")]
-            .map(|(option, file)| format!("--{option}={}", path(file))),
-    );
-    command.arg(format!("--port={port}")).arg(own_tmpdir(folder)).args(DATA_OPTIONS);
-    command.args(["--innodb-buffer-pool-size=64M", "--max-connections=400", "--thread-stack=256K"]);
+    command.args(programs.options(folder.path())).args(programs.start_option(folder.path()));
+    command.args([format!("--socket={}", path("socket")), format!("--pid-file={}", path("pid"))]);
+    // Accounts are for 127.0.0.1, which would resolve to localhost. Parallel tests share a server, and with
+    // many cores they need more than the default 151 connections.
+    command.args([
+        &format!("--port={port}"),
+        "--bind-address=127.0.0.1",
+        "--skip-name-resolve",
+        "--max-connections=400",
+    ]);
     Process::start(command.args(options).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log))
 }
 
 /// The client, over the server's socket, which needs no TLS.
-fn client(folder: &TempDir) -> Command {
-    let mut command = Command::new("mariadb");
+fn client(programs: Programs, folder: &TempDir) -> Command {
+    let mut command = Command::new(programs.client());
     let socket = format!("--socket={}", folder.path().join("socket").display());
     command.args(["--no-defaults", &socket, "--user=root", "--batch", "--raw", "--skip-column-names"]);
     command.args(["--default-character-set=utf8mb4", "locks"]);
@@ -231,12 +227,12 @@ fn client(folder: &TempDir) -> Command {
 
 /// Waits until a server answers; returns false if it has exited.
 #[track_caller]
-fn wait_until_ready(folder: &TempDir, process: &mut Process) -> bool {
+fn wait_until_ready(programs: Programs, folder: &TempDir, process: &mut Process) -> bool {
     until("a MariaDB that answers", || {
         if process.try_wait().is_some() {
             return Some(false);
         }
-        let probe = client(folder).args(["-e", "select 1"]).stdin(Stdio::null()).output();
+        let probe = client(programs, folder).args(["-e", "select 1"]).stdin(Stdio::null()).output();
         probe.unwrap_or_else(|error| not_installed("mariadb", &error)).status.success().then_some(true)
     })
 }
