@@ -1,7 +1,7 @@
 //! [`FenceCondition::admit`]: the check in a transaction of `sqlx`.
 
 use lock_core::{Effect, Error, ErrorKind, Result, Sequencer};
-use sqlx::{AssertSqlSafe, MySql, Transaction};
+use sqlx::{AssertSqlSafe, MySql, Row as _, Transaction};
 
 use crate::error;
 use crate::fence::FenceCondition;
@@ -10,6 +10,8 @@ impl FenceCondition {
     /// Checks inside your transaction that this holder is not stale. Call it first: no conflicting lease is
     /// granted until the transaction ends, even if the TTL expires. On an error, drop the transaction to
     /// roll it back. Requires the `sqlx-pool` feature.
+    ///
+    /// At REPEATABLE READ this takes the transaction's snapshot, so acquire all locks before you call it.
     ///
     /// `holder` is a guard with a fencing token, or a [`Sequencer`] that another program sent.
     ///
@@ -26,6 +28,7 @@ impl FenceCondition {
     /// # Errors
     ///
     /// [`Fenced`](ErrorKind::Fenced) if this holder no longer holds the lock;
+    /// [`InvalidConfig`](ErrorKind::InvalidConfig) on a multi-primary cluster;
     /// [`Unavailable`](ErrorKind::Unavailable) and other kinds as for any store operation. Nothing was
     /// changed.
     ///
@@ -33,18 +36,29 @@ impl FenceCondition {
     ///
     /// The transaction may or may not be fenced. Roll it back, or call this again.
     pub async fn admit(&self, transaction: &mut Transaction<'_, MySql>, holder: impl Into<Sequencer>) -> Result<()> {
+        if !self.has_one_writer {
+            return Err(Error::invalid_config(
+                "a transaction cannot be fenced on a multi-primary cluster, where row locks are local to one member; \
+                 send all writes to one member, and declare failover=synchronous",
+            ));
+        }
         let holder = holder.into();
-        let (name, number) = (holder.name(), holder.token().number());
-        // A sequencer does not say whether it is of a reader or of a permit, whose tokens are both shared.
-        let checks = match holder.token().is_shared() {
-            true => vec![self.check_read(), self.check_permit()],
-            false => vec![self.check()],
+        let (name, number, id) = (holder.name(), holder.token().number(), holder.holder().to_string());
+        let query = |sql: &str, leases: usize| {
+            let query = sqlx::query(AssertSqlSafe(sql.to_owned()));
+            (0..leases).fold(query, |query, _| query.bind(name.as_str()).bind(number).bind(id.as_str()))
         };
-        for sql in checks {
-            let check = sqlx::query(AssertSqlSafe(sql.to_owned()));
-            let check = check.bind(name.as_str()).bind(number).bind(holder.holder().to_string());
-            let found = check.fetch_optional(&mut **transaction).await;
-            if found.map_err(|failed| error::classify("mysql", "checking a fencing token", &failed))?.is_some() {
+        let failure = |failed| error::classify("mysql", "checking a fencing token", &failed);
+        // A sequencer does not say whether it is of a permit, and a locking read that misses would lock a gap
+        // and block other names. So the right check is looked up first. An older snapshot may lack the row.
+        let checks = [self.check(), self.check_read(), self.check_permit()];
+        let located = query(&self.locate, checks.len()).fetch_optional(&mut **transaction).await.map_err(failure)?;
+        let located = located.and_then(|row| row.try_get_unchecked::<i64, _>(0).ok());
+        // The token of a one-permit semaphore is exclusive.
+        let lock = usize::from(holder.token().is_shared());
+        let possible = [lock, 2].into_iter().filter(|index| located.is_none_or(|located| located == *index as i64));
+        for index in possible {
+            if query(checks[index], 1).fetch_optional(&mut **transaction).await.map_err(failure)?.is_some() {
                 return Ok(());
             }
         }

@@ -38,6 +38,9 @@ pub struct MySqlConfig {
     pub mode: Mode,
     /// The database's failover mode, or `None` to detect it when connecting.
     pub failover: Option<FailOver>,
+    /// Declares whether a commit survives a crash and a power loss, or `None` to derive it from the server's
+    /// settings.
+    pub durable: Option<bool>,
     /// The maximum number of connections per runtime, by default
     /// [`DEFAULT_CONNECTIONS`](MySqlConfig::DEFAULT_CONNECTIONS). Renewals run on a dedicated runtime, so a
     /// program with one runtime uses twice as many.
@@ -85,10 +88,11 @@ impl MySqlConfig {
     pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
 
     const DEFAULT_PORT: u16 = 3306;
-    const KEYS: [&str; 13] = [
+    const KEYS: [&str; 14] = [
         "table",
         "mode",
         "failover",
+        "durable",
         "connections",
         "connect_timeout",
         "response_timeout",
@@ -114,12 +118,19 @@ impl MySqlConfig {
             table,
             mode: Mode::default(),
             failover: None,
+            durable: None,
             connections: Self::DEFAULT_CONNECTIONS,
             connect_timeout: Self::DEFAULT_CONNECT_TIMEOUT,
             response_timeout: Self::DEFAULT_RESPONSE_TIMEOUT,
             poll_interval: Self::DEFAULT_POLL_INTERVAL,
             prune_after: Self::DEFAULT_PRUNE_AFTER,
         }
+    }
+
+    /// Declares whether a commit survives a crash and a power loss, like `durable=` in a URL.
+    #[must_use]
+    pub fn durable(self, durable: bool) -> MySqlConfig {
+        MySqlConfig { durable: Some(durable), ..self }
     }
 
     /// Parses a store URL.
@@ -143,6 +154,7 @@ impl MySqlConfig {
         config.tls = Tls::from_url(url)?;
         config.mode = Mode::from_url(url)?;
         config.failover = FailOver::from_url(url)?;
+        config.durable = url.flag("durable")?;
         config.set_limits(url)?;
         config.check()?;
         Ok(config)
@@ -253,6 +265,7 @@ impl fmt::Debug for MySqlConfig {
             .field("tls", &self.tls)
             .field("table", &self.table)
             .field("failover", &self.failover)
+            .field("durable", &self.durable)
             .field("connections", &self.connections)
             .finish_non_exhaustive()
     }

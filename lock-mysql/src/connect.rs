@@ -10,7 +10,8 @@ use crate::config::{Mode, MySqlConfig};
 use crate::database::Database;
 use crate::fence::FenceCondition;
 use crate::poller::Poller;
-use crate::pool::PrimaryConnector;
+#[cfg(feature = "sqlx-pool")]
+use crate::pool::{Pools, PrimaryConnector};
 use crate::pruner::Pruner;
 use crate::row_decoder::RowDecoder;
 use crate::server_status::ServerStatus;
@@ -39,12 +40,13 @@ impl MySqlStore {
             return Err(Error::invalid_config(text));
         }
         config.tls_mode.check_files(&config.tls)?;
-        MySqlStore::over(Database::new(PrimaryConnector::new(&config))).await
+        MySqlStore::over(Database::dedicated(&config)).await
     }
 
-    /// Creates a store that uses your application's pool. It reserves one connection for lock operations and
-    /// one for renewals, so that your queries cannot delay them. It changes their session settings, so it
-    /// closes them when it is dropped. It opens no connections outside the pool.
+    /// Creates a store that uses your application's pool. It reserves two of the pool's connections for all
+    /// runtimes, one of them for renewals, so that your queries cannot delay them. Stores with the same
+    /// database and timeouts share these two. Each is reopened from the pool's connect options, without its
+    /// `after_connect` hook, and closed when the store is dropped.
     ///
     /// Only the table and timeouts in `config` apply. Hosts, credentials, TLS and the connection count come
     /// from the pool, and setting them is an error. Requires the `sqlx-pool` feature, which makes the `sqlx`
@@ -61,9 +63,7 @@ impl MySqlStore {
     ///
     /// # What the store cannot promise here
     ///
-    /// - Leases are renewed only while the pool is open and the runtime that opened its connections is
-    ///   running, so release your locks before closing the pool. A store with dedicated connections has
-    ///   neither limit.
+    /// - Leases are renewed only while the pool is open, so release your locks before closing it.
     /// - A broken connection is replaced from the pool. If the pool is exhausted, the store waits up to the
     ///   connect timeout and a held lock can be lost, so leave spare capacity.
     ///
@@ -78,20 +78,19 @@ impl MySqlStore {
     #[cfg(feature = "sqlx-pool")]
     pub async fn from_pool(pool: sqlx::MySqlPool, config: MySqlConfig) -> Result<MySqlStore> {
         config.check_borrowing()?;
-        let (closed, lender) = (pool.close_event(), Some(crate::lender::Lender::new(pool)?));
-        let connector = PrimaryConnector { lender, ..PrimaryConnector::new(&config) };
-        let store = MySqlStore::over(Database::new(connector)).await?;
-        store.database.reserve_renewals(closed).await?;
-        Ok(store)
+        let (closed, lender) = (pool.close_event(), crate::lender::Lender::new(pool));
+        let loan = lender.loan(&config);
+        let connector = PrimaryConnector { lender: Some(lender), ..PrimaryConnector::new(&config) };
+        MySqlStore::over(Database::new(&config, Pools::borrowed(loan, connector, closed).await?)).await
     }
 
     async fn over(database: Database) -> Result<MySqlStore> {
         let database = Arc::new(database);
         let realm = tables::read(&database).await?;
-        let server = ServerStatus::read(&database).await?;
+        let server = ServerStatus::read(&database).await;
         server.warn();
         let guarantees = server.guarantees();
-        let statements = Arc::new(Statements::new(&database.config().table));
+        let statements = Arc::new(Statements::new());
         let retains_all = guarantees.records_survive.contains(Fault::PowerLoss.into());
         let decoder = Arc::new(RowDecoder::new(realm, retains_all));
         let pruner = Arc::new(Pruner::new(&statements));
@@ -101,14 +100,19 @@ impl MySqlStore {
             pruner,
             poller: Poller::new(&database),
             guarantees,
+            facts: server.facts().into(),
+            has_one_writer: server.has_one_writer(),
             statements,
             database,
         })
     }
 
     /// Returns the condition that fences transactions on the same server.
+    ///
+    /// On a multi-primary cluster, where row locks are local to one member, it admits nobody. Declare
+    /// [`FailOver::Synchronous`](crate::FailOver::Synchronous) if all writers use the same member.
     pub fn fence_condition(&self) -> FenceCondition {
-        FenceCondition::of(&self.database.config().table)
+        FenceCondition::of(&self.database.config().table, self.has_one_writer)
     }
 
     /// Deletes, in small batches, the rows of names that have been unused for `idle`, and returns their

@@ -3,67 +3,44 @@
 use std::sync::Arc;
 
 use lock_core::Result;
-#[cfg(feature = "sqlx-pool")]
-use lock_core::kit::sql::close_with_pool;
 use lock_core::runtime::PerRuntime;
-#[cfg(feature = "sqlx-pool")]
-use lock_core::runtime::background;
-#[cfg(feature = "sqlx-pool")]
-use sqlx::pool::CloseEvent;
 
 use crate::config::MySqlConfig;
-#[cfg(feature = "sqlx-pool")]
-use crate::error;
-use crate::message::Outcome;
-use crate::pool::{Pool, PrimaryConnector};
+use crate::message::{Outcome, send};
+use crate::pool::{Pools, PrimaryConnector};
 use crate::reply::Reply;
-use crate::statement::Step;
+use crate::statement::{Statement, Step};
 use crate::step_sender::StepSender;
 
-/// The connections to the primary. Each runtime has its own, among which renewals pass by all other
-/// steps.
+/// The connections to the primary, on which renewals go ahead of all other steps.
 #[derive(Debug)]
 pub(crate) struct Database {
-    connector: PrimaryConnector,
+    config: Arc<MySqlConfig>,
+    pools: Arc<Pools>,
     senders: PerRuntime<Arc<StepSender>>,
 }
 
 impl Database {
-    pub(crate) fn new(connector: PrimaryConnector) -> Database {
+    /// A database that opens its own connections.
+    pub(crate) fn dedicated(config: &MySqlConfig) -> Database {
+        Database::new(config, Pools::dedicated(PrimaryConnector::new(config), config.connections))
+    }
+
+    pub(crate) fn new(config: &MySqlConfig, pools: Pools) -> Database {
+        let (config, pools) = (Arc::new(config.clone()), Arc::new(pools));
         let senders = PerRuntime::new({
-            let connector = connector.clone();
-            let idle_timeout = if connector.is_borrowing() { Pool::BORROWED_IDLE_TIMEOUT } else { Pool::IDLE_TIMEOUT };
-            move || {
-                let size = connector.config.connections;
-                StepSender::new(Pool::new(connector.clone(), size, idle_timeout), size)
-            }
+            let (config, pools) = (config.clone(), pools.clone());
+            move || StepSender::new(&config, &pools)
         });
-        Database { connector, senders }
+        Database { config, pools, senders }
     }
 
     pub(crate) fn config(&self) -> &MySqlConfig {
-        &self.connector.config
+        &self.config
     }
 
-    /// True if the connections are those of the program's own pool.
-    pub(crate) fn is_borrowed(&self) -> bool {
-        self.connector.is_borrowing()
-    }
-
-    /// Takes the connection for renewals out of the program's own pool, before its queries have all. All
-    /// of them are given back when the program closes the pool.
-    #[cfg(feature = "sqlx-pool")]
-    pub(crate) async fn reserve_renewals(self: &Arc<Self>, closed: CloseEvent) -> Result<()> {
-        let close_idle = |database: &Database| database.senders.all().iter().for_each(|sender| sender.close_idle());
-        background()?.spawn(close_with_pool(Arc::downgrade(self), closed, close_idle));
-        let database = self.clone();
-        let reserving = background()?.spawn(async move { database.senders.get()?.connect().await });
-        reserving.await.unwrap_or_else(|_| Err(error::runtime_ended()))
-    }
-
-    /// The connections for steps of this runtime.
-    pub(crate) fn pool(&self) -> Result<Arc<Pool>> {
-        Ok(self.senders.get()?.pool().clone())
+    pub(crate) fn pools(&self) -> &Pools {
+        &self.pools
     }
 
     /// Runs one step. If another transaction has locked a row for too long, that is an error.
@@ -79,8 +56,19 @@ impl Database {
         self.senders.get()?.send(step).await
     }
 
-    /// Runs steps that renew, as one message; returns the outcome of each.
-    pub(crate) async fn renew(&self, steps: &[&Step]) -> Result<Vec<Result<Outcome>>> {
-        self.senders.get()?.renew(steps).await
+    /// Runs a statement whose failure only makes a fact unknown.
+    pub(crate) async fn probe(&self, sql: &str) -> Option<Reply> {
+        let reply = self.run(Statement::new("inspecting the server", sql).with(&[])).await;
+        reply.inspect_err(|error| tracing::debug!(target: "leasehold", store = "mysql", %error, "a probe failed")).ok()
+    }
+
+    /// Runs a step that renews leases, ahead of all steps that wait for a connection.
+    pub(crate) async fn renew(&self, step: Step) -> Result<Outcome> {
+        let (config, pool) = (self.config.clone(), self.pools.get()?);
+        let renewal = async move {
+            let mut connection = pool.acquire_urgent().await?;
+            send(&mut connection, &config, &[&step]).await.pop().expect("BUG: each step has an outcome")
+        };
+        if self.pools.is_borrowed() { self.pools.run(renewal).await? } else { renewal.await }
     }
 }

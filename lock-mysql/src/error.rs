@@ -4,6 +4,8 @@ use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 use sqlx::mysql::MySqlDatabaseError;
 
+use crate::table::Table;
+
 /// The number of an error that the server reported.
 pub(crate) fn number(error: &sqlx::Error) -> Option<u16> {
     Some(error.as_database_error()?.try_downcast_ref::<MySqlDatabaseError>()?.number())
@@ -14,23 +16,51 @@ pub(crate) fn number(error: &sqlx::Error) -> Option<u16> {
 pub(crate) fn ends_connection(error: &sqlx::Error) -> bool {
     match number(error) {
         None => true,
-        // Not a member of its cluster; shutting down; a message that was too long; read only; killed;
-        // idle for too long.
-        Some(number) => [1047, 1053, 1077, 1079, 1153, 1290, 1792, 1836, 1927, 4031].contains(&number),
+        // Shutting down; a message that was too long; killed; left its group; idle for too long.
+        Some(number) => is_not_primary(error) || [1053, 1077, 1079, 1153, 1927, 3100, 4031].contains(&number),
     }
+}
+
+/// True if the server refused a statement because it is no longer the primary.
+pub(crate) fn is_not_primary(error: &sqlx::Error) -> bool {
+    // Outside its Galera cluster; the two failures of the primary check; read-only.
+    matches!(number(error), Some(1047 | 1123 | 1231 | 1290 | 1792 | 1836))
+}
+
+/// True if the server has reached `max_prepared_stmt_count`.
+pub(crate) fn is_out_of_statements(error: &sqlx::Error) -> bool {
+    number(error) == Some(1461)
 }
 
 /// True if the step conflicted with another transaction and was rolled back: an immediate retry may
 /// succeed.
 pub(crate) fn is_conflict(error: &sqlx::Error) -> bool {
     // A deadlock, or a conflict between the servers of a cluster; a row that changed since the
-    // snapshot.
-    matches!(number(error), Some(1213 | 1020))
+    // snapshot; a conflict in a replication group.
+    matches!(number(error), Some(1213 | 1020 | 3101))
 }
 
-/// True if another transaction kept a row locked for too long.
+/// True if another transaction kept a row or table locked for too long.
 pub(crate) fn is_row_locked(error: &sqlx::Error) -> bool {
     number(error) == Some(1205)
+}
+
+/// Why a member of a cluster is not used.
+pub(crate) const OUTSIDE_CLUSTER: &str = "the server is outside its cluster or group, or has no majority";
+
+/// The error of a write that the next primary may or may not have.
+pub(crate) fn unconfirmed(server: &str, action: &str, error: &sqlx::Error) -> Error {
+    let text = format!("{server}: {action}: the server did not confirm the commit as primary; the outcome is unknown");
+    Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(error))
+}
+
+/// The error of a step that waited too long for a lock in the server.
+pub(crate) fn locked(server: &str, action: &str, table: &Table) -> Error {
+    let text = format!(
+        "{server}: {action}: another session has locked the row or the table {table} for too long (1205); look for a \
+         hanging transaction, or a dump without --single-transaction"
+    );
+    Error::refused(ErrorKind::Unavailable, text)
 }
 
 /// The error of a step. A refusal of the server means that nothing was changed, except where it ends
@@ -41,7 +71,7 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
         return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(error));
     };
     let (kind, what) = match number {
-        1044 | 1142 | 1143 | 1227 | 1370 => {
+        _ if is_denied(error) => {
             (ErrorKind::Denied, "permission denied; grant the privileges listed in docs/stores/mysql.md")
         }
         1049 | 1054 | 1146 => (
@@ -51,9 +81,14 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
         1205 => (ErrorKind::Unavailable, "another transaction locked the row for too long; nothing was changed"),
         1020 | 1213 => (ErrorKind::Unavailable, "rolled back after repeated conflicts with other transactions"),
         1317 | 1969 | 3024 => (ErrorKind::Unavailable, "the statement was interrupted and rolled back"),
-        1290 | 1792 | 1836 => (ErrorKind::Unavailable, "the server is a replica or read-only"),
+        1231 | 1290 | 1792 | 1836 => (ErrorKind::Unavailable, "the server is a replica or read-only"),
         1021 | 1026 | 1114 => (ErrorKind::Unavailable, "the server is out of space"),
-        1047 => (ErrorKind::Unavailable, "the server is disconnected from its cluster"),
+        1047 | 1123 => (ErrorKind::Unavailable, OUTSIDE_CLUSTER),
+        1406 => (ErrorKind::InvalidConfig, "the value exceeds the column's limit of 16 MiB"),
+        1461 => (ErrorKind::Unavailable, "the server's max_prepared_stmt_count is reached"),
+        3098 => (ErrorKind::InvalidConfig, "a multi-primary group rejects the tables; use single-primary mode"),
+        // A member that is expelled rolls back locally what the majority may have committed.
+        3100 | 3101 => return unconfirmed(server, action, error),
         1153 => (ErrorKind::InvalidConfig, "the request exceeds the server's max_allowed_packet"),
         1053 | 1077 | 1079 | 1180 | 1927 | 4031 => {
             let text =
@@ -65,6 +100,11 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
     Error::refused(kind, format!("{server}: {action}: {what} ({number})")).with_source(message(error))
 }
 
+/// True if the user lacks a privilege.
+pub(crate) fn is_denied(error: &sqlx::Error) -> bool {
+    matches!(number(error), Some(1044 | 1142 | 1143 | 1227 | 1370))
+}
+
 /// The error of an attempt to connect.
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
     let (kind, what) = match number(error) {
@@ -73,7 +113,8 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
         }
         Some(1049) => (ErrorKind::InvalidConfig, "the database does not exist"),
         Some(1040 | 1203 | 1226) => (ErrorKind::Unavailable, "the server's connection limit is reached"),
-        Some(1047 | 1053) => (ErrorKind::Unavailable, "the server is not ready"),
+        Some(1047) => (ErrorKind::Unavailable, OUTSIDE_CLUSTER),
+        Some(1053) => (ErrorKind::Unavailable, "the server is not ready"),
         Some(_) => (ErrorKind::Unavailable, "the server refused the connection"),
         None if is_tls_error(error) => (ErrorKind::Denied, "the TLS handshake failed"),
         None if matches!(error, sqlx::Error::Configuration(_)) => {

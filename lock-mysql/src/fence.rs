@@ -9,6 +9,9 @@ use crate::table::Table;
 /// Use them for data on the same server. The writing transaction first reads and locks the lease's token, so
 /// no conflicting lease is granted until it ends. Renewals and the release are not blocked.
 ///
+/// It needs all writers on one server. [`MySqlStore::fence_condition`](crate::MySqlStore::fence_condition)
+/// checks that, and [`of_table`](FenceCondition::of_table) cannot.
+///
 /// The parameters are the lock name, the token number, and the holder ID as [`Holder`](lock_core::Holder)
 /// displays it.
 ///
@@ -26,6 +29,10 @@ pub struct FenceCondition {
     check: String,
     check_read: String,
     check_permit: String,
+    /// Finds which of the checks has the lease's row, without locking.
+    pub(crate) locate: String,
+    /// False on a multi-primary cluster, where the checks return no row.
+    pub(crate) has_one_writer: bool,
 }
 
 impl FenceCondition {
@@ -35,22 +42,22 @@ impl FenceCondition {
     ///
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an invalid table name.
     pub fn of_table(name: &str) -> Result<FenceCondition> {
-        Ok(FenceCondition::of(&Table::parse(name, None)?))
+        Ok(FenceCondition::of(&Table::parse(name, None)?, true))
     }
 
-    pub(crate) fn of(table: &Table) -> FenceCondition {
-        let check = |table_name: &str, name: &str| {
-            let sql = format!(
-                "select 1 from {table_name} where name = {name} and token = ? and holder = unhex(?) lock in share mode"
-            );
-            table.with_names(&sql)
+    pub(crate) fn of(table: &Table, has_one_writer: bool) -> FenceCondition {
+        const NAME: &str = "cast(convert(? using utf8mb4) as binary)";
+        let refusal = if has_one_writer { "" } else { " and false /* multi-primary cluster */" };
+        let rows = |table_name: &str, name: &str| {
+            table.with_names(&format!(
+                "from {table_name} where name = {name} and token = ? and holder = unhex(?){refusal}"
+            ))
         };
-        FenceCondition {
-            check: check("{tf}", "cast(convert(? using utf8mb4) as binary)"),
-            check_read: check("{sf}", "cast(convert(? using utf8mb4) as binary)"),
-            // A semaphore's row has its name after a mark.
-            check_permit: check("{sf}", "concat(x'01', cast(convert(? using utf8mb4) as binary))"),
-        }
+        // A semaphore's row has its name after a mark.
+        let rows = [rows("{tf}", NAME), rows("{sf}", NAME), rows("{sf}", &format!("concat(x'01', {NAME})"))];
+        let locate: Vec<_> = rows.iter().enumerate().map(|(index, rows)| format!("select {index} {rows}")).collect();
+        let [check, check_read, check_permit] = rows.map(|rows| format!("select 1 {rows} lock in share mode"));
+        FenceCondition { check, check_read, check_permit, locate: locate.join(" union all "), has_one_writer }
     }
 
     /// The first statement of the transaction. If it returns a row, nobody else has acquired the lock since

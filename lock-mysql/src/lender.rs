@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use lock_core::kit::host_and_port;
-use lock_core::kit::sql::{Lent, check_pool_size, pool_closed};
+use lock_core::kit::sql::{Lent, Loan, pool_closed};
 use lock_core::{Effect, Error, Result};
-use sqlx::MySqlPool;
+use sqlx::{Connection as _, MySqlConnection, MySqlPool};
 use tokio::time::timeout;
 
 use crate::config::MySqlConfig;
@@ -22,35 +22,50 @@ pub(crate) struct Lender {
 }
 
 impl Lender {
-    /// # Errors
-    ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a pool that is too small.
-    pub(crate) fn new(pool: MySqlPool) -> Result<Lender> {
-        check_pool_size(pool.options().get_max_connections())?;
+    pub(crate) fn new(pool: MySqlPool) -> Lender {
         let options = pool.connect_options();
         let server = format!("mysql {}", host_and_port(options.get_host(), options.get_port()));
-        Ok(Lender { pool, server: Arc::from(server) })
+        Lender { pool, server: Arc::from(server) }
     }
 
-    /// Takes a connection out of the pool, gives its session the store's settings, and checks that it
-    /// leads to the primary.
+    /// Describes the connections that a store with this configuration borrows.
+    pub(crate) fn loan(&self, config: &MySqlConfig) -> Loan {
+        let options = self.pool.options();
+        let settings = (config.table.database(), config.failover, config.connect_timeout, config.response_timeout);
+        Loan {
+            pool: std::ptr::from_ref(options).addr(),
+            max_connections: options.get_max_connections(),
+            settings: format!("{settings:?}"),
+        }
+    }
+
+    /// Takes a slot of the pool, and fills it with a new session on the primary.
+    ///
+    /// The pool's own session is closed, because it may have an open transaction, or a socket that belongs to
+    /// an idle runtime.
     pub(crate) async fn lend(&self, config: &MySqlConfig) -> Result<Connection> {
         let limit = config.connect_timeout;
         let lending = async {
-            let mut connection = self.pool.acquire().await.map_err(|failed| match failed {
+            let mut slot = match self.pool.try_acquire() {
+                Some(slot) => slot,
+                None => self.pool.acquire().await?,
+            };
+            slot.close_on_drop();
+            *slot = MySqlConnection::connect_with(&self.pool.connect_options()).await?;
+            let mut client = Client::Lent(Lent::new(slot));
+            run(&mut client, "set names utf8mb4".to_owned(), &mut Vec::new()).await.map(|()| client)
+        };
+        let opening = async {
+            let client = lending.await.map_err(|failed| match failed {
                 sqlx::Error::PoolClosed => pool_closed(&self.server),
                 failed => error::classify_connect(&self.server, &failed),
             })?;
-            connection.close_on_drop();
-            let mut client = Client::Lent(Lent::new(connection));
-            let named = run(&mut client, "set names utf8mb4".to_owned(), &mut Vec::new()).await;
-            named.map_err(|failed| error::classify_connect(&self.server, &failed))?;
             open_session(client, self.server.to_string(), config).await
         };
         let late = |_| {
             let what = format_args!("{}: getting a connection from the application's pool", self.server);
             Err(Error::no_answer(what, limit, Effect::None))
         };
-        timeout(limit, lending).await.unwrap_or_else(late)
+        timeout(limit, opening).await.unwrap_or_else(late)
     }
 }

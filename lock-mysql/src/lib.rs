@@ -19,11 +19,11 @@
 //!
 //! # Limits
 //!
-//! - It is tested on MariaDB. It uses only SQL that MySQL 8 also supports, but is untested there.
 //! - Leases expire by the server's wall clock. If that jumps forward, they end while their holders still
 //!   rely on them; if it jumps back, they end late.
 //! - A failover to a lagging replica loses locks and can issue a token twice. [`MySqlStore`] detects
-//!   replicas and clusters, and reports its guarantees accordingly.
+//!   replicas and clusters, and reports its guarantees accordingly. On MySQL that needs the `PROCESS`
+//!   privilege.
 //! - Processes are not served in order: the first request after a release gets the lock.
 //!
 //! # Files
@@ -33,7 +33,7 @@
 //! | `config` | the configuration |
 //! | `table` | the name of the table |
 //! | `driver` | opening stores by URL |
-//! | `connect`, `connect_options`, `primary`, `variables` | opening a store; connecting to the primary |
+//! | `connect`, `connect_options`, `primary`, `primary_check`, `variables` | opening a store; connecting to the primary |
 //! | `connection`, `pool`, `database` | one connection; a pool of them; the pools of a store |
 //! | `statement`, `statements` | a statement with its parameters; the SQL for lease rows |
 //! | `message`, `step_sender`, `reply` | sending steps together, and reading what comes back |
@@ -46,9 +46,9 @@
 //! | `claim_state` | what the store keeps with a claim |
 //! | `advisory` | [`AdvisoryStore`], the mode for existing code that uses `GET_LOCK` |
 //! | `lender` | the connections of the program's own pool |
-//! | `fence`, `admission` | [`FenceCondition`]; its check in a transaction of `sqlx` |
+//! | `fence`, `admission`, `fence_rows` | [`FenceCondition`]; its check in a transaction of `sqlx`; repairing its tables |
 //! | `schema`, `tables` | the layout of the tables; checking and creating them |
-//! | `server_status`, `diagnose` | guarantees of a server, and findings for operators |
+//! | `server_status`, `replicas`, `diagnose` | guarantees of a server, and findings for operators |
 //! | `error` | classifying errors |
 
 #[cfg(feature = "sqlx-pool")]
@@ -67,6 +67,7 @@ mod diagnose;
 mod driver;
 mod error;
 mod fence;
+mod fence_rows;
 #[cfg(feature = "sqlx-pool")]
 mod lender;
 mod message;
@@ -74,9 +75,11 @@ mod operator;
 mod poller;
 mod pool;
 mod primary;
+mod primary_check;
 mod pruner;
 mod release;
 mod renewal;
+mod replicas;
 mod reply;
 mod request;
 mod row;

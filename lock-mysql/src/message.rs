@@ -1,51 +1,75 @@
 //! [`send`]: sends steps as one message, and tells what became of each.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Effect, Error, Result};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::connection::Connection;
+use crate::config::MySqlConfig;
+use crate::connection::{Connection, Replies};
 use crate::error;
 use crate::pool::PooledConnection;
-use crate::reply::{Reply, StatementResult};
+use crate::reply::Reply;
 use crate::statement::Step;
 
 /// The outcome of a step that the server answered.
 pub(crate) enum Outcome {
     Done(Reply),
-    /// Another transaction kept a row locked for too long: nothing was changed.
+    /// Another session kept a row or table locked for too long: nothing was changed.
     RowLocked(Error),
 }
 
 /// Maximum number of retries of a step that conflicted with another transaction and was rolled back.
 const MAX_CONFLICT_RETRIES: usize = 8;
 
+/// How long steps wait for a new primary after the old one has refused them.
+const SWITCH_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+const SWITCH_OVER_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Sends steps, and returns the outcome of each, in their order. They travel in one message, and the
 /// server runs one after the other. After a step that failed, the rest is sent again without it.
-pub(crate) async fn send(pooled: &mut PooledConnection, steps: &[&Step]) -> Vec<Result<Outcome>> {
+pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, steps: &[&Step]) -> Vec<Result<Outcome>> {
     let mut outcomes: Vec<Result<Outcome>> = Vec::with_capacity(steps.len());
-    let mut conflicts = 0;
+    let (started, mut conflicts, mut is_switching) = (Instant::now(), 0, false);
+    // The error of an earlier attempt of the current step that may have taken effect.
+    let mut doubt: Option<Error> = None;
     while outcomes.len() < steps.len() {
         let done = outcomes.len();
         let failure = match pooled.take().await {
-            Ok(connection) => send_once(pooled, connection, &steps[done..], &mut outcomes).await,
+            Ok(connection) => send_once(pooled, config, connection, &steps[done..], &mut outcomes).await,
+            Err(error) if is_switching && error.is_retryable() => Some(Failure::NotPrimary(error)),
             Err(error) => Some(Failure::Unanswered(error)),
         };
         if outcomes.len() > done {
-            conflicts = 0;
+            (conflicts, doubt) = (0, None);
         }
         match failure {
             None => {}
-            Some(Failure::Conflict(_)) if conflicts < MAX_CONFLICT_RETRIES => {
+            Some(Failure::Conflict(error)) if conflicts < MAX_CONFLICT_RETRIES => {
+                doubt = doubt.or(Some(error).filter(Error::may_have_taken_effect));
                 // The other one has its turn first.
-                tokio::time::sleep(Duration::from_millis(conflicts as u64)).await;
+                sleep(Duration::from_millis(conflicts as u64)).await;
                 conflicts += 1;
             }
-            Some(Failure::Conflict(error) | Failure::Refused(error)) => outcomes.push(Err(error)),
-            Some(Failure::RowLocked(error)) => outcomes.push(Ok(Outcome::RowLocked(error))),
-            Some(Failure::Unanswered(error)) => outcomes.resize_with(steps.len(), || Err(error.clone())),
+            Some(Failure::NotPrimary(_)) if started.elapsed() < SWITCH_OVER_TIMEOUT => {
+                if std::mem::replace(&mut is_switching, true) {
+                    sleep(SWITCH_OVER_INTERVAL).await;
+                }
+            }
+            Some(Failure::Conflict(error) | Failure::Refused(error)) => {
+                outcomes.push(Err(doubt.take().unwrap_or(error)))
+            }
+            Some(Failure::RowLocked(error)) => {
+                outcomes.push(doubt.take().map_or_else(|| Ok(Outcome::RowLocked(error.clone())), Err));
+                // Behind a locked table each further step would wait as long, after its caller has gone.
+                if started.elapsed() >= config.response_timeout {
+                    outcomes.resize_with(steps.len(), || Err(error.clone()));
+                }
+            }
+            Some(Failure::NotPrimary(error) | Failure::Unanswered(error)) => {
+                outcomes.extend(doubt.take().map(Err));
+                outcomes.resize_with(steps.len(), || Err(error.clone()));
+            }
         }
     }
     outcomes
@@ -56,70 +80,70 @@ enum Failure {
     /// One step conflicted with another transaction, and was rolled back.
     Conflict(Error),
     RowLocked(Error),
-    /// The server refused one step.
+    /// One step was refused.
     Refused(Error),
+    /// The server is no longer the primary, and has not run the rest.
+    NotPrimary(Error),
     /// There is no reply to the rest, or no connection for it.
     Unanswered(Error),
 }
 
-/// Sends these steps once. `outcomes` gets those that were answered; the failure is that of the next
-/// one.
+/// Sends as many of these steps as fit in a message. `outcomes` gets those that were answered; the failure
+/// is that of the next one.
 async fn send_once(
     pooled: &mut PooledConnection,
+    config: &MySqlConfig,
     mut connection: Connection,
     steps: &[&Step],
     outcomes: &mut Vec<Result<Outcome>>,
 ) -> Option<Failure> {
-    let (limit, mut results) = (pooled.connector().config.response_timeout, Vec::new());
+    let (server, limit, mut replies) = (connection.server.clone(), config.response_timeout, Replies::default());
+    let steps = match connection.fitting(steps) {
+        Ok(steps) => steps,
+        Err(error) => {
+            pooled.put_back(connection);
+            return Some(Failure::Refused(error));
+        }
+    };
     // This future owns the connection meanwhile: if it is dropped, the connection is closed.
-    let ended = timeout(limit, connection.run_steps(steps, &mut results)).await;
-    let answered = split(&connection.server, steps, results, outcomes);
-    let Some(step) = steps.get(answered) else {
+    let ended = timeout(limit, connection.run_steps(&config.table, steps, &mut replies)).await;
+    let (answered, is_unconfirmed) = replies.split(steps);
+    let next = steps.get(answered.len());
+    outcomes.extend(answered.into_iter().map(|results| Ok(Outcome::Done(Reply { results, server: server.clone() }))));
+    let Some(step) = next else {
         if matches!(ended, Ok(Ok(()))) {
             pooled.put_back(connection);
         }
         return None;
     };
     match ended {
-        Ok(Ok(())) => Some(Failure::Unanswered(error::unexpected_reply(&connection.server, step.action))),
+        Ok(Ok(())) => Some(Failure::Unanswered(error::unexpected_reply(&server, step.action))),
+        Ok(Err(failed)) if is_unconfirmed => {
+            Some(Failure::Unanswered(error::unconfirmed(&server, step.action, &failed)))
+        }
         Ok(Err(failed)) if error::ends_connection(&failed) => {
             pooled.close_idle();
-            Some(Failure::Unanswered(error::classify(&connection.server, step.action, &failed)))
+            let error = error::classify(&server, step.action, &failed);
+            Some(if error::is_not_primary(&failed) { Failure::NotPrimary(error) } else { Failure::Unanswered(error) })
         }
         Ok(Err(failed)) => {
-            let error = error::classify(&connection.server, step.action, &failed);
             if !step.is_transaction || roll_back(&mut connection, limit).await {
                 pooled.put_back(connection);
             }
+            let error = error::classify(&server, step.action, &failed);
             Some(match () {
                 () if error::is_conflict(&failed) => Failure::Conflict(error),
-                () if error::is_row_locked(&failed) => Failure::RowLocked(error),
+                () if error::is_row_locked(&failed) => {
+                    Failure::RowLocked(error::locked(&server, step.action, &config.table))
+                }
                 () => Failure::Refused(error),
             })
         }
         Err(_) => {
-            let what = format_args!("{}: {}", connection.server, step.action);
+            let what = format_args!("{server}: {}", step.action);
             Some(Failure::Unanswered(Error::no_answer(what, limit, Effect::Unknown)))
         }
     }
-}
-
-/// Gives each step the results of its statements; returns the number of steps that have all of them.
-fn split(
-    server: &Arc<str>,
-    steps: &[&Step],
-    results: Vec<StatementResult>,
-    outcomes: &mut Vec<Result<Outcome>>,
-) -> usize {
-    let mut results = results.into_iter();
-    for (answered, step) in steps.iter().enumerate() {
-        let own: Vec<_> = results.by_ref().take(step.statements).collect();
-        if own.len() < step.statements {
-            return answered;
-        }
-        outcomes.push(Ok(Outcome::Done(Reply { results: own, server: server.clone() })));
-    }
-    steps.len()
 }
 
 /// Ends the transaction that a failed step has left open; returns false if the connection is of no

@@ -5,10 +5,10 @@ use std::time::Duration;
 use lock_core::kit::sql::{Home, before_first, row_name};
 use lock_core::{BreakMode, Eviction, HeldBy, Holder, LockName, Realm, Result, Space};
 
-use crate::error;
 use crate::reply::number;
 use crate::statement::Value;
 use crate::store::MySqlStore;
+use crate::{error, fence_rows};
 
 impl MySqlStore {
     /// The holders of a name.
@@ -76,7 +76,7 @@ impl MySqlStore {
         Ok(Some(Eviction::new(self.decoder.held_by(&row), Some(self.decoder.token(used)), free_in)))
     }
 
-    /// Begins a new realm.
+    /// Begins a new realm, and repairs what a restore may have done to the fence tables.
     pub(crate) async fn begin_realm(&self) -> Result<Realm> {
         let (realm, statement) = (Realm::fresh("mysql"), &self.statements.new_realm);
         let reply = self.database.run(statement.with(&[Value::text(&realm)])).await?;
@@ -84,6 +84,10 @@ impl MySqlStore {
             return Err(error::unexpected_reply(&reply.server, statement.action));
         }
         self.decoder.set_realm(realm.clone());
+        if let Err(error) = fence_rows::repair(&self.database).await {
+            tracing::warn!(target: "leasehold", store = "mysql", %error,
+                "the fence tables were not repaired; run `leasehold init URL` as their owner");
+        }
         Ok(realm)
     }
 }

@@ -123,7 +123,7 @@ async fn look(database: &Database, names: &[Vec<u8>]) -> Result<HashMap<Vec<u8>,
         literal
     });
     let literals = literals.collect::<Vec<_>>().join(",");
-    let sql = database.config().table.with_names(POLL).replace("{names}", &literals);
+    let sql = POLL.replace("{names}", &literals);
     let statement = Statement::new("waiting for a lock", sql);
     let reply = database.run(statement.with(&[])).await?;
     read(&reply).ok_or_else(|| error::unexpected_reply(&reply.server, statement.action))

@@ -1,9 +1,9 @@
-//! [`Pool`]: the connections of one runtime to the primary.
+//! [`Pools`]: the connections of a store to the primary.
 
 use std::sync::Arc;
 
 use lock_core::Result;
-use lock_core::kit::{self, ConnectionPool, Connector};
+use lock_core::kit::{self, Connector, sql};
 use sqlx::Connection as _;
 use tokio::time::timeout;
 
@@ -13,10 +13,10 @@ use crate::connection::Connection;
 use crate::lender::Lender;
 use crate::primary::connect;
 
-/// Connections of one runtime to the primary.
-pub(crate) type Pool = ConnectionPool<PrimaryConnector>;
+/// The connections of a store to the primary.
+pub(crate) type Pools = sql::Pools<PrimaryConnector>;
 
-/// One connection of a [`Pool`], for the messages of one caller.
+/// One connection of [`Pools`], for the messages of one caller.
 pub(crate) type PooledConnection = kit::PooledConnection<PrimaryConnector>;
 
 /// Connects to the primary, or borrows connections of the program.
@@ -34,13 +34,6 @@ impl PrimaryConnector {
             #[cfg(feature = "sqlx-pool")]
             lender: None,
         }
-    }
-
-    pub(crate) fn is_borrowing(&self) -> bool {
-        #[cfg(feature = "sqlx-pool")]
-        return self.lender.is_some();
-        #[cfg(not(feature = "sqlx-pool"))]
-        false
     }
 }
 

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
+use lock_core::kit::sql::TlsMode;
 use lock_core::{Effect, Error, ErrorKind, Result, random};
+use sqlx::mysql::MySqlSslMode;
 use sqlx::{Connection as _, MySqlConnection};
 use tokio::time::timeout;
 
@@ -10,6 +13,9 @@ use crate::config::MySqlConfig;
 use crate::connect_options::{Address, addresses, connect_options};
 use crate::connection::{Client, Connection, run};
 use crate::error;
+use crate::primary_check::{
+    CLUSTER_VARIABLES, IS_GROUP_MEMBER, PrimaryCheck, READ_ONLY, check_group_mode, check_writable,
+};
 use crate::reply::text;
 use crate::variables::{Variables, named};
 
@@ -17,6 +23,8 @@ use crate::variables::{Variables, named};
 ///
 /// `sql_mode`: without the modes that change how a statement is read, or the order in which an update
 /// computes its columns. `innodb_lock_wait_timeout`: the time limit for a row, in seconds.
+/// `lock_wait_timeout`: that for a table; it expires before the client gives up, because a thread that waits
+/// for a table does not notice a closed connection.
 /// `completion_type`: a commit must not begin another transaction, or later grants stay uncommitted.
 /// `timestamp`: the server's own clock, which a session can replace. The last one is known to MariaDB
 /// alone.
@@ -25,27 +33,25 @@ const SETTINGS: &str = "set @leasehold = '{mark}', session autocommit = 1,
     session time_zone = '+00:00', session timestamp = default, session unique_checks = 1,
     session foreign_key_checks = 1,
     session sql_safe_updates = 0, session sql_select_limit = 18446744073709551615,
-    session completion_type = 'NO_CHAIN'
+    session completion_type = 'NO_CHAIN', session sql_big_selects = 1, session lock_wait_timeout = {table_limit}
     /*M! , session max_statement_time = {limit} */;
-    set session transaction isolation level read committed, read write";
+    set session transaction isolation level read committed";
 
 /// The same for a server that logs statements, and could not log those of READ COMMITTED. All of ours
 /// are right at both levels.
-const STATEMENT_LOG_ISOLATION: &str = "set session transaction isolation level repeatable read, read write";
+const STATEMENT_LOG_ISOLATION: &str = "set session transaction isolation level repeatable read";
 
 /// The variables that a new connection is checked by.
-const CHECKED: [&str; 11] = [
+const CHECKED: [&str; 9] = [
     "autocommit",
     "binlog_format",
     "innodb_lock_wait_timeout",
-    "innodb_read_only",
     "log_bin",
-    "read_only",
+    "max_allowed_packet",
+    "sql_log_bin",
     "sql_mode",
-    "super_read_only",
     "tx_isolation",
     "transaction_isolation",
-    "version",
 ];
 
 /// Connects to the primary among the servers, with the login that is right now. Each server has the
@@ -67,11 +73,28 @@ pub(crate) async fn connect(config: &MySqlConfig) -> Result<Connection> {
     Err(refusal.unwrap_or_else(|| Error::invalid_config("no host is configured")))
 }
 
+/// Returns the configured servers that answer, but are outside their cluster or have no majority.
+pub(crate) async fn outsiders(config: &MySqlConfig) -> Vec<String> {
+    let Ok(config) = config.logged_in().await else { return Vec::new() };
+    let (config, limit) = (&*config, config.connect_timeout.min(MySqlConfig::DEFAULT_CONNECT_TIMEOUT));
+    let probes = addresses(config).into_iter().map(|address| async move {
+        let refusal = timeout(limit, connect_to(config, address)).await.ok()?.err()?;
+        refusal.to_string().contains(error::OUTSIDE_CLUSTER).then(|| address.to_string())
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
 async fn connect_to(config: &MySqlConfig, address: Address<'_>) -> Result<Connection> {
     let server = address.to_string();
     let options = connect_options(config, address)?;
     let failure = |failure: sqlx::Error| error::classify_connect(&server, &failure);
-    let client = MySqlConnection::connect_with(&options).await.map_err(failure)?;
+    let mut client = MySqlConnection::connect_with(&options).await;
+    let is_plain_socket = matches!(address, Address::Socket(_)) && config.tls_mode == TlsMode::Disable;
+    if is_plain_socket && client.as_ref().err().and_then(error::number) == Some(1045) {
+        // On a socket MySQL expects an uncached password in clear text, which sqlx sends only over TLS.
+        client = MySqlConnection::connect_with(&options.ssl_mode(MySqlSslMode::Preferred)).await;
+    }
+    let client = client.map_err(failure)?;
     open_session(Client::Own(client), server, config).await
 }
 
@@ -82,30 +105,60 @@ pub(crate) async fn open_session(mut client: Client, server: String, config: &My
     let mark = random::hex128();
     let limit = config.response_timeout.as_secs_f64();
     let settings = SETTINGS.replace("{mark}", &mark).replace("{limit}", &limit.to_string());
+    let table_limit = config.response_timeout.as_secs().saturating_sub(1).max(1);
+    let settings = settings.replace("{table_limit}", &table_limit.to_string());
     run(&mut client, settings, &mut Vec::new()).await.map_err(failure)?;
     // In a message of its own: something between us and the server may give it to another session.
-    let check = format!("select @leasehold as mark; show session variables {}", named(&CHECKED));
+    let names = named(&[&CHECKED[..], &READ_ONLY, &CLUSTER_VARIABLES].concat());
+    // Replicas filter logged statements by the selected database.
+    let check = format!("select @leasehold as mark; show session variables {names}; use {{database}}");
     let mut results = Vec::new();
-    run(&mut client, check, &mut results).await.map_err(failure)?;
+    match run(&mut client, config.table.with_names(&check), &mut results).await {
+        // The database may not exist yet. The first statement that needs it reports that.
+        Err(failed) if matches!(error::number(&failed), Some(1044 | 1049)) => {}
+        checked => checked.map_err(failure)?,
+    }
     let unexpected = || error::unexpected_reply(&server, "inspecting the server");
-    let [marked, shown] = &results[..] else { return Err(unexpected()) };
+    let [marked, shown, ..] = &results[..] else { return Err(unexpected()) };
     let seen = marked.rows.first().and_then(|row| text(row, "mark")).ok_or_else(unexpected)?;
     let variables = Variables::read(&shown.rows);
+    check_membership(&mut client, &server, &variables).await?;
+    check_group_mode(&server, &variables, config.failover)?;
     check_session(&server, seen == Some(&*mark), &variables)?;
-    let logs_statements =
-        variables.is_on("log_bin") && variables.get("binlog_format").eq_ignore_ascii_case("statement");
+    let logs_statements = variables.logs_statements();
     if logs_statements {
         run(&mut client, STATEMENT_LOG_ISOLATION.to_owned(), &mut Vec::new()).await.map_err(failure)?;
     }
-    Ok(Connection { client, server: Arc::from(server), logs_statements })
+    let max_allowed_packet = variables.get("max_allowed_packet").parse().unwrap_or(usize::MAX);
+    let (server, primary_check) = (Arc::from(server), PrimaryCheck::new(&variables));
+    Ok(Connection { client, server, logs_statements, primary_check, max_allowed_packet, may_prepare: true })
+}
+
+/// Refuses a cluster member that has not joined, or has no majority. Such a server can still be writable.
+async fn check_membership(client: &mut Client, server: &str, variables: &Variables) -> Result<()> {
+    let mut results = Vec::new();
+    let probed = if variables.is_group() {
+        run(client, format!("select {IS_GROUP_MEMBER}"), &mut results).await.map(|()| true)
+    } else if variables.is_on("wsrep_on") {
+        let shown = run(client, format!("show global status {}", named(&["wsrep_ready"])), &mut results).await;
+        shown.map(|()| Variables::read(results.iter().flat_map(|result| &result.rows)).is_on("wsrep_ready"))
+    } else {
+        Ok(true)
+    };
+    match probed {
+        Ok(true) => Ok(()),
+        Err(failed) if !error::is_not_primary(&failed) => Err(error::classify_connect(server, &failed)),
+        _ => Err(Error::refused(ErrorKind::Unavailable, format!("{server}: {}", error::OUTSIDE_CLUSTER))),
+    }
 }
 
 /// Checks that a new connection leads to a server that may write, in a session that keeps its mark
 /// and its settings.
 fn check_session(server: &str, keeps_mark: bool, variables: &Variables) -> Result<()> {
-    if ["read_only", "super_read_only", "innodb_read_only"].iter().any(|name| !is_off(variables.get(name))) {
-        let text = format!("{server}: the server is a replica or read-only");
-        return Err(Error::refused(ErrorKind::Unavailable, text));
+    check_writable(server, variables)?;
+    if variables.is_on("log_bin") && variables.get("sql_log_bin").eq_ignore_ascii_case("off") {
+        let text = format!("{server}: sql_log_bin is off, so replicas would miss all locks; turn it on for this user");
+        return Err(Error::invalid_config(text));
     }
     let isolation = [variables.get("transaction_isolation"), variables.get("tx_isolation")].concat();
     let keeps_settings = keeps_mark
@@ -121,11 +174,6 @@ fn check_session(server: &str, keeps_mark: bool, variables: &Variables) -> Resul
         return Err(Error::invalid_config(text));
     }
     Ok(())
-}
-
-/// True for a setting that is off, or that this server does not have.
-fn is_off(value: &str) -> bool {
-    ["", "0"].contains(&value) || value.eq_ignore_ascii_case("off")
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ impl Pruner {
     /// them; where there are only readers, nobody else would.
     pub(crate) fn remove_ended_shares(&self, database: &Arc<Database>, name: Value) {
         let Ok(background) = background() else { return };
-        // One at a time, since it may wait for a transaction that one of them fences.
+        // One at a time, since it may wait for a locked row.
         if !self.is_removing_shares.swap(true, Ordering::Relaxed) {
             let (database, is_removing) = (database.clone(), self.is_removing_shares.clone());
             let step = self.statements.grants.remove_ended.with(&[name]);

@@ -16,7 +16,7 @@ use crate::store::MySqlStore;
 impl MySqlStore {
     /// Releases the lease of this claim, and removes its mark.
     pub(crate) async fn release_claim(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        let mut values = vec![row_name_of(claim), claim.holder().into()];
+        let mut values = vec![row_name_of(claim), claim.holder().into(), Value::token_of(claim)];
         if !linger.is_zero() {
             values.extend([Value::Number(to_micros(linger)), Holder::fresh().into()]);
         }
@@ -47,10 +47,10 @@ impl MySqlStore {
         self.release_name(values).await
     }
 
-    /// Releases a whole name; with four values it lingers. Returns whether it was held.
+    /// Releases a whole name; with five values it lingers. Returns whether it was held.
     async fn release_name(&self, values: &[Value]) -> Result<bool> {
         let statement = match values.len() {
-            2 => &self.statements.release,
+            3 => &self.statements.release,
             _ => &self.statements.release_lingering,
         };
         Ok(self.database.run(statement.with(values)).await?.changed())
@@ -59,13 +59,13 @@ impl MySqlStore {
     /// Releases a share, as [`release_name`](MySqlStore::release_name).
     async fn release_share(&self, values: &[Value]) -> Result<bool> {
         let statements = &self.statements.shares;
-        if values.len() > 2 {
+        if values.len() > 3 {
             return Ok(self.database.run(statements.release_lingering.with(values)).await?.changed());
         }
         match self.database.try_run(statements.release.with(values)).await? {
-            Outcome::Done(reply) => Ok(reply.changed()),
-            // It fences a transaction, which keeps its row.
-            Outcome::RowLocked(_) => Ok(self.database.run(statements.release_fenced.with(values)).await?.changed()),
+            Outcome::Done(reply) if reply.changed() => Ok(true),
+            // It may fence a transaction, which keeps its row.
+            _ => Ok(self.database.run(statements.release_fenced.with(values)).await?.changed()),
         }
     }
 }

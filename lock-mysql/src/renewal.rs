@@ -1,16 +1,15 @@
 //! Renewing leases in a batch.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use lock_core::kit::sql::Home;
-use lock_core::{Claim, Holder, Renewal, RenewalOutcome, Result};
+use lock_core::{Claim, Renewal, RenewalOutcome, Result};
 
-use crate::error;
 use crate::message::Outcome;
-use crate::reply::{Reply, bytes};
+use crate::reply::Reply;
 use crate::row::to_micros;
-use crate::row_name::row_name_of;
-use crate::statement::{Statement, Step, Value};
+use crate::row_name::{lease_of, row_name_of};
+use crate::statement::{Statement, Value};
 use crate::store::MySqlStore;
 
 /// An entry of a batch, and its claim.
@@ -58,8 +57,8 @@ impl MySqlStore {
     /// Renews those leases whose rows are not locked, all at once, and then the others, each by itself.
     async fn renew_around_locks<'a>(&self, home: Home, entries: &[Entry<'a>]) -> Result<Vec<Entry<'a>>> {
         let reply = self.find(home, entries, "for update skip locked").await?;
-        let found = holders(&reply);
-        let is_free = |(_, claim): &Entry<'a>| found.contains(&claim.holder());
+        let found = reply.leases();
+        let is_free = |(_, claim): &Entry<'a>| found.contains(&lease_of(claim));
         let (free, locked): (Vec<_>, Vec<_>) = entries.iter().copied().partition(is_free);
         let (mut missing, mut outcome) = (Vec::new(), Ok(()));
         for part in std::iter::once(&free[..]).chain(locked.chunks(1)).filter(|part| !part.is_empty()) {
@@ -84,7 +83,7 @@ impl MySqlStore {
             let leases = self.leases(home, claims.iter().copied());
             format!(
                 "update {} set expires_at = timestampadd(microsecond, {ttl}, utc_timestamp(6)) where {leases}",
-                self.table(home)
+                table(home)
             )
         });
         let updates = updates.collect::<Vec<_>>().join(";");
@@ -99,10 +98,10 @@ impl MySqlStore {
             true => None,
             false => Some(self.find(home, entries, "").await?),
         };
-        let held = held.as_ref().map(holders);
+        let held = held.as_ref().map(Reply::leases);
         let mut missing = Vec::new();
         for (entry, claim) in entries {
-            match held.as_ref().is_none_or(|held| held.contains(&claim.holder())) {
+            match held.as_ref().is_none_or(|held| held.contains(&lease_of(claim))) {
                 true => entry.answer(RenewalOutcome::HeldFor(claim.ttl())),
                 false => missing.push((*entry, *claim)),
             }
@@ -110,24 +109,17 @@ impl MySqlStore {
         Ok(missing)
     }
 
-    /// The holders of those leases that are held.
+    /// The names and holders of those leases that are held.
     async fn find(&self, home: Home, entries: &[Entry<'_>], lock: &str) -> Result<Reply> {
         let leases = self.leases(home, entries.iter().map(|(_, claim)| *claim));
-        match self.renew_by(&format!("select holder from {} where {leases} {lock}", self.table(home))).await? {
+        match self.renew_by(&format!("select name, holder from {} where {leases} {lock}", table(home))).await? {
             Outcome::Done(reply) => Ok(reply),
             Outcome::RowLocked(error) => Err(error),
         }
     }
 
     async fn renew_by(&self, sql: &str) -> Result<Outcome> {
-        let step: Step = Statement::new("renewing", sql).with(&[]);
-        let outcome = self.database.renew(&[&step]).await?.pop();
-        outcome.unwrap_or_else(|| Err(error::unexpected_reply("mysql", step.action)))
-    }
-
-    fn table(&self, home: Home) -> String {
-        let table = &self.database.config().table;
-        table.with_names(if home == Home::Name { "{t}" } else { "{s}" })
+        self.database.renew(Statement::new("renewing", sql).with(&[])).await
     }
 
     /// The condition for the leases of these claims that are held. The rows are found by their keys,
@@ -142,10 +134,10 @@ impl MySqlStore {
         }
         let names = by_name.keys().map(String::as_str).collect::<Vec<_>>().join(",");
         let keys = match home {
-            // Each name has one row, and each holder one name.
+            // The list of names finds the rows. One holder can have several names, so pairs are compared.
             Home::Name => {
-                let holders = by_name.values().flatten().map(String::as_str).collect::<Vec<_>>().join(",");
-                format!("name in ({names}) and holder in ({holders})")
+                let pairs = by_name.iter().flat_map(|(name, all)| all.iter().map(move |one| format!("({name},{one})")));
+                format!("name in ({names}) and (name, holder) in ({})", pairs.collect::<Vec<_>>().join(","))
             }
             Home::Share => {
                 let keys =
@@ -157,7 +149,6 @@ impl MySqlStore {
     }
 }
 
-fn holders(reply: &Reply) -> HashSet<Holder> {
-    let holder = |row| Some(Holder::from_u128(u128::from_be_bytes(bytes(row, "holder")??.try_into().ok()?)));
-    reply.rows().filter_map(holder).collect()
+fn table(home: Home) -> &'static str {
+    if home == Home::Name { "{t}" } else { "{s}" }
 }

@@ -1,8 +1,10 @@
 //! [`Reply`]: the server's reply to a step, and how its columns are read.
 
+use std::collections::HashSet;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use lock_core::Holder;
 use sqlx::Row as _;
 use sqlx::mysql::{MySqlQueryResult, MySqlRow};
 
@@ -31,6 +33,15 @@ impl Reply {
     /// The rows of all its statements.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &MySqlRow> {
         self.results.iter().flat_map(|result| &result.rows)
+    }
+
+    /// The row name and holder of each row.
+    pub(crate) fn leases(&self) -> HashSet<(String, Holder)> {
+        let lease = |row| {
+            let holder = u128::from_be_bytes(bytes(row, "holder")??.try_into().ok()?);
+            Some((text(row, "name")??.to_owned(), Holder::from_u128(holder)))
+        };
+        self.rows().filter_map(lease).collect()
     }
 
     /// True if it changed a row, or found it so already: the only statement, or the last one of a

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use lock_core::kit::Submission;
 use lock_core::kit::sql::Home;
-use lock_core::{Attempt, Claim, Effect, Error, ErrorKind, HandOver, Lease, Result, Share, async_trait};
+use lock_core::{Attempt, Claim, Effect, Error, HandOver, Lease, Result, Share, async_trait};
 
 use crate::claim_state::ClaimState;
 use crate::description::{Description, value_of};
 use crate::message::Outcome;
 use crate::reply::Reply;
-use crate::row::{State, to_micros};
+use crate::row::{Row, State, to_micros};
 use crate::row_decoder::busy;
 use crate::row_name::row_name_of;
 use crate::statement::{Statement, Value};
@@ -23,9 +23,9 @@ const MAX_REQUESTS: u64 = 6;
 impl HandOver for MySqlStore {
     async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
         let mut values = self.values_of(to).to_vec();
-        values.push(from.holder().into());
+        values.extend([from.holder().into(), Value::token_of(from)]);
         match self.database.try_run(self.statements.hand_over.with(&values)).await? {
-            Outcome::Done(reply) => self.granted(&reply, to),
+            Outcome::Done(reply) => self.granted(&reply, to).await,
             // Of a transaction that the lease fences.
             Outcome::RowLocked(_) => Ok(None),
         }
@@ -62,9 +62,7 @@ impl MySqlStore {
             return Ok(Some(attempt));
         }
         drop(permit);
-        let look = &self.statements.look;
-        let reply = self.database.run(look.with(&[row_name_of(claim)])).await?;
-        let Some(row) = self.decoder.rows(&reply, look.action)?.pop() else {
+        let Some(row) = self.look(claim).await? else {
             let attempt = self.grant_lock(&self.statements.insert_and_request, claim).await;
             self.pruner.maybe_prune(&self.database, 1).await;
             return attempt;
@@ -72,18 +70,31 @@ impl MySqlStore {
         if row.state == State::Shared {
             return self.request_share(claim).await;
         }
-        // Otherwise it was released since, or the realm is another one since the last look.
+        // Otherwise it was released since, its fence row is locked, or the realm has changed.
         let is_in_the_way = row.is_taken() && !row.is_held_by(claim.holder());
         Ok(is_in_the_way.then(|| self.decoder.held(&row)))
+    }
+
+    /// Reads the row of the claim's name.
+    async fn look(&self, claim: &Claim) -> Result<Option<Row>> {
+        let look = &self.statements.look;
+        let reply = self.database.run(look.with(&[row_name_of(claim)])).await?;
+        Ok(self.decoder.rows(&reply, look.action)?.pop())
     }
 
     /// Runs a statement that grants a lock, if it can. The last of its results says whether it did.
     async fn grant_lock(&self, statement: &Statement, claim: &Claim) -> Result<Option<Attempt>> {
         let reply = match self.database.try_run(statement.with(&self.values_of(claim))).await? {
             Outcome::Done(reply) => reply,
-            Outcome::RowLocked(_) => return Ok(Some(busy())),
+            Outcome::RowLocked(error) => return self.blocked(error).await.map(Some),
         };
-        Ok(self.granted(&reply, claim)?.map(Attempt::Granted))
+        Ok(self.granted(&reply, claim).await?.map(Attempt::Granted))
+    }
+
+    /// The answer to a request that waited too long for a lock in the server. The name counts as held only
+    /// if the server works otherwise: a commit that hangs, or a locked table, says nothing about holders.
+    pub(crate) async fn blocked(&self, error: Error) -> Result<Attempt> {
+        self.database.run(self.statements.commit_probe.with(&[])).await.map(|_| busy()).map_err(|_| error)
     }
 
     /// The values of a statement that grants a lock to this claim.
@@ -99,17 +110,16 @@ impl MySqlStore {
     }
 
     /// The lease that a statement granted, if it did.
-    fn granted(&self, reply: &Reply, claim: &Claim) -> Result<Option<Lease>> {
+    async fn granted(&self, reply: &Reply, claim: &Claim) -> Result<Option<Lease>> {
         let Some(result) = reply.results.last().filter(|result| result.affected == 1) else { return Ok(None) };
-        // Tokens start at 1. The server resets the reported value after each statement of a trigger.
-        if result.last_insert_id == 0 {
-            let text = format!(
-                "{}: the server granted \"{}\" without reporting its token; drop the triggers on the lease table",
-                reply.server,
-                claim.name()
-            );
-            return Err(Error::new(ErrorKind::InvalidConfig, Effect::Unknown, text));
+        if result.last_insert_id != 0 {
+            return Ok(Some(self.decoder.lease(claim, result.last_insert_id)));
         }
-        Ok(Some(self.decoder.lease(claim, result.last_insert_id)))
+        // Tokens start at 1. The server resets the reported value after each statement of a trigger.
+        let row = self.look(claim).await.map_err(|error| {
+            let text = format!("{}: the token of \"{}\" could not be read after its grant", reply.server, claim.name());
+            Error::new(error.kind(), Effect::Unknown, text).with_source(error)
+        })?;
+        Ok(row.filter(|row| row.is_held_by(claim.holder())).map(|row| self.decoder.lease(claim, row.token)))
     }
 }

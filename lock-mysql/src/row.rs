@@ -80,7 +80,7 @@ impl Row {
         by
     }
 
-    fn share(&self) -> Share {
+    pub(crate) fn share(&self) -> Share {
         self.description.as_ref().map_or(Share::Lock, |description| description.share)
     }
 }

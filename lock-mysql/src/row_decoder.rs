@@ -81,8 +81,7 @@ impl RowDecoder {
     }
 }
 
-/// Retry interval where another transaction keeps a row locked: no lease says how long. A request has
-/// waited for it for a second by then.
+/// Retry interval where another transaction keeps a row locked: no lease says how long.
 const ROW_LOCKED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The answer that another transaction keeps a row locked: it is about to be granted the name, or is

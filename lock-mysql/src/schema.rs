@@ -1,6 +1,6 @@
 //! The layout of the tables, and the script that creates them.
 
-use lock_core::{Error, Realm, Result};
+use lock_core::{Error, Result};
 
 use crate::table::Table;
 
@@ -18,7 +18,11 @@ pub(crate) const VERSION: u32 = 1;
 /// There is no index on `expires_at`, which each renewal would have to update.
 ///
 /// Names are bytes, so that no collation takes two of them for one.
-const SCHEMA: &str = "create database if not exists `{database}`;
+///
+/// Replicas filter table definitions by the selected database. The realm is drawn when the script runs, and
+/// again before a missing lease table is created, because tokens then start over.
+const SCHEMA: &str = "create database if not exists {database};
+use {database};
 create table if not exists {m} (
     id tinyint unsigned not null primary key,
     version int unsigned not null,
@@ -27,6 +31,8 @@ create table if not exists {m} (
     pruned_to varbinary(513) not null default '',
     replica_seen datetime(6)
 ) engine = InnoDB;
+update {m} set realm = {realm} where id = 1 and not exists (
+    select 1 from information_schema.tables where table_schema = database() and table_name = '{name}');
 create table if not exists {t} (
     name varbinary(513) not null primary key,
     holder binary(16) not null,
@@ -67,16 +73,15 @@ create table if not exists {sf} (
     primary key (name, token, holder),
     foreign key (name, token, holder) references {s} (name, token, holder) on update cascade on delete cascade
 ) engine = InnoDB row_format = dynamic;
-insert ignore into {m} (id, version, realm, floor) values (1, {version}, '{realm}', 0);
+insert ignore into {m} (id, version, realm, floor) values (1, {version}, {realm}, 0);
 ";
+
+const FRESH_REALM: &str = "concat('mysql:', left(sha2(concat(rand(), rand(), utc_timestamp(6)), 256), 32))";
 
 /// The statements that create the tables. They are idempotent.
 pub(crate) fn script(table: &Table) -> String {
-    table
-        .with_names(SCHEMA)
-        .replace("{database}", table.database())
-        .replace("{version}", &VERSION.to_string())
-        .replace("{realm}", Realm::fresh("mysql").as_str())
+    let script = SCHEMA.replace("{version}", &VERSION.to_string()).replace("{realm}", FRESH_REALM);
+    table.with_names(&script.replace("{name}", table.name()))
 }
 
 /// Refuses tables of another layout.

@@ -9,14 +9,14 @@
 use crate::columns::row_columns;
 use crate::shares::{GrantStatements, ShareStatements};
 use crate::statement::{Statement, places};
-use crate::table::Table;
 
-/// The statements for one table.
+/// The statements of a store.
 #[derive(Clone, Debug)]
 pub(crate) struct Statements {
     pub(crate) request: Statement,
     pub(crate) hand_over: Statement,
     pub(crate) look: Statement,
+    pub(crate) commit_probe: Statement,
     pub(crate) insert_free: Statement,
     pub(crate) insert_and_request: Statement,
     pub(crate) release: Statement,
@@ -49,10 +49,11 @@ const REQUEST: &str = "update {t} set
         info = $4,
         value = $5
     where name = $1
-        and (state = 'free' or expires_at <= utc_timestamp(6) or (state = 'held' and holder = $2))
+        and ((state = 'held' and holder = $2)
+            or (state = 'free' or expires_at <= utc_timestamp(6)) and {name_is_unfenced})
         and (select realm from {m} where id = 1) = $6";
 
-/// Gives the lock of `$7` to `$2`.
+/// Gives the lock of `$7` to `$2`, unless its token is above `$8`.
 const HAND_OVER: &str = "update {t} set
         token = last_insert_id(token + 1),
         since = utc_timestamp(6),
@@ -60,8 +61,15 @@ const HAND_OVER: &str = "update {t} set
         expires_at = timestampadd(microsecond, $3, utc_timestamp(6)),
         info = $4,
         value = $5
-    where name = $1 and holder = $7 and state = 'held' and expires_at > utc_timestamp(6)
-        and (select realm from {m} where id = 1) = $6";
+    where name = $1 and holder = $7 and token <= $8 and state = 'held' and expires_at > utc_timestamp(6)
+        and (select realm from {m} where id = 1) = $6 and {name_is_unfenced}";
+
+/// Succeeds only if the tables are not locked and the server can commit. A higher floor is harmless.
+const COMMIT_PROBE: &str = "start transaction;
+    update {t} set token = token where name = '';
+    update {s} set token = token where name = '';
+    update {m} set floor = floor + 1 where id = 1;
+    commit";
 
 /// The row of a name; only its realm, if there is none.
 const LOOK: &str = concat!("select ", row_columns!(), " from {m} m left join {t} l on l.name = $1 where m.id = 1");
@@ -84,15 +92,16 @@ pub(crate) fn insert_free(count: usize) -> String {
     INSERT_FREE.replace("{wanted}", &wanted).replace("{names}", &places(1..=count))
 }
 
-/// Releases a lock that is held.
+/// Releases a lock that is held, unless its token is above `$3`.
 const RELEASE: &str = "update {t} set state = 'free', value = null
-    where name = $1 and holder = $2 and state = 'held' and expires_at > utc_timestamp(6)";
+    where name = $1 and holder = $2 and token <= $3 and state = 'held' and expires_at > utc_timestamp(6)";
 
-/// Releases a lock that lingers for `$3` microseconds: a holder that does not exist (`$4`) has it
-/// meanwhile.
+/// Releases a lock that lingers for `$4` microseconds: a holder that does not exist (`$5`) has it
+/// meanwhile. The holder stays if it is fencing a transaction, which the change would wait for.
 const RELEASE_LINGERING: &str = "update {t} set
-        state = 'vacant', holder = $4, value = null, expires_at = timestampadd(microsecond, $3, utc_timestamp(6))
-    where name = $1 and holder = $2 and state = 'held' and expires_at > utc_timestamp(6)";
+        state = 'vacant', holder = if({name_is_unfenced}, $5, holder), value = null,
+        expires_at = timestampadd(microsecond, $4, utc_timestamp(6))
+    where name = $1 and holder = $2 and token <= $3 and state = 'held' and expires_at > utc_timestamp(6)";
 
 const PUBLISH: &str = "update {t} set value = $3
     where name = $1 and holder = $2 and state = 'held' and expires_at > utc_timestamp(6)";
@@ -181,14 +190,15 @@ const PRUNE: &str = "start transaction;
 const IS_IDLE: &str = "expires_at < timestampadd(microsecond, -$1, utc_timestamp(6))";
 
 impl Statements {
-    pub(crate) fn new(table: &Table) -> Statements {
-        let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
+    pub(crate) fn new() -> Statements {
+        let make = |action, sql: &str| Statement::new(action, sql);
         let list = |of_space: &str| make("listing locks", &LIST.replace("{of_space}", of_space));
         let prune =
             |after: &str| make("removing old rows", &PRUNE.replace("{after}", after).replace("{is_idle}", IS_IDLE));
         let evict = |change: &str| make("breaking a lock", &EVICT.replace("{change}", change));
         Statements {
-            request: make("acquiring a lock", REQUEST),
+            request: make("acquiring a lock", REQUEST).followed_by_read(),
+            commit_probe: make("acquiring a lock", COMMIT_PROBE),
             hand_over: make("handing over a lock", HAND_OVER),
             look: make("acquiring a lock", LOOK),
             insert_free: make("acquiring a shared lock", &insert_free(1)),
@@ -205,8 +215,8 @@ impl Statements {
             new_realm: make("starting a new realm", NEW_REALM),
             prune: prune("$3"),
             prune_next: prune("pruned_to"),
-            shares: ShareStatements::new(table),
-            grants: GrantStatements::new(table),
+            shares: ShareStatements::new(),
+            grants: GrantStatements::new(),
         }
     }
 }

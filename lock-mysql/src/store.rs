@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lock_core::kit::sql::Home;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Finding, Guarantees, HandOver,
+    Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver,
     HeldBy, LockName, LockStore, Publisher, RaiseOutcome, Realm, ReleaseOutcome, RenewalBatch, Result, Space,
     TokenRaiser, async_trait,
 };
@@ -39,12 +39,18 @@ pub struct MySqlStore {
     pub(crate) pruner: Arc<Pruner>,
     pub(crate) poller: Poller,
     pub(crate) guarantees: Guarantees,
+    pub(crate) facts: Vec<Fact>,
+    pub(crate) has_one_writer: bool,
 }
 
 #[async_trait]
 impl LockStore for MySqlStore {
     fn guarantees(&self) -> Guarantees {
         self.guarantees
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.facts.clone()
     }
 
     fn realm(&self) -> Realm {

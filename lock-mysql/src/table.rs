@@ -66,19 +66,33 @@ impl Table {
 
     /// The endings of the tables' names, each with what stands for its table in our SQL.
     const TABLES: [(&str, &str); 5] =
-        [("", "{t}"), ("_shares", "{s}"), ("_fence", "{tf}"), ("_shares_fence", "{sf}"), ("_meta", "{m}")];
+        [("", "t"), ("_shares", "s"), ("_fence", "tf"), ("_shares_fence", "sf"), ("_meta", "m")];
 
     /// The names of all tables within the database.
     pub(crate) fn names(&self) -> [String; 5] {
         Self::TABLES.map(|(ending, _)| format!("{}{ending}", self.name))
     }
 
-    /// `sql`, with the names of the tables, and for `{far}` the end of the row of a name that is
-    /// shared: one that never comes.
+    /// Inserts the table names into `sql`, as well as `{database}`, and for `{far}` the end of the row of a
+    /// shared name: one that never comes. It makes one pass, since a database name may contain braces.
     pub(crate) fn with_names(&self, sql: &str) -> String {
-        let sql = sql.replace("{far}", "'9999-12-31 00:00:00'");
-        let names = Self::TABLES.iter().zip(self.names());
-        names.fold(sql, |sql, ((_, mark), name)| sql.replace(mark, &format!("`{}`.`{name}`", self.database)))
+        let mut text = String::with_capacity(sql.len() + 256);
+        let mut rest = sql;
+        while let Some((before, after)) = rest.split_once('{') {
+            let (mark, after) = after.split_once('}').expect("BUG: a placeholder is closed");
+            text.push_str(before);
+            match mark {
+                "far" => text.push_str("'9999-12-31 00:00:00'"),
+                "database" => text.extend(["`", &self.database, "`"]),
+                _ => {
+                    let table = Self::TABLES.iter().find(|(_, known)| *known == mark);
+                    let (ending, _) = table.expect("BUG: a placeholder is known");
+                    text.extend(["`", &self.database, "`.`", &self.name, ending, "`"]);
+                }
+            }
+            rest = after;
+        }
+        text + rest
     }
 }
 

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use lock_core::{Effect, Error, Realm, Result};
+use lock_core::{Effect, Error, ErrorKind, Realm, Result};
 use tokio::time::timeout;
 
 use crate::config::MySqlConfig;
 use crate::database::Database;
-use crate::pool::PrimaryConnector;
 use crate::primary::connect;
 use crate::reply::{number, text};
 use crate::statement::{Statement, Value};
-use crate::{error, schema};
+use crate::{error, fence_rows, schema};
 
 /// Time limit for creating the tables: a disk that is busy takes seconds for it.
 const INIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,7 +27,7 @@ const META: &str = "select version, realm, (
 /// Checks that the tables exist, and are those that this program needs; returns the realm.
 pub(crate) async fn read(database: &Database) -> Result<Realm> {
     let table = &database.config().table;
-    let statement = Statement::new("inspecting the tables", table.with_names(META));
+    let statement = Statement::new("inspecting the tables", META);
     let values: Vec<_> = std::iter::once(Value::text(table.database())).chain(table.names().map(Value::text)).collect();
     let reply = database.run(statement.with(&values)).await?;
     let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
@@ -48,7 +47,7 @@ pub(crate) async fn read(database: &Database) -> Result<Realm> {
     Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
 }
 
-/// Creates any missing tables, as `leasehold init` does. It is idempotent.
+/// Creates any missing tables and repairs the fence tables, as `leasehold init` does. It is idempotent.
 ///
 /// # Errors
 ///
@@ -63,16 +62,27 @@ pub async fn init(config: MySqlConfig) -> Result<()> {
     const ACTION: &str = "creating the tables";
     config.check()?;
     config.tls_mode.check_files(&config.tls)?;
+    let config = MySqlConfig { response_timeout: INIT_TIMEOUT, ..config };
     let mut connection = connect(&config).await?;
-    // The time limit of a session is for steps.
-    let script = format!("set @init = 1 /*M! , session max_statement_time = 0 */;{}", schema::script(&config.table));
+    let script = schema::script(&config.table);
     match timeout(INIT_TIMEOUT, connection.run(script, &mut Vec::new())).await {
         Ok(Ok(())) => {}
+        Ok(Err(failed)) if error::is_denied(&failed) => {
+            let text = format!(
+                "{}: {ACTION}: permission denied; grant CREATE, REFERENCES, SELECT, INSERT, UPDATE and DELETE on the \
+                 database {}, or give the output of `leasehold init --print` to its owner",
+                connection.server,
+                config.table.database()
+            );
+            return Err(Error::refused(ErrorKind::Denied, text).with_source(failed));
+        }
         Ok(Err(failed)) => return Err(error::classify(&connection.server, ACTION, &failed)),
         Err(_) => {
             let what = format_args!("{}: {ACTION}", connection.server);
             return Err(Error::no_answer(what, INIT_TIMEOUT, Effect::Unknown));
         }
     }
-    read(&Database::new(PrimaryConnector::new(&config))).await.map(drop)
+    let database = Database::dedicated(&config);
+    read(&database).await?;
+    fence_rows::repair(&database).await
 }

@@ -36,6 +36,28 @@ impl Variables {
     pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.get(name).parse().ok()
     }
+
+    /// Returns false if the server's settings could not be read.
+    pub(crate) fn is_known(&self) -> bool {
+        !self.get("version").is_empty()
+    }
+
+    pub(crate) fn is_mariadb(&self) -> bool {
+        self.get("version").contains("MariaDB")
+    }
+
+    /// Returns true if the server is configured for a replication group, whether or not it has joined it.
+    pub(crate) fn is_group(&self) -> bool {
+        !self.get("group_replication_group_name").is_empty()
+    }
+
+    pub(crate) fn is_multi_primary_group(&self) -> bool {
+        self.is_group() && !self.is_on("group_replication_single_primary_mode")
+    }
+
+    pub(crate) fn logs_statements(&self) -> bool {
+        self.is_on("log_bin") && self.get("binlog_format").eq_ignore_ascii_case("statement")
+    }
 }
 
 /// The condition for these names in `show variables` and `show status`.

@@ -1,4 +1,5 @@
-//! The conformance suite on MariaDB: on lease rows, and with the locks of `GET_LOCK` besides.
+//! The conformance suite on lease rows and in advisory mode, as a user with the documented privileges. The
+//! server is MariaDB, or the MySQL release that `LEASEHOLD_SERVER` names.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -25,9 +26,17 @@ struct Tables {
     _server: Arc<MariaDb>,
 }
 
-async fn deploy(server: Arc<MariaDb>, keys: &str) -> Result<Arc<dyn Deployment>, Failure> {
-    let url = format!("{}?{keys}", server.url());
+async fn deploy(server: Arc<MariaDb>, table: &str, mode: &str) -> Result<Arc<dyn Deployment>, Failure> {
+    let url = format!("{}?table={table}&mode={mode}", server.url());
     Registry::new().with(MySqlDriver).init(&patient(&url)?).await?;
+    let page = include_str!("../../docs/stores/mysql.md");
+    let grants = page.lines().filter(|line| line.starts_with("grant "));
+    let is_mariadb = server.sql("select version()").contains("MariaDB");
+    let grants: Vec<_> = grants.filter(|line| !(is_mariadb && line.contains("-- MySQL"))).collect();
+    let grants = grants.join("\n").replace("orders.leasehold", &format!("locks.{table}"));
+    let grants = grants.replace(" to app;", &format!(" to {table};"));
+    server.sql(&format!("create user {table} identified by 'secret';\n{grants}"));
+    let url = url.replace("root@", &format!("{table}:secret@"));
     Ok(Arc::new(Tables { url, _server: server }))
 }
 
@@ -35,7 +44,7 @@ async fn deploy(server: Arc<MariaDb>, keys: &str) -> Result<Arc<dyn Deployment>,
 impl Factory for Rows {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
         let number = self.deployments.fetch_add(1, Ordering::Relaxed);
-        deploy(self.server.clone(), &format!("table=t{number}")).await
+        deploy(self.server.clone(), &format!("t{number}"), "rows").await
     }
 
     fn ttl(&self) -> Duration {
@@ -50,7 +59,7 @@ impl Factory for Rows {
 #[async_trait]
 impl Factory for Advisory {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
-        deploy(Arc::new(MariaDb::start(&[])), "mode=advisory").await
+        deploy(Arc::new(MariaDb::start(&[])), "leasehold", "advisory").await
     }
 
     fn ttl(&self) -> Duration {

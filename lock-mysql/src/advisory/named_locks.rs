@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::runtime::background;
-use lock_core::{Claim, Effect, Error, Holder, Result};
+use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result};
 use tokio::sync::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::config::MySqlConfig;
 use crate::connection::Connection;
@@ -16,14 +16,15 @@ use crate::database::Database;
 use crate::error;
 use crate::primary::connect;
 use crate::reply::{StatementResult, bytes, number};
-use crate::statement::Value;
-use crate::statements::Statements;
+use crate::statement::{Statement, Value};
 
 /// The locks of `GET_LOCK` that this process has: all on one connection, which a task in the
 /// background keeps, and which has them as long as it lives.
 #[derive(Clone)]
 pub(crate) struct NamedLocks {
     database: Arc<Database>,
+    /// The statement that releases a lease row.
+    release_row: Statement,
     state: Arc<Mutex<State>>,
 }
 
@@ -31,18 +32,28 @@ pub(crate) struct NamedLocks {
 struct State {
     connection: Option<Connection>,
     held: HashMap<String, HeldLock>,
+    /// Locks that another program took during a reconnect, and whose leases must end.
+    lost: Vec<(String, HeldLock)>,
     /// A task keeps them.
     has_keeper: bool,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 struct HeldLock {
     holder: Holder,
+    token: u64,
     ttl: Duration,
+    /// Tells a repeated grant from the earlier one.
+    granted_at: Instant,
 }
+
+const ACTION: &str = "holding named locks";
 
 /// Interval at which the task looks whose lease has ended, and whether the connection lives.
 const KEEP_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The longest wait for a reply before the connection is replaced.
+const MAX_STALL: Duration = Duration::from_secs(30);
 
 /// Maximum number of characters of a lock's name in MySQL.
 const MYSQL_MAX_NAME_CHARS: usize = 64;
@@ -54,44 +65,42 @@ const TAKEN: &str = "select name, if(state = 'held', holder, null) as holder fro
     where name in ({names}) and state not in ('free', 'shared') and expires_at > utc_timestamp(6)";
 
 impl NamedLocks {
-    pub(super) fn new(database: &Arc<Database>) -> NamedLocks {
-        NamedLocks { database: database.clone(), state: Arc::default() }
+    pub(super) fn new(database: &Arc<Database>, release_row: &Statement) -> NamedLocks {
+        NamedLocks { database: database.clone(), release_row: release_row.clone(), state: Arc::default() }
     }
 
     /// Takes the lock with the name of this claim, if it is free or the claim's own; returns whether
     /// it did. It is finished in the background, if the caller has gone.
-    pub(super) async fn acquire(&self, claim: &Claim) -> Result<bool> {
+    pub(super) async fn acquire(&self, claim: &Claim, token: u64) -> Result<bool> {
         let (locks, name) = (self.clone(), claim.name().to_string());
-        let wanted = HeldLock { holder: claim.holder(), ttl: claim.ttl() };
+        let wanted = HeldLock { holder: claim.holder(), token, ttl: claim.ttl(), granted_at: Instant::now() };
         let acquired = background()?.spawn(async move {
             let mut state = locks.state.lock().await;
-            if let Some(held) = state.held.get(&name) {
-                return Ok(held.holder == wanted.holder);
-            }
-            let sql = format!("{}; {}", state.limit_silence(wanted.ttl), get_lock(&name, 0));
-            let results = state.run(&locks.database, &sql).await?;
-            let is_granted = is_granted(results.last());
-            if is_granted {
-                state.held.insert(name, wanted);
-            }
             if !std::mem::replace(&mut state.has_keeper, true) {
                 drop(tokio::spawn(locks.clone().keep()));
+            }
+            let is_granted = match state.held.get(&name) {
+                Some(held) => held.holder == wanted.holder,
+                None => {
+                    let sql = format!("{}; {}", state.limit_silence(wanted.ttl), get_lock(&name, wanted.holder, 0));
+                    is_granted(state.run(locks.database.config(), &sql).await?.last())
+                }
+            };
+            if is_granted {
+                state.held.insert(name, wanted);
             }
             Ok(is_granted)
         });
         acquired.await.unwrap_or_else(|_| Err(error::runtime_ended()))
     }
 
-    /// Releases the lock of this holder.
-    pub(super) async fn release(&self, holder: Holder) -> Result<()> {
-        let locks = self.clone();
+    /// Releases the lock of this claim, unless it belongs to a newer lease.
+    pub(super) async fn release(&self, claim: &Claim) -> Result<()> {
+        let (locks, name, holder) = (self.clone(), claim.name().to_string(), claim.holder());
+        let token = claim.token().unwrap_or(u64::MAX);
         let released = background()?.spawn(async move {
-            let mut state = locks.state.lock().await;
-            let name = state.held.iter().find(|(_, held)| held.holder == holder).map(|(name, _)| name.clone());
-            match name {
-                Some(name) => state.unlock(&locks.database, &[name]).await,
-                None => Ok(()),
-            }
+            let is_own = |one: &str, held: &HeldLock| one == name && held.holder == holder && held.token <= token;
+            locks.state.lock().await.unlock(locks.database.config(), is_own).await
         });
         released.await.unwrap_or_else(|_| Err(error::runtime_ended()))
     }
@@ -101,49 +110,102 @@ impl NamedLocks {
         loop {
             tokio::time::sleep(KEEP_INTERVAL).await;
             let mut state = self.state.lock().await;
-            if state.held.is_empty() {
+            if state.held.is_empty() && state.lost.is_empty() {
                 *state = State::default();
                 return;
             }
-            if let Err(error) = state.unlock_ended(&self.database).await {
+            let followed = state.follow_primary(self.database.config()).await;
+            let (held, lost) = (state.held.clone(), state.lost.clone());
+            // The tables are used on other connections and without the mutex, since they can be locked.
+            drop(state);
+            if let Err(error) = followed.and(self.end_leases(lost).await).and(self.unlock_ended(held).await) {
                 tracing::debug!(target: "leasehold", store = "mysql", %error, "could not maintain the named locks");
             }
         }
+    }
+
+    async fn end_leases(&self, lost: Vec<(String, HeldLock)>) -> Result<()> {
+        for lease in lost {
+            let values = [Value::text(&lease.0), lease.1.holder.into(), Value::Number(lease.1.token)];
+            self.database.run(self.release_row.with(&values)).await?;
+            self.state.lock().await.lost.retain(|other| *other != lease);
+        }
+        Ok(())
+    }
+
+    /// Releases those of the `seen` locks whose leases have ended.
+    async fn unlock_ended(&self, seen: HashMap<String, HeldLock>) -> Result<()> {
+        if seen.is_empty() {
+            return Ok(());
+        }
+        let names = seen.keys().map(|name| literal(name)).collect::<Vec<_>>().join(",");
+        let reply = self.database.run(Statement::new(ACTION, TAKEN.replace("{names}", &names)).with(&[])).await?;
+        let taken = reply.rows().filter_map(|row| Some((bytes(row, "name")??, bytes(row, "holder")?)));
+        let taken: HashMap<_, _> = taken.collect();
+        let has_ended = |name: &str, held: &HeldLock| match taken.get(name.as_bytes()) {
+            _ if seen.get(name) != Some(held) => false,
+            None => true,
+            // An operator revoked the lease, and the name stays blocked.
+            Some(None) => false,
+            Some(Some(holder)) => **holder != held.holder.as_u128().to_be_bytes(),
+        };
+        self.state.lock().await.unlock(self.database.config(), has_ended).await
     }
 }
 
 impl State {
     /// Runs statements on the connection; if it was lost, on a new one that has the same locks.
-    async fn run(&mut self, database: &Database, sql: &str) -> Result<Vec<StatementResult>> {
-        let config = database.config();
-        if let Some(mut connection) = self.connection.take()
-            && let Ok(results) = run_on(&mut connection, config, sql).await
-        {
-            self.connection = Some(connection);
-            return Ok(results);
+    async fn run(&mut self, config: &MySqlConfig, sql: &str) -> Result<Vec<StatementResult>> {
+        if let Ok(answer) = self.run_once(config, sql).await {
+            return answer;
         }
-        let mut connection = connect(config).await?;
-        self.take_again(&mut connection, config).await?;
-        let results = run_on(&mut connection, config, sql).await?;
+        self.move_to(connect(config).await?, config).await?;
+        self.run_once(config, sql).await?
+    }
+
+    /// Runs statements. The outer error means that there is no connection any more. A refusal by the server,
+    /// the inner error, keeps the connection and its locks.
+    async fn run_once(&mut self, config: &MySqlConfig, sql: &str) -> Result<Result<Vec<StatementResult>>> {
+        let Some(mut connection) = self.connection.take() else {
+            return Err(Error::refused(ErrorKind::Unavailable, format!("mysql: {ACTION}: not connected")));
+        };
+        // Closing the connection frees all its locks, so a stall well below the TTL is waited out.
+        let shortest = self.held.values().map(|held| held.ttl).min().unwrap_or_default();
+        let (limit, mut results) = ((shortest / 2).min(MAX_STALL).max(config.response_timeout), Vec::new());
+        let (ended, server) = (timeout(limit, connection.run(sql.to_owned(), &mut results)).await, &connection.server);
+        let answer = match ended {
+            Ok(Ok(())) => Ok(results),
+            Ok(Err(failed)) if error::is_not_primary(&failed) || !error::ends_connection(&failed) => {
+                Err(error::classify(server, ACTION, &failed))
+            }
+            Ok(Err(failed)) => return Err(error::classify(server, ACTION, &failed)),
+            Err(_) => return Err(Error::no_answer(format_args!("{server}: {ACTION}"), limit, Effect::Unknown)),
+        };
         self.connection = Some(connection);
-        Ok(results)
+        Ok(answer)
+    }
+
+    /// Keeps the connection busy, and replaces it if it is lost or another server has become the primary.
+    async fn follow_primary(&mut self, config: &MySqlConfig) -> Result<()> {
+        let check = self.connection.as_ref().map(|connection| connection.primary_check.statement.clone());
+        match self.run_once(config, &check.unwrap_or_default()).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => self.move_to(connect(config).await?, config).await,
+        }
     }
 
     /// Takes all locks on a new connection. Where another program was faster, the lease ends too.
-    async fn take_again(&mut self, connection: &mut Connection, config: &MySqlConfig) -> Result<()> {
-        if self.held.is_empty() {
-            return Ok(());
-        }
-        let locks: Vec<_> = self.held.iter().map(|(name, held)| (name.clone(), held.holder)).collect();
+    async fn move_to(&mut self, connection: Connection, config: &MySqlConfig) -> Result<()> {
+        self.connection = Some(connection);
+        let locks: Vec<_> = self.held.iter().map(|(name, held)| (name.clone(), *held)).collect();
         // The server may not have noticed yet that the earlier connection has ended.
-        let again = locks.iter().map(|(name, _)| get_lock(name, 1)).collect::<Vec<_>>().join(";");
-        run_on(connection, config, &self.limit_silence(Duration::ZERO)).await?;
-        let results = run_on(connection, config, &again).await?;
-        let release = Statements::new(&config.table).release;
-        for ((name, holder), result) in locks.into_iter().zip(&results) {
+        let again = locks.iter().map(|(name, held)| format!("; {}", get_lock(name, held.holder, 1)));
+        let sql: String = std::iter::once(self.limit_silence(Duration::ZERO)).chain(again).collect();
+        let results = self.run_once(config, &sql).await?.inspect_err(|_| self.connection = None)?;
+        for (lock, result) in locks.into_iter().zip(&results[1..]) {
             if !is_granted(Some(result)) {
-                run_on(connection, config, &release.with(&[Value::text(&name), holder.into()]).text()).await?;
-                self.held.remove(&name);
+                self.held.remove(&lock.0);
+                self.lost.push(lock);
             }
         }
         Ok(())
@@ -156,55 +218,41 @@ impl State {
         format!("set session wait_timeout = {}", longest.as_secs() + 2)
     }
 
-    async fn unlock(&mut self, database: &Database, names: &[String]) -> Result<()> {
-        // First: they are not to be taken again.
-        self.held.retain(|name, _| !names.contains(name));
-        let releases = names.iter().map(|name| format!("do release_lock({})", lock_name(name)));
-        self.run(database, &releases.collect::<Vec<_>>().join(";")).await.map(drop)
-    }
-
-    async fn unlock_ended(&mut self, database: &Database) -> Result<()> {
-        let names = self.held.keys().map(|name| literal(name)).collect::<Vec<_>>().join(",");
-        let sql = database.config().table.with_names(TAKEN).replace("{names}", &names);
-        let results = self.run(database, &sql).await?;
-        let mut taken = HashMap::new();
-        for row in results.iter().flat_map(|result| &result.rows) {
-            if let (Some(Some(name)), Some(holder)) = (bytes(row, "name"), bytes(row, "holder")) {
-                taken.insert(name.to_vec(), holder.map(<[u8]>::to_vec));
-            }
-        }
-        let has_ended = |(name, held): &(&String, &HeldLock)| match taken.get(name.as_bytes()) {
-            None => true,
-            // An operator revoked the lease, and the name stays blocked.
-            Some(None) => false,
-            Some(Some(holder)) => **holder != held.holder.as_u128().to_be_bytes(),
+    async fn unlock(&mut self, config: &MySqlConfig, has_ended: impl Fn(&str, &HeldLock) -> bool) -> Result<()> {
+        // They are removed first, so that a reconnect does not take them again.
+        let ended = self.held.extract_if(|name, held| has_ended(name, held));
+        let release = |(name, held): (String, HeldLock)| {
+            format!("do release_lock({}), release_lock({})", lock_name(&name), marker_of(held.holder))
         };
-        let ended: Vec<_> = self.held.iter().filter(has_ended).map(|(name, _)| name.clone()).collect();
-        if ended.is_empty() { Ok(()) } else { self.unlock(database, &ended).await }
+        let sql = ended.map(release).collect::<Vec<_>>().join(";");
+        if sql.is_empty() { Ok(()) } else { self.run(config, &sql).await.map(drop) }
     }
 }
 
-async fn run_on(connection: &mut Connection, config: &MySqlConfig, sql: &str) -> Result<Vec<StatementResult>> {
-    const ACTION: &str = "holding named locks";
-    let (limit, mut results) = (config.response_timeout, Vec::new());
-    match timeout(limit, connection.run(sql.to_owned(), &mut results)).await {
-        Ok(Ok(())) => Ok(results),
-        Ok(Err(failed)) => Err(error::classify(&connection.server, ACTION, &failed)),
-        Err(_) => Err(Error::no_answer(format_args!("{}: {ACTION}", connection.server), limit, Effect::Unknown)),
-    }
+/// Takes the lock, and with it the holder's [`marker`].
+fn get_lock(name: &str, holder: Holder, seconds: u64) -> String {
+    let (name, marker) = (lock_name(name), marker_of(holder));
+    format!("select if(get_lock({name}, {seconds}), coalesce(get_lock({marker}, 0), 0) >= 0, 0) as got")
 }
 
-fn get_lock(name: &str, seconds: u64) -> String {
-    format!("select get_lock({}, {seconds}) as got", lock_name(name))
+/// The name of a second lock, which proves that a connection belongs to the holder in this SQL expression.
+pub(super) fn marker(holder: &str) -> String {
+    format!("concat('leasehold:', hex({holder}))")
 }
 
-/// The name of a lock, as existing code gives it. Where the server does not accept a name of that
-/// length, no existing code can have it, and its SHA-256 stands for it.
+pub(super) fn marker_of(holder: Holder) -> String {
+    let mut literal = String::new();
+    Value::from(holder).write_literal(&mut literal);
+    marker(&literal)
+}
+
+/// The name of a lock, as existing code gives it. Where the server does not accept the name, because of
+/// its length or a character outside utf8mb3, no existing code can have it, and its SHA-256 stands for it.
 pub(super) fn lock_name(name: &str) -> String {
     let (accepted, digest) =
         (format!("convert({} using utf8mb4)", literal(name)), format!("sha2({}, 256)", literal(name)));
     match name.len() <= MARIADB_MAX_NAME_BYTES {
-        true if name.chars().count() <= MYSQL_MAX_NAME_CHARS => accepted,
+        true if name.chars().count() <= MYSQL_MAX_NAME_CHARS && name.chars().all(|c| c.len_utf8() < 4) => accepted,
         true => format!("if(version() like '%MariaDB%', {accepted}, {digest})"),
         false => digest,
     }

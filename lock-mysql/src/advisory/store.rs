@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Faults, Finding, Guarantees, HeldBy, LockName,
-    LockStore, Offers, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Faults, FencingToken, Finding, Guarantees,
+    HeldBy, Holder, LeaseLimits, LockName, LockStore, Offers, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result,
+    Space, TokenRaiser, async_trait,
 };
 
-use super::named_locks::{NamedLocks, lock_name};
+use super::named_locks::{NamedLocks, lock_name, marker, marker_of};
 use crate::claim_state::ClaimState;
 use crate::config::{Mode, MySqlConfig};
 use crate::reply::{Reply, number};
@@ -50,7 +51,7 @@ impl AdvisoryStore {
     pub async fn connect(mut config: MySqlConfig) -> Result<AdvisoryStore> {
         config.mode = Mode::Rows;
         let rows = MySqlStore::connect(config).await?;
-        Ok(AdvisoryStore { named_locks: NamedLocks::new(&rows.database), rows })
+        Ok(AdvisoryStore { named_locks: NamedLocks::new(&rows.database, &rows.statements.release), rows })
     }
 
     async fn ask(&self, action: &'static str, sql: &str) -> Result<Reply> {
@@ -64,16 +65,32 @@ impl AdvisoryStore {
         Ok(reply.rows().next().and_then(|row| number(row, "connection")))
     }
 
-    /// Waits until the process of an evicted holder has released the lock; ends the connection of one
-    /// that does not in time.
-    async fn free(&self, name: &LockName) -> Result<()> {
+    /// Waits until `connection`, which had the lock before `holder` was evicted, has released it.
+    async fn free(&self, name: &LockName, holder: Holder, connection: u64) -> Result<()> {
         let started = tokio::time::Instant::now();
-        while let Some(connection) = self.connection_of(name).await? {
+        while self.connection_of(name).await? == Some(connection) {
             if started.elapsed() > EVICTION_TIMEOUT {
-                return self.ask("breaking a lock", &format!("kill {connection}")).await.map(drop);
+                return self.kill(name, holder, connection).await;
             }
             tokio::time::sleep(self.rows.database.config().poll_interval).await;
         }
+        Ok(())
+    }
+
+    /// Kills the connection, but only if it belongs to the evicted holder and protects no other lease.
+    async fn kill(&self, name: &LockName, holder: Holder, connection: u64) -> Result<()> {
+        const ACTION: &str = "breaking a lock";
+        let sql = format!(
+            "select 1 from dual where is_used_lock({}) = {connection} and not exists (select 1 from {{t}}
+                where state = 'held' and expires_at > utc_timestamp(6) and is_used_lock({}) = {connection})",
+            marker_of(holder),
+            marker("holder"),
+        );
+        if self.ask(ACTION, &sql).await?.rows().next().is_some() {
+            return self.ask(ACTION, &format!("kill {connection}")).await.map(drop);
+        }
+        tracing::warn!(target: "leasehold", store = "mysql", %name, connection,
+            "the named lock stays taken, because its connection belongs to another program or has other locks");
         Ok(())
     }
 }
@@ -81,9 +98,16 @@ impl AdvisoryStore {
 #[async_trait]
 impl LockStore for AdvisoryStore {
     fn guarantees(&self) -> Guarantees {
-        // Existing code that got in has no token, and no fence tells it apart.
-        let none = self.rows.guarantees().records_survive(Faults::NONE).tokens_survive(Faults::NONE);
-        none.offers(Offers::NONE)
+        let at_best = self.rows.guarantees().offers(Offers::NONE).limits(LeaseLimits::NONE.ends_with_process());
+        at_best.given(&self.facts())
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        let reason =
+            "with mode=advisory, other code gets the named lock whenever the connection drops, and has no token";
+        let mut facts = self.rows.facts();
+        facts.push(Fact::refuted("connections", reason, "use mode=rows").protects(Faults::ALL));
+        facts
     }
 
     fn realm(&self) -> Realm {
@@ -92,10 +116,9 @@ impl LockStore for AdvisoryStore {
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
         let attempt = self.rows.request(claim).await?;
-        if matches!(attempt, Attempt::Held(_)) {
-            return Ok(attempt);
-        }
-        let refusal = match ClaimState::named_locks(claim, &self.named_locks).acquire(claim).await {
+        let Attempt::Granted(lease) = &attempt else { return Ok(attempt) };
+        let token = lease.token.as_ref().map_or(0, FencingToken::number);
+        let refusal = match ClaimState::named_locks(claim, &self.named_locks).acquire(claim, token).await {
             Ok(true) => return Ok(attempt),
             Ok(false) => {
                 let interval = self.rows.database.config().poll_interval;
@@ -122,7 +145,7 @@ impl LockStore for AdvisoryStore {
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        ClaimState::named_locks(claim, &self.named_locks).release(claim.holder()).await?;
+        ClaimState::named_locks(claim, &self.named_locks).release(claim).await?;
         self.rows.release(claim, linger).await
     }
 
@@ -156,9 +179,11 @@ impl LockStore for AdvisoryStore {
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
+        // Read first: after the eviction a waiter can get the lock at once.
+        let connection = if how == BreakMode::Now { self.connection_of(name).await? } else { None };
         let evicted = self.rows.break_lock(name, seen, how).await?;
-        if evicted.is_some() && how == BreakMode::Now {
-            self.free(name).await?;
+        if let (Some(_), Some(holder), Some(connection)) = (&evicted, seen.holder, connection) {
+            self.free(name, holder, connection).await?;
         }
         Ok(evicted)
     }

@@ -16,7 +16,8 @@ const MAX_BATCH_CLAIMS: usize = 128;
 /// A batcher of one kind of calls. One call in flight gathers the most for the next; the others are
 /// for full batches, and for calls that do not end.
 pub(super) fn batcher<Reply: Send + 'static>(database: &Database) -> kit::Batcher<Claim, Reply> {
-    kit::Batcher::new("mysql", MAX_BATCH_CLAIMS).with_in_flight(1, database.config().connections)
+    let batcher = kit::Batcher::new("mysql", MAX_BATCH_CLAIMS).with_in_flight(1, database.config().connections);
+    database.pools().batcher(batcher)
 }
 
 /// The connection for a batch. One whose server logs statements takes no batch: a replica that runs
@@ -25,7 +26,7 @@ pub(super) async fn connect<R>(
     database: &Database,
     batch: Vec<PendingOp<Claim, Option<R>>>,
 ) -> Option<(PooledConnection, Vec<PendingOp<Claim, Option<R>>>)> {
-    let pool = match database.pool() {
+    let pool = match database.pools().get() {
         Ok(pool) => pool,
         Err(error) => {
             PendingOp::reject_all(batch, &error);
@@ -51,8 +52,8 @@ pub(super) async fn connect<R>(
 }
 
 /// Runs the step of a batch. `None`: it changed nothing, because of one of its claims.
-pub(super) async fn run(pooled: &mut PooledConnection, step: &Step) -> Result<Option<Reply>> {
-    match send(pooled, &[step]).await.pop() {
+pub(super) async fn run(database: &Database, pooled: &mut PooledConnection, step: &Step) -> Result<Option<Reply>> {
+    match send(pooled, database.config(), &[step]).await.pop() {
         Some(Ok(Outcome::Done(reply))) => Ok(Some(reply)),
         Some(Ok(Outcome::RowLocked(_))) => Ok(None),
         Some(Err(error)) if error.is_retryable() || error.may_have_taken_effect() => Err(error),

@@ -1,6 +1,5 @@
 //! [`ReleaseSender`]: sends a batch of releases.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use lock_core::Claim;
@@ -8,27 +7,24 @@ use lock_core::kit::{self, BatchExecutor, PendingOp};
 
 use super::batch::{batcher, connect, run};
 use crate::database::Database;
-use crate::reply::{Reply, bytes};
-use crate::row_name::row_name_of;
-use crate::statement::{Statement, Step, places};
+use crate::reply::Reply;
+use crate::row_name::{lease_of, row_name_of};
+use crate::statement::{Statement, Step, Value, places};
 
 /// Sends batches of releases of locks.
 #[derive(Debug)]
 pub(crate) struct ReleaseSender {
     database: Arc<Database>,
-    sql: String,
     /// The reply says whether the lock was held.
     batcher: kit::Batcher<Claim, Option<bool>>,
 }
 
-/// Releases the locks of these `{names}` that these `{holders}` have, and returns those holders. None
-/// of them has ever asked for another name.
+/// Releases the locks that are held, and returns their names and holders.
 const RELEASE: &str = "start transaction;
-    select holder from {t} where {is_held} for update;
+    select name, holder from {t} where {is_held} for update;
     update {t} set state = 'free', value = null where {is_held};
     commit";
-const IS_HELD: &str =
-    "name in ({names}) and holder in ({holders}) and state = 'held' and expires_at > utc_timestamp(6)";
+const IS_HELD: &str = "name in ({names}) and ({leases}) and state = 'held' and expires_at > utc_timestamp(6)";
 
 impl BatchExecutor for ReleaseSender {
     type Op = Claim;
@@ -41,11 +37,11 @@ impl BatchExecutor for ReleaseSender {
     async fn execute(self: Arc<Self>, batch: Vec<PendingOp<Claim, Option<bool>>>) {
         let Some((mut connection, batch)) = connect(&self.database, batch).await else { return };
         let step = self.step(batch.iter().map(|pending| &pending.op));
-        match run(&mut connection, &step).await {
+        match run(&self.database, &mut connection, &step).await {
             Ok(reply) => {
-                let held = reply.as_ref().map(holders);
+                let held = reply.as_ref().map(Reply::leases);
                 batch.into_iter().for_each(|pending| {
-                    let was_held = held.as_ref().map(|held| held.contains(&pending.op.holder().as_u128()));
+                    let was_held = held.as_ref().map(|held| held.contains(&lease_of(&pending.op)));
                     pending.reply.send(Ok(was_held));
                 });
             }
@@ -56,20 +52,16 @@ impl BatchExecutor for ReleaseSender {
 
 impl ReleaseSender {
     pub(super) fn new(database: &Arc<Database>) -> ReleaseSender {
-        let sql = database.config().table.with_names(&RELEASE.replace("{is_held}", IS_HELD));
-        ReleaseSender { batcher: batcher(database), sql, database: database.clone() }
+        ReleaseSender { batcher: batcher(database), database: database.clone() }
     }
 
     fn step<'c>(&self, claims: impl Iterator<Item = &'c Claim>) -> Step {
-        let values: Vec<_> = claims.flat_map(|claim| [row_name_of(claim), claim.holder().into()]).collect();
-        let every_second = |first: usize| places((first..=values.len()).step_by(2));
-        let sql = self.sql.replace("{names}", &every_second(1)).replace("{holders}", &every_second(2));
-        Statement::new("releasing locks", sql).with(&values)
+        let values_of = |claim: &Claim| [row_name_of(claim), claim.holder().into(), Value::token_of(claim)];
+        let values: Vec<_> = claims.flat_map(values_of).collect();
+        let firsts = || (1..=values.len()).step_by(3);
+        let lease = |first: usize| format!("name = ${first} and holder = ${} and token <= ${}", first + 1, first + 2);
+        let leases = firsts().map(lease).collect::<Vec<_>>().join(" or ");
+        let is_held = IS_HELD.replace("{names}", &places(firsts())).replace("{leases}", &leases);
+        Statement::new("releasing locks", RELEASE.replace("{is_held}", &is_held)).with(&values)
     }
-}
-
-/// The holders in a reply.
-fn holders(reply: &Reply) -> HashSet<u128> {
-    let holder = |row| Some(u128::from_be_bytes(bytes(row, "holder")??.try_into().ok()?));
-    reply.rows().filter_map(holder).collect()
 }

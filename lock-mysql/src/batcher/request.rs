@@ -93,7 +93,7 @@ impl RequestSender {
         let sql = REQUEST.replace("{is_granted}", IS_GRANTED).replace("{is_own}", IS_OWN);
         RequestSender {
             batcher: batcher(database),
-            sql: database.config().table.with_names(&sql),
+            sql,
             database: database.clone(),
             decoder: decoder.clone(),
             pruner: pruner.clone(),
@@ -107,7 +107,7 @@ impl RequestSender {
             return batch;
         }
         let step = self.step(batch.iter().map(|pending| &pending.op));
-        let rows = match run(connection, &step).await {
+        let rows = match run(&self.database, connection, &step).await {
             Ok(Some(reply)) => self.decoder.rows(&reply, step.action),
             // Because of one of them: each asks by itself.
             Ok(None) => {
@@ -137,8 +137,8 @@ impl RequestSender {
         // In one order, so that two processes do not wait for each other.
         let names: BTreeSet<_> = missing.iter().map(|pending| sql::row_name_of(&pending.op).to_string()).collect();
         let values: Vec<_> = names.into_iter().map(Value::text).collect();
-        let sql = self.database.config().table.with_names(&insert_free(values.len()));
-        run(connection, &Statement::new("acquiring locks", sql).with(&values)).await.map(drop)
+        let sql = insert_free(values.len());
+        run(&self.database, connection, &Statement::new("acquiring locks", sql).with(&values)).await.map(drop)
     }
 
     fn step<'c>(&self, claims: impl Iterator<Item = &'c Claim>) -> Step {

@@ -10,7 +10,6 @@
 
 use crate::columns::row_columns;
 use crate::statement::Statement;
-use crate::table::Table;
 
 /// The statements that grant and convert the shares of one table.
 #[derive(Clone, Debug)]
@@ -25,7 +24,8 @@ pub(crate) struct GrantStatements {
 /// Locks the row of the name `$1`, and reads who has it besides `$2`: if it is `@taken` as a whole,
 /// the number of `@others` that have shares and their least limit, and if the claim has its own
 /// lease already, as `@whole` or `@shared`. Without a row all are 0 or null, and nothing is granted.
-const LOCK_NAME: &str = "set @taken = null, @marked = 0, @whole = 0, @shared = 0, @others = 0, @least = null;
+const LOCK_NAME: &str = "set @taken = null, @marked = 0, @whole = 0, @shared = 0, @others = 0, @least = null,
+        @fenced = 0;
     start transaction;
     select state not in ('free', 'shared') and expires_at > utc_timestamp(6),
             coalesce(wanted_by <> $2 and wanted_until > utc_timestamp(6), 0),
@@ -40,17 +40,19 @@ const LOCK_NAME: &str = "set @taken = null, @marked = 0, @whole = 0, @shared = 0
 const SHOW_NAME: &str = concat!(
     "select ",
     row_columns!(),
-    ", 'name' as role, if(l.wanted_by <> $2, timestampdiff(microsecond, utc_timestamp(6), l.wanted_until), 0) as marked
+    ", 'name' as role, if(l.wanted_by <> $2, timestampdiff(microsecond, utc_timestamp(6), l.wanted_until), 0) as marked,
+      @fenced as fenced
       from {m} m join {t} l on l.name = $1 where m.id = 1
       union all
       select ",
     row_columns!(),
-    ", 'own', 0 from {m} m join {s} l on l.name = $1 and l.holder = $2
+    ", 'own', 0, 0 from {m} m join {s} l on l.name = $1 and l.holder = $2
       where m.id = 1 and l.state = 'held' and l.expires_at > utc_timestamp(6)
       union all
       (select ",
     row_columns!(),
-    ", 'other', 0 from {m} m join {s} l on l.name = $1 and l.holder <> $2 where m.id = 1 order by l.expires_at limit 1)"
+    ", 'other', 0, 0 from {m} m join {s} l on l.name = $1 and l.holder <> $2
+      where m.id = 1 order by l.expires_at limit 1)"
 );
 
 /// Grants a share of the limit `$6`, if the limits of all admit it and no other claim has a mark. A
@@ -59,7 +61,8 @@ const GRANT: &str = "{lock_name};
     set @granted = not @taken and not @marked and not @shared and @others < least($6, coalesce(@least, $6));
     update {t} set
             token = token + 1, state = 'shared', since = utc_timestamp(6), expires_at = {far}, info = null, value = null
-        where name = $1 and @granted;
+        where name = $1 and @granted and {name_is_unfenced};
+    {note_fence};
     replace into {s} (name, holder, state, token, most, since, expires_at, info, value)
         select $1, $2, 'held', token, $6, utc_timestamp(6), timestampadd(microsecond, $3, utc_timestamp(6)), $4, $5
         from {t} where name = $1 and @granted;
@@ -69,6 +72,9 @@ const GRANT: &str = "{lock_name};
     {show_name};
     commit";
 
+/// Withdraws the grant if the name's row was skipped, because its last holder still fences a transaction.
+const NOTE_FENCE: &str = "set @fenced = @granted and row_count() = 0; set @granted = @granted and not @fenced";
+
 /// Extends the lease that the claim has already.
 const EXTEND_OWN: &str = "update {s} set expires_at = timestampadd(microsecond, $3, utc_timestamp(6)), value = $5
         where name = $1 and holder = $2 and @shared;
@@ -76,22 +82,25 @@ const EXTEND_OWN: &str = "update {s} set expires_at = timestampadd(microsecond, 
         where name = $1 and @whole";
 
 /// Grants a whole name that is, or was, shared, if nobody else has it. Otherwise a claim that waits
-/// (`$6` is its time, or 0) leaves or extends its mark, unless another has one.
+/// (`$6` is its time, or 0) leaves or extends its mark, unless another has one. A share of the
+/// claim's own holder is in the way too, and is not extended.
 const TAKE_OVER: &str = "{lock_name};
     set @granted = not @taken and not @shared and not @others;
     update {t} set
             token = token + 1, state = 'held', holder = $2, since = utc_timestamp(6),
             expires_at = timestampadd(microsecond, $3, utc_timestamp(6)), info = $4, value = $5,
             wanted_by = if(wanted_by = $2, null, wanted_by)
-        where name = $1 and @granted;
+        where name = $1 and @granted and {name_is_unfenced};
+    {note_fence};
     update {t} set wanted_by = $2, wanted_until = timestampadd(microsecond, $6, utc_timestamp(6))
         where name = $1 and $6 > 0 and @others and not @taken and not @shared and not @marked;
+    set @shared = 0;
     {extend_own};
     {show_name};
     commit";
 
-/// Removes the shares of a name that have ended. It waits for a transaction that is fenced by one.
-const REMOVE_ENDED: &str = "delete from {s} where name = $1 and expires_at <= utc_timestamp(6)";
+/// Removes the shares of a name that have ended. One that fences a transaction stays.
+const REMOVE_ENDED: &str = "delete from {s} where name = $1 and expires_at <= utc_timestamp(6) and {share_is_unfenced}";
 
 /// Turns the lease of `$2` into a share, `$5` its limit, with the same token. The row's token rises,
 /// as with every new share. If the lease is such a share already, that is returned.
@@ -123,10 +132,10 @@ const UPGRADE: &str = "{lock_name};
     commit";
 
 impl GrantStatements {
-    pub(crate) fn new(table: &Table) -> GrantStatements {
+    pub(crate) fn new() -> GrantStatements {
         let make = |action, sql: &str| {
             let sql = sql.replace("{lock_name}", LOCK_NAME).replace("{show_name}", SHOW_NAME);
-            Statement::new(action, table.with_names(&sql.replace("{extend_own}", EXTEND_OWN)))
+            Statement::new(action, sql.replace("{extend_own}", EXTEND_OWN).replace("{note_fence}", NOTE_FENCE))
         };
         GrantStatements {
             grant: make("acquiring a shared lock", GRANT),

@@ -29,6 +29,8 @@ pub(super) struct Standing {
     other: Option<Row>,
     /// Time for which the mark of another claim lasts.
     marked: Duration,
+    /// Only a fenced transaction of the last holder prevented the grant.
+    is_fenced: bool,
 }
 
 impl Standing {
@@ -49,8 +51,8 @@ impl Standing {
 }
 
 impl MySqlStore {
-    /// Requests a share, or a lock whose name has or had shares. `None`: the name had no row, or
-    /// shares that have ended.
+    /// Requests a share, or a lock whose name has or had shares. `None`: the name had no row, shares
+    /// that have ended, or a locked fence row.
     pub(crate) async fn request_share(&self, claim: &Claim) -> Result<Option<Attempt>> {
         let is_whole = Home::of(claim)[0] == Home::Name;
         let marks = is_whole && claim.queues();
@@ -69,11 +71,16 @@ impl MySqlStore {
             value_of(claim),
             Value::Number(last),
         ];
-        let Outcome::Done(reply) = self.database.try_run(statement.with(&values)).await? else {
-            return Ok(Some(busy()));
+        let reply = match self.database.try_run(statement.with(&values)).await? {
+            Outcome::Done(reply) => reply,
+            Outcome::RowLocked(error) => return self.blocked(error).await.map(Some),
         };
         let standing = self.standing(&reply, statement.action)?;
-        // Whatever share it is of.
+        // A lease that others can share must not be granted as an exclusive one.
+        let is_weaker = |own: &&Row| is_whole || claim.share().is_exclusive() && !own.share().is_exclusive();
+        if let Some(own) = standing.own.as_ref().filter(is_weaker) {
+            return Ok(Some(self.decoder.held(own)));
+        }
         if let Some(token) = standing.whole_token(claim).or(standing.share_token()) {
             if standing.has_ended_share() {
                 self.pruner.remove_ended_shares(&self.database, row_name_of(claim));
@@ -90,6 +97,9 @@ impl MySqlStore {
         }
         if standing.has_ended_share() {
             return self.remove_ended_shares(claim).await.map(|removed| (!removed).then(busy));
+        }
+        if standing.is_fenced {
+            return Ok(None);
         }
         let (by, remaining) = match &standing.other {
             // A whole name is kept by shares alone.
@@ -108,6 +118,7 @@ impl MySqlStore {
             match text(found, "role").flatten() {
                 Some("name") => {
                     standing.marked = Duration::from_micros(number(found, "marked").unwrap_or(0));
+                    standing.is_fenced = number(found, "fenced") == Some(1_u8);
                     standing.name = Some(row);
                 }
                 Some("own") => standing.own = Some(row),
@@ -117,10 +128,13 @@ impl MySqlStore {
         Ok(standing)
     }
 
-    /// Removes the shares of a name that have ended; returns false if one of them fences a
-    /// transaction that has not.
+    /// Removes the shares of a name that have ended; returns false if one of them is
+    /// locked for too long.
     pub(super) async fn remove_ended_shares(&self, claim: &Claim) -> Result<bool> {
         let step = self.statements.grants.remove_ended.with(&[row_name_of(claim)]);
-        Ok(matches!(self.database.try_run(step).await?, Outcome::Done(_)))
+        match self.database.try_run(step).await? {
+            Outcome::Done(_) => Ok(true),
+            Outcome::RowLocked(error) => self.blocked(error).await.map(|_| false),
+        }
     }
 }

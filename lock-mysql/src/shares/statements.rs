@@ -4,7 +4,6 @@
 
 use crate::columns::row_columns;
 use crate::statement::Statement;
-use crate::table::Table;
 
 /// The statements for the shares of one table.
 #[derive(Clone, Debug)]
@@ -22,19 +21,20 @@ pub(crate) struct ShareStatements {
 /// The condition for the share of `$2` that is held.
 const IS_HELD: &str = "name = $1 and holder = $2 and state = 'held' and expires_at > utc_timestamp(6)";
 
-/// Releases a share that is held.
-const RELEASE: &str = "delete from {s} where {is_held}";
+/// Releases a share that is held, unless its token is above `$3`.
+const RELEASE: &str = "delete from {s} where {is_held} and token <= $3 and {share_is_unfenced}";
 
 /// The same for one that fences a transaction: its row stays until that has ended, and is of no more
 /// use to its holder.
 const RELEASE_FENCED: &str =
-    "update {s} set state = 'vacant', value = null, expires_at = utc_timestamp(6) where {is_held}";
+    "update {s} set state = 'vacant', value = null, expires_at = utc_timestamp(6) where {is_held} and token <= $3";
 
-/// Releases a share that lingers for `$3` microseconds: a holder that does not exist (`$4`) has it
-/// meanwhile.
+/// Releases a share that lingers for `$4` microseconds: a holder that does not exist (`$5`) has it
+/// meanwhile. The holder stays if it is fencing a transaction, which the change would wait for.
 const RELEASE_LINGERING: &str = "update {s} set
-        state = 'vacant', holder = $4, value = null, expires_at = timestampadd(microsecond, $3, utc_timestamp(6))
-    where {is_held}";
+        state = 'vacant', holder = if({share_is_unfenced}, $5, holder), value = null,
+        expires_at = timestampadd(microsecond, $4, utc_timestamp(6))
+    where {is_held} and token <= $3";
 
 /// Removes the mark of a claim that waits no more.
 const REMOVE_MARK: &str = "update {t} set wanted_by = null, wanted_until = null where name = $1 and wanted_by = $2";
@@ -66,8 +66,8 @@ const EVICT: &str = concat!(
 );
 
 impl ShareStatements {
-    pub(crate) fn new(table: &Table) -> ShareStatements {
-        let make = |action, sql: &str| Statement::new(action, table.with_names(&sql.replace("{is_held}", IS_HELD)));
+    pub(crate) fn new() -> ShareStatements {
+        let make = |action, sql: &str| Statement::new(action, sql.replace("{is_held}", IS_HELD));
         let evict = |change: &str| make("breaking a lock", &EVICT.replace("{change}", change));
         ShareStatements {
             release: make("releasing a shared lock", RELEASE),

@@ -9,7 +9,7 @@ use lock_core::{Attempt, BreakMode, Claim, Clock, ErrorKind, LockStore, Locks, R
 use lock_mysql::MySqlDriver;
 use lock_testkit::{MariaDb, Process};
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, name, until};
+use crate::fixture::{LONG, Table, grant, grant_eventually, name, session, until};
 
 /// Existing code: a client that takes locks by their names.
 struct Other(Process, BufReader<ChildStdout>);
@@ -120,4 +120,66 @@ async fn it_is_refused_for_correctness() {
     let table = Table::new().await;
     let locks = Locks::builder_of(open(&table).await).build();
     assert_eq!(locks.for_correctness().err().unwrap().kind(), ErrorKind::TooWeak);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn breaking_a_lock_does_not_kill_its_next_holder() {
+    let table = Table::new().await;
+    let (store, operator) = (open(&table).await, open(&table).await);
+    let claim = Claim::new(name("passed on"), LONG);
+    grant(&*store, &claim).await;
+    let mut other = Other::connect(&table.server);
+    let waiter = std::thread::spawn(move || (other.ask("get_lock('passed on', 600)"), other));
+    let waiting = "select count(*) from information_schema.processlist where info like 'select get_lock(_passed on%'";
+    until("the waiter", || table.server.sql(waiting) == "1").await;
+    let seen = operator.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap();
+    operator.break_lock(claim.name(), &seen, BreakMode::Now).await.unwrap().unwrap();
+    let (got, mut other) = waiter.join().unwrap();
+    assert_eq!((&*got, &*other.ask("is_used_lock('passed on') = connection_id()")), ("1", "1"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn breaking_a_lock_kills_only_a_stalled_holder_that_has_no_other_lock() {
+    let table = Table::new().await;
+    let proxy = lock_testkit::Proxy::to(table.server.port());
+    let url =
+        table.url("&mode=advisory").replace(&format!(":{}/", table.server.port()), &format!(":{}/", proxy.port()));
+    let url = crate::fixture::patient(&url).unwrap();
+    let store = Registry::new().with(MySqlDriver).open(&url, &Clock::system()).await.unwrap();
+    let (operator, rows) = (open(&table).await, table.open().await);
+    for one in ["stalled a", "stalled b"] {
+        grant(&*store, &Claim::new(name(one), LONG)).await;
+    }
+    proxy.hold();
+    let mut other = Other::connect(&table.server);
+    assert_eq!(other.ask("get_lock('foreign', 0)"), "1");
+    grant(&*rows, &Claim::new(name("foreign"), LONG)).await;
+    for (broken, wait, then) in [("foreign", 0, "0"), ("stalled a", 0, "0"), ("stalled b", 20, "1")] {
+        let seen = operator.inspect(&name(broken), Space::Locks).await.unwrap().pop().unwrap();
+        operator.break_lock(&name(broken), &seen, BreakMode::Now).await.unwrap().unwrap();
+        assert_eq!(table.server.sql(&format!("select get_lock('{broken}', {wait})")), then, "{broken}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_locked_table_costs_no_named_lock() {
+    let table = Table::new().await;
+    let store = open(&table).await;
+    grant(&*store, &Claim::new(name("outlasts"), LONG)).await;
+    let _dump = session(&table.server, &format!("lock tables {} write", table.name)).await;
+    // Longer than the response timeout.
+    assert_eq!(Other::connect(&table.server).ask("get_lock('outlasts', 5)"), "0");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_release_keeps_the_named_lock_of_a_newer_lease() {
+    let table = Table::new().await;
+    let store = open(&table).await;
+    assert!(store.guarantees().limits.ends_with_process);
+    let old = Claim::new(name("resumed"), LONG);
+    old.set_token(Some(grant(&*store, &old).await.number()));
+    store.release(&old, Duration::ZERO).await.unwrap();
+    grant(&*store, &old.for_member(false)).await;
+    assert_eq!(store.release(&old, Duration::ZERO).await.unwrap(), ReleaseOutcome::NotHeld);
+    assert_eq!(Other::connect(&table.server).ask("get_lock('resumed', 0)"), "0");
 }

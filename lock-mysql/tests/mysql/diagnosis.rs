@@ -49,3 +49,29 @@ async fn a_server_that_stops_syncing_is_a_warning_and_breaks_what_was_promised()
     assert_eq!(found(&*store).await, [(Severity::Warning, "durability"), (Severity::Error, "guarantees")]);
     assert_eq!(found(&*open(&server.url()).await).await, [(Severity::Warning, "durability")]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_declaration_overrides_a_probe_and_a_refusal_names_its_cause() {
+    let table = Table::on(MariaDb::start(&["--innodb-flush-log-at-trx-commit=2"]).into()).await;
+    let refusal = crate::fixture::locks(&table.open().await).for_correctness().unwrap_err().to_string();
+    assert!(refusal.contains("innodb_flush_log_at_trx_commit") && refusal.contains("durable=true"), "{refusal}");
+    let store = open(&table.url("&durable=true&failover=none")).await;
+    assert!(crate::fixture::is_safe(&*store));
+    let findings = store.diagnose().await.unwrap();
+    let declared = findings.into_iter().filter(|finding| finding.evidence == Some(lock_core::Evidence::Declared));
+    assert_eq!(codes(&declared.collect::<Vec<_>>()), ["durability", "replica"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unreadable_note_of_a_replica_is_unknown_and_does_not_prevent_locking() {
+    let table = Table::new().await;
+    let t = &table.name;
+    table.server.sql(&format!(
+        "update {t}_meta set replica_seen = now();
+         revoke select on {t}_meta from {t}@'127.0.0.1';
+         grant select (id, version, realm, floor, pruned_to) on {t}_meta to {t}@'127.0.0.1'"
+    ));
+    let store = table.open().await;
+    assert!(!crate::fixture::is_safe(&*store));
+    crate::fixture::locks(&store).lock("job").acquire().await.unwrap().release().await.unwrap();
+}

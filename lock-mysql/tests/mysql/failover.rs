@@ -1,17 +1,16 @@
 //! Servers that could take over: replicas and clusters.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use lock_core::{Claim, ErrorKind, Fault, Guarantees, LockStore, Locks};
+use lock_core::{Claim, ErrorKind, Fault, LockStore, Locks};
 use lock_testkit::{MariaDb, WAIT_TIMEOUT};
 
-use crate::fixture::{LONG, codes, grant, init, locks, name, open, try_open, until, warnings};
+use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, try_open, until, warnings};
 
-const LOGS: [&str; 2] = ["--log-bin=binlog", "--sync-binlog=1"];
+pub(crate) const LOGS: [&str; 2] = ["--log-bin=binlog", "--sync-binlog=1"];
 
 /// Makes `replica` follow `primary` from the beginning of its log.
-fn follow(replica: &MariaDb, primary: &MariaDb) {
+pub(crate) fn follow(replica: &MariaDb, primary: &MariaDb) {
     primary.sql("create or replace user copy@'127.0.0.1'; grant replication slave on *.* to copy@'127.0.0.1'");
     replica.sql(&format!(
         "change master to master_host = '127.0.0.1', master_port = {}, master_user = 'copy',
@@ -20,10 +19,6 @@ fn follow(replica: &MariaDb, primary: &MariaDb) {
          start slave",
         primary.port()
     ));
-}
-
-fn is_safe(store: &dyn LockStore) -> bool {
-    store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -91,28 +86,17 @@ async fn a_replica_that_is_away_is_not_forgotten_and_what_an_operator_declares_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "full tier"]
-async fn a_server_of_a_galera_cluster_is_refused_for_correctness_and_grants_locks() {
-    const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
-    assert!(Path::new(PROVIDER).exists(), "{PROVIDER} is missing; ./test.sh installs what the tests need");
-    let provider = format!("--wsrep-provider={PROVIDER}");
-    let port = lock_testkit::free_port();
-    let listen = format!("--wsrep-provider-options=gmcast.listen_addr=tcp://127.0.0.1:{port}");
-    let server = MariaDb::start(&[
-        "--wsrep-on=on",
-        &provider,
-        &listen,
-        "--wsrep-cluster-address=gcomm://",
-        "--wsrep-node-address=127.0.0.1",
-        "--binlog-format=row",
-        "--innodb-autoinc-lock-mode=2",
-    ]);
-    init(&server.url()).await.unwrap();
-    let store = open(&server.url()).await;
-    assert!(!is_safe(&*store));
-    let found = warnings(&*store).await;
-    assert!(codes(&found) == ["replica"] && found[0].text.contains("Galera"), "{found:?}");
-    let guard = locks(&store).lock("job").acquire().await.unwrap();
-    assert!(locks(&store).lock("job").try_acquire().await.unwrap().is_none());
-    guard.release().await.unwrap();
+async fn a_replica_that_has_left_is_found_without_privileges_and_a_backup_user_is_no_replica() {
+    let primary = MariaDb::start(&[&LOGS[..], &["--server-id=1"]].concat());
+    let table = crate::fixture::Table::on(primary.into()).await;
+    table.server.sql("create user backup; grant replication slave on *.* to backup");
+    assert!(is_safe(&*open(&table.url_of("root", "")).await));
+    let mut replica = MariaDb::start(&["--server-id=2"]);
+    follow(&replica, &table.server);
+    let connected = || table.server.sql("show status like 'slaves_connected'").ends_with('1');
+    until("its connection", connected).await;
+    replica.kill();
+    table.server.sql("kill hard user copy@'127.0.0.1'");
+    until("the end of its connection", || !connected()).await;
+    assert!(!is_safe(&*table.open().await));
 }

@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 pub(crate) use lock_conformance::steps::{codes, grant, grant_eventually, name, patient, request, warnings};
-use lock_core::{Locks, Registry, Result};
+use lock_core::{Guarantees, LockStore, Locks, Registry, Result};
 use lock_mysql::{MySqlConfig, MySqlDriver, MySqlStore};
 use lock_testkit::{MariaDb, Proxy, WAIT_TIMEOUT};
+use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection};
 
 /// Far longer than any test: a test that passes did not wait for the end of such a lease.
 pub(crate) const LONG: Duration = Duration::from_secs(600);
@@ -26,23 +27,27 @@ pub(crate) fn shared_server() -> Arc<MariaDb> {
 /// The tables of one test, and their server.
 pub(crate) struct Table {
     pub(crate) server: Arc<MariaDb>,
-    /// Their name, and that of a user with the rights that the page of the store lists.
+    /// Their name, and that of their user.
     pub(crate) name: String,
 }
 
 impl Table {
     /// New tables on the shared server.
     pub(crate) async fn new() -> Table {
+        Table::on(shared_server()).await
+    }
+
+    /// New tables on this server.
+    pub(crate) async fn on(server: Arc<MariaDb>) -> Table {
         static TABLES: AtomicU32 = AtomicU32::new(0);
         let name = format!("t{}", TABLES.fetch_add(1, Ordering::Relaxed));
-        let server = shared_server();
         init(&format!("{}?table={name}", server.url())).await.unwrap();
         let table = Table { server, name };
         table.add_user(&table.name);
         table
     }
 
-    /// Creates a user who has the rights that the page of the store lists.
+    /// Creates a user with the privileges that the first release documented, which must stay sufficient.
     pub(crate) fn add_user(&self, user: &str) {
         let table = &self.name;
         self.server.sql(&format!(
@@ -107,6 +112,17 @@ pub(crate) async fn open(url: &str) -> Arc<MySqlStore> {
 
 pub(crate) fn locks(store: &Arc<MySqlStore>) -> Locks {
     Locks::builder_of(store.clone()).ttl(LONG).build()
+}
+
+pub(crate) fn is_safe(store: &dyn LockStore) -> bool {
+    store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty()
+}
+
+/// Runs `sql` in an administrator's session, which keeps its locks until it is dropped.
+pub(crate) async fn session(server: &MariaDb, sql: &str) -> MySqlConnection {
+    let mut session = MySqlConnection::connect(&server.url()).await.unwrap();
+    sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).execute(&mut session).await.unwrap();
+    session
 }
 
 /// Polls until `holds` is true.

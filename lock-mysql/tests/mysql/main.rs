@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
 mod advisory;
+mod blocking;
+mod clusters;
 mod connections;
 mod credentials;
 mod diagnosis;
@@ -11,12 +13,16 @@ mod faults;
 mod fence;
 mod fence_sql;
 mod fixture;
+mod holders;
 mod idle;
 mod limits;
 mod load;
+mod maintenance;
+mod mysql_releases;
 #[cfg(feature = "sqlx-pool")]
 mod own_pool;
 mod pruning;
+mod read_only;
 mod rights;
 mod rows;
 mod sessions;

@@ -99,3 +99,55 @@ async fn what_a_pool_cannot_do_is_refused_in_plain_words() {
     with_user.user = Some("app".to_owned());
     assert!(refusal(pool(&table, 4).await, with_user).await.contains("user cannot be set when using your own pool"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_open_transaction_of_the_pool_is_neither_joined_nor_committed() {
+    let table = Table::new().await;
+    let (pool, t) = (pool(&table, 4).await, &table.name);
+    table.server.sql(&format!("create table {t}_data (id int); grant insert on {t}_data to {t}@'127.0.0.1'"));
+    let mut connections = Vec::new();
+    for _ in 0..4 {
+        let mut connection = pool.acquire().await.unwrap();
+        let abandoned = sqlx::AssertSqlSafe(format!("begin; insert into {t}_data values (1)"));
+        sqlx::raw_sql(abandoned).execute(&mut *connection).await.unwrap();
+        connections.push(connection);
+    }
+    drop(connections);
+    let _guard = locks(&borrow(&table, &pool).await).lock("job").acquire().await.unwrap();
+    assert_eq!(table.server.sql(&format!("select state from {t}; select count(*) from {t}_data")), "held\n0");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_runtimes_and_stores_borrow_two_connections_in_total() {
+    let table = Table::new().await;
+    let pool = pool(&table, 3).await;
+    let stores = [locks(&borrow(&table, &pool).await), locks(&borrow(&table, &pool).await)];
+    let mut idle_runtimes = Vec::new();
+    for worker in 0..6 {
+        let locks = stores[worker % 2].clone();
+        let work = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.block_on(async { locks.lock("job").acquire().await?.release().await }).map(|()| runtime)
+        });
+        idle_runtimes.push(work.join().unwrap().unwrap());
+    }
+    sqlx::raw_sql("select 1").execute(&pool).await.unwrap();
+    idle_runtimes.into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_admitted_permit_blocks_no_other_permit_or_name() {
+    let table = Table::new().await;
+    let pool = pool(&table, 4).await;
+    let store = table.open().await;
+    let locks = locks(&store).for_correctness().unwrap();
+    for limit in [5, 1] {
+        let permit = locks.semaphore(format!("pool {limit}"), limit).acquire().await.unwrap();
+        let mut transaction = pool.begin().await.unwrap();
+        store.fence_condition().admit(&mut transaction, permit.sequencer()).await.unwrap();
+        assert!(locks.semaphore("pool 5", 5).try_acquire().await.unwrap().is_some(), "{limit}");
+        assert!(locks.semaphore(format!("z {limit}"), 2).try_acquire().await.unwrap().is_some(), "{limit}");
+        assert!(locks.lock(format!("z {limit}")).try_acquire().await.unwrap().is_some(), "{limit}");
+        transaction.commit().await.unwrap();
+    }
+}

@@ -75,17 +75,34 @@ async fn grants_are_committed_and_listed_whatever_the_global_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trigger_that_hides_the_token_is_an_error_and_never_token_zero() {
+async fn an_audit_trigger_does_not_hide_the_token() {
     let table = crate::fixture::Table::new().await;
-    let locks = crate::fixture::locks(&table.open().await);
-    locks.lock("job").acquire().await.unwrap().release().await.unwrap();
-    let t = &table.name;
+    let (store, t) = (table.open().await, &table.name);
     table.server.sql(&format!(
-        "create table {t}_audit (token bigint);
-         create trigger {t}_audit after update on {t} for each row insert into {t}_audit values (new.token)"
+        "create table {t}_audit (id bigint auto_increment primary key, token bigint) auto_increment = 100;
+         create trigger {t}_audit after update on {t} for each row insert into {t}_audit (token) values (new.token)"
     ));
-    let error = locks.lock("job").acquire().await.unwrap_err();
-    assert!(error.kind() == lock_core::ErrorKind::InvalidConfig && error.to_string().contains("trigger"), "{error}");
-    let state = format!("select state from {t}");
-    crate::fixture::until("the release of the unusable grant", || table.server.sql(&state) == "free").await;
+    let claims = [(); 3].map(|()| Claim::new(name("job"), LONG));
+    assert_eq!(grant(&*store, &claims[0]).await.number(), 1);
+    store.release(&claims[0], Duration::ZERO).await.unwrap();
+    assert_eq!(grant(&*store, &claims[1]).await.number(), 2);
+    let passed = store.hand_over().unwrap().pass(&claims[1], &claims[2]).await.unwrap().unwrap();
+    assert_eq!(passed.token.unwrap().number(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn locks_work_when_the_server_prepares_no_more_statements() {
+    let table = crate::fixture::Table::on(MariaDb::start(&["--max-prepared-stmt-count=0"]).into()).await;
+    let (store, claim) = (table.open().await, Claim::new(name("job"), LONG));
+    grant(&*store, &claim).await;
+    assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_whose_writes_are_not_replicated_is_refused() {
+    let server = MariaDb::start(&["--log-bin=binlog", "--init-connect=set sql_log_bin = 0"]);
+    let table = crate::fixture::Table::on(server.into()).await;
+    table.server.sql(&format!("grant binlog admin on *.* to {}@'127.0.0.1'", table.name));
+    let error = crate::fixture::try_open(&table.url("")).await.unwrap_err();
+    assert!(error.to_string().contains("sql_log_bin"), "{error}");
 }

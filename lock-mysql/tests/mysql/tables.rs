@@ -1,9 +1,13 @@
 //! The tables: their creation, and which are refused.
 
-use lock_core::{Claim, ErrorKind, LockStore, Registry};
-use lock_mysql::MySqlDriver;
+use std::time::Duration;
 
-use crate::fixture::{LONG, Table, grant, init, name, open, shared_server, try_open};
+use lock_core::{Claim, ErrorKind, LockStore, Registry, Share, Space};
+use lock_mysql::MySqlDriver;
+use lock_testkit::MariaDb;
+
+use crate::failover::{LOGS, follow};
+use crate::fixture::{LONG, Table, codes, grant, init, name, open, shared_server, try_open, until, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn making_them_again_or_at_the_same_time_changes_nothing() {
@@ -55,4 +59,77 @@ async fn what_is_missing_of_another_layout_or_not_transactional_is_refused_with_
         assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
         assert!(error.to_string().contains(says), "{error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_data_has_a_new_realm() {
+    let server = shared_server();
+    let url = format!("{}?table=recreated.lease", server.url());
+    let script = Registry::new().with(MySqlDriver).init_script(&url.parse().unwrap()).unwrap().unwrap();
+    let mut realms = Vec::new();
+    for loss in ["do 0", "drop database recreated", "drop table recreated.lease_fence, recreated.lease"] {
+        server.sql(&format!("{loss}; {script}"));
+        let realm = open(&url).await.realm();
+        assert!(!realms.contains(&realm), "{loss}");
+        server.sql(&script);
+        assert_eq!(open(&url).await.realm(), realm, "{loss}");
+        realms.push(realm);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_name_is_never_read_as_part_of_a_statement() {
+    let server = shared_server();
+    for database in ["user$app", "a$1", "a;b", "{s}{names}", "it's start transaction"] {
+        let mut config = lock_mysql::MySqlConfig::from_url(&crate::fixture::patient(&server.url()).unwrap()).unwrap();
+        config.table = lock_mysql::Table::parse("lease", Some(database)).unwrap();
+        lock_mysql::init(config.clone()).await.unwrap();
+        let locks = crate::fixture::locks(&lock_mysql::MySqlStore::connect(config).await.unwrap().into());
+        let guard = locks.lock("job").acquire().await.unwrap();
+        guard.renew().await.unwrap();
+        guard.release().await.unwrap();
+        locks.rw_lock("job").read().await.unwrap().release().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tables_and_grants_reach_a_replica_that_filters_by_database() {
+    let primary = MariaDb::start(&[&LOGS[..], &["--server-id=1", "--binlog-format=statement"]].concat());
+    let replica = MariaDb::start(&["--server-id=2", "--replicate-do-db=locks"]);
+    follow(&replica, &primary);
+    init(&primary.url()).await.unwrap();
+    let store = open(&primary.url()).await;
+    grant(&*store, &Claim::new(name("job"), LONG)).await;
+    primary.sql("create table last (id int primary key)");
+    let has_stopped = || replica.sql("show slave status").contains("doesn't exist");
+    until("the replica", || replica.try_sql("select * from last").is_ok() || has_stopped()).await;
+    assert_eq!(replica.sql("select state from leasehold"), "held");
+    assert_eq!(replica.sql("select realm from leasehold_meta"), store.realm().as_str());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fence_rows_that_an_inconsistent_dump_left_are_found_and_repaired() {
+    let table = Table::new().await;
+    let (store, t) = (table.open().await, &table.name);
+    let (lock, reader) = (Claim::new(name("job"), LONG), Claim::new(name("read"), LONG).with_share(Share::Read));
+    grant(&*store, &lock).await;
+    grant(&*store, &reader).await;
+    let spoil = format!(
+        "set foreign_key_checks = 0;
+         update {t}_fence set token = token + 7; update {t}_shares_fence set token = token + 7"
+    );
+    table.server.sql(&spoil);
+    assert_eq!(codes(&warnings(&*store).await), ["table"]);
+    store.release(&lock, Duration::ZERO).await.unwrap();
+    grant(&*store, &Claim::new(name("job"), LONG)).await;
+    let owner = open(&table.url_of("root", "")).await;
+    owner.new_realm().await.unwrap();
+    assert_eq!(warnings(&*owner).await, []);
+    table.server.sql(&spoil);
+    init(&table.url_of("root", "")).await.unwrap();
+    for leases in [t.clone(), format!("{t}_shares")] {
+        let rows = |table_name: &str| table.server.sql(&format!("select name, token, hex(holder) from {table_name}"));
+        assert_eq!(rows(&format!("{leases}_fence")), rows(&leases));
+    }
+    assert_eq!(owner.inspect(reader.name(), Space::Locks).await.unwrap().len(), 1);
 }

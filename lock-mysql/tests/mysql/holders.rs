@@ -1,0 +1,61 @@
+//! One holder with several leases, in turn or at once.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Share};
+
+use crate::fixture::{LONG, Table, grant, name};
+
+const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_release_leaves_a_newer_lease_of_its_holder() {
+    let table = Table::new().await;
+    let store = table.open().await;
+    let mut late = Vec::new();
+    // Enough locks for their releases to be batched.
+    for (index, share) in [Share::Read, TWO].into_iter().chain([Share::Lock; 8]).enumerate() {
+        let old = Claim::new(name(&format!("job {index}")), LONG).with_share(share);
+        old.set_token(Some(grant(&*store, &old).await.number()));
+        assert_eq!(store.release(&old, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+        grant(&*store, &old.for_member(false)).await;
+        late.push(old);
+    }
+    for linger in [Duration::ZERO, LONG] {
+        for outcome in join_all(late.iter().map(|old| store.release(old, linger))).await {
+            assert_eq!(outcome.unwrap(), ReleaseOutcome::NotHeld);
+        }
+    }
+    let next = Claim::new(late[2].name().clone(), LONG);
+    assert!(store.hand_over().unwrap().pass(&late[2], &next).await.unwrap().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_holder_with_a_shared_lease_is_not_granted_an_exclusive_one() {
+    let table = Table::new().await;
+    let store = table.open().await;
+    for (held, wanted) in
+        [(Share::Read, Share::Lock), (Share::Read, Share::Write), (TWO, Share::Permit(NonZeroU32::MIN))]
+    {
+        let shared = Claim::new(name(&format!("job {wanted}")), LONG).with_share(held);
+        grant(&*store, &shared).await;
+        let attempt = store.request(&shared.for_member(false).with_share(wanted)).await.unwrap();
+        assert!(matches!(attempt, Attempt::Held(_)), "{wanted}: {attempt:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lease_is_not_renewed_by_its_holders_lease_on_another_name() {
+    let table = Table::new().await;
+    let store = table.open().await;
+    let (held, lost) = (Claim::new(name("held"), LONG), Claim::new(name("lost"), LONG));
+    grant(&*store, &held).await;
+    grant(&*store, &lost).await;
+    table.server.sql(&format!("update {} set holder = unhex('{}')", table.name, held.holder()));
+    let batch = RenewalBatch::new(&Clock::system(), [lost, held]);
+    store.renew(&batch).await.unwrap();
+    let outcomes: Vec<_> = batch.iter().map(|entry| entry.outcome()).collect();
+    assert_eq!(outcomes, [Some(RenewalOutcome::NotHeld), Some(RenewalOutcome::HeldFor(LONG))]);
+}
