@@ -34,7 +34,10 @@ pub(crate) struct Table {
 impl Table {
     /// New tables on the shared server.
     pub(crate) async fn new() -> Table {
-        Table::on(shared_server()).await
+        let table = Table::on(shared_server()).await;
+        // MariaDB skips this comment. MySQL hides its replicas without the privilege.
+        table.server.sql(&format!("/*!80000 grant process on *.* to {}@'127.0.0.1' */", table.name));
+        table
     }
 
     /// New tables on this server.
