@@ -25,5 +25,6 @@ macro_rules! per_store {
 mod blocking;
 mod clusters;
 mod fencing;
+mod holders;
 mod redlock;
 mod turns;
