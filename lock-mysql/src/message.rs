@@ -52,9 +52,10 @@ pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, st
                 conflicts += 1;
             }
             Some(Failure::NotPrimary(_)) if started.elapsed() < SWITCH_OVER_TIMEOUT => {
-                if std::mem::replace(&mut is_switching, true) {
+                if is_switching {
                     sleep(SWITCH_OVER_INTERVAL).await;
                 }
+                is_switching = true;
             }
             Some(Failure::Conflict(error) | Failure::Refused(error)) => {
                 outcomes.push(Err(doubt.take().unwrap_or(error)))
