@@ -1,6 +1,6 @@
 //! Keys below a lock's name that are not locks: data, or the keys of a store with a longer prefix.
 
-use lock_core::{Error, Result};
+use lock_core::{Error, Result, Share};
 
 use crate::holder_record::HolderRecord;
 use crate::key_layout::{candidate_record, limit_of_folder};
@@ -17,7 +17,14 @@ pub(crate) fn is_entry(range: &[u8], key: &LockKey) -> bool {
     // etcd's recipes name a key after its lease, and wait for such keys at any depth.
     let is_recipe = || key.key.ends_with(format!("/{:x}", key.lease_id).as_bytes());
     let has_record = || HolderRecord::decode(candidate_record(&key.key).unwrap_or(&key.value)).is_some();
-    key.lease_id != 0 && (is_recipe() || (is_in_place && has_record()))
+    key.lease_id != 0 && (is_recipe() || (is_in_place && has_record()) || is_of_later_version(&key.value))
+}
+
+/// True if the value is a holder's record with a kind of share that this version does not know.
+fn is_of_later_version(value: &[u8]) -> bool {
+    let record: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
+    let is_unknown = |share: &serde_json::Value| serde_json::from_value::<Share>(share.clone()).is_err();
+    record.get("holder").is_some() && record.get("share").is_some_and(is_unknown)
 }
 
 /// Fails if one of these keys is not an entry: no release would ever remove it.

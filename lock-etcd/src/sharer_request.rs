@@ -41,7 +41,7 @@ impl Backend {
                 }
                 // No step can count the keys of a line and write. So a claim that does not queue
                 // looks first, and enters if nobody came since.
-                None if view.is_admitted && !queues && tries < MAX_TRIES => seen = view.revision,
+                None if view.is_admitted && !claim.queues() && tries < MAX_TRIES => seen = view.revision,
                 None => {
                     view.is_admitted = false;
                     return Ok(view);

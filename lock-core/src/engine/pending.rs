@@ -113,7 +113,6 @@ impl<'e> Pending<'e> {
             Some(Ok(Attempt::Granted(lease))) => self.granted(lease, sent),
             Some(Ok(Attempt::Held(held))) => {
                 self.may_be_known |= self.claim.queues() && self.leaves_trace(&held);
-                held.session.as_ref().map_or(Ok(()), |session| self.check_ttl(session.ttl()))?;
                 Ok(RequestOutcome::Held(Box::new(held)))
             }
             Some(Err(error)) => {

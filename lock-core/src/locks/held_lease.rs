@@ -167,7 +167,8 @@ impl HeldLease {
             // The store refuses in the same way if the lease is gone.
             let holders = engine.bounded(Verb::Inspect, engine.store.inspect(claim.name(), to.space())).await;
             if holders.is_ok_and(|holders| holders.iter().all(|by| by.vacant || by.holder != Some(claim.holder()))) {
-                claim.lose(LossReason::NotHeld);
+                // A listing can miss a holder while others come and go, so a renewal decides.
+                let _ = engine.renew_now(self.validity.session()).await;
             }
             self.validity.check()?;
             return Ok(false);

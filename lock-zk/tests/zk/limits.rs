@@ -45,6 +45,7 @@ async fn a_break_is_refused_if_its_session_would_end_before_the_evicted_lease() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn the_server_restarts_after_a_process_with_megabytes_of_paths_has_died() {
     let mut zookeeper = ZooKeeper::start(1);
     let (prefix, client) = (format!("/{}", "p".repeat(12_000)), client(&zookeeper).await);
