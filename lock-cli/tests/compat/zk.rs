@@ -33,7 +33,9 @@ impl Zk {
 
 impl Store for Zk {
     const NAME: &str = "zk";
-    const TTL: &str = "--ttl 10s";
+    // Each nested holder stops earlier than the one around it. With the default grace, the innermost is due at
+    // about the time of the first renewal.
+    const TTL: &str = "--ttl 10s --grace 100ms";
 
     fn start() -> Zk {
         let (server, runtime) = (ZooKeeper::start(1), Runtime::new().unwrap());
