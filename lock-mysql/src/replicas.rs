@@ -83,12 +83,7 @@ impl Replicas {
             None => Fact::confirmed("replica", "none that could take over"),
         };
         let fact = fact.protects(Fault::FailOver);
-        match declared {
-            None => fact,
-            Some(FailOver::None) => fact.declared("failover=none", true),
-            Some(FailOver::Synchronous) => fact.declared("failover=synchronous", true),
-            Some(FailOver::Asynchronous) => fact.declared("failover=asynchronous", false),
-        }
+        FailOver::declare(declared, fact)
     }
 
     fn signs(&self, variables: &Variables) -> Vec<&'static str> {

@@ -131,8 +131,8 @@ impl Step {
         self.values.iter().map(Value::bytes).sum()
     }
 
-    /// The step as a prepared statement with its values, which costs the server less than text, but
-    /// travels alone. Only a single change has this form. It ends with its `where` clause.
+    /// Returns the step as a prepared statement and its values, if it is a single change. This is cheaper for
+    /// the server than text, but cannot be batched. The statement ends with its `where` clause.
     pub(crate) fn prepared(&self) -> Option<(&str, impl Iterator<Item = &Value>)> {
         let prepared = self.prepared.as_ref()?;
         Some((&*prepared.sql, prepared.parameters.iter().map(|index| &self.values[*index])))

@@ -16,12 +16,7 @@ impl ServerInfo {
     /// The facts about this server, with the operator's declarations.
     pub(crate) fn facts(&self, config: &RedisConfig) -> [Fact; 3] {
         let replicas = self.replicas_fact(config).protects(Fault::FailOver);
-        let replicas = match config.failover {
-            None => replicas,
-            Some(FailOver::None) => replicas.declared("failover=none", true),
-            Some(FailOver::Synchronous) => replicas.declared("failover=synchronous", true),
-            Some(FailOver::Asynchronous) => replicas.declared("failover=asynchronous", false),
-        };
+        let replicas = FailOver::declare(config.failover, replicas);
         [self.eviction_fact(), self.persistence_fact(config.durable), replicas].map(|fact| fact.about(&self.name))
     }
 

@@ -86,12 +86,7 @@ impl Standbys {
             _ => self.lone_fact(),
         };
         let fact = fact.protects(Fault::FailOver);
-        match declared {
-            None => fact,
-            Some(FailOver::None) => fact.declared("failover=none", true),
-            Some(FailOver::Synchronous) => fact.declared("failover=synchronous", true),
-            Some(FailOver::Asynchronous) => fact.declared("failover=asynchronous", false),
-        }
+        FailOver::declare(declared, fact)
     }
 
     fn synchronous_fact(&self, setting: SynchronousSetting, senders: &Senders) -> Fact {

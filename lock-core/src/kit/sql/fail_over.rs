@@ -1,5 +1,6 @@
 //! [`FailOver`]: which server can take the place of another.
 
+use crate::contract::Fact;
 use crate::open::StoreUrl;
 use crate::words::{Error, Result};
 
@@ -15,6 +16,16 @@ pub enum FailOver {
 }
 
 impl FailOver {
+    /// Applies the operator's declaration, if there is one, to the fact that no lagging server can take over.
+    pub fn declare(declared: Option<FailOver>, fact: Fact) -> Fact {
+        match declared {
+            None => fact,
+            Some(FailOver::None) => fact.declared("failover=none", true),
+            Some(FailOver::Synchronous) => fact.declared("failover=synchronous", true),
+            Some(FailOver::Asynchronous) => fact.declared("failover=asynchronous", false),
+        }
+    }
+
     /// The kind that the URL declares by `failover=`.
     ///
     /// # Errors
