@@ -119,6 +119,7 @@ pub use lock_core::{
 };
 pub use lock_core::{FencedPermit, Permit, Semaphore};
 pub use lock_core::{FencedReadGuard, ReadGuard, RwLock};
+pub use lock_core::{Job, Period, Run, RunOutcome, RunRecord, Start};
 pub use lock_core::{Member, MemoryStore, Quorum};
 
 #[doc(hidden)]
@@ -141,7 +142,8 @@ pub mod store {
     pub use lock_core::{
         Attempt, BreakMode, Claim, Contention, Converter, Eviction, Evidence, Fact, Finding, HandOver, Lease,
         LockStore, PendingSession, PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal,
-        RenewalBatch, RenewalOutcome, Retention, Session, Severity, StoreCall, StoredRecord, TokenRaiser, async_trait,
+        RenewalBatch, RenewalOutcome, Retention, RunStore, Session, Severity, StoreCall, StoredRecord, StoredRuns,
+        TokenRaiser, async_trait,
     };
     pub use lock_core::{
         Clock, ClockKind, Effect, Error, ErrorKind, Expiry, Fault, Faults, FencingToken, Guarantees, HeldBy, Holder,

@@ -29,6 +29,8 @@ pub(crate) enum Requirement {
     RecordStore,
     /// The store hands locks over in one step.
     HandOver,
+    /// The store keeps run records.
+    RunStore,
     /// The store has this offer.
     Offers(Offer),
 }
@@ -42,6 +44,7 @@ pub(crate) struct Capabilities {
     pub(crate) has_token_raiser: bool,
     pub(crate) has_record_store: bool,
     pub(crate) has_hand_over: bool,
+    pub(crate) has_run_store: bool,
 }
 
 impl Requirement {
@@ -71,6 +74,7 @@ impl Requirement {
             Requirement::TokenRaiser => lacks(capabilities.has_token_raiser, "no raising of tokens"),
             Requirement::HandOver => lacks(capabilities.has_hand_over, "hands nothing over in one step"),
             Requirement::RecordStore => lacks(capabilities.has_record_store, "keeps nothing for a quorum"),
+            Requirement::RunStore => lacks(capabilities.has_run_store, "keeps no run records"),
             Requirement::Offers(offer) => {
                 (!promised.offers.contains(offer.into())).then(|| format!("does not offer: {offer}"))
             }

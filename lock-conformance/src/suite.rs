@@ -113,19 +113,18 @@ impl Suite {
             let deployment = self.factory.deploy().await?;
             let opened = tokio::time::timeout(self.deadline, deployment.open()).await;
             let store = opened.map_err(|_| "opening the store brought no answer")??;
-            let has_record_store = store.token_raiser().and_then(TokenRaiser::record_store).is_some();
-            Ok((store.guarantees(), store.token_raiser().is_some(), has_record_store, store.hand_over().is_some()))
+            Ok(Capabilities {
+                guarantees: store.guarantees(),
+                faults: self.factory.faults(),
+                ends_sessions: self.factory.ends_sessions(),
+                has_token_raiser: store.token_raiser().is_some(),
+                has_record_store: store.token_raiser().and_then(TokenRaiser::record_store).is_some(),
+                has_hand_over: store.hand_over().is_some(),
+                has_run_store: store.run_store().is_some(),
+            })
         });
         runtime.shutdown_background();
-        let (faults, ends_sessions) = (self.factory.faults(), self.factory.ends_sessions());
-        probed.map(|(guarantees, has_token_raiser, has_record_store, has_hand_over)| Capabilities {
-            guarantees,
-            faults,
-            ends_sessions,
-            has_token_raiser,
-            has_record_store,
-            has_hand_over,
-        })
+        probed
     }
 
     fn verdict(&self, case: &Case, capabilities: &Capabilities, stop: &AtomicBool) -> Option<Verdict> {

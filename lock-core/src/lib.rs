@@ -36,6 +36,7 @@
 //! | `engine/` | the loop that acquires, and the task that renews and withdraws; the same for every store |
 //! | `kit/` | for stores: sessions driven by one protocol, batched operations, single flight, names and records in a server, checks of settings |
 //! | `locks/` | [`Locks`], [`Lock`], guards and [`Validity`] |
+//! | `jobs/` | [`Job`]: work that runs once per period, and its records |
 //! | `open/` | URLs, configuration, and the registry of stores |
 //! | `blocking/` | the same without async, for threads |
 //! | `memory/` | [`MemoryStore`], the reference model of the contract |
@@ -80,6 +81,7 @@
 //! | **purpose** | why the caller locks: *efficiency* (a double run costs money) or *correctness* (a double run is a bug) |
 //! | **lock-delay** | how long a name stays blocked after a lease that ended without a release |
 //! | **linger** | a released name stays blocked for a while; it is *vacant* then, as after a revoked lease |
+//! | **run record** | the stored fact that a job was started in a period, and its outcome |
 //! | **sequencer** | the proof of a lease as a value: name, token and holder |
 //! | **epoch** | the fencing token of a leader |
 //! | **lost** | the lease is no longer valid; this is final |
@@ -92,6 +94,7 @@ mod contract;
 mod engine;
 mod fence;
 mod filesystem;
+mod jobs;
 pub mod kit;
 mod locks;
 mod memory;
@@ -114,10 +117,11 @@ pub use self::contract::TokenRaiser as Raise;
 pub use self::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Evidence, Fact, Finding, HandOver, Lease, LockStore,
     PendingSession, PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal, RenewalBatch,
-    RenewalOutcome, Retention, Session, Severity, StoreCall, StoredRecord, TokenRaiser,
+    RenewalOutcome, Retention, RunStore, Session, Severity, StoreCall, StoredRecord, StoredRuns, TokenRaiser,
 };
 pub use self::fence::{Fence, FenceMarks, Pass};
 pub use self::filesystem::Filesystem;
+pub use self::jobs::{Job, Period, Run, RunOutcome, RunRecord, Start};
 pub use self::locks::{
     AllOf, AnyOf, Election, Fenced, FencedGuard, FencedLeader, FencedLocks, FencedPermit, FencedReadGuard, Guard,
     Leader, Lock, LockGuard, Locks, LocksBuilder, MultiGuard, Permit, ReadGuard, RwLock, Semaphore, Sequencer,

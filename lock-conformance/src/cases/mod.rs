@@ -18,6 +18,7 @@ mod publish;
 mod raising;
 mod release;
 mod renewal;
+mod runs;
 mod sample_names;
 mod share_tokens;
 mod shares;
@@ -46,6 +47,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         marks::CASES,
         linger::CASES,
         publish::CASES,
+        runs::CASES,
         hand_over::CASES,
         renewal::CASES,
         expiry::CASES,

@@ -39,8 +39,8 @@ impl<D> Description<D> {
     }
 
     /// The same with another description inside.
-    pub(super) fn map(self, change: impl FnOnce(D) -> D) -> Description<D> {
-        Description { inner: change(self.inner), ..self }
+    pub(super) fn map<E>(self, change: impl FnOnce(D) -> E) -> Description<E> {
+        Description { inner: change(self.inner), cancellation: self.cancellation }
     }
 
     /// Waits for `acquired` until it is cancelled.

@@ -186,6 +186,33 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.break_lock(name, seen, how))
     }
 
+    /// Returns the recent runs of a job, the latest first.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::runs`].
+    pub fn runs(&self, name: impl AsRef<str>) -> Result<Vec<crate::RunRecord>> {
+        wait_for(self.0.runs(name))
+    }
+
+    /// Deletes the record of one period, so that the job can run in it again.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::clear_run`].
+    pub fn clear_run(&self, name: impl AsRef<str>, period: &str) -> Result<bool> {
+        wait_for(self.0.clear_run(name, period))
+    }
+
+    /// Deletes the records of jobs that have been unused for `idle`, and returns their number.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::prune_runs`].
+    pub fn prune_runs(&self, idle: std::time::Duration) -> Result<u64> {
+        wait_for(self.0.prune_runs(idle))
+    }
+
     /// Starts a new realm, as [`crate::Locks::new_realm`].
     ///
     /// # Errors

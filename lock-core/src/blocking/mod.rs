@@ -43,6 +43,7 @@ mod cancellation;
 mod description;
 mod election;
 mod guard;
+mod job;
 mod lock;
 #[allow(clippy::module_inception, reason = "each file is named after its type, and this one is `Locks`")]
 mod locks;
@@ -57,6 +58,7 @@ pub use self::cancellation::Cancellation;
 pub use self::description::Description;
 pub use self::election::{Election, FencedLeader, Leader, Leaders};
 pub use self::guard::{BlockingGuard, FencedGuard, FencedPermit, FencedReadGuard, LockGuard, Permit, ReadGuard};
+pub use self::job::Job;
 pub use self::lock::Lock;
 pub use self::locks::{FencedLocks, Locks};
 pub use self::multi::{AllOf, AnyOf, MultiGuard};

@@ -14,6 +14,7 @@ use super::fact::Fact;
 use super::finding::Finding;
 use super::hand_over::HandOver;
 use super::renewal_batch::RenewalBatch;
+use super::run_store::RunStore;
 use super::token_raiser::TokenRaiser;
 use crate::words::{Guarantees, HeldBy, LockName, Realm, Result, Share, Space};
 
@@ -115,6 +116,12 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// Publishes values of holders. `None` for a store that does not offer
     /// [`Publish`](crate::Offer::Publish).
     fn publisher(&self) -> Option<&dyn Publisher> {
+        None
+    }
+
+    /// Returns the storage for the run records of jobs. `None` for a store whose guarantees lack
+    /// [`run_records`](Guarantees::run_records).
+    fn run_store(&self) -> Option<&dyn RunStore> {
         None
     }
 

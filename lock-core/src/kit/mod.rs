@@ -19,6 +19,7 @@ pub(crate) mod refuse_beside;
 pub(crate) mod sessions;
 pub(crate) mod single_flight;
 pub mod sql;
+pub(crate) mod text_file;
 
 pub use self::address::host_and_port;
 pub use self::batcher::{
@@ -39,4 +40,5 @@ pub use self::plain_question::ask_plainly;
 pub use self::refuse_beside::refuse_beside;
 pub use self::sessions::{Heartbeat, SessionBackend, SessionHandle, Sessions};
 pub use self::single_flight::SingleFlight;
+pub use self::text_file::{read_secret, read_text};
 pub use crate::sync::locked;

@@ -134,6 +134,10 @@ impl<G: Guard> Lock<G> {
         self.acquisition(self.share).try_acquire()
     }
 
+    pub(crate) fn owner(&self) -> &EngineHandle {
+        &self.owner
+    }
+
     /// The name, for an order among locks. One that is not accepted is refused when it is acquired.
     pub(super) fn text(&self) -> &str {
         self.name.as_ref().map_or("", LockName::as_str)

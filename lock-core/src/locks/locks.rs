@@ -352,7 +352,7 @@ impl<G: Guard> Locks<G> {
         runtime::on_any_runtime(self.engine().close()).await;
     }
 
-    fn engine(&self) -> &Arc<Engine> {
+    pub(crate) fn engine(&self) -> &Arc<Engine> {
         self.owner.engine()
     }
 }

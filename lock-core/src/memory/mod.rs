@@ -5,6 +5,7 @@ mod diagnose;
 mod driver;
 mod line;
 mod request;
+mod runs;
 mod session;
 mod shared;
 mod state;
@@ -24,7 +25,7 @@ use self::shared::Memory;
 use self::state::{Key, State, key};
 use crate::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, HandOver, Lease, LockStore, Publisher,
-    RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, Retention, StoreCall, StoredRecord, TokenRaiser,
+    RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, Retention, RunStore, StoreCall, StoredRecord, TokenRaiser,
 };
 use crate::kit::{Sessions, has_news};
 use crate::sync::locked;
@@ -119,7 +120,12 @@ impl LockStore for MemoryStore {
             Some(_) => Expiry::Session(ClockKind::BootTime),
         };
         let waiting = if self.0.queues { WaitStyle::Queued } else { WaitStyle::Polled };
-        Guarantees::NONE.tokens_survive(Faults::NONE).expiry(expiry).waiting(waiting).offers(Offers::ALL)
+        Guarantees::NONE
+            .tokens_survive(Faults::NONE)
+            .expiry(expiry)
+            .waiting(waiting)
+            .offers(Offers::ALL)
+            .run_records(true)
     }
 
     fn realm(&self) -> Realm {
@@ -174,6 +180,10 @@ impl LockStore for MemoryStore {
 
     fn publisher(&self) -> Option<&dyn Publisher> {
         self.guarantees().offers.contains(Offer::Publish.into()).then_some(self)
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
+        self.guarantees().run_records.then_some(self)
     }
 
     fn hand_over(&self) -> Option<&dyn HandOver> {

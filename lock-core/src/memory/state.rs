@@ -25,6 +25,8 @@ pub(super) struct State {
     pub(super) forgot: Option<Moment>,
     /// The record for a quorum.
     pub(super) kept: Option<String>,
+    /// The run records of each job.
+    pub(super) runs: BTreeMap<LockName, String>,
 }
 
 /// A name in its space.

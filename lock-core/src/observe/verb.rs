@@ -12,6 +12,7 @@ pub(crate) enum Verb {
     List,
     Break,
     NewRealm,
+    Runs,
     Diagnose,
 }
 
@@ -32,6 +33,7 @@ impl Verb {
             Verb::List => "listing",
             Verb::Break => "breaking",
             Verb::NewRealm => "starting a new realm",
+            Verb::Runs => "accessing run records",
             Verb::Diagnose => "diagnosing",
         }
     }
@@ -49,6 +51,7 @@ impl Verb {
             Verb::List => "list",
             Verb::Break => "break",
             Verb::NewRealm => "new_realm",
+            Verb::Runs => "runs",
             Verb::Diagnose => "diagnose",
         }
     }

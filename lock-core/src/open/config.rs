@@ -146,6 +146,8 @@ pub struct Require {
     pub waiting: Option<WaitStyle>,
     /// Features that the store must support beyond exclusive locks, such as `["read", "permits"]`.
     pub offers: Offers,
+    /// True if the store must keep run records.
+    pub run_records: bool,
 }
 
 impl Config {
@@ -209,7 +211,7 @@ impl Profile {
         };
         match &self.password_file {
             Some(file) if url.password().is_none() => {
-                let (user, password) = (url.user().unwrap_or_default().to_owned(), environment::secret(file)?);
+                let (user, password) = (url.user().unwrap_or_default().to_owned(), crate::kit::read_secret(file)?);
                 Ok(url.with_user(user, Some(password)))
             }
             _ => Ok(url),
@@ -285,6 +287,7 @@ impl From<Require> for Guarantees {
         let mut least = Guarantees::NONE.records_survive(require.records_survive).offers(require.offers);
         least.tokens_survive = require.tokens_survive;
         least.expiry = require.expiry;
+        least.run_records = require.run_records;
         require.waiting.map_or(least, |waiting| least.waiting(waiting))
     }
 }

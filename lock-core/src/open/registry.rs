@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::url::StoreUrl;
+use super::url::{StoreUrl, most_similar};
 use crate::contract::{LockStore, refusal};
 use crate::words::{Clock, Error, Guarantees, Result};
 
@@ -143,7 +143,8 @@ impl Registry {
     /// As [`Driver::open`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an unknown scheme, with a
     /// message that lists the known ones.
     pub async fn open(&self, url: &StoreUrl, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        self.driver(url)?.open(url, self, clock).await
+        let (driver, url) = self.driver(url)?;
+        driver.open(&url, self, clock).await
     }
 
     /// Like [`open`](Registry::open), but fails if the store does not exist instead of creating it.
@@ -152,7 +153,8 @@ impl Registry {
     ///
     /// As [`Driver::open_existing`].
     pub async fn open_existing(&self, url: &StoreUrl, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        self.driver(url)?.open_existing(url, self, clock).await
+        let (driver, url) = self.driver(url)?;
+        driver.open_existing(&url, self, clock).await
     }
 
     /// Returns the statements that initialize the store at this URL, or `None` if it needs none.
@@ -162,7 +164,8 @@ impl Registry {
     /// As [`Driver::init_script`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if no store has this
     /// scheme.
     pub fn init_script(&self, url: &StoreUrl) -> Result<Option<String>> {
-        self.driver(url)?.init_script(url)
+        let (driver, url) = self.driver(url)?;
+        driver.init_script(&url)
     }
 
     /// Initialises the store at this URL. It is idempotent. Returns false if the store needs no
@@ -177,11 +180,11 @@ impl Registry {
     ///
     /// Depends on the store. A statement that was started may or may not take effect.
     pub async fn init(&self, url: &StoreUrl) -> Result<bool> {
-        let driver = self.driver(url)?;
-        if driver.init_script(url)?.is_none() {
+        let (driver, url) = self.driver(url)?;
+        if driver.init_script(&url)?.is_none() {
             return Ok(false);
         }
-        driver.init(url).await.map(|()| true)
+        driver.init(&url).await.map(|()| true)
     }
 
     /// Deletes the records of names that have been unused for `idle` (by default, the time set in the URL),
@@ -196,13 +199,17 @@ impl Registry {
     ///
     /// Records that were already deleted stay deleted.
     pub async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
-        self.driver(url)?.prune(url, idle).await
+        let (driver, url) = self.driver(url)?;
+        driver.prune(&url, idle).await
     }
 
-    fn driver(&self, url: &StoreUrl) -> Result<&Arc<dyn Driver>> {
+    /// The driver for this URL, and the URL with one of that driver's schemes.
+    fn driver(&self, url: &StoreUrl) -> Result<(&Arc<dyn Driver>, StoreUrl)> {
+        let find = |scheme| self.drivers.iter().find(|driver| driver.kind().schemes.contains(&scheme));
+        let url = if find(url.scheme()).is_some() { url.clone() } else { url.clone().with_standard_scheme() };
         let scheme = url.scheme();
-        if let Some(driver) = self.drivers.iter().find(|driver| driver.kind().schemes.contains(&scheme)) {
-            return check_credentials(url, &**driver).map(|()| driver);
+        if let Some(driver) = find(scheme) {
+            return check_credentials(&url, &**driver).map(|()| (driver, url.clone()));
         }
         let text = match self.missing.iter().find(|missing| missing.schemes.contains(&scheme)) {
             Some(missing) => {
@@ -225,11 +232,7 @@ impl Registry {
     fn similar_scheme(&self, scheme: &str) -> Option<&'static str> {
         let available = self.kinds().flat_map(|kind| kind.schemes);
         let all = available.chain(self.missing.iter().flat_map(|missing| missing.schemes)).copied();
-        let near = all.map(|known| (distance(scheme, known), known)).filter(|(distance, known)| {
-            // Two letters are most of a short word.
-            *distance <= 2 && *distance < known.len() / 2 + 1
-        });
-        near.min_by_key(|(distance, _)| *distance).map(|(_, known)| known)
+        most_similar(scheme, all)
     }
 
     fn schemes(&self) -> String {
@@ -269,7 +272,7 @@ fn check_credentials(url: &StoreUrl, driver: &dyn Driver) -> Result<()> {
 }
 
 /// Schemes of other programs, each with the one that is meant.
-const OTHER_SCHEMES: [(&str, &str); 10] = [
+const OTHER_SCHEMES: [(&str, &str); 7] = [
     ("file", "sqlite"),
     ("http", "etcd: or consul"),
     ("https", "etcds: or consuls"),
@@ -277,25 +280,7 @@ const OTHER_SCHEMES: [(&str, &str); 10] = [
     ("pgsql", "postgres"),
     ("psql", "postgres"),
     ("tcp", "redis"),
-    ("valkey", "redis"),
-    ("valkeys", "rediss"),
-    ("zookeeper", "zk"),
 ];
-
-/// Edit distance: number of letters to add, remove or change to get from one word to the other.
-fn distance(one: &str, other: &str) -> usize {
-    let other: Vec<_> = other.chars().collect();
-    let mut row: Vec<_> = (0..=other.len()).collect();
-    for (at, letter) in one.chars().enumerate() {
-        let mut corner = std::mem::replace(&mut row[0], at + 1);
-        for (column, theirs) in other.iter().enumerate() {
-            let changed = corner + usize::from(letter != *theirs);
-            corner = row[column + 1];
-            row[column + 1] = changed.min(corner + 1).min(row[column] + 1);
-        }
-    }
-    row[other.len()]
-}
 
 impl fmt::Debug for Registry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -352,7 +337,6 @@ mod tests {
         let far = refusal("consul://h");
         assert!(!far.contains("did you mean") && far.contains("available stores: memory:, tables:"), "{far}");
         assert!(refusal("localhost:6379").contains("redis://localhost:6379"));
-        assert_eq!((distance("", "ab"), distance("kitten", "sitting"), distance("zk", "zk")), (2, 3, 0));
     }
 
     #[tokio::test]

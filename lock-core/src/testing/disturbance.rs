@@ -26,6 +26,10 @@ pub enum Call {
     Publish,
     /// [`LockStore::diagnose`](crate::LockStore::diagnose).
     Diagnose,
+    /// [`RunStore::read_runs`](crate::RunStore::read_runs).
+    ReadRuns,
+    /// [`RunStore::replace_runs`](crate::RunStore::replace_runs).
+    ReplaceRuns,
 }
 
 /// A fault injected into one call.

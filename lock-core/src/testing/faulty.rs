@@ -13,7 +13,7 @@ use super::late_calls::{LateCalls, sleep};
 use super::plan::Plan;
 use crate::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, HandOver, Lease, LockStore, Publisher,
-    RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, StoredRecord, TokenRaiser,
+    RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, RunStore, StoredRecord, StoredRuns, TokenRaiser,
 };
 use crate::sync::locked;
 use crate::words::{Effect, Error, ErrorKind, Guarantees, HeldBy, LockName, LossReason, Realm, Result, Share, Space};
@@ -253,6 +253,10 @@ impl LockStore for Faulty {
         self.store.publisher().map(|_| self as &dyn Publisher)
     }
 
+    fn run_store(&self) -> Option<&dyn RunStore> {
+        self.store.run_store().map(|_| self as &dyn RunStore)
+    }
+
     fn hand_over(&self) -> Option<&dyn HandOver> {
         self.store.hand_over().map(|_| self as &dyn HandOver)
     }
@@ -369,6 +373,40 @@ impl RecordStore for Faulty {
         })
         .await
     }
+}
+
+#[async_trait]
+impl RunStore for Faulty {
+    async fn read_runs(&self, name: &LockName) -> Result<Option<StoredRuns>> {
+        self.disturb(Call::ReadRuns, || {
+            let (store, name) = (self.store.clone(), name.clone());
+            async move { run_store_of(&*store).read_runs(&name).await }
+        })
+        .await
+    }
+
+    async fn replace_runs(
+        &self,
+        name: &LockName,
+        holder: Option<&Claim>,
+        before: Option<&StoredRuns>,
+        text: Option<&str>,
+    ) -> Result<bool> {
+        self.disturb(Call::ReplaceRuns, || {
+            let (store, name) = (self.store.clone(), name.clone());
+            let (holder, before, text) = (holder.cloned(), before.cloned(), text.map(str::to_owned));
+            async move { run_store_of(&*store).replace_runs(&name, holder.as_ref(), before.as_ref(), text.as_deref()).await }
+        })
+        .await
+    }
+
+    async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        run_store_of(&*self.store).list_runs(after, limit).await
+    }
+}
+
+fn run_store_of(store: &dyn LockStore) -> &dyn RunStore {
+    store.run_store().expect("BUG: only a store that keeps run records is asked for them")
 }
 
 fn record_store_of(store: &dyn LockStore) -> &dyn RecordStore {

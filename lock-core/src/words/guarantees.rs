@@ -100,6 +100,9 @@ pub struct Guarantees {
     /// Features that the store supports beyond exclusive locks.
     #[serde(default)]
     pub offers: Offers,
+    /// True if the store keeps the run records that a [`Job`](crate::Job) needs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub run_records: bool,
     /// The lease times that the store can keep. They are checked for each request, not by
     /// [`shortfalls`](Guarantees::shortfalls).
     #[serde(default, skip_serializing_if = "LeaseLimits::is_none")]
@@ -114,6 +117,7 @@ impl Guarantees {
         expiry: None,
         waiting: WaitStyle::Polled,
         offers: Offers::NONE,
+        run_records: false,
         limits: LeaseLimits::NONE,
     };
 
@@ -173,6 +177,13 @@ impl Guarantees {
         self
     }
 
+    /// Sets whether run records are kept.
+    #[must_use]
+    pub const fn run_records(mut self, are_kept: bool) -> Self {
+        self.run_records = are_kept;
+        self
+    }
+
     /// Sets the limits on lease times.
     #[must_use]
     pub const fn limits(mut self, limits: LeaseLimits) -> Self {
@@ -203,6 +214,9 @@ impl Guarantees {
         if !offers.is_empty() {
             missing.push(Shortfall::Offers(offers));
         }
+        if least.run_records && !self.run_records {
+            missing.push(Shortfall::RunRecords);
+        }
         missing
     }
 }
@@ -223,6 +237,8 @@ pub enum Shortfall {
     Waiting(WaitStyle),
     /// The store does not support these features.
     Offers(Offers),
+    /// The store keeps no run records.
+    RunRecords,
 }
 
 impl fmt::Display for Shortfall {
@@ -234,6 +250,7 @@ impl fmt::Display for Shortfall {
             Shortfall::Expiry(expiry) => write!(f, "its leases do not end by {expiry}"),
             Shortfall::Waiting(waiting) => write!(f, "its waiters are not {waiting}"),
             Shortfall::Offers(offers) => write!(f, "it does not offer: {offers}"),
+            Shortfall::RunRecords => f.write_str("it keeps no run records, which a job needs to run once per period"),
         }
     }
 }

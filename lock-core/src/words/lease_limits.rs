@@ -30,12 +30,21 @@ pub struct LeaseLimits {
     pub longest_hold: Option<Duration>,
     /// True if a lease stops excluding some clients when its process exits, whatever its TTL.
     pub ends_with_process: bool,
+    /// True if the server can keep a name blocked for longer than [`hold_at_least`](crate::Lock::hold_at_least)
+    /// asked, for example by starting the time again when it restarts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stretches_hold: bool,
 }
 
 impl LeaseLimits {
     /// No limits.
-    pub const NONE: LeaseLimits =
-        LeaseLimits { shortest_ttl: None, longest_ttl: None, longest_hold: None, ends_with_process: false };
+    pub const NONE: LeaseLimits = LeaseLimits {
+        shortest_ttl: None,
+        longest_ttl: None,
+        longest_hold: None,
+        ends_with_process: false,
+        stretches_hold: false,
+    };
 
     /// Sets the TTL to which shorter ones are raised.
     #[must_use]
@@ -62,6 +71,13 @@ impl LeaseLimits {
     #[must_use]
     pub const fn ends_with_process(mut self) -> Self {
         self.ends_with_process = true;
+        self
+    }
+
+    /// Declares that a minimum hold can last longer than asked.
+    #[must_use]
+    pub const fn stretches_hold(mut self) -> Self {
+        self.stretches_hold = true;
         self
     }
 

@@ -6,6 +6,8 @@
 mod combinations;
 mod elections;
 mod holders;
+#[cfg(feature = "test-util")]
+mod jobs;
 mod limits;
 mod multi;
 mod rw_locks;

@@ -1,8 +1,6 @@
-//! What a profile takes from outside its file: variables of the environment, and files with secrets.
+//! The environment variables that a profile uses.
 
 use std::env::{self, VarError};
-use std::fs;
-use std::path::Path;
 
 use crate::words::{Error, Result};
 
@@ -38,14 +36,6 @@ fn no_text(variable: &str) -> Error {
     Error::invalid_config(format!("the environment variable {variable} is not valid UTF-8"))
 }
 
-/// The text of a file, without the line end at its end.
-pub(super) fn secret(file: &Path) -> Result<String> {
-    let text = fs::read_to_string(file)
-        .map_err(|error| Error::invalid_config(format!("cannot read the password file {}: {error}", file.display())))?;
-    let text = text.strip_suffix('\n').unwrap_or(&text);
-    Ok(text.strip_suffix('\r').unwrap_or(text).to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -53,16 +43,5 @@ mod tests {
     #[test]
     fn a_variable_can_have_the_name_of_any_profile() {
         assert_eq!(override_variable("nightly-reports.2"), "LEASEHOLD_LOCKS_NIGHTLY_REPORTS_2_URL");
-    }
-
-    #[test]
-    fn a_secret_ends_where_its_line_ends() {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        for (text, secret_of_it) in [("a b", "a b"), ("a \n", "a "), ("a\r\n", "a"), ("a\n\n", "a\n"), ("", "")] {
-            fs::write(file.path(), text).expect("a file");
-            assert_eq!(secret(file.path()).expect("it is there"), secret_of_it);
-        }
-        let missing = secret(Path::new("/missing/secret")).expect_err("it is not there");
-        assert!(missing.to_string().contains("/missing/secret"), "{missing}");
     }
 }

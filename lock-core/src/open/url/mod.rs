@@ -1,5 +1,6 @@
 //! [`StoreUrl`]: the address of a store and its settings, in one line.
 
+mod keywords;
 mod parse;
 mod reveal;
 mod values;
@@ -17,6 +18,9 @@ use crate::words::{Error, Result};
 /// Hosts are separated by commas. The user, password, path and values may be percent-encoded. A `/` or `?`
 /// in a user or password must be encoded. So must an `@` after the hosts, so that part of a password is
 /// never mistaken for a path.
+///
+/// Surrounding whitespace and the `jdbc:` prefix of an SQL URL are ignored. A libpq keyword string, such as
+/// `host=db user=app`, becomes a `postgres:` URL with those parameters.
 ///
 /// `Display` and `Debug` print `***` for the password, for a user without a password (which may itself be a
 /// secret), and for every parameter whose name ends in `password`, `secret` or `token`.
@@ -48,6 +52,19 @@ const OTHER_SPELLINGS: [(&str, &str); 5] = [
     ("sslkey", "key"),
     ("sslrootcert", "ca"),
     ("timeout", "response_timeout"),
+];
+
+/// Schemes of other clients and ORMs, each with the scheme of the same store here.
+const SCHEME_ALIASES: [(&str, &str); 9] = [
+    ("mysql2", "mysql"),
+    ("postgis", "postgres"),
+    ("redis+socket", "redis+unix"),
+    ("trilogy", "mysql"),
+    ("unix", "redis+unix"),
+    ("valkey", "redis"),
+    ("valkey+unix", "redis+unix"),
+    ("valkeys", "rediss"),
+    ("zookeeper", "zk"),
 ];
 
 impl StoreUrl {
@@ -142,6 +159,24 @@ impl StoreUrl {
         self.keys.get(key).map(String::as_str)
     }
 
+    /// The parameters and their values, sorted by name. Values may be secrets.
+    pub fn parameters(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.keys.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    /// Replaces another client's scheme, such as `valkey` or `postgresql+psycopg`, with the one used here. A
+    /// [`Registry`](crate::Registry) does this if none of its drivers has the scheme.
+    #[must_use]
+    pub fn with_standard_scheme(mut self) -> StoreUrl {
+        let alias = SCHEME_ALIASES.iter().find(|(alias, _)| *alias == self.scheme).map(|(_, standard)| *standard);
+        let dialect = self.scheme.split_once('+').map(|(dialect, _driver)| dialect);
+        let dialect = dialect.filter(|dialect| ["postgres", "postgresql", "mysql", "mariadb"].contains(dialect));
+        if let Some(standard) = alias.or(dialect) {
+            self.scheme = standard.to_owned();
+        }
+        self
+    }
+
     /// Checks that the URL has only the accepted parameters.
     ///
     /// # Errors
@@ -151,7 +186,8 @@ impl StoreUrl {
     pub fn only_keys(&self, accepted: &[&str]) -> Result<()> {
         let Some(key) = self.keys.keys().find(|key| !accepted.contains(&key.as_str())) else { return Ok(()) };
         let right = OTHER_SPELLINGS.iter().find(|(other, right)| other == key && accepted.contains(right));
-        let hint = right.map(|(_, right)| format!("use {right}; ")).unwrap_or_default();
+        let similar = || most_similar(key, accepted.iter().copied()).map(|similar| format!("did you mean {similar}? "));
+        let hint = right.map(|(_, right)| format!("use {right}; ")).or_else(similar).unwrap_or_default();
         let keys = if accepted.is_empty() {
             "it takes no parameters".to_owned()
         } else {
@@ -170,6 +206,15 @@ impl StoreUrl {
         url.keys.retain(|key, _| !without.contains(&key.as_str()));
         url
     }
+}
+
+/// The known word of which `word` is most likely a misspelling.
+pub(crate) fn most_similar<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let word = word.to_ascii_lowercase();
+    let distances = known.map(|known| (strsim::osa_distance(&word, known), known));
+    // Two letters are most of a short word.
+    let near = distances.filter(|(distance, known)| *distance <= 2 && *distance <= known.len() / 2);
+    near.min_by_key(|(distance, _)| *distance).map(|(_, known)| known)
 }
 
 impl fmt::Display for StoreUrl {

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use percent_encoding::percent_decode_str;
 
-use super::StoreUrl;
+use super::{StoreUrl, keywords};
 use crate::words::{Error, Result};
 
 impl FromStr for StoreUrl {
@@ -13,11 +13,18 @@ impl FromStr for StoreUrl {
     fn from_str(text: &str) -> Result<StoreUrl> {
         // The text may contain a password anywhere, so a refusal never shows more of it than the
         // scheme.
-        if text.starts_with(['"', '\'']) || text.trim() != text {
-            return Err(Error::invalid_config(
-                "the store URL has quotes or whitespace around it; remove them, as in redis://10.0.0.1",
-            ));
+        let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+        if text.starts_with(['"', '\'']) {
+            let text = "the store URL has quotes around it; remove them, as in redis://10.0.0.1";
+            return Err(Error::invalid_config(text));
         }
+        if keywords::is_keyword_string(text) {
+            let pairs = keywords::parse(text)
+                .map_err(|why| Error::invalid_config(format!("invalid PostgreSQL connection string: {why}")))?;
+            return Ok(pairs.into_iter().fold(StoreUrl::new("postgres"), |url, (key, value)| url.with_key(key, value)));
+        }
+        let is_sql = |url: &&str| ["postgresql:", "mysql:", "mariadb:", "sqlite:"].iter().any(|of| url.starts_with(of));
+        let text = text.strip_prefix("jdbc:").filter(is_sql).unwrap_or(text);
         let (scheme, rest) = text.split_once(':').ok_or_else(|| Error::invalid_config(without_colon(text)))?;
         if is_host(scheme) && is_port(rest) {
             return Err(Error::invalid_config(without_scheme(text)));
@@ -35,7 +42,10 @@ impl FromStr for StoreUrl {
                 if authority.ends_with(':') && authority.contains(',') && path.starts_with("//") {
                     return Err(refuse("write the scheme only once, as in etcd://a:2379,b:2379"));
                 }
-                if !authority.is_empty() && (path.contains('@') || keys.contains('@')) {
+                let is_login = |pair: &str| ["user=", "username=", "password="].iter().any(|of| pair.starts_with(of));
+                let has_stray_at =
+                    keys.split('&').any(|pair| pair.contains('@') && (path.is_empty() || !is_login(pair)));
+                if !authority.is_empty() && (path.contains('@') || has_stray_at) {
                     return Err(refuse(
                         "unexpected @ after the hosts; percent-encode it as %40, and in a user name or password \
                          encode / as %2F, ? as %3F and @ as %40",
@@ -74,7 +84,10 @@ impl StoreUrl {
             }
         };
         for host in hosts.split(',').filter(|_| !hosts.is_empty()) {
-            let (host, port) = parse_host(host).map_err(|why| refuse(&self.scheme, why))?;
+            let (host, port) = match self.scheme.starts_with("postgres") {
+                true => parse_libpq_host(&self.scheme, host)?,
+                false => parse_host(host).map_err(|why| refuse(&self.scheme, why))?,
+            };
             self = self.with_host(host, port);
         }
         Ok(self)
@@ -140,6 +153,22 @@ fn without_scheme(text: &str) -> String {
     format!("{text} does not name a store type; add one, as in redis://{text} or etcd://{text}")
 }
 
+/// Like [`parse_host`], but as in libpq the host may be a percent-encoded socket directory, and the host or the
+/// port may be empty.
+fn parse_libpq_host(scheme: &str, text: &str) -> Result<(String, Option<u16>)> {
+    let text = text.strip_suffix(':').unwrap_or(text);
+    match text.strip_prefix(':') {
+        None if text.is_empty() => Ok((String::new(), None)),
+        Some(port) => Ok((String::new(), Some(port.parse().map_err(|_| refuse(scheme, INVALID_PORT))?))),
+        None => {
+            let (host, port) = parse_host(text).map_err(|why| refuse(scheme, why))?;
+            Ok((if text.starts_with('[') { host } else { decode(scheme, &host)? }, port))
+        }
+    }
+}
+
+const INVALID_PORT: &str = "a port must be a number from 0 to 65535";
+
 /// Parses a host with its port, if it has one. The refusal shows nothing of the text.
 pub(crate) fn parse_host(text: &str) -> Result<(String, Option<u16>), &'static str> {
     let (host, port) = match text.strip_prefix('[') {
@@ -155,6 +184,6 @@ pub(crate) fn parse_host(text: &str) -> Result<(String, Option<u16>), &'static s
     if host.contains(|c: char| c.is_whitespace() || c.is_control() || "\"'$<>{}\\".contains(c)) {
         return Err("a host contains an invalid character, such as a space or $; check for an unexpanded variable");
     }
-    let port = port.map(|port| port.parse().map_err(|_| "a port must be a number from 0 to 65535")).transpose()?;
+    let port = port.map(|port| port.parse().map_err(|_| INVALID_PORT)).transpose()?;
     Ok((host.to_owned(), port))
 }

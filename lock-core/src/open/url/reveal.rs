@@ -26,8 +26,16 @@ impl StoreUrl {
             text += "@";
         }
         let hosts = self.hosts.iter().map(|(host, port)| {
-            let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-            port.map_or(host.clone(), |port| format!("{host}:{port}"))
+            let host = match host {
+                socket if socket.starts_with(['/', '@']) => encoded(socket),
+                ipv6 if ipv6.contains(':') => format!("[{ipv6}]"),
+                _ => host.clone(),
+            };
+            match port {
+                Some(port) => format!("{host}:{port}"),
+                None if host.is_empty() => ":".to_owned(),
+                None => host,
+            }
         });
         text += &hosts.collect::<Vec<_>>().join(",");
         match self.path.strip_prefix("//") {
@@ -55,6 +63,8 @@ mod tests {
             "sqlite:/%2Fodd/locks.db?busy=2s",
             "redis://me:p%40ss,w%3Ard%2F@[::1]:7000,b/2?wait=1&ca=%2Fetc%2Fca.pem",
             "redis://:pw@h",
+            "postgres://%2Frun%2Fpg:5433,:5434,h:/db",
+            "host=db password='a b'",
             "redis://token@h?sentinel_password=a%26b%3Dc",
         ] {
             let url: StoreUrl = text.parse().expect(text);

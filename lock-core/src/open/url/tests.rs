@@ -27,6 +27,34 @@ fn hosts_ports_login_and_keys_are_read() {
 }
 
 #[test]
+fn the_forms_of_other_clients_are_read() {
+    for (other, own) in [
+        ("\u{feff} redis://h/2\r\n", "redis://h/2"),
+        ("jdbc:postgresql://h/db?user=me@there", "postgresql://h/db?user=me%40there"),
+        ("postgresql+psycopg://h/db", "postgresql://h/db"),
+        ("mysql2://h/db", "mysql://h/db"),
+        ("valkeys://h", "rediss://h"),
+        (
+            r"host = h port=1 password='a \' b' port=2 user=a\ b",
+            "postgres:?host=h&port=2&password=a%20'%20b&user=a%20b",
+        ),
+    ] {
+        assert_eq!(url(other).with_standard_scheme(), url(own), "{other}");
+    }
+    assert_eq!(url("postgres://%2Frun:1,:2/db").hosts(), [("/run".to_owned(), Some(1)), (String::new(), Some(2))]);
+    for text in ["host=h password=S3CRET two", "host=h password='S3CRET"] {
+        let error = text.parse::<StoreUrl>().unwrap_err().to_string();
+        assert!(error.contains("quote") && !error.contains("S3CRET"), "{error}");
+    }
+}
+
+#[test]
+fn a_misspelled_parameter_gets_a_suggestion() {
+    let error = url("x:?perfix=a").only_keys(&["ca", "prefix"]).unwrap_err().to_string();
+    assert!(error.contains("did you mean prefix?"), "{error}");
+}
+
+#[test]
 fn a_host_without_a_port_has_the_default_one() {
     let endpoints = url("etcd://a,[::1]:77").endpoints(2379);
     assert_eq!(endpoints, [("a".to_owned(), 2379), ("::1".to_owned(), 77)]);

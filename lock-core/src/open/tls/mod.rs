@@ -1,15 +1,22 @@
 //! [`Tls`]: the files of a TLS connection.
 
+#[cfg(feature = "tls")]
+mod load;
+
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::url::StoreUrl;
+use crate::kit::text_file;
 use crate::words::{Error, Result};
+
+/// Five times the size of a bundle of all public CAs.
+const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 /// PEM files for verifying the server and authenticating the client. In a URL, these are the parameters
 /// `ca`, `certificate` and `key`.
 ///
-/// The files are read when the store is opened. If `ca` is `None`, the trusted CAs depend on the store.
+/// The files are read when the store is opened, and may have up to 1 MiB each. If `ca` is `None`, the trusted CAs depend on the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tls {
@@ -81,7 +88,7 @@ impl Tls {
         Err(Error::invalid_config(text))
     }
 
-    /// Reads the files. For store implementations.
+    /// Reads the files without checking their contents. Stores use `load`, which needs the feature `tls`.
     ///
     /// # Errors
     ///
@@ -99,7 +106,7 @@ impl Tls {
 impl PemFile {
     fn read(setting: &'static str, path: &Path) -> Result<PemFile> {
         let mut file = PemFile { setting, path: path.to_owned(), bytes: Vec::new() };
-        match std::fs::read(path) {
+        match text_file::read(path, MAX_FILE_BYTES) {
             Ok(bytes) => file.bytes = bytes,
             Err(error) => return Err(file.refuse(format_args!("cannot read the file: {error}")).with_source(error)),
         }

@@ -1,0 +1,109 @@
+//! [`RunLog`]: reads the run records of one job, and changes them by compare-and-swap.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::record::{self, RunOutcome, RunRecord};
+use crate::contract::{RunStore, StoredRuns};
+use crate::engine::Engine;
+use crate::locks::Validity;
+use crate::observe::Verb;
+use crate::runtime;
+use crate::words::{Error, ErrorKind, LockName, Result, Space};
+
+/// The first and the longest pause between attempts to write.
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
+
+/// The run records of one job.
+pub(super) struct RunLog {
+    pub(super) engine: Arc<Engine>,
+    pub(super) name: LockName,
+}
+
+impl RunLog {
+    fn store(&self) -> Result<&dyn RunStore> {
+        let refusal = || Error::refused(ErrorKind::TooWeak, "this store does not keep run records");
+        self.engine.store.run_store().ok_or_else(refusal)
+    }
+
+    async fn read_stored(&self) -> Result<(Option<StoredRuns>, Vec<RunRecord>)> {
+        let stored = self.engine.bounded(Verb::Runs, self.store()?.read_runs(&self.name)).await?;
+        let runs = stored.as_ref().map(|stored| record::decode(&self.name, &stored.text)).transpose()?;
+        Ok((stored, runs.unwrap_or_default()))
+    }
+
+    /// The runs as stored, oldest first.
+    pub(super) async fn read(&self) -> Result<Vec<RunRecord>> {
+        Ok(self.read_stored().await?.1)
+    }
+
+    /// The runs, with those that lost their lock without an outcome shown as abandoned.
+    pub(super) async fn inspect(&self) -> Result<Vec<RunRecord>> {
+        let earlier = self.read().await?;
+        if earlier.iter().all(|run| run.outcome != RunOutcome::Running) {
+            return Ok(earlier);
+        }
+        let holders = self.engine.bounded(Verb::Inspect, self.engine.store.inspect(&self.name, Space::Locks)).await?;
+        // A run may have ended, or begun, since the first read.
+        let mut runs = self.read().await?;
+        for run in runs.iter_mut().filter(|run| run.outcome == RunOutcome::Running && earlier.contains(run)) {
+            if !holders.iter().any(|by| by.holder == Some(run.holder) && !by.vacant) {
+                run.outcome = RunOutcome::Abandoned;
+            }
+        }
+        Ok(runs)
+    }
+
+    /// Applies `change` to the runs and stores the result, retrying for up to `patience`. With a `lease`, the
+    /// write requires that it still holds the lock.
+    ///
+    /// `change` must be idempotent, because after a lost reply it sees its own result.
+    pub(super) async fn update<T>(
+        &self,
+        lease: Option<&Validity>,
+        patience: Duration,
+        mut change: impl FnMut(&mut Vec<RunRecord>) -> T,
+    ) -> Result<T> {
+        let clock = &self.engine.clock;
+        let (deadline, mut delay) = (clock.now().after(patience), RETRY_DELAYS.0);
+        loop {
+            let error = match self.try_update(lease, &mut change).await {
+                Ok(Some(output)) => return Ok(output),
+                Ok(None) => {
+                    if let Some(lease) = lease {
+                        // The store refuses in the same way if the lease is gone, which a renewal reveals.
+                        let _ = runtime::on_any_runtime(self.engine.renew_now(lease.session())).await;
+                    }
+                    let text = format!("the run records of \"{}\" kept changing during a write; try again", self.name);
+                    Error::refused(ErrorKind::Unavailable, text)
+                }
+                Err(error) if error.is_retryable() => error,
+                Err(error) => return Err(error),
+            };
+            lease.map_or(Ok(()), Validity::check)?;
+            if clock.now() >= deadline {
+                return Err(error);
+            }
+            runtime::on_any_runtime(clock.sleep_until(clock.now().after(delay))).await;
+            delay = (delay * 2).min(RETRY_DELAYS.1);
+        }
+    }
+
+    /// Returns `None` if the store refused the write.
+    async fn try_update<T>(
+        &self,
+        lease: Option<&Validity>,
+        change: &mut impl FnMut(&mut Vec<RunRecord>) -> T,
+    ) -> Result<Option<T>> {
+        let (stored, before) = self.read_stored().await?;
+        let mut runs = before.clone();
+        let output = change(&mut runs);
+        if runs == before {
+            return Ok(Some(output));
+        }
+        let text = record::encode(&runs);
+        let write =
+            self.store()?.replace_runs(&self.name, lease.map(Validity::claim), stored.as_ref(), text.as_deref());
+        Ok(self.engine.bounded(Verb::Runs, write).await?.then_some(output))
+    }
+}

@@ -1,0 +1,84 @@
+//! Small files that people edit: configuration, passwords and certificates.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use crate::words::{Error, Result};
+
+const MAX_SECRET_BYTES: u64 = 64 * 1024;
+
+/// Reads a file of at most `limit` bytes.
+pub(crate) fn read(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
+    match bytes.len() as u64 > limit {
+        true => Err(io::Error::other(format!("it exceeds the limit of {} KiB; check the path", limit / 1024))),
+        false => Ok(bytes),
+    }
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark as Windows tools write it. The mark is dropped.
+pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, []) = bytes.as_chunks() else { return None };
+        char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    }
+}
+
+/// Reads a text file of at most `limit` bytes, in UTF-8 or in UTF-16 with a byte order mark.
+///
+/// # Errors
+///
+/// If the file cannot be read, is too large, or is not text.
+pub fn read_text(path: &Path, limit: u64) -> io::Result<String> {
+    decode(&read(path, limit)?).ok_or_else(|| io::Error::other("it is not text; save it as UTF-8"))
+}
+
+/// Reads a password or token from a file of at most 64 KiB, without its final line end.
+///
+/// # Errors
+///
+/// [`InvalidConfig`](crate::ErrorKind::InvalidConfig), with a message that names the file.
+pub fn read_secret(file: &Path) -> Result<String> {
+    let text = read_text(file, MAX_SECRET_BYTES)
+        .map_err(|error| Error::invalid_config(format!("cannot read the password file {}: {error}", file.display())))?;
+    let text = text.strip_suffix('\n').unwrap_or(&text);
+    Ok(text.strip_suffix('\r').unwrap_or(text).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_ends_where_its_line_ends() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for (text, secret) in [("a b", "a b"), ("a \n", "a "), ("a\r\n", "a"), ("a\n\n", "a\n"), ("", "")] {
+            std::fs::write(file.path(), text).expect("a file");
+            assert_eq!(read_secret(file.path()).expect("it is there"), secret);
+        }
+        let missing = read_secret(Path::new("/missing/secret")).expect_err("it is not there");
+        assert!(missing.to_string().contains("/missing/secret"), "{missing}");
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_not_part_of_the_text() {
+        for bytes in [&b"\xef\xbb\xbfab"[..], b"\xff\xfea\0b\0", b"\xfe\xff\0a\0b", b"ab"] {
+            assert_eq!(decode(bytes).as_deref(), Some("ab"));
+        }
+        assert_eq!((decode(b"\xff\xfea"), decode(b"a\xff")), (None, None));
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn an_endless_file_is_refused_with_the_limit() {
+        let error = read_secret(Path::new("/dev/zero")).unwrap_err().to_string();
+        assert!(error.contains("/dev/zero") && error.contains("64 KiB"), "{error}");
+    }
+}

@@ -1,0 +1,142 @@
+//! [`Tls::load`]: checks certificate files and converts them to plain PEM, for every store.
+
+use std::sync::Arc;
+
+use pem::{EncodeConfig, LineEnding, Pem};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use rustls::{InconsistentKeys, RootCertStore};
+
+use super::{PemFile, Tls, TlsFiles};
+use crate::kit::text_file;
+use crate::words::Result;
+
+const CERTIFICATE: &str = "CERTIFICATE";
+
+impl Tls {
+    /// Reads and checks the files, and converts each to plain PEM that any client accepts. For store
+    /// implementations.
+    ///
+    /// A file may be DER, or PEM in UTF-8 or UTF-16 with any line ends, indentation and surrounding text. One
+    /// file may hold both the certificate and its key. If the program has installed no `rustls` crypto
+    /// provider, this installs `ring`.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Tls::read), and [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for unusable contents.
+    /// The message names the file and the remedy.
+    pub fn load(&self) -> Result<TlsFiles> {
+        let _ = ring::default_provider().install_default();
+        let provider = CryptoProvider::get_default().expect("BUG: a provider was just installed");
+        let mut files = self.read()?;
+        if let Some(ca) = &mut files.ca {
+            let mut authorities = certificates(ca)?;
+            authorities.retain(|authority| RootCertStore::empty().add(authority.clone()).is_ok());
+            if authorities.is_empty() {
+                return Err(ca.refuse("the file contains no valid CA certificate; copy it from its source again"));
+            }
+            ca.set_certificates(&authorities);
+        }
+        if let Some((certificate, key)) = &mut files.identity {
+            load_identity(certificate, key, provider)?;
+        }
+        Ok(files)
+    }
+}
+
+fn load_identity(certificate: &mut PemFile, key: &mut PemFile, provider: &Arc<CryptoProvider>) -> Result<()> {
+    let (der, mut chain) = (private_key(key)?, certificates(certificate)?);
+    let signer = provider.key_provider.load_private_key(der.clone_key()).map_err(|_| {
+        key.refuse(
+            "the key is damaged or of an unsupported type; use RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519",
+        )
+    })?;
+    let pair = |own: &CertificateDer<'static>| match CertifiedKey::new(vec![own.clone()], signer.clone()).keys_match() {
+        Err(rustls::Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(()),
+        paired => paired,
+    };
+    // TLS wants the client's own certificate first, but people also save chains from the root down.
+    let Some(own) = chain.iter().position(|own| pair(own).is_ok()) else {
+        return Err(match pair(&chain[0]) {
+            Err(error) if format!("{error:?}").contains("UnsupportedCertVersion") => certificate.refuse(
+                "X.509 version 1 certificates are not supported; reissue it with an extension, such as \
+                 extendedKeyUsage=clientAuth",
+            ),
+            Err(rustls::Error::InvalidCertificate(why)) => {
+                certificate.refuse(format_args!("the certificate cannot be used ({why}); reissue it"))
+            }
+            _ => key.mismatch(certificate),
+        });
+    };
+    chain[..=own].rotate_right(1);
+    certificate.set_certificates(&chain);
+    let label = match der {
+        PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+        PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+        _ => "PRIVATE KEY",
+    };
+    key.set(&[Pem::new(label, der.secret_der())]);
+    Ok(())
+}
+
+/// The certificates of a file, of which there is at least one.
+fn certificates(file: &PemFile) -> Result<Vec<CertificateDer<'static>>> {
+    let der = CertificateDer::from(file.bytes.clone());
+    if RootCertStore::empty().add(der.clone()).is_ok() {
+        return Ok(vec![der]);
+    }
+    let (own, others): (Vec<_>, Vec<_>) = sections(file)?.into_iter().partition(|pem| pem.tag() == CERTIFICATE);
+    let remedy = match others.first().map(Pem::tag) {
+        _ if !own.is_empty() => return Ok(own.into_iter().map(|pem| pem.into_contents().into()).collect()),
+        Some("TRUSTED CERTIFICATE") => "convert it with `openssl x509 -in FILE -out plain.pem`",
+        Some("PKCS7") => "convert it with `openssl pkcs7 -print_certs -in FILE -out plain.pem`",
+        Some(tag) if tag.ends_with("PRIVATE KEY") => "it is a private key, so name the certificate instead",
+        Some(tag) if tag.ends_with("REQUEST") => "it is a signing request, so name the issued certificate instead",
+        _ => "expected a section that starts with -----BEGIN CERTIFICATE-----",
+    };
+    Err(file.refuse(format_args!("the file contains no PEM certificate; {remedy}")))
+}
+
+fn private_key(file: &PemFile) -> Result<PrivateKeyDer<'static>> {
+    if let Ok(der) = PrivateKeyDer::try_from(file.bytes.clone()) {
+        return Ok(der);
+    }
+    let Some(pem) = sections(file)?.into_iter().find(|pem| pem.tag().ends_with("PRIVATE KEY")) else {
+        return Err(file.refuse("the file contains no PEM private key; name the key that belongs to the certificate"));
+    };
+    if pem.tag() == "ENCRYPTED PRIVATE KEY" || pem.headers().get("Proc-Type").is_some() {
+        return Err(file.refuse("the key is encrypted; decrypt it with `openssl pkey -in FILE -out plain.key`"));
+    }
+    PrivateKeyDer::try_from(pem.into_contents())
+        .map_err(|_| file.refuse("the key is not in PKCS#8, PKCS#1 or SEC1 format; convert it with `openssl pkey`"))
+}
+
+fn sections(file: &PemFile) -> Result<Vec<Pem>> {
+    let Some(text) = text_file::decode(&file.bytes) else {
+        return Err(file.refuse(
+            "the file is neither PEM nor a DER certificate or key; if it is PKCS#12, convert it with \
+             `openssl pkcs12 -in FILE -nodes -out plain.pem`",
+        ));
+    };
+    // Keys that went through JSON or a variable have escaped line ends.
+    let text = text.replace("\\r", "\n").replace("\\n", "\n").replace('\u{feff}', "");
+    let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
+    // The parser takes a blank line for the end of the headers, which only encrypted keys have.
+    let text: String =
+        lines.flat_map(|line| [line, if line.starts_with("DEK-Info:") { "\n\n" } else { "\n" }]).collect();
+    let sections = pem::parse_many(&text).ok().filter(|found| found.len() == text.matches("-----BEGIN ").count());
+    // The parser's error can quote the contents.
+    sections.ok_or_else(|| file.refuse("a PEM section is damaged or incomplete; copy the file from its source again"))
+}
+
+impl PemFile {
+    fn set_certificates(&mut self, certificates: &[CertificateDer<'_>]) {
+        self.set(&certificates.iter().map(|der| Pem::new(CERTIFICATE, der.to_vec())).collect::<Vec<_>>());
+    }
+
+    fn set(&mut self, sections: &[Pem]) {
+        let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+        self.bytes = sections.iter().flat_map(|pem| pem::encode_config(pem, config).into_bytes()).collect();
+    }
+}

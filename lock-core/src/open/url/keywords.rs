@@ -1,0 +1,46 @@
+//! libpq's keyword strings, such as `host=db port=5432 password='a b'`.
+
+use std::iter::Peekable;
+use std::str::Chars;
+
+/// True if the text starts like a keyword string, which no URL does.
+pub(super) fn is_keyword_string(text: &str) -> bool {
+    let is_keyword = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c == '_');
+    text.split_once('=').is_some_and(|(first, _)| is_keyword(first.trim_end()))
+}
+
+/// The keywords and their values, in order. An error shows nothing of the text.
+pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, &'static str> {
+    let (mut text, mut pairs) = (text.chars().peekable(), Vec::new());
+    loop {
+        skip_spaces(&mut text);
+        if text.peek().is_none() {
+            return Ok(pairs);
+        }
+        let key: String = std::iter::from_fn(|| text.next_if(|c| c.is_ascii_lowercase() || *c == '_')).collect();
+        skip_spaces(&mut text);
+        if text.next() != Some('=') || key.is_empty() {
+            return Err("expected keyword=value; put a value with spaces in single quotes");
+        }
+        skip_spaces(&mut text);
+        pairs.push((key, value(&mut text)?));
+    }
+}
+
+fn skip_spaces(text: &mut Peekable<Chars<'_>>) {
+    while text.next_if(char::is_ascii_whitespace).is_some() {}
+}
+
+fn value(text: &mut Peekable<Chars<'_>>) -> Result<String, &'static str> {
+    let (is_quoted, mut value) = (text.next_if_eq(&'\'').is_some(), String::new());
+    loop {
+        match text.next() {
+            None if is_quoted => return Err("a quoted value is missing its closing '"),
+            None => return Ok(value),
+            Some('\'') if is_quoted => return Ok(value),
+            Some(letter) if letter.is_ascii_whitespace() && !is_quoted => return Ok(value),
+            Some('\\') => value.extend(text.next()),
+            Some(letter) => value.push(letter),
+        }
+    }
+}
