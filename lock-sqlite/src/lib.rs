@@ -36,6 +36,7 @@
 //! | `facts`, `diagnose` | what the guarantees depend on; the findings for operators |
 //! | `message`, `thread`, `worker` | the thread of a store, which runs operations in batches |
 //! | `tables`, `tables/sharers` | the operations' view of the tables: names, and the sharers of a name |
+//! | `runs`, `tables/runs` | run records: the operations, and their table |
 //! | `tables/lost_rows` | noticing rows that were deleted by hand |
 //! | `statements`, `share_statements` | the SQL of both |
 //! | `key`, `row` | a name in its space; the row of one name |
@@ -66,6 +67,7 @@ mod pending_op;
 mod presence;
 mod request;
 mod row;
+mod runs;
 mod schema;
 mod share_statements;
 mod shared;

@@ -23,7 +23,8 @@ impl SqliteStore {
         .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
         .expiry(Expiry::Ttl(ClockKind::BootTime))
         .waiting(WaitStyle::Polled)
-        .offers(Offers::ALL);
+        .offers(Offers::ALL)
+        .run_records(true);
 
     /// Opens the lock file, creating it if it does not exist.
     ///

@@ -10,7 +10,7 @@ use lock_core::kit::has_news;
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Effect, Error, ErrorKind, Eviction, Fact, Finding, Guarantees,
     HandOver, HeldBy, Lease, LockName, LockStore, PollInterval, Publisher, RaiseOutcome, Realm, ReleaseOutcome,
-    RenewalBatch, Result, Share, Space, TokenRaiser, async_trait,
+    RenewalBatch, Result, RunStore, Share, Space, TokenRaiser, async_trait,
 };
 use tokio::sync::oneshot;
 
@@ -127,6 +127,10 @@ impl LockStore for SqliteStore {
     }
 
     fn publisher(&self) -> Option<&dyn Publisher> {
+        Some(self)
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
         Some(self)
     }
 

@@ -1,6 +1,7 @@
 //! [`Tables`]: the tables inside one transaction.
 
 mod lost_rows;
+mod runs;
 mod sharers;
 
 use std::sync::Arc;
