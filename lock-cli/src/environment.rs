@@ -19,6 +19,8 @@ pub(crate) const TOKEN: &str = "LEASEHOLD_TOKEN";
 pub(crate) const REALM: &str = "LEASEHOLD_REALM";
 /// The proof of its lease: name, token and holder in one word.
 pub(crate) const SEQUENCER: &str = "LEASEHOLD_SEQUENCER";
+/// The period of a scheduled job. Nested commands inherit it.
+const PERIOD: &str = "LEASEHOLD_PERIOD";
 /// The proofs of all leases that the command runs under, also those of the commands around it, with
 /// spaces between.
 const HELD: &str = "LEASEHOLD_HELD";
@@ -27,6 +29,7 @@ const HELD: &str = "LEASEHOLD_HELD";
 pub(crate) fn describe(holding: &Holding, job: Job) -> Job {
     let (lease, own) = (holding.first(), holding.sequencers());
     let job = job.env(NAME, lease.name().as_str()).env(HOLDER, lease.holder().to_string());
+    let job = holding.period().into_iter().fold(job, |job, period| job.env(PERIOD, period));
     let first = own.first();
     let exclusive = first.map(Sequencer::token).filter(|token| !token.is_shared());
     let variables = [

@@ -3,12 +3,20 @@
 use std::future::Future;
 use std::pin::Pin;
 
-use leasehold::{Error, FencingToken, Leader, LockGuard, Permit, ReadGuard, Sequencer, Validity};
+use leasehold::{Error, FencingToken, Leader, LockGuard, Permit, ReadGuard, Run, Sequencer, Validity};
 
 use crate::supervise::Leases;
 
 /// The guards of all names that a command holds while it runs; that of its NAME is the first.
 pub(crate) struct Holding(Vec<Box<dyn AnyGuard>>);
+
+/// What became of the command, which a scheduled job records.
+#[derive(Clone)]
+pub(crate) enum Work {
+    NotStarted,
+    Succeeded,
+    Failed(String),
+}
 
 /// A guard, whichever share of its name it has. No method has the name of one that the guards have.
 pub(crate) trait AnyGuard {
@@ -21,8 +29,13 @@ pub(crate) trait AnyGuard {
     /// Waives the time for which the name is to be held at least.
     fn free_at_once(&self);
 
+    /// The period, if this is the run of a scheduled job.
+    fn job_period(&self) -> Option<&str> {
+        None
+    }
+
     /// Releases it.
-    fn give_back(self: Box<Self>) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
+    fn give_back(self: Box<Self>, work: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 }
 
 macro_rules! any_guard {
@@ -40,7 +53,7 @@ macro_rules! any_guard {
                 self.waive_hold();
             }
 
-            fn give_back(self: Box<Self>) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
+            fn give_back(self: Box<Self>, _: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
                 Box::pin((*self).$release())
             }
         }
@@ -48,6 +61,34 @@ macro_rules! any_guard {
 }
 
 any_guard!(LockGuard: release, ReadGuard: release, Permit: release, Leader: resign);
+
+impl AnyGuard for Run {
+    fn lease(&self) -> Validity {
+        self.guard().lease()
+    }
+
+    fn fencing_token(&self) -> Option<&FencingToken> {
+        self.guard().fencing_token()
+    }
+
+    fn free_at_once(&self) {
+        self.guard().free_at_once();
+    }
+
+    fn job_period(&self) -> Option<&str> {
+        Some(self.period())
+    }
+
+    fn give_back(self: Box<Self>, work: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
+        Box::pin(async move {
+            match work {
+                Work::NotStarted => self.cancel().await,
+                Work::Succeeded => self.succeed().await,
+                Work::Failed(reason) => self.fail(&reason).await,
+            }
+        })
+    }
+}
 
 impl Holding {
     /// Holds one name.
@@ -72,6 +113,11 @@ impl Holding {
         self.0.first().expect("BUG: a command holds a name").lease()
     }
 
+    /// The period of a scheduled job.
+    pub(crate) fn period(&self) -> Option<&str> {
+        self.0.first()?.job_period()
+    }
+
     /// The proofs of the leases, where the store gives tokens.
     pub(crate) fn sequencers(&self) -> Vec<Sequencer> {
         let proof = |guard: &dyn AnyGuard| {
@@ -87,8 +133,8 @@ impl Holding {
     }
 
     /// Gives all of them back, at the same time: one that gets no answer holds up no other.
-    pub(crate) async fn release(self) -> Result<(), Error> {
-        let releases: Vec<_> = self.0.into_iter().map(|guard| tokio::spawn(guard.give_back())).collect();
+    pub(crate) async fn release(self, work: Work) -> Result<(), Error> {
+        let releases: Vec<_> = self.0.into_iter().map(|guard| tokio::spawn(guard.give_back(work.clone()))).collect();
         let mut released = Ok(());
         for release in releases {
             released = released.and(release.await.expect("BUG: a release panicked"));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use leasehold::Profile;
 
+use super::once::Once;
 use super::time::{duration, hold, ttl};
 use crate::failure::status;
 
@@ -74,8 +75,7 @@ pub(crate) struct Run {
     /// Take this lock instead if it is free first (repeatable); LEASEHOLD_NAME is set to the one acquired
     #[arg(long, value_name = "NAME", conflicts_with_all = ["read", "write", "slots", "also", "reentrant"])]
     pub(crate) or: Vec<OsString>,
-    /// Keep the lock for at least this long after acquiring it, even if the command exits sooner, so that a
-    /// job started on several hosts runs once
+    /// Keep the lock for at least this long after acquiring it, even if the command exits sooner
     #[arg(long, value_name = "TIME", value_parser = hold)]
     pub(crate) hold_at_least: Option<Duration>,
     /// Whether --hold-at-least still applies if the command fails
@@ -93,6 +93,8 @@ pub(crate) struct Run {
     /// Command and arguments; put `--` first if the command starts with -
     #[arg(value_name = "COMMAND", trailing_var_arg = true, required = true)]
     pub(crate) command: Vec<OsString>,
+    #[command(flatten)]
+    pub(crate) once: Once,
 }
 
 /// What a command that fails does to the time for which its name is held at least.

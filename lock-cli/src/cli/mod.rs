@@ -5,6 +5,7 @@ mod documented;
 mod fence;
 mod generate;
 mod hold;
+mod once;
 mod operators;
 mod steps;
 mod store_args;
@@ -21,6 +22,7 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 pub(crate) use self::fence::{FenceAdopt, FenceCommand, FenceRaise, FenceRun, FenceShow, TokenArg};
 pub(crate) use self::generate::Generate;
 pub(crate) use self::hold::{Elect, OnFailure, Run, Terms};
+pub(crate) use self::once::Clear;
 pub(crate) use self::operators::{Break, Doctor, Init, Leader, List, Prune, Realm, Status, Stores, Wait};
 pub(crate) use self::steps::{Acquire, Release};
 use self::store_args::GLOBAL;
@@ -58,7 +60,7 @@ pub(crate) enum Command {
     Elect(Elect),
     /// Show the leader of an election
     Leader(Leader),
-    /// Show a lock's holders and waiters
+    /// Show a lock's holders and waiters, and a job's last runs
     Status(Status),
     /// List held locks
     List(List),
@@ -70,6 +72,8 @@ pub(crate) enum Command {
     Release(Release),
     /// Evict the holder of a lock
     Break(Break),
+    /// Delete the record of a job's period, so that it can run again
+    Clear(Clear),
     /// Show the supported stores and their guarantees
     Stores(Stores),
     /// Check a store's configuration and report its guarantees
@@ -79,7 +83,7 @@ pub(crate) enum Command {
     Torture(Torture),
     /// Create or migrate the store's tables; safe to repeat
     Init(Init),
-    /// Delete the records of locks that are no longer used
+    /// Delete the records of locks and jobs that are no longer used
     Prune(Prune),
     /// Show the realm of the store's tokens, or start a new one after restoring a backup
     Realm(Realm),
@@ -102,7 +106,7 @@ const EXIT_STATUSES: &str = "\
 Exit codes:
   the command's exit code, or 128 + n if it was killed by signal n
   69  the store is unreachable
-  75  the lock was not acquired in time
+  75  the lock was not acquired in time, or the period was already started
   76  the lease was lost, and the command was stopped
   78  the configuration is invalid, or the store lacks a required guarantee";
 

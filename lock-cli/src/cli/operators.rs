@@ -109,7 +109,7 @@ pub(crate) struct Prune {
     /// Store URL (default: --store or LEASEHOLD_STORE)
     #[arg(value_name = "URL")]
     pub(crate) url: Option<String>,
-    /// Delete records unused for this long (default: the URL's prune_after, or 7days)
+    /// Delete records unused for this long (default: for locks the URL's prune_after or 7days, for jobs 90days)
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) idle: Option<Duration>,
 }

@@ -8,7 +8,7 @@ use leasehold::{Error, ErrorKind, LockName, LossReason, Validity};
 
 use crate::cli::OnFailure;
 use crate::failure::{self, Failure, status};
-use crate::holding::Holding;
+use crate::holding::{Holding, Work};
 use crate::supervise::{Ending, Job, Signals, StopPolicy, StopReason, supervise};
 use crate::{environment, output};
 
@@ -58,7 +58,7 @@ impl HeldCommand<'_> {
         // A release with a minimum hold is retried for up to one TTL, which the user may cut short.
         let released = tokio::select! {
             biased;
-            released = holding.release() => released,
+            released = holding.release(work(&ending, is_over)) => released,
             _ = signals.next_terminating() => Err(Error::refused(ErrorKind::Cancelled, "interrupted by a signal")),
         };
         match ending {
@@ -118,6 +118,19 @@ impl Lease {
         ));
         Ok(())
     }
+}
+
+/// What a scheduled job records of this ending. `is_over` if the time limit was reached.
+fn work(ending: &Result<Ending, Failure>, is_over: bool) -> Work {
+    Work::Failed(match ending {
+        Ok(Ending::Exited(0)) => return Work::Succeeded,
+        Ok(Ending::NotStarted(..) | Ending::Stopped(StopReason::TooLate)) => return Work::NotStarted,
+        Ok(Ending::Exited(code)) => format!("exit code {code}"),
+        Ok(Ending::Killed(signal)) => format!("signal {signal}"),
+        Ok(Ending::Stopped(StopReason::NotRenewed(_))) if is_over => "time limit".to_owned(),
+        Ok(Ending::Stopped(_)) => "lease lost".to_owned(),
+        Err(_) => "supervision failed".to_owned(),
+    })
 }
 
 /// The reason of a loss, with the failure of the last renewal where that explains it.

@@ -18,6 +18,7 @@ mod outage;
 mod prune;
 mod realm;
 mod run;
+mod runs;
 mod status;
 mod steps;
 mod stores;
@@ -65,6 +66,7 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Release(args) => steps::release(args, store).await?,
         Command::Generate(args) => generate::run(&args)?,
         Command::Break(args) => return break_lock::run(args, store).await,
+        Command::Clear(args) => return runs::clear(args, store).await,
         Command::Stores(args) => stores::run(args)?,
         Command::Doctor(args) => return doctor::run(args, store).await,
         #[cfg(feature = "torture")]

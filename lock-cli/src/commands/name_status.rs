@@ -1,9 +1,9 @@
 //! [`NameStatus`]: who holds a name, and who waits for it.
 
-use leasehold::{Error, HeldBy, LockName, Locks, Share};
+use leasehold::{Error, HeldBy, LockName, Locks, RunRecord, Share};
 use serde_json::Value;
 
-use super::holders;
+use super::{holders, runs};
 use crate::output;
 
 /// Who holds a name, and who waits for it, at one moment.
@@ -11,13 +11,14 @@ pub(super) struct NameStatus {
     name: LockName,
     held: Vec<HeldBy>,
     waiting: Vec<HeldBy>,
+    runs: Vec<RunRecord>,
 }
 
 impl NameStatus {
     /// Asks the store.
     pub(super) async fn read(locks: &Locks, name: &LockName) -> Result<NameStatus, Error> {
         let (held, waiting) = (holders::inspect(locks, name).await?, holders::waiters(locks, name).await?);
-        Ok(NameStatus { name: name.clone(), held, waiting })
+        Ok(NameStatus { name: name.clone(), held, waiting, runs: runs::read(locks, name).await? })
     }
 
     /// True if somebody else holds it or waits, or shows another value. Times are no news.
@@ -38,6 +39,7 @@ impl NameStatus {
         let all = |by: &[HeldBy]| Value::Array(by.iter().map(|by| output::json_of(&self.name, Some(by))).collect());
         value["holders"] = all(&self.held);
         value["waiters"] = all(&self.waiting);
+        value["runs"] = self.runs.iter().map(runs::json).collect();
         value.to_string()
     }
 
@@ -60,6 +62,9 @@ impl NameStatus {
         let waiter = |by: &HeldBy| format!("waiting    {}{}", output::escape(&by.to_string()), suffix(by.share));
         if !self.waiting.is_empty() {
             parts.push(self.waiting.iter().map(waiter).collect::<Vec<_>>().join("\n"));
+        }
+        if !self.runs.is_empty() {
+            parts.push(runs::table(&self.runs));
         }
         parts.join("\n\n")
     }
@@ -111,7 +116,7 @@ mod tests {
 
     fn status(held: &[u128], waiting: &[u128]) -> NameStatus {
         let by = |numbers: &[u128]| numbers.iter().map(|number| HeldBy::holder(Holder::from_u128(*number))).collect();
-        NameStatus { name: LockName::new("demo").unwrap(), held: by(held), waiting: by(waiting) }
+        NameStatus { name: LockName::new("demo").unwrap(), held: by(held), waiting: by(waiting), runs: Vec::new() }
     }
 
     #[test]

@@ -1,18 +1,38 @@
-//! `leasehold prune`: removes what a store keeps of names that nobody locks any more.
+//! `leasehold prune`: deletes the rows of unused locks and the records of abandoned jobs.
+
+use std::time::Duration;
 
 use crate::cli::{Prune, StoreArgs};
 use crate::failure::Failure;
 use crate::{output, store};
 
-/// Removes what the store of the command line, or at the URL of its own, keeps of old names, and says how
-/// much that was.
+/// Longer than for locks, because a deleted record lets its period run again.
+const DEFAULT_RUNS_IDLE: Duration = Duration::from_secs(90 * 86_400);
+
+/// Prunes the store, and says how much was deleted.
 pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failure> {
-    let url = store::chosen(&store_args.or_at(args.url.as_ref()))?.store_url()?;
-    match leasehold::registry().prune(&url, args.idle).await? {
-        Some(removed) => output::print(&format!("{removed} rows removed")),
-        None => {
-            output::print_notice(&format!("{url} has nothing to prune"));
-            Ok(())
-        }
+    let store_args = store_args.or_at(args.url.as_ref());
+    let url = store::chosen(&store_args)?.store_url()?;
+    let rows = leasehold::registry().prune(&url, args.idle).await?;
+    if let Some(rows) = rows {
+        output::print(&format!("{rows} rows removed"))?;
     }
+    let jobs = match prune_runs(&store_args, args.idle.unwrap_or(DEFAULT_RUNS_IDLE)).await {
+        Ok(jobs) => jobs,
+        // Scripts that prune only locks must not start to fail.
+        Err(failure) => {
+            output::print_warning(&format!("run records were not pruned: {}", failure.message()));
+            0
+        }
+    };
+    match (rows, jobs) {
+        (None, 0) => output::print_notice(&format!("{url} has nothing to prune")),
+        (_, 0) => {}
+        _ => output::print(&format!("{jobs} job records removed"))?,
+    }
+    Ok(())
+}
+
+async fn prune_runs(store_args: &StoreArgs, idle: Duration) -> Result<u64, Failure> {
+    Ok(super::locks(store_args).await?.prune_runs(idle).await?)
 }

@@ -4,10 +4,11 @@ use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitCode;
 
-use leasehold::{Error, LockName, Locks, Share};
+use leasehold::{Error, Lock, LockName, Locks, Share, Start};
 
 use super::acquire::{close, connect, grace, or_signal, wait, with_terms};
 use super::held_command::{HeldCommand, Outcome};
+use super::runs;
 use crate::cli::{Run, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::holding::Holding;
@@ -50,11 +51,25 @@ async fn hold(
         let policy = StopPolicy::new(args.terms.ttl(), held.grace);
         return supervise(Job::new(&args.command), &Leases::default(), policy, signals).await?.code();
     }
+    if args.hold_at_least.is_some() && locks.guarantees().limits.stretches_hold {
+        output::print_notice(
+            "this store can keep the lock for longer than --hold-at-least, as after a server restart; for a \
+             scheduled job use --once-per",
+        );
+    }
     let mut line = WaitingLine::new(output::quote(names, conjunction(args)));
-    let acquiring = acquire(locks, names, args, &line.ahead());
-    let Some(holding) = wait(acquiring, &mut line, signals).await? else {
-        return Err(contended(locks, names, args).await);
+    let holding = match job(locks.lock(&names[0]), args, &line.ahead())? {
+        Some(job) => {
+            let starting = async { if args.try_once { job.try_start().await } else { job.start().await.map(Some) } };
+            match wait(starting, &mut line, signals).await? {
+                Some(Start::Started(run)) => Some(Holding::one(run)),
+                Some(Start::Skipped(run)) => return Err(runs::skipped(&names[0], &run)),
+                None => None,
+            }
+        }
+        None => wait(acquire(locks, names, args, &line.ahead()), &mut line, signals).await?,
     };
+    let Some(holding) = holding else { return Err(contended(locks, names, args).await) };
     drop(line);
     match held.run(holding, signals).await {
         Outcome::Ended(ended) => ended,
@@ -99,20 +114,34 @@ async fn is_held_around(locks: &Locks, name: &LockName, wanted: Share, signals: 
 
 type Acquiring = Pin<Box<dyn Future<Output = Result<Option<Holding>, Error>> + Send>>;
 
+/// Sets the terms and the hold times of any kind of lock.
+macro_rules! with_times {
+    ($description:expr, $args:expr, $ahead:expr) => {{
+        let mut description = with_terms!($description, &$args.terms, $ahead);
+        if let Some(time) = $args.hold_at_least {
+            description = description.hold_at_least(time);
+        }
+        if let Some(limit) = $args.at_most {
+            description = description.at_most(limit);
+        }
+        description
+    }};
+}
+
+/// The scheduled job that the command line asks for, if any.
+fn job(lock: Lock, args: &Run, ahead: &Ahead) -> Result<Option<leasehold::Job>, Error> {
+    let (lock, once) = (with_times!(lock, args, ahead), &args.once);
+    let job = match (once.once_per.clone(), &once.time_zone, &once.once_for) {
+        (Some(period), Some(zone), _) => lock.once_per(period.in_time_zone(zone)?),
+        (Some(period), None, _) => lock.once_per(period),
+        (None, _, Some(id)) => lock.once_for(id),
+        (None, _, None) => return Ok(None),
+    };
+    Ok(Some(if once.retry { job.retry() } else { job }))
+}
+
 /// Acquires what the command line asks for; `None` if it is held, and not waited for.
 fn acquire(locks: &Locks, names: &[LockName], args: &Run, ahead: &Ahead) -> Acquiring {
-    macro_rules! with_times {
-        ($description:expr) => {{
-            let mut description = with_terms!($description, &args.terms, ahead);
-            if let Some(time) = args.hold_at_least {
-                description = description.hold_at_least(time);
-            }
-            if let Some(limit) = args.at_most {
-                description = description.at_most(limit);
-            }
-            description
-        }};
-    }
     macro_rules! acquire {
         ($description:expr, $acquire:ident or $try_acquire:ident, $holding:expr) => {{
             let (description, holding) = ($description, $holding);
@@ -125,17 +154,19 @@ fn acquire(locks: &Locks, names: &[LockName], args: &Run, ahead: &Ahead) -> Acqu
     let name = names[0].as_str();
     match share(args) {
         Share::Permit(slots) => {
-            acquire!(with_times!(locks.semaphore(name, slots.get())), acquire or try_acquire, Holding::one)
+            acquire!(with_times!(locks.semaphore(name, slots.get()), args, ahead), acquire or try_acquire, Holding::one)
         }
-        Share::Read => acquire!(with_times!(locks.rw_lock(name)), read or try_read, Holding::one),
-        Share::Write => acquire!(with_times!(locks.rw_lock(name)), write or try_write, Holding::one),
-        _ if names.len() == 1 => acquire!(with_times!(locks.lock(name)), acquire or try_acquire, Holding::one),
+        Share::Read => acquire!(with_times!(locks.rw_lock(name), args, ahead), read or try_read, Holding::one),
+        Share::Write => acquire!(with_times!(locks.rw_lock(name), args, ahead), write or try_write, Holding::one),
+        _ if names.len() == 1 => {
+            acquire!(with_times!(locks.lock(name), args, ahead), acquire or try_acquire, Holding::one)
+        }
         _ if !args.or.is_empty() => {
-            let any = locks.any_of(names).each(|lock| with_times!(lock));
+            let any = locks.any_of(names).each(|lock| with_times!(lock, args, ahead));
             acquire!(any, acquire or try_acquire, Holding::one)
         }
         _ => {
-            let all = locks.all(names).each(|lock| with_times!(lock));
+            let all = locks.all(names).each(|lock| with_times!(lock, args, ahead));
             let name = name.to_owned();
             let several = move |all: leasehold::MultiGuard| Holding::several(all.into_guards(), &name);
             acquire!(all, acquire or try_acquire, several)

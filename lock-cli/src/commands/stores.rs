@@ -44,6 +44,7 @@ fn rows(kinds: &[StoreKind]) -> Vec<Vec<String>> {
     let offers = |promises: &Guarantees, offer: Offer| promises.offers.contains(offer.into());
     let mark = |there| if there { "yes" } else { "–" }.to_owned();
     rows.extend(Offer::ALL.map(|offer| row(&offer.to_string(), &|promises| mark(offers(promises, offer)))));
+    rows.push(row("run records", &|promises| mark(promises.run_records)));
     let purpose = |promises: &Guarantees| if is_for_correctness(promises) { "yes" } else { "no" }.to_owned();
     rows.push(row("for correctness", &purpose));
     rows

@@ -35,6 +35,7 @@ mod init;
 mod input;
 mod loss;
 mod mistakes;
+mod once;
 mod operators;
 mod place;
 mod recipes;
