@@ -72,6 +72,11 @@ impl Store for Zk {
         }
     }
 
+    /// A holder that queued adds its grant time at its first renewal, which may come before or after the dump.
+    fn mask(dump: &str) -> String {
+        dump.replace(r#"\"fixture\",\"since\":1577836800,"#, r#"\"fixture\","#)
+    }
+
     fn last_transaction(&self) -> Option<u64> {
         self.nodes("/app").iter().map(|(.., stat)| stat.czxid.unsigned_abs()).max()
     }
