@@ -20,6 +20,9 @@ mod recipes {}
 #[doc = include_str!("../docs/guides/runtimes.md")]
 mod runtimes {}
 
+#[doc = include_str!("../docs/guides/scheduled-jobs.md")]
+mod scheduled_jobs {}
+
 #[cfg(unix)]
 #[doc = include_str!("../docs/guides/shutting-down.md")]
 mod shutting_down {}

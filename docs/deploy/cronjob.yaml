@@ -19,9 +19,9 @@ spec:
             - name: report
               image: registry.example.com/report:1
               # --wait exceeds the TTL, so that a replacement pod outlasts a dead pod's lease.
-              # --on-failure free lets Kubernetes retry a failed job.
-              command: ["leasehold", "run", "--wait", "2m", "--conflict-exit-code", "0", "--hold-at-least", "1h",
-                        "--on-failure", "free", "nightly-report", "--", "/app/build-report"]
+              # --retry lets a replacement pod or another cluster repeat a failed run.
+              command: ["leasehold", "run", "--wait", "2m", "--conflict-exit-code", "0", "--once-per", "1d",
+                        "--retry", "nightly-report", "--", "/app/build-report"]
               env:
                 - name: LEASEHOLD_STORE
                   valueFrom: { secretKeyRef: { name: leasehold, key: url } }

@@ -37,6 +37,15 @@ mod loss;
 mod mistakes;
 mod once;
 mod operators;
+#[cfg(all(
+    feature = "consul",
+    feature = "etcd",
+    feature = "mysql",
+    feature = "postgres",
+    feature = "redis",
+    feature = "zk"
+))]
+mod periods;
 mod place;
 mod recipes;
 #[cfg(feature = "redis")]

@@ -1,0 +1,113 @@
+//! Three hosts run scheduled jobs for 30 periods on each store, while runners are killed and the server restarts.
+
+use std::collections::HashSet;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use lock_testkit::{Consul, Etcd, MariaDb, PostgresServer, RedisServer, Server, ZooKeeper};
+use rustix::process::Signal;
+
+use crate::place::{Place, Running, patient, until};
+
+const PERIODS: usize = 30;
+const JOBS: [&str; 2] = ["once", "retried"];
+
+/// The first runner of a round notes its host, and waits until the test has made its fault.
+const SCRIPT: &str = r#"
+    echo "$LEASEHOLD_PERIOD" >> $LEASEHOLD_NAME.started
+    if mkdir $LEASEHOLD_NAME.$round 2>/dev/null; then
+        echo $host > $LEASEHOLD_NAME.$round/host
+        until [ -e go.$round ]; do sleep 0.1; done
+    fi
+    echo "$LEASEHOLD_PERIOD" >> $LEASEHOLD_NAME.completed"#;
+
+fn second() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
+}
+
+fn start(place: &Place, job: &str, round: usize, host: usize) -> Running {
+    // An ID keeps the hosts that retry in the period of the runner that they replace, however late they start.
+    let id = round.to_string();
+    let once = if job == "once" { &["--once-per", "1s"][..] } else { &["--once-for", &id, "--retry"] };
+    let options = [once, &["--ttl", "6s", "--wait", "2m", job]].concat();
+    place.run(&options, &format!("round={round} host={host}{SCRIPT}"))
+}
+
+fn check(place: &Place, mut server: Option<&mut dyn Server>) {
+    assert_eq!(place.say(&["init"]).code, Some(0));
+    for round in 0..PERIODS {
+        let last = second();
+        until("the next period", || (second() > last).then_some(()));
+        let hosts = JOBS.map(|job| [0, 1, 2].map(|host| start(place, job, round, host)));
+        let runner = |job: &str| place.line(&format!("{job}.{round}/host")).parse::<usize>().unwrap();
+        match (round % 15, &mut server) {
+            (4, _) => JOBS.iter().zip(&hosts).for_each(|(job, hosts)| hosts[runner(job)].signal(Signal::KILL)),
+            (9, Some(server)) => {
+                let _runners = JOBS.map(runner);
+                server.restart();
+            }
+            _ => {}
+        }
+        // A killed runner must not complete in the moment before its watchdog stops it.
+        if round % 15 != 4 {
+            std::fs::write(place.path(&format!("go.{round}")), "").unwrap();
+        }
+        let ends = hosts.map(|hosts| hosts.map(Running::end));
+        assert!(place.read("retried.completed").lines().any(|id| id == round.to_string()), "{round}: {ends:?}");
+    }
+    let started = place.read("once.started");
+    let distinct: HashSet<_> = started.lines().collect();
+    assert!(distinct.len() == started.lines().count() && distinct.len() >= PERIODS, "{started}");
+
+    let runs = |job| place.say(&["status", "--json", job]).json()["runs"].as_array().unwrap().clone();
+    let abandoned = runs("once").iter().filter(|run| run["outcome"] == "abandoned").count();
+    let retried = runs("retried").iter().filter(|run| run["attempt"] != 1).count();
+    assert!(abandoned >= 2 && retried >= 2 && runs("retried").len() == PERIODS, "{:?}", JOBS.map(runs));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn no_period_runs_twice_on_sqlite() {
+    check(&Place::new(), None);
+}
+
+#[test]
+#[ignore = "full tier"]
+fn no_period_runs_twice_on_redis() {
+    let mut redis = RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]);
+    check(&Place::at(patient(redis.url())), Some(&mut redis));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn no_period_runs_twice_on_postgres() {
+    let mut postgres = PostgresServer::start(&[]);
+    check(&Place::at(patient(postgres.url())), Some(&mut postgres));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn no_period_runs_twice_on_mysql() {
+    let mut mariadb = MariaDb::start(&[]);
+    check(&Place::at(patient(mariadb.url())), Some(&mut mariadb));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn no_period_runs_twice_on_etcd() {
+    let mut etcd = Etcd::start(1);
+    check(&Place::at(patient(format!("etcd://{}", etcd.endpoints().join(",")))), Some(&mut etcd));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn no_period_runs_twice_on_zk() {
+    let mut ensemble = ZooKeeper::start(1);
+    check(&Place::at(format!("zk://{}/app?tick=500ms", ensemble.endpoints().join(","))), Some(&mut ensemble));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn no_period_runs_twice_on_consul() {
+    let mut consul = Consul::start(1);
+    check(&Place::at(patient(format!("consul://{}/app", consul.endpoints().join(",")))), Some(&mut consul));
+}
