@@ -11,13 +11,15 @@ use lock_core::kit::{TIMEOUT_RANGE, check_duration};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::key::KeyForm;
-use crate::libpq;
+use crate::libpq::{self, Parameters};
 use crate::table::Table;
+
+pub(crate) const DEFAULT_PORT: u16 = 5432;
 
 /// Settings for the PostgreSQL store, equivalent to a URL such as
 /// `postgres://app:secret@10.0.0.1/orders?table=locks.lease`.
 ///
-/// Omitted settings come from the usual sources: `PGUSER`, `PGPASSWORD` and related variables, and the
+/// Omitted settings come from libpq's sources: the service file, `PGUSER` and related variables, and the
 /// password file. `Debug` hides the password.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -35,7 +37,7 @@ pub struct PostgresConfig {
     pub database: Option<String>,
     /// The TLS mode (`sslmode` in a URL). `None` uses `PGSSLMODE`, or libpq's default of `prefer`.
     pub tls_mode: Option<TlsMode>,
-    /// The TLS files. Without a CA file, libpq's default CAs are trusted.
+    /// The TLS files. A CA file is always verified against, and replaces the system's CAs.
     pub tls: Tls,
     /// The connections' application name, by default `leasehold` and the table name.
     pub application_name: Option<String>,
@@ -68,6 +70,8 @@ pub struct PostgresConfig {
     /// [`DEFAULT_PRUNE_AFTER`](PostgresConfig::DEFAULT_PRUNE_AFTER). New names trigger pruning at random.
     /// Zero disables it.
     pub prune_after: Duration,
+    /// The libpq parameters of the URL.
+    pub(crate) libpq: Parameters,
 }
 
 /// How locks are stored.
@@ -92,7 +96,7 @@ impl PostgresConfig {
     /// Seven days.
     pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-    const KEYS: [&str; 18] = [
+    const KEYS: [&str; 13] = [
         "table",
         "mode",
         "key_form",
@@ -100,17 +104,12 @@ impl PostgresConfig {
         "failover",
         "durable",
         "connections",
-        "connect_timeout",
         "response_timeout",
         "poll_interval",
         "prune_after",
-        "sslmode",
         "ca",
         "certificate",
         "key",
-        "host",
-        "application_name",
-        "target_session_attrs",
     ];
 
     /// Creates default settings for these hosts.
@@ -134,6 +133,7 @@ impl PostgresConfig {
             response_timeout: Self::DEFAULT_RESPONSE_TIMEOUT,
             poll_interval: Self::DEFAULT_POLL_INTERVAL,
             prune_after: Self::DEFAULT_PRUNE_AFTER,
+            libpq: Parameters::default(),
         }
     }
 
@@ -145,27 +145,19 @@ impl PostgresConfig {
     /// parameter or a value out of range.
     pub fn from_url(url: &StoreUrl) -> Result<PostgresConfig> {
         let url = &libpq::with_own_keys(&with_key_form(url))?;
-        url.only_keys(&Self::KEYS)?;
-        let mut config = PostgresConfig::new(url.hosts().iter().cloned());
-        if let Some(host) = url.value("host") {
-            if !config.hosts.is_empty() || !host.starts_with('/') {
-                let text =
-                    format!("invalid host={host}; use the absolute path of a socket directory, in a URL without hosts");
-                return Err(Error::invalid_config(text));
-            }
-            config.hosts.push((host.to_owned(), None));
-        }
-        config.user = url.user().filter(|user| !user.is_empty()).map(str::to_owned);
-        config.password = url.password().map(str::to_owned);
+        url.only_keys(&Self::KEYS.into_iter().chain(libpq::known_keys(url)).collect::<Vec<_>>())?;
+        let mut config = PostgresConfig::new(libpq::hosts(url)?);
+        config.libpq = Parameters::from_url(url);
+        config.user = url.value("user").or(url.user()).filter(|user| !user.is_empty()).map(str::to_owned);
+        config.password = url.value("password").or(url.password()).map(str::to_owned);
         config.credentials = url.credentials().cloned();
-        let database = url.path().trim_start_matches('/');
+        let database = url.value("dbname").unwrap_or(url.path().trim_start_matches('/'));
         config.database = (!database.is_empty()).then(|| database.to_owned());
         config.application_name = url.value("application_name").map(str::to_owned);
-        if let Some(other) =
-            url.value("target_session_attrs").filter(|value| !["read-write", "primary"].contains(value))
-        {
+        let allows_primary = |value: &&str| ["any", "read-write", "primary", "prefer-standby"].contains(value);
+        if let Some(other) = url.value("target_session_attrs").filter(|value| !allows_primary(value)) {
             return Err(Error::invalid_config(format!(
-                "target_session_attrs={other} could select a standby; use read-write or primary"
+                "target_session_attrs={other} does not allow the primary, which has the locks; use read-write"
             )));
         }
         config.mode = Mode::from_url(url)?;
@@ -233,6 +225,7 @@ impl PostgresConfig {
             ("database", self.database.is_some()),
             ("tls_mode", self.tls_mode.is_some()),
             ("tls", self.tls != default.tls),
+            ("libpq parameters", self.libpq.concerns_connections() && self.hosts.is_empty()),
             ("connections", self.connections != default.connections),
             ("mode", self.mode != default.mode),
         ];
@@ -247,6 +240,14 @@ impl PostgresConfig {
         config.user = credentials.user().map(str::to_owned).or(config.user);
         config.password = Some(credentials.password().to_owned());
         Ok(Cow::Owned(config))
+    }
+
+    /// The password for this host: the configured one, or else that of the password file.
+    pub(crate) fn password_for(&self, host: &str, port: u16) -> Option<String> {
+        let user = self.user.as_deref().unwrap_or_default();
+        let database = self.database.as_deref().unwrap_or(user);
+        let from_file = || libpq::password_from_file(&self.libpq, [host, &port.to_string(), database, user]);
+        self.password.clone().or_else(from_file)
     }
 
     /// The name of the connections.
@@ -357,11 +358,10 @@ mod tests {
             ("postgres://a?connect_timeout=0s", "1ms to 60s"),
             ("postgres://a?sslmode=on", "verify-full"),
             ("postgres://a?certificate=x", "both or neither"),
-            ("postgres://a?sslcert=x", "both or neither"),
             ("postgres://a?cert=x", "use certificate"),
             ("postgres://a?timeout=1s", "use response_timeout"),
-            ("postgres://a?host=/run", "without hosts"),
-            ("postgres://a?target_session_attrs=any", "read-write"),
+            ("postgres://a,b?port=1,2,3", "one for each host"),
+            ("postgres://a?target_session_attrs=standby", "read-write"),
         ] {
             let error = read(url).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}");

@@ -103,7 +103,7 @@ impl PostgresStore {
             facts: server.facts,
             decoder,
             pruner,
-            has_shares,
+            shares: table.shares,
             statements,
             database,
         })

@@ -1,17 +1,39 @@
-//! [`connect_options`]: how a connection to one host is made.
+//! [`endpoint`]: how a connection to one host is made.
+
+use std::net::SocketAddr;
 
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Error, Result};
 use sqlx::ConnectOptions as _;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 
-use crate::config::PostgresConfig;
+use crate::config::{DEFAULT_PORT, PostgresConfig};
 #[cfg(feature = "sqlx-pool")]
 use crate::connection::set_session;
 use crate::connection::{ConnectionKind, SETTINGS, set_local};
+use crate::endpoint::Endpoint;
 
-/// A host of the URL, with its port; `None`: as the environment says.
-pub(crate) type Host<'a> = Option<&'a (String, Option<u16>)>;
+/// One of the configured hosts.
+#[derive(Clone, Copy)]
+pub(crate) struct Host<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) port: u16,
+    /// Its `hostaddr`.
+    pub(crate) address: Option<SocketAddr>,
+}
+
+impl Host<'_> {
+    pub(crate) fn at(config: &PostgresConfig, position: usize) -> Host<'_> {
+        let (name, port) = &config.hosts[position];
+        let port = port.unwrap_or(DEFAULT_PORT);
+        let address = config.libpq.of_host("hostaddr", position).and_then(|address| address.parse().ok());
+        Host { name, port, address: address.map(|address| SocketAddr::new(address, port)) }
+    }
+
+    pub(crate) fn is_socket(&self) -> bool {
+        self.address.is_none() && self.name.starts_with(['/', '@'])
+    }
+}
 
 /// The settings of a direct connection. A plan that was prepared while a table was empty must be
 /// right for a large one too, and the server must notice when this process is gone.
@@ -33,17 +55,9 @@ const DIRECT_SETTINGS: [(&str, &str); 8] = [
 /// The setting by which a connection is known as direct: only this program gives it.
 pub(crate) const MARK_SETTING: &str = "leasehold.connection";
 
-/// The options of a connection to this host; a direct one carries `mark`.
-pub(crate) fn connect_options(
-    config: &PostgresConfig,
-    host: Host<'_>,
-    kind: ConnectionKind,
-    mark: &str,
-) -> Result<PgConnectOptions> {
-    let options = with_tls(of_host(config, host), config);
-    if matches!(options.get_ssl_mode(), PgSslMode::VerifyCa) {
-        ensure_tls_provider()?;
-    }
+/// How to connect to this host. A direct connection carries `mark`.
+pub(crate) fn endpoint(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind, mark: &str) -> Result<Endpoint> {
+    let options = of_host(config, host)?.ssl_mode(ssl_mode(config, host)?);
     let options = match kind {
         ConnectionKind::Pooled => options.extra_float_digits(None).statement_cache_capacity(0),
         ConnectionKind::Direct => {
@@ -54,7 +68,12 @@ pub(crate) fn connect_options(
                 .options([("statement_timeout", statement_timeout.as_str()), (MARK_SETTING, mark)])
         }
     };
-    Ok(options.disable_statement_logging())
+    Ok(Endpoint {
+        options: options.disable_statement_logging(),
+        address: host.address,
+        tls: Some(config.tls.clone()),
+        needs_tls13: config.libpq.get("ssl_min_protocol_version").is_some_and(|least| least.ends_with("1.3")),
+    })
 }
 
 fn statement_timeout(config: &PostgresConfig) -> String {
@@ -77,21 +96,27 @@ pub(crate) fn direct_settings(config: &PostgresConfig, mark: &str) -> String {
     all.map(set_session).collect::<Vec<_>>().join("; ")
 }
 
-fn of_host(config: &PostgresConfig, host: Host<'_>) -> PgConnectOptions {
-    // Reads the environment, as every client does; the password file counts where neither it nor
-    // the URL has one.
-    let mut options = PgConnectOptions::new();
-    if let Some((host, port)) = host {
-        options = if host.starts_with('/') { options.socket(host) } else { options.host(host) };
-        if let Some(port) = port {
-            options = options.port(*port);
-        }
+fn of_host(config: &PostgresConfig, host: Host<'_>) -> Result<PgConnectOptions> {
+    // sqlx takes unparsed `options` only from a URL, and from PGOPTIONS. `password=` keeps it from reading the
+    // password file.
+    let is_new = |text: &&str| std::env::var("PGOPTIONS").ok().as_deref() != Some(*text);
+    let url = lock_core::StoreUrl::new("postgres").with_key("password", "");
+    let url =
+        config.libpq.get("options").filter(is_new).into_iter().fold(url, |url, text| url.with_key("options", text));
+    let options: PgConnectOptions =
+        url.reveal().parse().map_err(|error| Error::invalid_config(format!("options= is invalid: {error}")))?;
+    let mut options = options.host(host.name).port(host.port);
+    match (host.address, host.name.strip_prefix('@')) {
+        (Some(address), _) if host.name.starts_with(['/', '@']) => options = options.host(&address.ip().to_string()),
+        (None, Some(name)) => options = options.socket(format!("\0{name}")),
+        _ => {}
     }
     options = with_login(options, config);
-    if let Some(database) = &config.database {
-        options = options.database(database);
+    if let Some(password) = config.password_for(host.name, host.port) {
+        options = options.password(&password);
     }
-    options.application_name(&config.application_name())
+    let database = config.database.clone().unwrap_or_else(|| options.get_username().to_owned());
+    Ok(options.database(&database).application_name(&config.application_name()))
 }
 
 /// With the user and the password of the configuration, if it has them.
@@ -105,37 +130,18 @@ pub(crate) fn with_login(mut options: PgConnectOptions, config: &PostgresConfig)
     options
 }
 
-fn with_tls(mut options: PgConnectOptions, config: &PostgresConfig) -> PgConnectOptions {
-    let tls = &config.tls;
-    if let Some(mode) = config.tls_mode {
-        options = options.ssl_mode(match mode {
-            TlsMode::Disable => PgSslMode::Disable,
-            TlsMode::Allow => PgSslMode::Allow,
-            TlsMode::Prefer => PgSslMode::Prefer,
-            TlsMode::Require => PgSslMode::Require,
-            TlsMode::VerifyCa => PgSslMode::VerifyCa,
-            TlsMode::VerifyFull => PgSslMode::VerifyFull,
-        });
+fn ssl_mode(config: &PostgresConfig, host: Host<'_>) -> Result<PgSslMode> {
+    if host.is_socket() && config.libpq.get("channel_binding") == Some("require") {
+        let text = format!("channel_binding=require needs TLS, which the socket in {} lacks; remove it", host.name);
+        return Err(Error::invalid_config(text));
     }
-    if let Some(ca) = &tls.ca {
-        options = options.ssl_root_cert(ca);
-    }
-    if let (Some(certificate), Some(key)) = (&tls.certificate, &tls.key) {
-        options = options.ssl_client_cert(certificate).ssl_client_key(key);
-    }
-    options
-}
-
-/// Makes sure that the process has a TLS provider. With `verify-ca` alone the client takes the
-/// provider that the process has chosen, and panics where a program links two and chose none. A
-/// choice of the program is kept.
-fn ensure_tls_provider() -> Result<()> {
-    if rustls::crypto::CryptoProvider::get_default().is_none() {
-        // Another thread may choose first: then that is the choice.
-        drop(rustls::crypto::ring::default_provider().install_default());
-    }
-    match rustls::crypto::CryptoProvider::get_default() {
-        Some(_) => Ok(()),
-        None => Err(Error::invalid_config("sslmode=verify-ca needs a rustls crypto provider, and none is installed")),
-    }
+    // As in libpq, a socket never uses TLS.
+    Ok(match if host.is_socket() { TlsMode::Disable } else { config.tls_mode.unwrap_or(TlsMode::Prefer) } {
+        TlsMode::Disable => PgSslMode::Disable,
+        TlsMode::Allow => PgSslMode::Allow,
+        TlsMode::Prefer => PgSslMode::Prefer,
+        TlsMode::Require => PgSslMode::Require,
+        TlsMode::VerifyCa => PgSslMode::VerifyCa,
+        TlsMode::VerifyFull => PgSslMode::VerifyFull,
+    })
 }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use lock_core::kit::sql;
 use sqlx::pool::PoolConnection;
-use sqlx::postgres::{PgConnectOptions, PgRow};
+use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, PgConnection, Postgres};
 use tokio::time::Instant;
 
 use crate::current_primary::{CurrentPrimary, PrimaryCheck};
+use crate::endpoint::Endpoint;
 use crate::statement::{Statement, Value};
 
 /// The way in which steps go over a connection.
@@ -32,8 +33,8 @@ pub(crate) struct Connection {
     pub(crate) system: Arc<str>,
     /// The server and the database, for messages.
     pub(crate) server: Arc<str>,
-    /// The options that it was opened with, for a second connection that listens.
-    pub(crate) options: PgConnectOptions,
+    /// How it was opened, for a second connection that listens.
+    pub(crate) endpoint: Endpoint,
     pub(crate) backend: Backend,
 }
 

@@ -1,11 +1,11 @@
 //! [`Database`]: the connections to the primary.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use lock_core::kit::Batcher;
 use lock_core::kit::sql::Pools;
 use lock_core::{Effect, Error, Result};
-use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, Row as _};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -13,9 +13,11 @@ use tokio::time::timeout;
 use crate::config::PostgresConfig;
 use crate::connection::{Connection, ConnectionKind};
 use crate::current_primary::PrimaryCheck;
+use crate::endpoint::Endpoint;
 use crate::error::{self, StepError};
 #[cfg(feature = "sqlx-pool")]
 use crate::lender::Lender;
+use crate::libpq;
 use crate::pool::{Pool, PrimaryConnector, Reply, RunStatement as _, take_primary};
 use crate::primary::detect_pooler;
 use crate::statement::{Statement, Value};
@@ -31,9 +33,7 @@ impl Database {
     /// Opens a first connection, and detects a pooler unless the configuration says whether there
     /// is one.
     pub(crate) async fn open(config: &PostgresConfig) -> Result<Database> {
-        if let Some(mode) = config.tls_mode {
-            mode.check_files(&config.tls)?;
-        }
+        let config = &libpq::resolve(config)?;
         let primary = Arc::default();
         let (kind, first) = match config.pooler {
             Some(true) => (ConnectionKind::Pooled, None),
@@ -81,18 +81,19 @@ impl Database {
         self.connector.open().await
     }
 
-    /// The options of one more connection to the primary, with the login that is right now, and its check.
-    pub(crate) async fn options(&self) -> Result<(PgConnectOptions, PrimaryCheck)> {
+    /// The endpoint for one more connection to the primary, with the login that is right now, and its check.
+    pub(crate) async fn endpoint(&self) -> Result<(Endpoint, PrimaryCheck)> {
         let pool = self.pool()?;
         let copy = async move {
             let mut pooled = pool.acquire().await?;
             let (connection, _) = take_primary(&mut pooled).await?;
-            let copied = (connection.options.clone(), connection.backend.check.clone());
+            let copied = (connection.endpoint.clone(), connection.backend.check.clone());
             pooled.put_back(connection);
             Ok::<_, Error>(copied)
         };
-        let (options, check) = self.pools.run(copy).await??;
-        Ok((self.connector.with_current_login(options).await?, check))
+        let (mut endpoint, check) = self.pools.run(copy).await??;
+        endpoint.options = self.connector.with_current_login(endpoint.options).await?;
+        Ok((endpoint, check))
     }
 
     /// The pool for a task of [`batcher`](Database::batcher).
@@ -135,10 +136,12 @@ impl Database {
         outcome.await.unwrap_or_else(|_| Err(StepError::for_all(error::runtime_ended())))
     }
 
-    /// Runs statements without values, as one message.
-    pub(crate) async fn script(&self, action: &str, sql: String) -> Result<()> {
+    /// Runs statements without values, as one message. They may wait for `queue` on top of the response timeout.
+    pub(crate) async fn script(&self, action: &str, sql: &str, queue: Duration) -> Result<()> {
         let mut connection = self.connect().await?;
-        let limit = self.config().response_timeout;
+        let limit = self.config().response_timeout + queue;
+        // Behind a pooler the default level applies, whose snapshot could be from before the wait.
+        let sql = format!("set transaction isolation level read committed; {sql}");
         match timeout(limit, sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut *connection.client)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(failed)) => Err(error::classify(&connection.server, action, failed)),

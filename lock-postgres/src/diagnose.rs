@@ -139,12 +139,12 @@ impl ServerStatus {
         let text = match self.shares {
             SharesTable::Ready => return None,
             SharesTable::Missing => {
-                "the table is from an earlier version, without read locks and semaphores; run `leasehold init URL` \
-                 to add them"
+                "the table is from an earlier version, without read locks, semaphores and run records; run \
+                 `leasehold init URL` to add them"
             }
             SharesTable::Denied => {
-                "read locks and semaphores are unavailable; grant this user the privileges on the shares table \
-                 listed in docs/stores/postgres.md"
+                "read locks, semaphores and run records are unavailable; grant this user the privileges on the \
+                 shares table listed in docs/stores/postgres.md"
             }
         };
         Some(Finding::warning("table", text))

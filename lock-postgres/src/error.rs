@@ -123,6 +123,7 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
             (ErrorKind::Denied, "the server rejected the user, password or certificate")
         }
         Some("3D000") => (ErrorKind::InvalidConfig, "the database does not exist"),
+        Some("42704" | "42601" | "22023") => (ErrorKind::InvalidConfig, "the server rejected options= or PGOPTIONS"),
         Some("42501") => (ErrorKind::Denied, "this user may not connect to the database"),
         Some("53300") => (ErrorKind::Unavailable, "the server's connection limit is reached"),
         Some(sqlstate) if sqlstate.starts_with("57P") => (ErrorKind::Unavailable, "the server is not ready"),
@@ -130,6 +131,9 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
         None if is_tls_error(error) => (ErrorKind::Denied, "the TLS handshake failed"),
         None if matches!(error, sqlx::Error::Configuration(_)) => {
             (ErrorKind::InvalidConfig, "invalid connection settings")
+        }
+        None if message.contains("unsupported authentication method") => {
+            (ErrorKind::Denied, "the server's login method is not supported; use a password or a certificate")
         }
         None => (ErrorKind::Unavailable, "cannot connect"),
     };

@@ -14,6 +14,7 @@ use crate::config::PostgresConfig;
 use crate::connect_options::{MARK_SETTING, direct_settings};
 use crate::connection::{Client, Connection, ConnectionKind};
 use crate::current_primary::CurrentPrimary;
+use crate::endpoint::Endpoint;
 use crate::error;
 use crate::primary::check_server;
 
@@ -106,7 +107,8 @@ impl Lender {
                 let set = settings.execute(&mut *client).await;
                 set.map_err(|failed| error::classify_connect(&self.server, &failed))?;
             }
-            let mut connection = check_server(config, client, self.options(), &self.server, kind, &mark).await?;
+            let endpoint = Endpoint::of_pool(self.options());
+            let mut connection = check_server(config, client, endpoint, &self.server, kind, &mark).await?;
             connection.register(primary, 0).await;
             Ok(connection)
         };

@@ -14,7 +14,7 @@ use crate::store::PostgresStore;
 impl PostgresStore {
     /// The holders of a name.
     pub(crate) async fn read_holders(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        let statement = if self.has_shares { &self.statements.shares.inspect } else { &self.statements.inspect };
+        let statement = if self.has_shares() { &self.statements.shares.inspect } else { &self.statements.inspect };
         let reply = self.database.run(statement, &[Value::Text(row_name(name, space))]).await?;
         let unexpected = || error::unexpected_reply(&reply.server, statement.action);
         let rows = reply.rows.iter().map(|row| Row::read(row).ok_or_else(unexpected));
@@ -28,7 +28,7 @@ impl PostgresStore {
         after: Option<&LockName>,
         limit: usize,
     ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        let statement = match (self.has_shares, space) {
+        let statement = match (self.has_shares(), space) {
             (false, _) => &self.statements.list,
             (true, Space::Locks) => &self.statements.shares.list_locks,
             (true, Space::Permits) => &self.statements.shares.list_permits,
@@ -53,7 +53,7 @@ impl PostgresStore {
     /// Ends the lease of this holder, as it was seen.
     pub(crate) async fn evict(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         let Some(holder) = seen.holder else { return Ok(None) };
-        let homes = if self.has_shares { Home::of_seen(seen.share) } else { &[Home::Name] };
+        let homes = if self.has_shares() { Home::of_seen(seen.share) } else { &[Home::Name] };
         for home in homes {
             let evicted = self.evict_from(*home, &row_name(name, seen.share.space()), holder, how).await?;
             if evicted.is_some() {

@@ -2,19 +2,18 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use lock_core::{Effect, Error, ErrorKind, Result, random};
-use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::postgres::PgSslMode;
 use sqlx::{Connection as _, PgConnection, Row as _};
 use tokio::time::{Instant, timeout};
 
 use crate::config::PostgresConfig;
-use crate::connect_options::{Host, connect_options, pooled_settings};
+use crate::connect_options::{Host, endpoint, pooled_settings};
 use crate::connection::{Backend, Client, Connection, ConnectionKind, SEARCH_PATH, set_local};
 use crate::current_primary::{CurrentPrimary, PrimaryCheck, STARTED, ServerState};
+use crate::endpoint::Endpoint;
 use crate::error;
-use crate::relay::Relay;
 
 const SERVER_CHECK: &str = "select current_setting('leasehold.connection', true) as mark, pg_backend_pid() as pid, \
      current_setting('server_encoding') as encoding, current_setting('transaction_isolation') as isolation, \
@@ -31,8 +30,7 @@ pub(crate) async fn connect(
 ) -> Result<Connection> {
     let config = &*config.logged_in().await?;
     let (mut refusal, known) = (None, primary.host());
-    let hosts = config.hosts.iter().map(Some).chain(config.hosts.is_empty().then_some(None));
-    let mut hosts: Vec<_> = hosts.enumerate().collect();
+    let mut hosts: Vec<_> = (0..config.hosts.len()).map(|position| (position, Host::at(config, position))).collect();
     hosts.sort_by_key(|(position, _)| *position != known);
     for (position, host) in hosts {
         match connect_to_host(config, host, kind).await {
@@ -68,17 +66,13 @@ fn is_final(error: &Error) -> bool {
 
 fn location(config: &PostgresConfig, host: Host<'_>) -> String {
     let database = config.database.as_deref().unwrap_or_default();
-    match host {
-        Some((host, Some(port))) => format!("postgres {host}:{port}/{database}"),
-        Some((host, None)) => format!("postgres {host}/{database}"),
-        None => format!("postgres /{database}"),
-    }
+    format!("postgres {}:{}/{database}", host.name, host.port)
 }
 
 async fn connect_to_host(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind) -> Result<Connection> {
     let limit = config.connect_timeout;
     let deadline = Instant::now() + limit;
-    let addresses = timeout(limit, resolve(&connect_options(config, host, kind, "")?)).await.unwrap_or_default();
+    let addresses = timeout(limit, resolve(host)).await.unwrap_or_default();
     let connected = connect_to_addresses(config, host, kind, &addresses, deadline).await;
     connected.map_err(|failure| failure.unwrap_or_else(|| too_late(config, host)))
 }
@@ -88,12 +82,12 @@ fn too_late(config: &PostgresConfig, host: Host<'_>) -> Error {
 }
 
 /// The addresses of a host whose name has several; else none.
-async fn resolve(options: &PgConnectOptions) -> Vec<SocketAddr> {
-    if options.get_socket().is_some() || options.get_host().starts_with('/') {
+async fn resolve(host: Host<'_>) -> Vec<SocketAddr> {
+    if host.is_socket() || host.address.is_some() {
         return Vec::new();
     }
     // For a name that cannot be resolved, the client reports the error when it connects.
-    let found = tokio::net::lookup_host((options.get_host(), options.get_port())).await;
+    let found = tokio::net::lookup_host((host.name, host.port)).await;
     let found: Vec<_> = found.map(Iterator::collect).unwrap_or_default();
     if found.len() > 1 { found } else { Vec::new() }
 }
@@ -113,7 +107,8 @@ async fn connect_to_addresses(
         let share = remaining / u32::try_from(addresses.len().max(1) - number).unwrap_or(u32::MAX);
         // The client itself connects to the first address of a name.
         let address = addresses.get(number).copied().filter(|_| number > 0);
-        match timeout(share, connect_by_ssl_mode(config, host, kind, address, share)).await {
+        let host = Host { address: address.or(host.address), ..host };
+        match timeout(share, connect_by_ssl_mode(config, host, kind)).await {
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(error)) if is_final(&error) => return Err(Some(error)),
             Ok(Err(error)) => drop(failure.get_or_insert(error)),
@@ -123,62 +118,58 @@ async fn connect_to_addresses(
     Err(failure)
 }
 
-/// Connects as `sslmode` demands. With `allow` the server decides, which the client does not
-/// support: here it is a plain connection first, and a second one with TLS if the server insists.
-async fn connect_by_ssl_mode(
-    config: &PostgresConfig,
-    host: Host<'_>,
-    kind: ConnectionKind,
-    address: Option<SocketAddr>,
-    limit: Duration,
-) -> Result<Connection> {
+/// Connects as `sslmode` demands. With `allow` and `prefer`, libpq tries the other kind of connection if
+/// `pg_hba.conf` rejects the first, which sqlx does not.
+async fn connect_by_ssl_mode(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind) -> Result<Connection> {
     let mark = random::hex128();
     let server = location(config, host);
-    let options = connect_options(config, host, kind, &mark)?;
-    let allows = matches!(options.get_ssl_mode(), PgSslMode::Allow);
-    let plain = if allows { options.clone().ssl_mode(PgSslMode::Disable) } else { options.clone() };
-    let client = match open_client(plain, address, limit).await {
-        // The server has no rule that admits a connection without TLS.
-        Err(failure) if allows && error::sqlstate(&failure).as_deref() == Some("28000") => {
-            open_client(options.ssl_mode(PgSslMode::Require), address, limit).await
+    let mut endpoint = endpoint(config, host, kind, &mark)?;
+    let mut client = open_client(&endpoint).await;
+    if let Err(failure) = &client
+        && error::sqlstate(failure).as_deref() == Some("28000")
+    {
+        let is_tls_rejected = failure.to_string().contains("SSL") && config.tls.ca.is_none();
+        match endpoint.options.get_ssl_mode() {
+            PgSslMode::Allow => {
+                endpoint = endpoint.with_ssl_mode(PgSslMode::Require);
+                client = open_client(&endpoint).await;
+            }
+            PgSslMode::Prefer if is_tls_rejected => {
+                endpoint = endpoint.with_ssl_mode(PgSslMode::Disable);
+                client = open_client(&endpoint).await;
+            }
+            _ => {}
         }
-        connected => connected,
-    };
+    }
     match client {
-        Ok((client, options)) => check_server(config, Client::Own(client), options, &server, kind, &mark).await,
+        Ok(client) => check_server(config, Client::Own(client), endpoint, &server, kind, &mark).await,
         // A pooler refuses settings that it does not pass on.
         Err(failure) if kind == ConnectionKind::Direct && error::is_unknown_setting(&failure) => {
             Err(pooler_error(&server))
+        }
+        Err(failure)
+            if error::sqlstate(&failure).as_deref() == Some("28P01")
+                && config.password_for(host.name, host.port).is_none() =>
+        {
+            let text = format!(
+                "{server}: no password for the user {:?}; set it in the URL, PGPASSWORD or a matching line of ~/.pgpass",
+                endpoint.options.get_username()
+            );
+            Err(Error::refused(ErrorKind::Denied, text))
         }
         Err(failure) => Err(error::classify_connect(&server, &failure)),
     }
 }
 
-/// Connects to this address of the name; without one, to the name.
-async fn open_client(
-    options: PgConnectOptions,
-    address: Option<SocketAddr>,
-    limit: Duration,
-) -> Result<(PgConnection, PgConnectOptions), sqlx::Error> {
-    let Some(address) = address else {
-        return Ok((PgConnection::connect_with(&options).await?, options));
-    };
-    if matches!(options.get_ssl_mode(), PgSslMode::Disable) {
-        let options = options.host(&address.ip().to_string()).port(address.port());
-        return Ok((PgConnection::connect_with(&options).await?, options));
-    }
-    // The client still gets the name, which TLS checks.
-    let relay = Relay::connect(address, options.get_port(), limit).await?;
-    let through = options.clone().socket(relay.folder());
-    let client = PgConnection::connect_with(&through).await?;
-    Ok((client, options))
+async fn open_client(endpoint: &Endpoint) -> sqlx::Result<PgConnection> {
+    endpoint.open(|options| async move { PgConnection::connect_with(&options).await }).await
 }
 
 /// Checks that a new connection leads to the primary, in the way that was expected.
 pub(crate) async fn check_server(
     config: &PostgresConfig,
     mut client: Client,
-    options: PgConnectOptions,
+    endpoint: Endpoint,
     server: &str,
     kind: ConnectionKind,
     mark: &str,
@@ -219,7 +210,7 @@ pub(crate) async fn check_server(
     };
     let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), state };
     let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition);
-    Ok(Connection { client, system: Arc::from(system), server: Arc::from(server), options, backend })
+    Ok(Connection { client, system: Arc::from(system), server: Arc::from(server), endpoint, backend })
 }
 
 /// The error if settings did not reach the server. [`detect_pooler`] knows it by its kind.
@@ -232,6 +223,7 @@ mod tests {
     use std::net::TcpListener;
     use std::path::Path;
     use std::process::{Command, Stdio};
+    use std::time::Duration;
 
     use lock_testkit::PostgresServer;
 
@@ -269,7 +261,7 @@ mod tests {
             let config = PostgresConfig::from_url(&url.parse().unwrap()).unwrap();
             let deadline = Instant::now() + 2 * Duration::from_secs(5);
             let connected =
-                connect_to_addresses(&config, config.hosts.first(), ConnectionKind::Direct, &addresses, deadline).await;
+                connect_to_addresses(&config, Host::at(&config, 0), ConnectionKind::Direct, &addresses, deadline).await;
             let mut connection = connected.map_err(|error| format!("{mode}: {error:?}")).unwrap();
             assert_eq!(server.psql(uses_tls), has_tls, "{mode}");
             connection.client.ping().await.unwrap();
@@ -281,7 +273,7 @@ mod tests {
             PostgresConfig::from_url(&format!("postgres://postgres@{silent}/postgres").parse().unwrap()).unwrap();
         let deadline = Instant::now() + Duration::from_millis(200);
         let none =
-            connect_to_addresses(&config, config.hosts.first(), ConnectionKind::Direct, &[silent, silent], deadline)
+            connect_to_addresses(&config, Host::at(&config, 0), ConnectionKind::Direct, &[silent, silent], deadline)
                 .await;
         assert!(none.is_err_and(|error| error.is_none()));
     }

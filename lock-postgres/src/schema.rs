@@ -1,5 +1,7 @@
 //! The layout of the tables, and the script that creates them.
 
+use std::time::Duration;
+
 use crate::config::{Mode, PostgresConfig};
 use crate::realm_id::origin;
 use crate::table::Table;
@@ -7,14 +9,21 @@ use crate::table::Table;
 /// The layout version of this program.
 pub(crate) const VERSION: i32 = 2;
 
+/// How long the script waits for other runs of it.
+pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The script. Free rows stay until they are pruned, so that their tokens go on rising. No index has
 /// a column that a lock changes, so that no step writes to one. The fence needs none either: every
 /// statement that lets somebody else in locks the row `for update`, which excludes transactions that
 /// have read it `for key share`, and a renewal does not.
 const SCHEMA: &str = "begin;
 set local search_path = pg_catalog, pg_temp;
--- Two who do this at once do it one after the other.
+-- Concurrent runs wait for each other, which blocks no lock operation.
+set local statement_timeout = 0;
+set local lock_timeout = '{queue}s';
 select pg_advisory_xact_lock(hashtext('leasehold'));
+-- Lock operations would queue behind a statement that waits for a table.
+set local lock_timeout = '1s';
 -- Even with \"if not exists\", creating a schema needs the CREATE privilege on the database.
 do $$ begin
     if to_regnamespace('\"{schema}\"') is null then
@@ -49,6 +58,9 @@ do $$ declare
     drawn bigint := ('x' || left(gen_random_uuid()::text, 8))::bit(32)::bigint;
     origin bigint := {origin};
 begin
+    if exists (select from {m} where realm <> '') then
+        return;
+    end if;
     if has_function_privilege('pg_control_system()', 'execute') then
         select system_identifier into cluster_id from pg_control_system();
     end if;
@@ -106,6 +118,7 @@ pub(crate) fn script(config: &PostgresConfig) -> String {
     table
         .with_names(&schema.replace("{shares}", shares))
         .replace("{settings}", TABLE_OPTIONS)
+        .replace("{queue}", &QUEUE_TIMEOUT.as_secs().to_string())
         .replace("{version}", &VERSION.to_string())
         .replace("{mode}", mode(config.mode))
 }

@@ -12,7 +12,7 @@ use crate::config::Mode;
 use crate::connection::ConnectionKind;
 use crate::database::Database;
 use crate::error;
-use crate::replication::{READ_SENDERS, READ_SIGNS, Senders, Standbys};
+use crate::replication::{READ_SENDERS, READ_SIGNS, Senders, Standbys, record_hidden_sign, record_standby};
 use crate::statement::Statement;
 use crate::tables::{SharesTable, TableInfo};
 
@@ -35,7 +35,9 @@ pub(crate) struct ServerStatus {
 /// A lease ends by the server's wall clock, so that a step of that clock ends or prolongs it, and a
 /// pause of the machine may be followed by one; a token does not notice.
 pub(crate) const AT_BEST: Guarantees =
-    guarantees_with(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]), TOKENS_AT_BEST).offers(Offers::ALL);
+    guarantees_with(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]), TOKENS_AT_BEST)
+        .offers(Offers::ALL)
+        .run_records(true);
 
 const TOKENS_AT_BEST: Faults =
     Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]);
@@ -56,10 +58,6 @@ const READ_STATUS: &str = "select current_setting('fsync') = 'on' as syncs,
     current_setting('synchronous_standby_names') as names,
     current_setting('server_version_num')::integer as version,
     (extract(epoch from clock_timestamp()) * 1000000)::bigint as clock";
-
-/// Records that a standby was seen, for processes that connect while it is away.
-const RECORD_STANDBY: &str = "update {m} set standby_seen = clock_timestamp()
-    where id = 1 and (standby_seen is null or standby_seen < clock_timestamp() - interval '1 day')";
 
 const ACTION: &str = "inspecting the server";
 
@@ -82,6 +80,8 @@ impl ServerStatus {
         };
         if standbys.senders.as_ref().is_ok_and(|senders| senders.connected > 0) {
             record_standby(database).await;
+        } else if standbys.signs.iter().flatten().any(|sign| sign.starts_with("primary_conninfo")) {
+            record_hidden_sign(database).await;
         }
         let flag = |column: &str| row.try_get::<bool, _>(column).map_err(unexpected);
         let facts = [
@@ -106,7 +106,10 @@ impl ServerStatus {
                 let waiting =
                     if self.connection == ConnectionKind::Direct { WaitStyle::Notified } else { WaitStyle::Polled };
                 let offers = if self.shares == SharesTable::Ready { Offers::ALL } else { OFFERS_WITHOUT_SHARES };
-                guarantees_with(AT_BEST.records_survive, TOKENS_AT_BEST).waiting(waiting).offers(offers)
+                guarantees_with(AT_BEST.records_survive, TOKENS_AT_BEST)
+                    .waiting(waiting)
+                    .offers(offers)
+                    .run_records(true)
             }
             // An advisory lock lives in the server's memory, as long as the connection that has it.
             Mode::Advisory(_) => guarantees_with(Faults::NONE, TOKENS_AT_BEST)
@@ -152,14 +155,6 @@ pub(crate) async fn probe<T>(
 ) -> Result<T, String> {
     let reply = database.run(&Statement::new(ACTION, sql), &[]).await.map_err(|failed| error::cause(&failed.error))?;
     reply.rows.first().ok_or(sqlx::Error::RowNotFound).and_then(decode).map_err(|failed| failed.to_string())
-}
-
-async fn record_standby(database: &Database) {
-    let statement = Statement::new("recording a standby", database.config().table.with_names(RECORD_STANDBY));
-    if let Err(failed) = database.run(&statement, &[]).await {
-        let error = failed.error;
-        tracing::debug!(target: "leasehold", store = "postgres", %error, "could not record that a standby exists");
-    }
 }
 
 #[cfg(test)]

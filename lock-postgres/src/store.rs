@@ -7,7 +7,7 @@ use std::time::Duration;
 use lock_core::kit::sql::{Home, row_name_of};
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver,
-    HeldBy, LockName, LockStore, Publisher, RaiseOutcome, Realm, ReleaseOutcome, RenewalBatch, Result, Space,
+    HeldBy, LockName, LockStore, Publisher, RaiseOutcome, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space,
     TokenRaiser, async_trait,
 };
 use sqlx::Row as _;
@@ -18,6 +18,7 @@ use crate::pruner::Pruner;
 use crate::row_decoder::RowDecoder;
 use crate::statement::Value;
 use crate::statements::Statements;
+use crate::tables::SharesTable;
 use crate::wakeups::Wakeups;
 use crate::{diagnose, error, tables};
 
@@ -37,8 +38,7 @@ pub struct PostgresStore {
     pub(crate) batcher: Batcher,
     pub(crate) decoder: Arc<RowDecoder>,
     pub(crate) pruner: Arc<Pruner>,
-    /// There is a table of shares that this user may use.
-    pub(crate) has_shares: bool,
+    pub(crate) shares: SharesTable,
     pub(crate) guarantees: Guarantees,
     pub(crate) facts: Vec<Fact>,
     pub(crate) wakeups: Wakeups,
@@ -100,10 +100,14 @@ impl LockStore for PostgresStore {
     }
 
     fn converter(&self) -> Option<&dyn Converter> {
-        self.has_shares.then_some(self as _)
+        self.has_shares().then_some(self as _)
     }
 
     fn publisher(&self) -> Option<&dyn Publisher> {
+        Some(self)
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
         Some(self)
     }
 
@@ -165,6 +169,11 @@ impl TokenRaiser for PostgresStore {
 impl PostgresStore {
     /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
+
+    /// Returns true if there is a table of shares that this user may use.
+    pub(crate) fn has_shares(&self) -> bool {
+        self.shares == SharesTable::Ready
+    }
 }
 
 impl fmt::Debug for PostgresStore {

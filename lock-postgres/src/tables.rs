@@ -7,6 +7,7 @@ use crate::config::{Mode, PostgresConfig};
 use crate::database::Database;
 use crate::realm_cache::RealmCache;
 use crate::realm_id::{RealmId, origin};
+use crate::replication::record_hidden_sign;
 use crate::statement::{Statement, Value};
 use crate::{error, schema};
 
@@ -150,7 +151,8 @@ pub(crate) async fn read(database: &Database) -> Result<TableInfo> {
     })
 }
 
-/// Creates any missing tables, as `leasehold init` does. It is idempotent.
+/// Creates any missing tables, as `leasehold init` does. It is idempotent, and waits up to a minute for
+/// concurrent calls.
 ///
 /// # Errors
 ///
@@ -165,12 +167,13 @@ pub(crate) async fn read(database: &Database) -> Result<TableInfo> {
 pub async fn init(config: PostgresConfig) -> Result<()> {
     config.check()?;
     let database = Database::open(&config).await?;
-    database.script("creating the tables", schema::script(&config)).await.map_err(|failed| match failed.kind() {
+    let created = database.script("creating the tables", &schema::script(&config), schema::QUEUE_TIMEOUT).await;
+    created.map_err(|failed| match failed.kind() {
         ErrorKind::Denied => {
             let text = format!(
                 "{}: creating the table {}: {}; init needs CREATE on the schema, or on the database if the schema is \
                  missing, and must own existing tables; choose another schema with table=SCHEMA.leasehold",
-                config.location(),
+                database.config().location(),
                 config.table,
                 error::cause(&failed)
             );
@@ -178,5 +181,7 @@ pub async fn init(config: PostgresConfig) -> Result<()> {
         }
         _ => failed,
     })?;
-    open(&database).await.map(|_| ())
+    open(&database).await?;
+    record_hidden_sign(&database).await;
+    Ok(())
 }

@@ -178,11 +178,11 @@ async fn open_listener(database: &Database, channel: &str) -> Result<(PgListener
     let (server, limit) = (database.config().location(), database.config().connect_timeout);
     let opening = async {
         // Those of a connection to the primary, which may be another server now.
-        let (options, check) = database.options().await?;
+        let (endpoint, check) = database.endpoint().await?;
         // The client listens only on a connection of a pool.
         let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
         let listening = async {
-            let pool = pool.test_before_acquire(false).connect_with(options).await?;
+            let pool = endpoint.open(|options| pool.test_before_acquire(false).connect_with(options)).await?;
             let mut listener = PgListener::connect_with(&pool).await?;
             listener.eager_reconnect(false);
             listener.listen(channel).await?;

@@ -21,7 +21,8 @@ pub(crate) const READ_SENDERS: &str = "with r as materialized (
         count(*) filter (where is_standby and sync_state is null) as hidden,
         count(*) filter (where is_standby and sync_state in ('sync', 'quorum')) as waited_for,
         count(*) filter (where sync_state <> 'async') as candidates,
-        (select count(*) from pg_replication_slots where slot_type = 'physical' and not active) as idle_slots
+        (select count(*) from pg_replication_slots where slot_type = 'physical' and not active) as idle_slots,
+        not pg_has_role('pg_read_all_stats', 'usage') as is_blind
     from r";
 
 /// Lists the signs of a standby that is away.
@@ -35,6 +36,7 @@ pub(crate) const READ_SIGNS: &str = "select array_remove(array[
     case when current_setting('wal_keep_size', true) <> '0' then 'wal_keep_size is set' end], null) as signs";
 
 const CODE: &str = "standby";
+const GRANT: &str = "grant it pg_read_all_stats, and access to pg_stat_replication if that was revoked";
 const DECLARE: &str = "declare failover=none if no other server can take over, or failover=synchronous if only one \
                        with every commit can";
 
@@ -50,6 +52,8 @@ pub(crate) struct Senders {
     candidates: i64,
     /// Physical replication slots without a connection.
     idle_slots: i64,
+    /// This role may not see how far a standby has got.
+    is_blind: bool,
 }
 
 impl Senders {
@@ -60,6 +64,7 @@ impl Senders {
             waited_for: row.try_get("waited_for")?,
             candidates: row.try_get("candidates")?,
             idle_slots: row.try_get("idle_slots")?,
+            is_blind: row.try_get("is_blind")?,
         })
     }
 }
@@ -80,6 +85,12 @@ impl Standbys {
     /// The fact that no server can take over without every commit.
     pub(crate) fn fact(&self, declared: Option<FailOver>) -> Fact {
         let setting = SynchronousSetting::parse(&self.setting);
+        // No declaration makes up for this: a commit whose wait is cancelled would count without the standby.
+        let is_blind = !matches!(self.senders, Ok(Senders { is_blind: false, .. }));
+        if declared == Some(FailOver::Synchronous) && setting.required > 0 && is_blind {
+            let reason = "this role cannot check that the synchronous standby has a commit";
+            return Fact::unknown(CODE, reason, GRANT).protects(Fault::FailOver);
+        }
         let fact = match &self.senders {
             Ok(senders) if setting.required > 0 => self.synchronous_fact(setting, senders),
             Ok(senders) if senders.connected > 0 => lagging("synchronous_standby_names is empty"),
@@ -98,7 +109,7 @@ impl Standbys {
         }
         if senders.hidden > 0 {
             let reason = "this role cannot see whether the standbys are synchronous";
-            return Fact::unknown(CODE, reason, "grant it pg_read_all_stats, or declare failover=synchronous");
+            return Fact::unknown(CODE, reason, GRANT);
         }
         match senders.waited_for == required {
             true => Fact::confirmed(CODE, format!("{required} connected, each with every commit")),

@@ -49,6 +49,10 @@ async fn no_step_counts_whose_wait_for_the_standby_was_cancelled() {
         server.set("synchronous_standby_names", "absent");
         let store = open(&format!("{url}?response_timeout=1s")).await;
         let all = usize::MAX;
+        let runs = store.run_store().unwrap();
+        let record = runs.replace_runs(held.name(), Some(&held), None, Some("text"));
+        assert_unknown("a run record", cancelled(&server, all, record).await);
+        assert!(runs.read_runs(held.name()).await.is_err(), "a record that the standby lacks was read");
         assert_unknown("a grant", cancelled(&server, all, store.request(&claim("new"))).await);
         assert_unknown("a share", cancelled(&server, all, store.request(&claim("read").with_share(Share::Read))).await);
         let batch = RenewalBatch::new(&Clock::system(), [held.clone()]);

@@ -103,3 +103,26 @@ async fn a_denied_probe_never_strengthens_the_verdict_or_prevents_locking() {
         server.psql(&format!("grant {probe} to public"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_declared_synchronous_failover_needs_a_role_that_can_confirm_commits() {
+    let server = server_with_app(&[]).await;
+    let url = format!("{}?failover=synchronous", as_app(&server.url()));
+    assert_eq!(refusal(&url).await, None, "the storage replicates");
+    server.set("synchronous_standby_names", "absent");
+    assert!(refusal(&url).await.is_some_and(|reason| reason.contains("pg_read_all_stats")));
+    server.psql("set synchronous_commit = local; grant pg_read_all_stats to app");
+    assert_eq!(refusal(&url).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sign_that_only_some_roles_can_read_is_recorded_for_all() {
+    let server = server_with_app(&[]).await;
+    let url = as_app(&server.url());
+    server.set("primary_conninfo", "application_name=former");
+    assert!(refusal(&server.url()).await.is_some());
+    assert!(refusal(&url).await.is_some(), "after a privileged connection");
+    server.psql("update leasehold_meta set standby_seen = null");
+    crate::fixture::init(&server.url()).await.unwrap();
+    assert!(refusal(&url).await.is_some(), "after init");
+}

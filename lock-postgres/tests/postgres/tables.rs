@@ -1,9 +1,13 @@
 //! The tables: their creation, and which are refused.
 
+use std::io::Write as _;
+use std::process::Stdio;
+
 use lock_core::{Claim, ErrorKind, LockStore, Registry};
 use lock_postgres::PostgresDriver;
+use lock_testkit::PostgresServer;
 
-use crate::fixture::{LONG, Table, grant, init, name, open, open_any, shared_server, try_open};
+use crate::fixture::{LONG, Table, grant, init, name, open, open_any, shared_server, try_open, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn making_them_again_or_at_the_same_time_changes_nothing() {
@@ -96,4 +100,31 @@ async fn an_index_that_each_lock_would_have_to_change_is_removed() {
     assert_eq!(table.server.psql(&indexes), "2");
     init(&table.url("")).await.unwrap();
     assert_eq!(table.server.psql(&indexes), "1", "the primary key");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn init_waits_for_another_init_but_not_for_long_in_front_of_locks() {
+    let server = PostgresServer::start(&[]);
+    let mut other = server.psql_command().stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    let mut session = other.stdin.take().unwrap();
+    let count = |condition: &str| server.psql(&format!("select count(*) from pg_locks where {condition}"));
+    writeln!(session, "begin; select pg_advisory_xact_lock(hashtext('leasehold'));").unwrap();
+    until("the other init", || count("locktype = 'advisory'") == "1").await;
+    let url = server.url();
+    let waiting = tokio::spawn(async move { init(&url).await });
+    let has_waited = "select count(*) from pg_stat_activity
+        where wait_event = 'advisory' and query_start < now() - interval '1.5s'";
+    until("a long wait", || waiting.is_finished() || server.psql(has_waited) == "1").await;
+    writeln!(session, "commit;").unwrap();
+    waiting.await.unwrap().unwrap();
+
+    server.psql("alter table leasehold add unique (name, token)");
+    writeln!(session, "begin; lock table leasehold in row share mode;").unwrap();
+    until("a long transaction", || count("relation = 'leasehold'::regclass and mode = 'RowShareLock'") == "1").await;
+    for pooler in [false, true] {
+        let error = init(&format!("{}?pooler={pooler}", server.url())).await.unwrap_err();
+        assert!(error.to_string().contains("55P03"), "{error}");
+    }
+    drop(session);
+    other.wait().unwrap();
 }

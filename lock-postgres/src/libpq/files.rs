@@ -1,0 +1,107 @@
+//! libpq's password file and service files.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::path::{Path, PathBuf};
+
+use lock_core::kit::read_text;
+use lock_core::{Error, Result};
+
+use super::parameters::{IGNORED, PARAMETERS, Parameters};
+
+const MAX_FILE_BYTES: u64 = 1024 * 1024;
+
+/// The directories in which builds of libpq look for a socket by default.
+pub(super) const SOCKET_DIRECTORIES: [&str; 3] = ["/var/run/postgresql", "/private/tmp", "/tmp"];
+
+/// One of the user's files, if it exists: `unix` in the home directory, or `windows` in `%APPDATA%\postgresql`.
+pub(super) fn user_file(unix: &str, windows: &str) -> Option<PathBuf> {
+    let path = match cfg!(windows) {
+        true => Path::new(&env::var_os("APPDATA")?).join("postgresql").join(windows),
+        false => env::home_dir()?.join(unix),
+    };
+    path.exists().then_some(path)
+}
+
+/// The password of the first line that matches the host, port, database and user. An unusable file is
+/// skipped with a warning, as in libpq.
+pub(crate) fn password_from_file(parameters: &Parameters, mut wanted: [&str; 4]) -> Option<String> {
+    let path = parameters.get("passfile").map(PathBuf::from).or_else(|| user_file(".pgpass", "pgpass.conf"))?;
+    let skip = |why: &dyn std::fmt::Display| {
+        tracing::warn!(target: "leasehold", store = "postgres", "ignoring the password file {}: {why}", path.display());
+    };
+    let text = read_text(&path, MAX_FILE_BYTES).map_err(|error| skip(&error)).ok()?;
+    #[cfg(unix)]
+    if std::os::unix::fs::MetadataExt::mode(&path.metadata().ok()?) & 0o077 != 0 {
+        skip(&"other users can access it; run chmod 600 on it");
+        return None;
+    }
+    let host = wanted[0];
+    let mut lines = text.lines().filter(|line| !line.starts_with('#'));
+    lines.find_map(|line| {
+        wanted[0] =
+            if SOCKET_DIRECTORIES.contains(&host) && line.starts_with("localhost:") { "localhost" } else { host };
+        password_in(line, wanted)
+    })
+}
+
+fn password_in(mut line: &str, wanted: [&str; 4]) -> Option<String> {
+    for wanted in wanted {
+        let (field, rest) = split_field(line);
+        if !line.starts_with("*:") && field != wanted {
+            return None;
+        }
+        line = rest?;
+    }
+    Some(split_field(line).0)
+}
+
+/// The first field without its escapes, and what follows its colon.
+fn split_field(line: &str) -> (String, Option<&str>) {
+    let (mut field, mut letters) = (String::new(), line.chars());
+    while let Some(letter) = letters.next() {
+        match letter {
+            ':' => return (field, Some(letters.as_str())),
+            '\\' => field.push(letters.next().unwrap_or('\\')),
+            _ => field.push(letter),
+        }
+    }
+    (field, None)
+}
+
+/// The parameters of a service, from the user's file or else the system's.
+pub(super) fn service(name: &str, file: Option<&str>) -> Result<BTreeMap<String, String>> {
+    let own = file.map(PathBuf::from).or_else(|| user_file(".pg_service.conf", ".pg_service.conf"));
+    let directories = match env::var_os("PGSYSCONFDIR") {
+        Some(directory) => vec![directory],
+        None => vec!["/etc/postgresql-common".into(), "/etc".into()],
+    };
+    let system = directories.iter().map(|directory| Path::new(directory).join("pg_service.conf"));
+    for path in own.into_iter().chain(system.filter(|path| path.exists())) {
+        let refuse = |why: String| Error::invalid_config(format!("the service file {}: {why}", path.display()));
+        let text = read_text(&path, MAX_FILE_BYTES).map_err(|error| refuse(error.to_string()))?;
+        if let Some(parameters) = section(&text, name).map_err(refuse)? {
+            return Ok(parameters);
+        }
+    }
+    let text = format!("the service {name:?} is not defined; add [{name}] to ~/.pg_service.conf or PGSERVICEFILE");
+    Err(Error::invalid_config(text))
+}
+
+/// An error names the line but does not quote it, since it may hold a password.
+fn section(text: &str, name: &str) -> Result<Option<BTreeMap<String, String>>, String> {
+    let header = format!("[{name}]");
+    let mut lines = text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
+    if !lines.any(|(line, _)| line.starts_with(&header)) {
+        return Ok(None);
+    }
+    let is_known = |key| PARAMETERS.into_iter().map(|(key, _)| key).chain(IGNORED.split(' ')).any(|known| known == key);
+    let mut parameters = BTreeMap::new();
+    for (line, number) in lines.take_while(|(line, _)| !line.starts_with('[')) {
+        let Some((key, value)) = line.split_once('=').filter(|(key, _)| is_known(*key)) else {
+            return Err(format!("line {number} is invalid: expected a libpq parameter, as in host=db"));
+        };
+        parameters.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    }
+    Ok(Some(parameters))
+}

@@ -1,0 +1,243 @@
+//! The URL parameters of libpq and other clients.
+
+use std::collections::BTreeMap;
+
+use lock_core::kit::{TIMEOUT_RANGE, sql};
+use lock_core::{Error, Result, StoreUrl};
+
+/// The libpq parameters that have an effect, each with its environment variable.
+pub(super) const PARAMETERS: [(&str, &str); 26] = [
+    ("host", "PGHOST"),
+    ("hostaddr", "PGHOSTADDR"),
+    ("port", "PGPORT"),
+    ("dbname", "PGDATABASE"),
+    ("user", "PGUSER"),
+    ("password", "PGPASSWORD"),
+    ("passfile", "PGPASSFILE"),
+    ("service", "PGSERVICE"),
+    ("servicefile", "PGSERVICEFILE"),
+    ("options", "PGOPTIONS"),
+    ("application_name", "PGAPPNAME"),
+    ("connect_timeout", "PGCONNECT_TIMEOUT"),
+    ("sslmode", "PGSSLMODE"),
+    ("requiressl", "PGREQUIRESSL"),
+    ("sslrootcert", "PGSSLROOTCERT"),
+    ("sslcert", "PGSSLCERT"),
+    ("sslkey", "PGSSLKEY"),
+    ("sslcertmode", "PGSSLCERTMODE"),
+    ("sslcrl", "PGSSLCRL"),
+    ("sslcrldir", "PGSSLCRLDIR"),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("require_auth", "PGREQUIREAUTH"),
+    ("requirepeer", "PGREQUIREPEER"),
+    ("gssencmode", "PGGSSENCMODE"),
+    ("sslnegotiation", "PGSSLNEGOTIATION"),
+];
+
+/// Parameters of libpq that change neither the server that is reached nor how it is authenticated.
+pub(super) const IGNORED: &str = "client_encoding fallback_application_name keepalives keepalives_idle \
+    keepalives_interval keepalives_count tcp_user_timeout sslcompression sslpassword sslsni sslkeylogfile \
+    ssl_max_protocol_version min_protocol_version max_protocol_version krbsrvname gsslib gssdelegation \
+    load_balance_hosts replication target_session_attrs";
+
+/// The same for Prisma, Supabase, JDBC, ORMs and their pools. `schema` does not move the lock tables: programs
+/// with different schemas would no longer exclude each other.
+const IGNORED_OF_OTHERS: &str = "schema connection_limit pool_timeout socket_timeout statement_cache_size \
+    statement-cache-capacity supa workaround uselibpqcompat currentSchema search_path ApplicationName tcpKeepAlive \
+    connectTimeout socketTimeout loginTimeout prepareThreshold reWriteBatchedInserts stringtype \
+    assumeMinServerVersion defaultRowFetchSize targetServerType loadBalanceHosts pool encoding charset \
+    serverVersion timezone TimeZone prepared_statements pool_max_conns pool_min_conns default_query_exec_mode";
+
+/// Other names for a parameter.
+const SYNONYMS: [(&str, &str); 7] = [
+    ("ssl-mode", "sslmode"),
+    ("channelBinding", "channel_binding"),
+    ("gssEncMode", "gssencmode"),
+    ("pgbouncer", "pooler"),
+    ("sslrootcert", "ca"),
+    ("sslcert", "certificate"),
+    ("sslkey", "key"),
+];
+
+/// The values of [`PARAMETERS`]. One of them may be a password.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Parameters(BTreeMap<&'static str, String>);
+
+impl Parameters {
+    pub(crate) fn from_url(url: &StoreUrl) -> Parameters {
+        let mut parameters = Parameters::default();
+        parameters.fill(|key, _| url.value(key).map(str::to_owned));
+        // `postgres://:5433` has a port for the default host.
+        if let [(host, Some(port))] = url.hosts()
+            && host.is_empty()
+        {
+            parameters.0.entry("port").or_insert_with(|| port.to_string());
+        }
+        parameters
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(String::as_str)
+    }
+
+    /// One entry of a list that has an entry for each host.
+    pub(crate) fn of_host(&self, key: &str, position: usize) -> Option<&str> {
+        self.get(key)?.split(',').nth(position).map(str::trim).filter(|entry| !entry.is_empty())
+    }
+
+    /// Adds the missing parameters from `source`, which is called with a parameter's name and its variable.
+    pub(super) fn fill(&mut self, source: impl Fn(&str, &str) -> Option<String>) {
+        for (key, variable) in PARAMETERS {
+            if let Some(value) = source(key, variable).filter(|value| !value.is_empty()) {
+                self.0.entry(key).or_insert(value);
+            }
+        }
+    }
+
+    /// Returns true if one of them decides how a connection is opened.
+    #[cfg(feature = "sqlx-pool")]
+    pub(crate) fn concerns_connections(&self) -> bool {
+        self.0.keys().any(|key| !["application_name", "connect_timeout"].contains(key))
+    }
+}
+
+/// The parameters to accept besides ours: libpq's, and the ignored ones that this URL has.
+pub(crate) fn known_keys(url: &StoreUrl) -> impl Iterator<Item = &'static str> {
+    let ignored = IGNORED.split(' ').chain(IGNORED_OF_OTHERS.split(' ')).filter(|key| url.value(key).is_some());
+    PARAMETERS.into_iter().map(|(key, _)| key).chain(ignored)
+}
+
+/// The URL with our parameters in place of those of other clients.
+///
+/// # Errors
+///
+/// Invalid configuration for a setting that is given by both of its names.
+pub(crate) fn with_own_keys(url: &StoreUrl) -> Result<StoreUrl> {
+    let empty = PARAMETERS.into_iter().filter(|(key, _)| url.value(key) == Some(""));
+    let url = empty.fold(url.clone().with_standard_scheme(), |url, (key, _)| url.without_key(key));
+    let has = |keys: [&str; 2]| keys.iter().any(|key| url.value(key).is_some());
+    // These are no files yet, or the environment has the other half of the pair.
+    let is_for_later = |key: &str| match key {
+        "sslrootcert" => url.value(key) == Some("system"),
+        "sslcert" => !has(["sslkey", "key"]),
+        "sslkey" => !has(["sslcert", "certificate"]),
+        _ => false,
+    };
+    let synonyms: Vec<_> = SYNONYMS.into_iter().filter(|(other, _)| !is_for_later(other)).collect();
+    let mut own = with_ssl_mode(sql::with_own_keys(&url, &synonyms)?)?;
+    if let Some(seconds) = url.value("connect_timeout").and_then(seconds) {
+        own = own.with_key("connect_timeout", format!("{seconds}s"));
+    }
+    Ok(own)
+}
+
+/// Reads libpq's `connect_timeout`. No limit, which is zero or less, becomes our longest.
+pub(super) fn seconds(text: &str) -> Option<u64> {
+    let (seconds, longest) = (text.trim().parse::<i64>().ok()?, TIMEOUT_RANGE.end().as_secs());
+    Some(if seconds > 0 { seconds.unsigned_abs().min(longest) } else { longest })
+}
+
+/// Replaces the TLS switches of other clients with `sslmode`.
+fn with_ssl_mode(mut url: StoreUrl) -> Result<StoreUrl> {
+    for key in ["sslaccept", "sslfactory", "ssl"] {
+        let Some(value) = url.value(key) else { continue };
+        let given = url.value("sslmode");
+        let mode = match (key, value) {
+            ("sslaccept", "strict") | ("sslfactory", "org.postgresql.ssl.DefaultJavaSSLFactory") => {
+                given.filter(|mode| *mode == "disable").or(Some("verify-full"))
+            }
+            ("sslaccept", "accept_invalid_certs") => given,
+            ("sslfactory", "org.postgresql.ssl.NonValidatingFactory") => given.or(Some("require")),
+            ("ssl", "true" | "1" | "require") => given.or_else(|| {
+                let text = "as in libpq, it encrypts without checking the server's name; set sslmode to choose";
+                tracing::warn!(target: "leasehold", store = "postgres", "ssl={value}: {text}");
+                Some("require")
+            }),
+            ("ssl", "false" | "0") => given.or(Some("disable")),
+            _ => return Err(Error::invalid_config(format!("{key}={value} is not supported; use sslmode"))),
+        };
+        if let Some(mode) = mode.map(str::to_owned) {
+            url = url.with_key("sslmode", mode);
+        }
+        url = url.without_key(key);
+    }
+    Ok(url)
+}
+
+/// The hosts of the URL. As in libpq, `host=` and `port=` override those before the path.
+pub(crate) fn hosts(url: &StoreUrl) -> Result<Vec<(String, Option<u16>)>> {
+    let (mut names, mut ports): (Vec<_>, Vec<_>) = url.hosts().iter().cloned().unzip();
+    if let Some(list) = url.value("host") {
+        names = host_names(list);
+    }
+    if let Some(list) = url.value("port") {
+        ports = parse_ports(list)?;
+    }
+    if names.len() <= 1 && names.iter().all(String::is_empty) {
+        return Ok(Vec::new());
+    }
+    let ports = for_each_host(ports, names.len())?;
+    Ok(names.into_iter().zip(ports).collect())
+}
+
+pub(super) fn host_names(list: &str) -> Vec<String> {
+    list.split(',').map(|name| name.trim().to_owned()).collect()
+}
+
+pub(super) fn parse_ports(list: &str) -> Result<Vec<Option<u16>>> {
+    let invalid = |_| Error::invalid_config(format!("port={list} (or PGPORT) is invalid: expected 1 to 65535"));
+    let parse = |port: &str| (!port.is_empty()).then(|| port.parse().map_err(invalid)).transpose();
+    list.split(',').map(str::trim).map(parse).collect()
+}
+
+/// One port for each host. A single port applies to all.
+pub(super) fn for_each_host(ports: Vec<Option<u16>>, hosts: usize) -> Result<Vec<Option<u16>>> {
+    match ports.len() {
+        0 | 1 => Ok(vec![ports.first().copied().flatten(); hosts]),
+        count if count == hosts => Ok(ports),
+        count => {
+            Err(Error::invalid_config(format!("{count} ports for {hosts} hosts; give one port, or one for each host")))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn own(text: &str) -> Result<StoreUrl> {
+        with_own_keys(&text.parse().unwrap())
+    }
+
+    #[test]
+    fn the_words_of_libpq_mean_ours() {
+        let url = own("postgres://h/db?sslrootcert=/ca.pem&sslcert=/c.pem&sslkey=/k.pem&sslmode=verify-full").unwrap();
+        let ours = own("postgres://h/db?ca=/ca.pem&certificate=/c.pem&key=/k.pem&sslmode=verify-full").unwrap();
+        assert_eq!(url, ours);
+        assert_eq!(url.value("sslrootcert"), None);
+    }
+
+    #[test]
+    fn a_setting_by_both_of_its_names_is_refused() {
+        for (libpq, key) in SYNONYMS {
+            let pair = match key {
+                "certificate" => "&key=k",
+                "key" => "&certificate=c",
+                _ => "",
+            };
+            let error = own(&format!("postgres://h/db?{key}=/a.pem&{libpq}=/a.pem{pair}")).unwrap_err().to_string();
+            assert!(error.contains(&format!("{key}= and {libpq}= are the same setting")), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_connect_timeout_without_a_unit_is_in_seconds() {
+        for (text, read) in
+            [("10", "10s"), ("500ms", "500ms"), ("2s", "2s"), ("0", "60s"), ("-1", "60s"), ("90", "60s")]
+        {
+            let url = own(&format!("postgres://h?connect_timeout={text}")).unwrap();
+            assert_eq!(url.value("connect_timeout"), Some(read));
+        }
+    }
+}

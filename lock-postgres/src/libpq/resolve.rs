@@ -1,0 +1,167 @@
+//! [`resolve`]: completes a configuration from the service file, the environment and libpq's defaults.
+
+use std::env;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use lock_core::kit::sql::TlsMode;
+use lock_core::{Error, Result, StoreUrl, Tls};
+
+use super::files::{self, SOCKET_DIRECTORIES, user_file};
+use super::parameters::{PARAMETERS, Parameters, for_each_host, host_names, parse_ports, seconds};
+use crate::config::{DEFAULT_PORT, PostgresConfig};
+
+/// Security parameters that sqlx cannot fully enforce: the values that are accepted, and the remedy for others.
+const RESTRICTED: [(&str, &[&str], &str); 9] = [
+    ("channel_binding", &["disable", "prefer", "require"], "use disable, prefer or require"),
+    ("gssencmode", &["disable", "prefer"], "GSSAPI is not available, so remove it and use sslmode=verify-full"),
+    ("require_auth", &[], "the login method cannot be restricted, so remove it and use sslmode=verify-full"),
+    ("requirepeer", &[], "the socket's owner is not checked, so remove it and protect the socket's directory"),
+    ("sslcertmode", &["allow", "disable"], "use allow or disable"),
+    ("sslcrl", &[], "revocation lists are not checked, so remove it to connect without them"),
+    ("sslcrldir", &[], "revocation lists are not checked, so remove it to connect without them"),
+    ("ssl_min_protocol_version", &["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"], "use TLSv1.2 or TLSv1.3"),
+    ("sslnegotiation", &["postgres", "direct"], "use postgres or direct"),
+];
+
+/// Returns `config` with its hosts, ports, user, database and TLS settings filled in.
+///
+/// # Errors
+///
+/// Invalid configuration for an invalid value or file, or a security parameter that cannot be enforced.
+pub(crate) fn resolve(config: &PostgresConfig) -> Result<PostgresConfig> {
+    let mut config = config.clone();
+    let has_timeout = config.libpq.get("connect_timeout").is_some()
+        || config.connect_timeout != PostgresConfig::DEFAULT_CONNECT_TIMEOUT;
+    let given = with_defaults(&config.libpq)?;
+    for (key, accepted, remedy) in RESTRICTED {
+        if given.get(key).is_some_and(|value| !accepted.iter().any(|known| known.eq_ignore_ascii_case(value))) {
+            return Err(refuse(&given, key, &format!("is not supported; {remedy}")));
+        }
+    }
+    if let Some(text) = given.get("connect_timeout").filter(|_| !has_timeout) {
+        let invalid = || refuse(&given, "connect_timeout", "is invalid: expected a number of seconds");
+        config.connect_timeout = Duration::from_secs(seconds(text).ok_or_else(invalid)?);
+    }
+    let text = |key| given.get(key).map(str::to_owned);
+    config.hosts = hosts(config.hosts, &given)?;
+    config.user = config.user.or_else(|| text("user")).or_else(|| whoami::username().ok());
+    if config.user.is_none() && config.credentials.is_none() {
+        return Err(Error::invalid_config("the system user has no name; add a user to the URL, or set PGUSER"));
+    }
+    config.password = config.password.filter(|password| !password.is_empty()).or_else(|| text("password"));
+    config.database = config.database.or_else(|| text("dbname"));
+    config.application_name = config.application_name.or_else(|| text("application_name"));
+    resolve_tls(&mut config, &given)?;
+    config.libpq = given;
+    Ok(config)
+}
+
+fn with_defaults(explicit: &Parameters) -> Result<Parameters> {
+    let from_environment = |mut parameters: Parameters| {
+        parameters.fill(|_, variable| env::var(variable).ok());
+        parameters
+    };
+    let (mut parameters, first) = (explicit.clone(), from_environment(explicit.clone()));
+    if let Some(name) = first.get("service") {
+        let service = files::service(name, first.get("servicefile"))?;
+        parameters.fill(|key, _| service.get(key).cloned());
+    }
+    Ok(from_environment(parameters))
+}
+
+/// The refusal of a value, under the name of its variable if that is where it came from.
+fn refuse(given: &Parameters, key: &str, why: &str) -> Error {
+    let value = given.get(key).unwrap_or_default();
+    let is_source = |(name, variable): &(&str, &str)| *name == key && env::var(variable).is_ok_and(|set| set == value);
+    let name = PARAMETERS.into_iter().find(is_source).map_or(key, |(_, variable)| variable);
+    Error::invalid_config(format!("{name}={value} {why}"))
+}
+
+fn hosts(mut hosts: Vec<(String, Option<u16>)>, given: &Parameters) -> Result<Vec<(String, Option<u16>)>> {
+    let addresses = given.get("hostaddr").map(host_names).unwrap_or_default();
+    if hosts.is_empty() {
+        let names = given.get("host").map_or_else(|| vec![String::new(); addresses.len().max(1)], host_names);
+        hosts = names.into_iter().map(|name| (name, None)).collect();
+    }
+    let is_invalid = |address: &String| !address.is_empty() && address.parse::<IpAddr>().is_err();
+    if addresses.iter().any(is_invalid) || ![0, hosts.len()].contains(&addresses.len()) {
+        return Err(refuse(given, "hostaddr", "is invalid: expected one IP address for each host"));
+    }
+    let ports = given.get("port").filter(|_| hosts.iter().any(|(_, port)| port.is_none()));
+    let ports = for_each_host(ports.map(parse_ports).transpose()?.unwrap_or_default(), hosts.len())?;
+    for (position, ((name, port), default)) in hosts.iter_mut().zip(ports).enumerate() {
+        let port = *port.get_or_insert(default.unwrap_or(DEFAULT_PORT));
+        if name.is_empty() {
+            let has_socket = |directory: &&str| Path::new(directory).join(format!(".s.PGSQL.{port}")).exists();
+            let found = given.of_host("hostaddr", position).or_else(|| SOCKET_DIRECTORIES.into_iter().find(has_socket));
+            found.unwrap_or("localhost").clone_into(name);
+        }
+    }
+    Ok(hosts)
+}
+
+fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
+    let mode = tls_mode(config, given)?;
+    config.tls_mode = Some(mode);
+    if mode == TlsMode::Disable {
+        config.tls = Tls::default();
+        return Ok(());
+    }
+    let default = |name: &str| user_file(&format!(".postgresql/{name}"), name);
+    let (tls, is_optional) = (&mut config.tls, matches!(mode, TlsMode::Allow | TlsMode::Prefer));
+    tls.ca = tls.ca.take().or_else(|| match given.get("sslrootcert") {
+        Some("system") => None,
+        Some(path) => Some(path.into()),
+        // Where TLS is optional, libpq connects also if this file does not fit the server.
+        None => default("root.crt").filter(|_| !is_optional),
+    });
+    if given.get("sslcertmode").is_some_and(|mode| mode.eq_ignore_ascii_case("disable")) {
+        (tls.certificate, tls.key) = (None, None);
+    } else if tls.certificate.is_none() {
+        let key = given.get("sslkey").map(PathBuf::from).or_else(|| default("postgresql.key"));
+        if let Some(certificate) = given.get("sslcert") {
+            (tls.certificate, tls.key) = (Some(certificate.into()), key);
+        } else if let Some((certificate, key)) = default("postgresql.crt").zip(key) {
+            // Nobody named this certificate, and the server may need none.
+            match Tls::default().identity(&certificate, &key).load() {
+                Ok(_) => (tls.certificate, tls.key) = (Some(certificate), Some(key)),
+                Err(error) => tracing::warn!(target: "leasehold", store = "postgres", "no client certificate: {error}"),
+            }
+        }
+    }
+    tls.load().map(drop)
+}
+
+fn tls_mode(config: &PostgresConfig, given: &Parameters) -> Result<TlsMode> {
+    let is = |key, value: &str| given.get(key).is_some_and(|given| given.eq_ignore_ascii_case(value));
+    let mode = match (config.tls_mode, given.get("sslmode")) {
+        (None, Some(text)) => {
+            TlsMode::from_url(&StoreUrl::new("postgres").with_key("sslmode", text)).map_err(|_| {
+                refuse(
+                    given,
+                    "sslmode",
+                    "is invalid: expected disable, allow, prefer, require, verify-ca or verify-full",
+                )
+            })?
+        }
+        (explicit, _) => explicit,
+    };
+    let is_required = is("requiressl", "1") || is("sslnegotiation", "direct");
+    let mode = mode.unwrap_or(if is_required { TlsMode::Require } else { TlsMode::Prefer });
+    let trusts_system = config.tls.ca.is_none() && is("sslrootcert", "system");
+    if !is("channel_binding", "require") && !trusts_system {
+        return Ok(mode);
+    }
+    if mode == TlsMode::Disable {
+        let text = "channel_binding=require and sslrootcert=system need TLS; remove sslmode=disable";
+        return Err(Error::invalid_config(text));
+    }
+    if is("channel_binding", "require") && mode != TlsMode::VerifyFull {
+        let text = "channel_binding=require is not supported, so the server's certificate and name are verified \
+                    instead; set sslmode=verify-full to confirm this, and ca= for a private CA";
+        tracing::warn!(target: "leasehold", store = "postgres", "{text}");
+    }
+    Ok(TlsMode::VerifyFull)
+}
