@@ -69,6 +69,18 @@ begin
             || lpad(to_hex((drawn + origin) % 4294967296), 8, '0'), 0)
         on conflict (id) do update set realm = excluded.realm where m.realm = '';
 end $$;
+-- Rows that are removed by hand raise the floor, as pruning does, so that their tokens are not issued again.
+do $$ begin
+    if not exists (select from pg_trigger where tgrelid = '{t}'::regclass and tgname = 'keep_tokens_delete') then
+        create or replace function {keep}() returns trigger language plpgsql set search_path = pg_catalog, pg_temp
+        as $keep$ declare highest bigint; begin if tg_op = 'DELETE' then select max(token) into highest from removed; \
+else select max(token) into highest from {t}; end if; update {m} set floor = highest where floor < highest; \
+return null; end $keep$;
+        create trigger keep_tokens_delete after delete on {t} referencing old table as removed
+            for each statement execute function {keep}();
+        create trigger keep_tokens_truncate before truncate on {t} for each statement execute function {keep}();
+    end if;
+end $$;
 {shares}-- What tables of layout 1 lack, and an index that earlier programs made and none needs.
 do $$ declare unneeded text; begin
     if (select version from {m} where id = 1) < {version} then
@@ -118,6 +130,7 @@ pub(crate) fn script(config: &PostgresConfig) -> String {
     table
         .with_names(&schema.replace("{shares}", shares))
         .replace("{settings}", TABLE_OPTIONS)
+        .replace("{keep}", &format!("\"{}\".\"{}_keep_tokens\"", table.schema(), table.name()))
         .replace("{queue}", &QUEUE_TIMEOUT.as_secs().to_string())
         .replace("{version}", &VERSION.to_string())
         .replace("{mode}", mode(config.mode))

@@ -36,7 +36,10 @@ impl Store for Postgres {
         let mut pg_dump = Command::new(Path::new(self.server.psql_command().get_program()).with_file_name("pg_dump"));
         let dump = stdout(pg_dump.args(["--inserts", "--no-owner", &self.server.url()]).env("PGTZ", "UTC"));
         let is_setup = |line: &str| ["--", "SET ", "SELECT ", "\\"].iter().any(|start| line.starts_with(start));
-        dump.lines().filter(|line| !line.is_empty() && !is_setup(line)).map(|line| format!("{line}\n")).collect()
+        // The triggers that keep tokens rising after a manual delete. Releases work unchanged with or without them.
+        let trigger = ["keep_tokens", "LANGUAGE plpgsql", "SET search_path TO", "declare highest"];
+        let is_shown = |line: &&str| !line.is_empty() && !is_setup(line) && !trigger.iter().any(|of| line.contains(of));
+        dump.lines().filter(is_shown).map(|line| format!("{line}\n")).collect()
     }
 
     fn load(&self, dump: &str) {

@@ -89,3 +89,15 @@ async fn every_role_sees_the_same_realm_and_existing_realms_stay() {
         assert!(next_token(&as_app(&url(table))).await > first, "{table}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_keep_rising_after_rows_are_deleted_by_hand() {
+    let table = Table::new().await;
+    let mut last = next_token(&table.url("")).await;
+    for removal in ["delete from", "truncate"] {
+        table.server.psql(&format!("{removal} {}", table.name));
+        let next = next_token(&table.url("")).await;
+        assert!(next > last, "{removal}: {last}, then {next}");
+        last = next;
+    }
+}
