@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::{Call, CallKind, Client, encode};
 use crate::error::{is_rejection, without_quoted};
+use crate::holder_record::with_lasting_hold;
 use crate::kv::{KvOp, Pair};
 
 /// The outcome of a transaction.
@@ -72,6 +73,8 @@ pub(crate) struct NewSession {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct SessionInfo {
+    #[serde(rename = "ID", default)]
+    pub(crate) id: String,
     #[serde(default)]
     pub(crate) name: String,
     /// A text of Go, such as `30s` or `1m0s`.
@@ -90,6 +93,12 @@ impl NewSession {
     pub(crate) fn new(name: String, node: Option<&'static str>, ttl: Duration, lock_delay: Duration) -> NewSession {
         let (ttl, lock_delay) = (format!("{}ms", ttl.as_millis()), format!("{}ms", lock_delay.as_millis()));
         NewSession { name, node, ttl, lock_delay, behavior: "delete", node_checks: [] }
+    }
+
+    /// Leaves the session's keys in place when it ends.
+    pub(crate) fn keeping_keys(mut self) -> NewSession {
+        self.behavior = "release";
+        self
     }
 
     /// This session with a TTL in Go's words.
@@ -119,7 +128,7 @@ impl Client {
         let reply: TxnReply = parse(action, reply.body())?;
         match reply.errors.filter(|errors| !errors.is_empty()) {
             Some(errors) => match errors.iter().find_map(|error| denied(action, &error.what)) {
-                Some(denied) => Err(denied),
+                Some(denied) => Err(self.explain_denial(denied)),
                 None => Ok(TxnOutcome::Refused(errors)),
             },
             None => {
@@ -133,7 +142,7 @@ impl Client {
     /// It is for as many keys as a transaction takes.
     pub(crate) async fn read(&self, kind: CallKind, keys: &[String]) -> Result<Vec<Pair>> {
         let pairs = self.read_permitted(kind, keys).await?;
-        if pairs.len() == keys.len() { Ok(pairs) } else { Err(unreadable()) }
+        if pairs.len() == keys.len() { Ok(pairs) } else { Err(self.explain_denial(unreadable())) }
     }
 
     /// Like [`read`](Client::read), without the keys that the token may not read or the agent rejects. The
@@ -143,7 +152,7 @@ impl Client {
         while let Some(part) = parts.pop() {
             let ops: Vec<_> = part.iter().map(|key| KvOp::get(key)).collect();
             match self.read_ops(kind, "reading keys", &ops).await {
-                Ok(read) => pairs.extend(read),
+                Ok(read) => pairs.extend(read.into_iter().map(with_lasting_hold)),
                 // The request is too large for this agent, or has a key that it does not accept.
                 Err(error) if is_rejection(&error) && part.len() > 1 => {
                     let (first, second) = part.split_at(part.len() / 2);
@@ -214,6 +223,13 @@ impl Client {
         Ok(found.unwrap_or_default().into_iter().next())
     }
 
+    /// All sessions that the token may read, as they are now.
+    pub(crate) async fn list_sessions(&self) -> Result<Vec<SessionInfo>> {
+        let path = "/v1/session/list?consistent".to_owned();
+        let found: Option<Option<_>> = self.get(CallKind::Request, "listing sessions", path).await?;
+        Ok(found.flatten().unwrap_or_default())
+    }
+
     /// The names of all keys with this prefix.
     pub(crate) async fn list_keys(&self, prefix: &str) -> Result<Vec<String>> {
         let (kind, action) = (CallKind::Request, "listing keys");
@@ -256,7 +272,7 @@ impl Client {
         if reply.status() == StatusCode::NOT_FOUND {
             return Ok((None, index));
         }
-        Ok((parse::<Vec<Pair>>(action, reply.body())?.into_iter().next(), index))
+        Ok((parse::<Vec<Pair>>(action, reply.body())?.into_iter().next().map(with_lasting_hold), index))
     }
 }
 

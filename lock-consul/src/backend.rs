@@ -1,5 +1,6 @@
 //! [`Backend`]: the state of one handle, and the calls that every operation uses.
 
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -45,6 +46,8 @@ pub(crate) struct Backend {
     pub(crate) sessions: Sessions<Backend>,
     /// The shared sessions, for closing.
     pub(crate) opened: Mutex<Vec<Weak<SharedSession>>>,
+    /// How many more requests look for the key of `consul lock`.
+    pub(crate) neighbour_checks: AtomicU32,
     /// The realm of the data. Only an operator begins another.
     realm_mark: Mutex<Arc<RealmMark>>,
     /// Set when the data turned out to be others: every later call is refused with it.
@@ -64,6 +67,9 @@ pub(crate) enum Refusal {
 
 /// What a transaction that takes a key does, for the text of an error.
 const ASKING: &str = "acquiring a lock";
+
+/// Only a handle's first requests look for the key of `consul lock`, so that a busy process does not pay for it.
+const NEIGHBOUR_CHECKS: u32 = 100;
 
 impl Backend {
     pub(crate) fn new(
@@ -93,6 +99,7 @@ impl Backend {
             shares_sessions,
             sessions: Sessions::new(),
             opened: Mutex::default(),
+            neighbour_checks: AtomicU32::new(NEIGHBOUR_CHECKS),
             realm_mark: Mutex::new(Arc::new(realm_mark)),
             refusal: OnceLock::new(),
         }
@@ -151,16 +158,15 @@ impl Backend {
         if self.facts.leaving.holds() { Duration::ZERO } else { time }
     }
 
-    async fn open_session(&self, kind: CallKind, name: String, ttl: Duration, delay: Duration) -> Result<String> {
+    pub(crate) fn new_session(&self, name: String, ttl: Duration, delay: Duration) -> NewSession {
         let node = self.facts.leaving.holds().then_some(NODE);
-        let session = NewSession::new(name, node, ttl.max(self.ttl_range.shortest), delay.min(MAX_LOCK_DELAY));
-        session_node::open_session(&self.client, kind, &session).await
+        NewSession::new(name, node, ttl.max(self.ttl_range.shortest), delay.min(MAX_LOCK_DELAY))
     }
 
     /// Opens a session for leases of this TTL, and returns its id.
     pub(crate) async fn open_lease_session(&self, name: String, ttl: Duration) -> Result<String> {
         let delay = self.lock_delay.unwrap_or(ttl).max(self.needed_delay(ttl));
-        self.open_session(CallKind::Request, name, ttl, delay).await
+        session_node::open_session(&self.client, CallKind::Request, &self.new_session(name, ttl, delay)).await
     }
 
     /// Opens a session for this claim alone, whose name says who it is.
@@ -168,14 +174,6 @@ impl Backend {
         let ttl = self.ttl_range.fit(claim.ttl());
         let name = String::from_utf8_lossy(&encode_claim(claim, "")).into_owned();
         Ok(OwnSession { id: self.open_lease_session(name, ttl).await?, ttl })
-    }
-
-    /// Opens the session that blocks a name for at least `time`, although nobody holds it.
-    pub(crate) async fn open_blocking_session(&self, time: Duration) -> Result<OwnSession> {
-        let (name, ttl) = ("leasehold: blocked after a release".to_owned(), self.ttl_range.fit_block(time));
-        // A session for no time at all is destroyed at once, which must free the name.
-        let delay = self.needed_delay(if time.is_zero() { time } else { ttl });
-        Ok(OwnSession { id: self.open_session(CallKind::Release, name, ttl, delay).await?, ttl })
     }
 
     /// The holder of a key that a session has; `None` if that session has ended meanwhile.
@@ -186,11 +184,12 @@ impl Backend {
         // The value is the holder's own: its session says who it is, if it is one of ours.
         let session = self.client.session_info(CallKind::Request, &pair.session).await?;
         let record = session.as_ref().and_then(|session| HolderRecord::decode(session.name.as_bytes()));
+        let has_value = record.is_some() || !pair.value.is_empty();
         let mut by = match record {
             Some(record) => held_by(record, &self.realm(), pair.create_index),
             None => foreign_holder(pair, session.map(|session| session.name), &self.realm()),
         };
-        by.value = Some(pair.value.clone()).filter(|value| !value.is_empty());
+        by.value = has_value.then(|| pair.value.clone());
         Ok(Some(by))
     }
 }
@@ -209,7 +208,7 @@ fn foreign_holder(pair: &Pair, session: Option<String>, realm: &Realm) -> HeldBy
     by
 }
 
-fn refusal(errors: &[TxnError]) -> Option<Refusal> {
+pub(crate) fn refusal(errors: &[TxnError]) -> Option<Refusal> {
     let says = |sign: &str| errors.iter().any(|error| without_quoted(&error.what).contains(sign));
     let changed = ["exist", "index", "already held", "isn't held", "session"];
     match () {

@@ -11,12 +11,11 @@ use hyper::{Method, Request, Response, StatusCode};
 use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit, IdleConnections, host_and_port};
 use lock_core::runtime::PerRuntime;
 use lock_core::{CredentialsProvider, Effect, Error, ErrorKind, Result};
-use tokio_rustls::TlsConnector;
 
 use crate::config::ConsulConfig;
 use crate::connection::{Connection, SendError};
 use crate::error::{Failure, classify_reply, classify_transport};
-use crate::tls;
+use crate::tls::Connector;
 
 /// HTTP requests to the agents, which are asked one after the other until one answers.
 pub(crate) struct Client {
@@ -25,7 +24,7 @@ pub(crate) struct Client {
     /// Asked for the token of each new connection.
     credentials: Option<CredentialsProvider>,
     datacenter: Option<String>,
-    tls: Option<TlsConnector>,
+    tls: Option<Connector>,
     connect_timeout: Duration,
     response_timeout: Duration,
     /// The agent that answered last.
@@ -108,7 +107,7 @@ impl Client {
             token: config.token.as_deref().map(token_header).transpose()?,
             credentials: config.credentials.clone(),
             datacenter: config.datacenter.clone(),
-            tls: config.tls.as_ref().map(tls::connector).transpose()?,
+            tls: config.tls.as_ref().map(|tls| Connector::new(tls, config.tls_server_name.as_deref())).transpose()?,
             connect_timeout: config.connect_timeout,
             response_timeout: config.response_timeout,
             preferred: AtomicUsize::new(0),
@@ -259,10 +258,15 @@ impl Client {
                     }
                     Err(SendError::NotSent(unsent)) if !is_new => request = *unsent,
                     Err(SendError::NotSent(_)) => {
-                        let closed = std::io::Error::other("the agent closed the connection immediately");
+                        let closed = match connection.failure().await {
+                            Some(error) => std::io::Error::other(error),
+                            None => std::io::Error::other("the agent closed the connection immediately"),
+                        };
                         return Err(classify_transport(call.action, &agent.address, &closed, Effect::None));
                     }
                     Err(SendError::Broken(error)) => {
+                        let cause = if is_new && error.is_canceled() { connection.failure().await } else { None };
+                        let error = cause.unwrap_or(error);
                         return Err(classify_transport(call.action, &agent.address, &error, Effect::Unknown));
                     }
                 }
@@ -274,8 +278,18 @@ impl Client {
         })?;
         match classify_reply(call.action, &agent.address, &reply) {
             None => Ok(reply),
-            Some(failure) => Err(failure),
+            Some(failure) => Err(Failure { error: self.explain_denial(failure.error), ..failure }),
         }
+    }
+
+    /// Adds the likely cause to a denial by Consul's ACLs.
+    pub(crate) fn explain_denial(&self, error: Error) -> Error {
+        if error.kind() != ErrorKind::Denied || self.token.is_some() || self.credentials.is_some() {
+            return error;
+        }
+        let text =
+            format!("{error}; no ACL token was given: set CONSUL_HTTP_TOKEN, or put it in the URL before the host");
+        Error::refused(ErrorKind::Denied, text)
     }
 
     async fn connect(&self, agent: &Agent, action: &str) -> Result<Connection, Failure> {

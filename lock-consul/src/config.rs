@@ -27,6 +27,8 @@ pub struct ConsulConfig {
     pub datacenter: Option<String>,
     /// TLS settings, if the agents use TLS. Without a CA file, the system's CAs are trusted.
     pub tls: Option<Tls>,
+    /// The name to verify in the agents' certificates instead of their hosts, such as `server.dc1.consul`.
+    pub tls_server_name: Option<String>,
     /// How long Consul keeps a lock blocked after ending its holder's session. The default is the TTL, up to
     /// 60 seconds.
     ///
@@ -63,6 +65,7 @@ impl ConsulConfig {
             credentials: None,
             datacenter: None,
             tls: None,
+            tls_server_name: None,
             lock_delay: None,
             durable: None,
             response_timeout: DEFAULT_RESPONSE_TIMEOUT,
@@ -85,8 +88,9 @@ impl ConsulConfig {
     }
 
     /// Parses a URL: `consul://[token@]host[:port],host/prefix`, or `consuls://` for TLS. The parameters are
-    /// `dc`, `durable`, `lock_delay`, `connect_timeout` and `response_timeout`, and the TLS files `ca`,
-    /// `certificate` and `key`.
+    /// `dc`, `durable`, `lock_delay`, `connect_timeout` and `response_timeout`, and for TLS `ca`,
+    /// `certificate`, `key` and `tls_server_name`. Unlike [`ConsulDriver`](crate::ConsulDriver), this reads no
+    /// environment variables.
     ///
     /// # Errors
     ///
@@ -103,6 +107,7 @@ impl ConsulConfig {
         let mut keys = URL_KEYS.to_vec();
         if is_tls {
             keys.extend(Tls::KEYS);
+            keys.push("tls_server_name");
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
@@ -123,6 +128,7 @@ impl ConsulConfig {
         config.datacenter = url.value("dc").map(str::to_owned);
         config.durable = url.flag("durable")?;
         config.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;
+        config.tls_server_name = url.value("tls_server_name").map(str::to_owned);
         config.lock_delay = url.duration_in("lock_delay", &LOCK_DELAY_RANGE)?;
         if let Some(timeout) = url.duration_in("response_timeout", &TIMEOUT_RANGE)? {
             config.response_timeout = timeout;
@@ -156,6 +162,7 @@ impl fmt::Debug for ConsulConfig {
             .field("credentials", &self.credentials)
             .field("datacenter", &self.datacenter)
             .field("tls", &self.tls)
+            .field("tls_server_name", &self.tls_server_name)
             .field("lock_delay", &self.lock_delay)
             .field("durable", &self.durable)
             .field("response_timeout", &self.response_timeout)

@@ -8,10 +8,11 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::HeaderValue;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio::task::JoinHandle;
+
+use crate::tls::Connector;
 
 /// A connection to an agent. A request whose future is dropped takes its connection with it, so
 /// that a late reply is never taken for that of the next request.
@@ -19,6 +20,7 @@ pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
     /// The ACL token of its requests.
     token: Option<HeaderValue>,
+    task: JoinHandle<hyper::Result<()>>,
 }
 
 /// The outcome of a request without a complete reply.
@@ -33,17 +35,14 @@ impl Connection {
     pub(crate) async fn open(
         host: &str,
         port: u16,
-        tls: Option<&TlsConnector>,
+        tls: Option<&Connector>,
         token: Option<HeaderValue>,
     ) -> io::Result<Connection> {
         let stream = TcpStream::connect((host, port)).await?;
         stream.set_nodelay(true)?;
         match tls {
             None => Connection::over(stream, token).await,
-            Some(tls) => {
-                let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-                Connection::over(tls.connect(name, stream).await?, token).await
-            }
+            Some(tls) => Connection::over(tls.connect(host, stream).await?, token).await,
         }
     }
 
@@ -53,8 +52,13 @@ impl Connection {
     ) -> io::Result<Connection> {
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         // Ends with the sender, or with the runtime.
-        tokio::spawn(connection);
-        Ok(Connection { sender, token })
+        Ok(Connection { sender, token, task: tokio::spawn(connection) })
+    }
+
+    /// The error that ended it. With TLS 1.3, that can be the refusal of a certificate before any request.
+    pub(crate) async fn failure(self) -> Option<hyper::Error> {
+        drop(self.sender);
+        self.task.await.ok()?.err()
     }
 
     /// True if the agent has not closed it.

@@ -5,10 +5,14 @@ use std::sync::Arc;
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::config::ConsulConfig;
+use crate::environment::Environment;
 use crate::facts::{REDUNDANT_VOTERS, at_best};
 use crate::store::ConsulStore;
 
 /// Opens Consul at `consul://host,host/prefix`, and with TLS at `consuls://`.
+///
+/// Settings that the URL leaves out are read from Consul's usual variables, such as `CONSUL_HTTP_TOKEN` and
+/// `CONSUL_CACERT`. If the URL connects only without them, they are ignored with a warning.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ConsulDriver;
 
@@ -28,6 +32,20 @@ impl Driver for ConsulDriver {
     }
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        Ok(Arc::new(ConsulStore::connect(ConsulConfig::from_url(url)?, clock).await?))
+        let config = ConsulConfig::from_url(url)?;
+        let mut environment = Environment::new(|name: &str| std::env::var(name).ok());
+        let connected = async { ConsulStore::connect(environment.apply(config.clone())?, clock).await };
+        let error = match connected.await {
+            Ok(store) => return Ok(Arc::new(store)),
+            Err(error) => error,
+        };
+        // The variables may be meant for another cluster, and earlier versions did not read them.
+        if environment.may_have_caused(&error)
+            && let Ok(store) = ConsulStore::connect(config, clock).await
+        {
+            environment.warn_unused(&error);
+            return Ok(Arc::new(store));
+        }
+        Err(environment.explain(error))
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::agent_facts::AgentFacts;
 use crate::client::{CallKind, Client};
 use crate::session_node::{self, NODE};
-use crate::ttl_range::TtlRange;
+use crate::ttl_range::{HOLD_LIMITS, TtlRange};
 
 /// The fewest voters that survive the loss of one.
 pub(crate) const REDUNDANT_VOTERS: usize = 3;
@@ -24,7 +24,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The guarantees of this many voters if every fact holds.
 pub(crate) fn at_best(voters: usize) -> Guarantees {
     let offers = Offers::of(&[Offer::Permits, Offer::Publish, Offer::Linger]);
-    Guarantees::of_consensus(voters).waiting(WaitStyle::Notified).offers(offers)
+    Guarantees::of_consensus(voters).waiting(WaitStyle::Notified).offers(offers).run_records(true).limits(HOLD_LIMITS)
 }
 
 /// The results of the probes.

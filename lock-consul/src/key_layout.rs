@@ -59,6 +59,25 @@ impl KeyLayout {
         format!("{}%withdrawn/{session}-{number}", self.prefix)
     }
 
+    /// The key whose lock-delay times the hold of this session. No name is encoded with `%t`.
+    pub(crate) fn timer_key(&self, session: &str) -> String {
+        format!("{}%timer/{session}", self.prefix)
+    }
+
+    /// The prefix of all run records. No name is encoded with `%r`.
+    pub(crate) fn runs_prefix(&self) -> String {
+        format!("{}%runs/", self.prefix)
+    }
+
+    pub(crate) fn runs_key(&self, name: &LockName) -> String {
+        self.runs_prefix() + encode(name).as_ref()
+    }
+
+    /// The name whose run records have this key.
+    pub(crate) fn name_of_runs(&self, key: &str) -> Option<LockName> {
+        KeyLayout::new(self.runs_prefix()).name_of_lock(key)
+    }
+
     /// The name of the lock that has this key, if it can be one.
     pub(crate) fn name_of_lock(&self, key: &str) -> Option<LockName> {
         let encoded = key.strip_prefix(&self.prefix)?;
@@ -129,7 +148,17 @@ mod tests {
     #[test]
     fn keys_of_others_are_no_locks() {
         let layout = KeyLayout::new("app/");
-        for key in ["other/a", "app/%realm", "app/%withdrawn/s-1", "app/%41", "app/", "app/a//b", "app/a/"] {
+        for key in [
+            "other/a",
+            "app/%realm",
+            "app/%withdrawn/s-1",
+            "app/%runs/a",
+            "app/%timer/s",
+            "app/%41",
+            "app/",
+            "app/a//b",
+            "app/a/",
+        ] {
             assert_eq!(layout.name_of_lock(key), None, "{key}");
         }
         assert_eq!(layout.name_of_semaphore("app/a"), None);

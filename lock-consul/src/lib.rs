@@ -45,12 +45,13 @@
 //! | file | content |
 //! |---|---|
 //! | `store` | [`ConsulStore`]: the contract |
-//! | `driver`, `config`, `connect` | URLs, settings and connection checks |
+//! | `driver`, `config`, `environment`, `connect` | URLs, variables, settings and connection checks |
 //! | `facts`, `ttl_range`, `agent_facts` | the guarantees and limits that those checks imply |
 //! | `backend` | the state of one handle, and the calls that every operation uses |
 //! | `request` | requests for locks, and waiting for them |
-//! | `release` | releases, and names that stay blocked after them |
-//! | `semaphore`, `permits` | the holders of a semaphore; requests for permits, and their release |
+//! | `release`, `blocker`, `hold` | releases, and names that stay blocked after them |
+//! | `runs` | the run records of jobs |
+//! | `semaphore`, `permits`, `races` | the holders of a semaphore; requests for permits, and their release |
 //! | `publish` | published values |
 //! | `renewal` | renewals, and the deletion of orphaned keys |
 //! | `operator`, `diagnose` | inspecting, listing, breaking; the state of a datacenter |
@@ -67,6 +68,7 @@ mod agent_facts;
 mod api;
 mod backend;
 mod batches;
+mod blocker;
 mod claim_state;
 mod client;
 mod config;
@@ -74,9 +76,11 @@ mod connect;
 mod connection;
 mod diagnose;
 mod driver;
+mod environment;
 mod error;
 mod facts;
 mod fence_condition;
+mod hold;
 mod holder_record;
 mod keep_alive;
 mod key_layout;
@@ -84,10 +88,12 @@ mod kv;
 mod operator;
 mod permits;
 mod publish;
+mod races;
 mod realm_mark;
 mod release;
 mod renewal;
 mod request;
+mod runs;
 mod semaphore;
 mod session_node;
 mod shared_session;

@@ -8,7 +8,7 @@ use lock_core::{BreakMode, Error, ErrorKind, Eviction, FencingToken, HeldBy, Loc
 use crate::api::SessionInfo;
 use crate::backend::Backend;
 use crate::client::CallKind;
-use crate::holder_record::HolderRecord;
+use crate::holder_record::{HolderRecord, hold_in};
 use crate::kv::{LOCK_FLAGS, MAX_TXN_OPS, Pair, SEMAPHORE_FLAGS};
 use crate::request::not_a_lock;
 use crate::semaphore::Semaphore;
@@ -30,13 +30,10 @@ impl Backend {
     pub(crate) async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
         match space {
             Space::Locks => {
-                let pair = self.client.read_key(CallKind::Request, &self.layout.lock_key(name)).await?;
+                let pair = self.read_lock(&self.layout.lock_key(name)).await?;
                 self.lock_holders(&pair).await
             }
-            Space::Permits => {
-                let semaphore = Semaphore::read(&self.client, &self.layout, CallKind::Request, name).await?;
-                self.permit_holders(&semaphore).await
-            }
+            Space::Permits => self.permit_holders(&self.read_semaphore(name).await?).await,
         }
     }
 
@@ -79,12 +76,12 @@ impl Backend {
             let pairs = self.client.read(CallKind::Request, &keys).await?;
             for ((name, _), pair) in page.iter().zip(pairs) {
                 let holders = match space {
-                    Space::Locks => self.lock_holders(&pair).await?,
+                    Space::Locks => self.lock_holders(&self.without_ended_hold(pair).await?).await?,
                     Space::Permits if pair.flags != SEMAPHORE_FLAGS => Vec::new(),
                     Space::Permits => {
                         let (client, layout) = (&self.client, &self.layout);
                         let semaphore = Semaphore::of(client, layout, CallKind::Request, name, pair).await?;
-                        self.permit_holders(&semaphore).await?
+                        self.permit_holders(&self.without_ended_holds(name, semaphore).await?).await?
                     }
                 };
                 if !holders.is_empty() {
@@ -110,12 +107,14 @@ impl Backend {
             let time = match (mode, &session) {
                 (BreakMode::Now, _) => Duration::ZERO,
                 (BreakMode::Revoke, Some(session)) => self.block_time(name, session)?,
+                // A hold has no holder that could still be running.
+                (BreakMode::Revoke, None) if hold_in(pair).is_some() => DEFAULT_BLOCK,
                 (BreakMode::Revoke, None) => {
                     self.check_session_ended(name, pair).await?;
                     continue;
                 }
             };
-            let blocker = self.open_blocking_session(time).await?;
+            let blocker = self.open_blocker(time, None).await?;
             let index = match &place {
                 Place::Lock(pair) => self.block_lock(pair, &blocker).await,
                 Place::Permit(semaphore, pair) => self.replace_permit(name, semaphore, pair, Some(&blocker)).await,

@@ -10,18 +10,17 @@ use crate::api::TxnOutcome;
 use crate::backend::{Backend, Refusal};
 use crate::claim_state::{Carrier, ClaimState, HeldKey, OwnSession};
 use crate::client::CallKind;
-use crate::holder_record::{encode_claim, encode_vacant, record_in};
+use crate::hold::Hold;
+use crate::holder_record::{Blocker, encode_claim, encode_vacant, hold_in, record_in};
 use crate::kv::{KvOp, Pair, SEMAPHORE_FLAGS};
+use crate::races::Races;
 use crate::request::{created, delayed};
 use crate::semaphore::{Addition, Semaphore};
 
-/// Maximum number of looks at a semaphore in one call: each one that loses the race against another
-/// client sees what that one has changed.
+/// Number of lost races after which a release without a hold leaves the document to the next holder.
 const MAX_LOOKS: usize = 8;
 /// Poll interval of a waiter. The end of a holder's session changes nothing that a query waits for.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Retry interval after others were faster at every look.
-const RACE_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Backend {
     /// Asks for a permit; `None` if the claim's session turned out to be gone.
@@ -35,8 +34,9 @@ impl Backend {
         if own.is_some() && self.carrier(claim, state).await?.is_none() {
             return Ok(None);
         }
-        for _ in 0..MAX_LOOKS {
-            let semaphore = Semaphore::read(&self.client, &self.layout, CallKind::Request, claim.name()).await?;
+        let mut races = Races::new();
+        loop {
+            let semaphore = self.read_semaphore(claim.name()).await?;
             if let Some(own) = &own
                 && let Some(pair) = semaphore.live().find(|pair| pair.session == own.id)
             {
@@ -61,9 +61,25 @@ impl Backend {
                 }
                 Err(Refusal::Changed) => {}
             }
+            if let Err(error) = races.lost(claim.name()).await {
+                self.discard_own_session(state).await;
+                return Err(error);
+            }
         }
-        self.discard_own_session(state).await;
-        Ok(Some(Attempt::Held(Contention::new(HeldBy::default(), RACE_RETRY_INTERVAL))))
+    }
+
+    /// Reads a semaphore, after ending the holds that are over.
+    pub(crate) async fn read_semaphore(&self, name: &LockName) -> Result<Semaphore> {
+        let semaphore = Semaphore::read(&self.client, &self.layout, CallKind::Request, name).await?;
+        self.without_ended_holds(name, semaphore).await
+    }
+
+    pub(crate) async fn without_ended_holds(&self, name: &LockName, semaphore: Semaphore) -> Result<Semaphore> {
+        let live = semaphore.live().collect();
+        match self.end_holds(live).await? {
+            true => Semaphore::read(&self.client, &self.layout, CallKind::Request, name).await,
+            false => Ok(semaphore),
+        }
     }
 
     /// Takes a permit in one step, if the semaphore is as it was seen.
@@ -91,7 +107,9 @@ impl Backend {
             Some(pair) => self.permit_holder(semaphore, pair).await?.unwrap_or_default(),
             None => HeldBy::default(),
         };
-        Ok(Contention::new(by, POLL_INTERVAL).with_version(semaphore.index))
+        let retry_after =
+            semaphore.live().filter_map(hold_in).map(Hold::retry_after).fold(POLL_INTERVAL, Duration::min);
+        Ok(Contention::new(by, retry_after).with_version(semaphore.index))
     }
 
     /// The holder of a permit.
@@ -105,17 +123,23 @@ impl Backend {
     }
 
     /// Gives up the claim's permit; false if it has none.
-    pub(crate) async fn release_permit(
+    pub(crate) async fn release_permit<'a>(
         &self,
         claim: &Claim,
         carrier: &Carrier,
-        blocker: Option<&OwnSession>,
+        blocker: impl Fn() -> Option<&'a Blocker>,
     ) -> Result<bool> {
-        for _ in 0..MAX_LOOKS {
+        let (mut races, mut looks) = (Races::new(), 0);
+        // A blocker counts only if the document lists it.
+        while looks < MAX_LOOKS || blocker().is_some() {
+            looks += 1;
             let semaphore = Semaphore::read(&self.client, &self.layout, CallKind::Release, claim.name()).await?;
             let Some(own) = semaphore.live().find(|pair| pair.session == carrier.id()) else { return Ok(false) };
-            if self.replace_permit(claim.name(), &semaphore, own, blocker).await?.is_some() {
+            if self.replace_permit(claim.name(), &semaphore, own, blocker()).await?.is_some() {
                 return Ok(true);
+            }
+            if blocker().is_some() {
+                races.lost(claim.name()).await?;
             }
         }
         // Without the document, which the next holder corrects: its key alone makes it a holder.
@@ -133,11 +157,11 @@ impl Backend {
         name: &LockName,
         semaphore: &Semaphore,
         holder: &Pair,
-        blocker: Option<&OwnSession>,
+        blocker: Option<&Blocker>,
     ) -> Result<Option<u64>> {
-        let mut ops = vec![KvOp::check_session(&holder.key, &holder.session), KvOp::delete(&holder.key)];
+        let mut ops = vec![KvOp::check_index(&holder.key, holder.modify_index), KvOp::delete(&holder.key)];
         if let Some(blocker) = blocker {
-            let value = encode_vacant(record_in(holder).as_ref(), &blocker.id);
+            let value = encode_vacant(record_in(holder).as_ref(), blocker);
             let key = self.layout.permit_key(name, &blocker.id);
             ops.push(KvOp::lock(&key, &blocker.id, &value, SEMAPHORE_FLAGS));
         }

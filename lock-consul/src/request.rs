@@ -1,6 +1,7 @@
 //! Requests for locks, and waiting for them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use lock_core::{
@@ -10,8 +11,8 @@ use lock_core::{
 
 use crate::backend::{Backend, Refusal};
 use crate::claim_state::{Carrier, ClaimState, HeldKey};
-use crate::client::{CallKind, with_effect};
-use crate::holder_record::{encode_claim, record_in};
+use crate::client::with_effect;
+use crate::holder_record::{encode_claim, hold_in, record_in};
 use crate::kv::{KvOp, LOCK_FLAGS, Pair};
 use crate::watches::SeenKey;
 
@@ -61,7 +62,7 @@ impl Backend {
         let mut seen = None;
         if self.needs_own_session(claim) && state.carrier().is_none() {
             // Before a session is opened, so that a request for a held lock writes nothing.
-            let pair = self.client.read_key(CallKind::Request, &key).await?;
+            let pair = Box::pin(self.read_lock(&key)).await?;
             if pair.is_held() {
                 return self.held(&pair).await.map(Some);
             }
@@ -75,11 +76,13 @@ impl Backend {
                 Err(Refusal::SessionGone) => return Ok(None),
                 Err(Refusal::Delayed) => {
                     self.discard_own_session(state).await;
-                    return Ok(Some(Attempt::Held(delayed())));
+                    // A hold that outlived its agent lasts longer than the delay.
+                    let pair = Box::pin(self.read_lock(&key)).await?;
+                    return Ok(Some(if pair.is_held() { self.held(&pair).await? } else { Attempt::Held(delayed()) }));
                 }
                 Err(Refusal::Changed) => {}
             }
-            let pair = self.client.read_key(CallKind::Request, &key).await?;
+            let pair = Box::pin(self.read_lock(&key)).await?;
             if is_own(&pair, claim, &carrier) {
                 let held = HeldKey { create_index: pair.create_index, modify_index: pair.modify_index };
                 return Ok(Some(self.granted(claim, &carrier, held)));
@@ -120,10 +123,28 @@ impl Backend {
             Some(_) => return Err(not_a_lock(key)),
         };
         ops.push(KvOp::lock(key, carrier.id(), &value, LOCK_FLAGS));
-        Ok(match self.take_once(state, carrier, ops).await? {
-            Ok(pairs) => Ok(created(&pairs, key)?),
-            Err(refusal) => Err(refusal),
-        })
+        let checks = self.neighbour_checks.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        let neighbour = checks.is_ok().then(|| self.layout.semaphore_key(claim.name()));
+        ops.extend(neighbour.as_deref().map(KvOp::get));
+        let pairs = match self.take_once(state, carrier, ops).await? {
+            Ok(pairs) => pairs,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        if let Some(pair) = pairs.iter().rev().find(|pair| Some(&pair.key) == neighbour.as_ref()) {
+            self.warn_of_consul_lock(claim, pair);
+        }
+        created(&pairs, key).map(Ok)
+    }
+
+    /// Warns once if `pair`, the key that `consul lock` uses for the claim's name, is locked.
+    fn warn_of_consul_lock(&self, claim: &Claim, pair: &Pair) {
+        if pair.is_held() && pair.flags == LOCK_FLAGS && pair.value.is_empty() {
+            self.neighbour_checks.store(0, Relaxed);
+            let (name, key) = (claim.name(), &pair.key);
+            tracing::warn!(
+                "`consul lock` holds {key}, which does not exclude \"{name}\"; lock \"{name}/.lock\" instead"
+            );
+        }
     }
 
     /// Runs a transaction that takes a claim's key. Once it is answered, no copy of it can be applied.
@@ -220,7 +241,8 @@ impl Backend {
 
     async fn held(&self, pair: &Pair) -> Result<Attempt> {
         let by = self.holder_of(pair).await?.unwrap_or_default();
-        Ok(Attempt::Held(Contention::new(by, POLL_INTERVAL).with_version(pair.modify_index)))
+        let retry_after = hold_in(pair).map_or(POLL_INTERVAL, |hold| hold.retry_after().min(POLL_INTERVAL));
+        Ok(Attempt::Held(Contention::new(by, retry_after).with_version(pair.modify_index)))
     }
 }
 

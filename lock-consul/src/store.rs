@@ -7,7 +7,8 @@ use std::time::Duration;
 use lock_core::kit::suggest_certificate;
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Holder,
-    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, async_trait,
+    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space, TokenRaiser,
+    async_trait,
 };
 
 use crate::backend::Backend;
@@ -108,6 +109,10 @@ impl LockStore for ConsulStore {
     }
 
     fn publisher(&self) -> Option<&dyn Publisher> {
+        Some(&*self.backend)
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
         Some(&*self.backend)
     }
 

@@ -20,7 +20,10 @@ pub(crate) struct TtlRange {
 /// The shortest TTL unless the servers are set otherwise.
 const DEFAULT_SHORTEST: Duration = Duration::from_secs(10);
 /// The longest TTL.
-const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The limits of minimum holds. A new leader starts their timers again.
+pub(crate) const HOLD_LIMITS: LeaseLimits = LeaseLimits::NONE.longest_hold(LONGEST).stretches_hold();
 
 impl TtlRange {
     pub(crate) const DEFAULT: TtlRange = TtlRange { shortest: DEFAULT_SHORTEST, longest: LONGEST };
@@ -54,7 +57,7 @@ impl TtlRange {
     }
 
     pub(crate) fn limits(self) -> LeaseLimits {
-        LeaseLimits::NONE.shortest_ttl(self.fit(Duration::ZERO)).longest_ttl(self.longest).longest_hold(LONGEST)
+        HOLD_LIMITS.shortest_ttl(self.fit(Duration::ZERO)).longest_ttl(self.longest)
     }
 }
 

@@ -8,7 +8,9 @@ use lock_consul::ConsulDriver;
 use lock_core::{Clock, ErrorKind, Locks, Registry, Result};
 use lock_testkit::{Consul, free_port, until};
 
-use crate::fixture::secs;
+use crate::child::lock_with;
+use crate::fixture::{secs, shared_acl_server, shared_server};
+use crate::privileges;
 
 async fn open(url: &str) -> Result<()> {
     let registry = Registry::new().with(ConsulDriver);
@@ -29,7 +31,11 @@ fn openssl(folder: &Path, line: &str) {
 fn authority(folder: &Path, name: &str) {
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
     openssl(folder, &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -days 2 -subj /CN={name}"));
-    std::fs::write(folder.join("ext"), "subjectAltName=IP:127.0.0.1\nbasicConstraints=CA:FALSE\n").unwrap();
+    std::fs::write(
+        folder.join("ext"),
+        "subjectAltName=IP:127.0.0.1,DNS:server.dc1.consul\nbasicConstraints=CA:FALSE\n",
+    )
+    .unwrap();
     for whose in ["server", "client"] {
         openssl(folder, &format!("req {key} -keyout {name}-{whose}.key -out {name}-{whose}.csr -subj /CN={whose}"));
         let sign = format!("-CA {name}.pem -CAkey {name}.key -CAcreateserial -days 2 -extfile ext");
@@ -66,6 +72,44 @@ async fn with_tls_a_wrong_authority_a_wrong_name_and_no_certificate_are_refused(
     let none = format!("consuls://127.0.0.1:{port}/app?ca={}", at("right.pem"));
     assert!(open(&none).await.is_err(), "no certificate was accepted");
     assert!(open(&format!("consul://127.0.0.1:{port}/app")).await.is_err(), "plain text was accepted");
+
+    let (ca, certificate, key) = (at("right.pem"), at("right-client.pem"), at("right-client.key"));
+    let files = [("CONSUL_CACERT", &*ca), ("CONSUL_CLIENT_CERT", &certificate), ("CONSUL_CLIENT_KEY", &key)];
+    let with = |url: &str, more: &[(&str, &str)]| lock_with(url, &[&files, more].concat());
+    assert_eq!(with(&format!("consuls://127.0.0.1:{port}/app"), &[]), "locked\n");
+    assert_eq!(with(&format!("consul://127.0.0.1:{port}/app"), &[("CONSUL_HTTP_SSL", "true")]), "locked\n");
+    let name = [("CONSUL_TLS_SERVER_NAME", "server.dc1.consul")];
+    assert_eq!(with(&format!("consuls://localhost:{port}/app"), &name), "locked\n");
+    assert!(with(&url("127.0.0.1", "wrong", "right"), &[]).starts_with("Denied"), "the URL's CA comes first");
+    let said = with(&url("127.0.0.1", "right", "right"), &[("CONSUL_TLS_SERVER_NAME", "other.dc1.consul")]);
+    assert!(said.contains("CONSUL_TLS_SERVER_NAME") && said.ends_with("locked\n"), "{said}");
+
+    std::fs::write(at("bom.pem"), format!("\u{feff}{}", std::fs::read_to_string(&ca).unwrap())).unwrap();
+    open(&url("127.0.0.1", "bom", "right")).await.unwrap();
+}
+
+#[test]
+fn the_token_comes_from_consuls_variables_unless_the_url_has_one() {
+    let (consul, file) = (shared_acl_server(), tempfile::NamedTempFile::new().unwrap());
+    let (token, place) = (consul.create_token(&privileges::documented()), consul.server(0).endpoint() + "/app/env");
+    std::fs::write(&file, format!("{token} \n\n")).unwrap();
+    let url = format!("consul://{place}");
+    assert_eq!(lock_with(&url, &[("CONSUL_HTTP_TOKEN", &token)]), "locked\n");
+    assert_eq!(lock_with(&url, &[("CONSUL_HTTP_TOKEN_FILE", file.path().to_str().unwrap())]), "locked\n");
+    assert_eq!(lock_with(&format!("consul://{token}@{place}"), &[("CONSUL_HTTP_TOKEN", APP)]), "locked\n");
+    let none = lock_with(&url, &[("CONSUL_HTTP_TOKEN", "")]);
+    assert!(none.starts_with("Denied") && none.contains("no ACL token was given"), "{none}");
+    let wrong = lock_with(&url, &[("CONSUL_HTTP_TOKEN", APP)]);
+    assert!(wrong.contains("ACL not found") && wrong.contains("CONSUL_HTTP_TOKEN") && !wrong.contains(APP), "{wrong}");
+}
+
+#[test]
+fn a_url_that_works_alone_still_connects_and_names_the_unused_variable() {
+    let url = format!("consul://{}/unused", shared_server().server(0).endpoint());
+    for (variable, value) in [("CONSUL_HTTP_SSL", "true"), ("CONSUL_HTTP_TOKEN_FILE", "/missing/token")] {
+        let said = lock_with(&url, &[(variable, value)]);
+        assert!(said.contains(variable) && said.ends_with("locked\n"), "{said}");
+    }
 }
 
 /// What a token needs to use the locks below `app/`.

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use lock_core::Space;
 use lock_testkit::{Consul, Process, until};
 
+use crate::child::lock_with;
 use crate::fixture::{keys, locks, secs, shared_server, unique_name};
 
 /// `consul lock`, which runs a command while it holds the lock: one that creates `inside`, and ends
@@ -73,4 +74,19 @@ async fn permits_are_counted_together_with_those_of_consul_lock() {
     let last = consul_lock(consul, &["-n=2"], name.as_str(), &inside, &go).status().unwrap();
     assert!(last.success() && inside.exists());
     second.release().await.unwrap();
+}
+
+#[test]
+fn a_lock_beside_consul_lock_warns_and_names_the_spelling_that_excludes_it() {
+    let (consul, prefix) = (shared_server(), unique_name("beside"));
+    let folder = tempfile::tempdir().unwrap();
+    let (inside, go) = (folder.path().join("inside"), folder.path().join("go"));
+    let url = format!("consul://{}/{prefix}", consul.server(0).endpoint());
+    assert_eq!(lock_with(&url, &[]), "locked\n");
+    let mut theirs = Process::start(&mut consul_lock(consul, &[], &format!("{prefix}/job"), &inside, &go));
+    until("the turn of consul lock", || inside.exists().then_some(()));
+    let said = lock_with(&url, &[]);
+    std::fs::write(&go, "").unwrap();
+    theirs.wait();
+    assert!(said.contains("\"job/.lock\"") && said.ends_with("locked\n"), "{said}");
 }

@@ -41,3 +41,10 @@ async fn a_key_that_is_no_lock_is_neither_taken_nor_changed() {
     assert!(refused.to_string().contains(name.as_str()));
     assert_eq!(value(server, name.as_str()), "settings");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_value_of_a_leader_is_a_value() {
+    let (locks, name) = (locks(shared_server().endpoints(), secs(60)).await, unique_name("empty"));
+    let _leader = locks.election(&name).campaign("").await.unwrap();
+    assert_eq!(locks.inspect(&name).await.unwrap()[0].value, Some(Vec::new()));
+}

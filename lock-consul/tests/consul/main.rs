@@ -4,6 +4,7 @@
 
 mod access;
 mod callers;
+mod child;
 mod connections;
 mod diagnosis;
 mod facts;
@@ -11,6 +12,7 @@ mod fail_over;
 mod fence_condition;
 mod fixture;
 mod go;
+mod holds;
 mod interop;
 mod late_requests;
 mod layout;

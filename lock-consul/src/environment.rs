@@ -1,0 +1,131 @@
+//! [`Environment`]: the variables of Consul's own clients, for the settings that a URL leaves out.
+
+use std::path::{Path, PathBuf};
+
+use lock_core::kit::read_secret;
+use lock_core::{Error, ErrorKind, Result, Tls};
+
+use crate::config::ConsulConfig;
+
+const SSL: &str = "CONSUL_HTTP_SSL";
+
+/// The process's variables, and those among them that were applied.
+pub(crate) struct Environment<F> {
+    lookup: F,
+    used: Vec<&'static str>,
+}
+
+impl<F: Fn(&str) -> Option<String>> Environment<F> {
+    pub(crate) fn new(lookup: F) -> Environment<F> {
+        Environment { lookup, used: Vec::new() }
+    }
+
+    fn get(&self, name: &str) -> Option<String> {
+        (self.lookup)(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+    }
+
+    fn take(&mut self, name: &'static str) -> Option<String> {
+        self.get(name).inspect(|_| self.used.push(name))
+    }
+
+    /// Parses a boolean as Go does.
+    fn flag(&self, name: &str) -> Option<bool> {
+        match self.get(name)?.to_ascii_lowercase().as_str() {
+            "1" | "t" | "true" => Some(true),
+            "0" | "f" | "false" => Some(false),
+            other => {
+                tracing::warn!("{name}={other} is ignored; set it to true or false");
+                None
+            }
+        }
+    }
+
+    /// Fills in the settings that `config` lacks.
+    pub(crate) fn apply(&mut self, mut config: ConsulConfig) -> Result<ConsulConfig> {
+        if config.tls.is_none() && self.flag(SSL) == Some(true) {
+            self.used.push(SSL);
+            config.tls = Some(Tls::default());
+        }
+        if let Some(tls) = &mut config.tls {
+            self.apply_files(tls);
+            config.tls_server_name = config.tls_server_name.or_else(|| self.take("CONSUL_TLS_SERVER_NAME"));
+        }
+        if config.token.is_none() && config.credentials.is_none() {
+            let in_file = self.take("CONSUL_HTTP_TOKEN_FILE").map(|file| read_secret(Path::new(&file))).transpose()?;
+            let in_file = in_file.map(|token| token.trim().to_owned()).filter(|token| !token.is_empty());
+            config.token = in_file.or_else(|| self.take("CONSUL_HTTP_TOKEN"));
+        }
+        Ok(config)
+    }
+
+    fn apply_files(&mut self, tls: &mut Tls) {
+        if tls.ca.is_none() {
+            tls.ca = self.take("CONSUL_CACERT").map(PathBuf::from);
+        }
+        if tls.certificate.is_none() {
+            tls.certificate = self.take("CONSUL_CLIENT_CERT").map(PathBuf::from);
+            tls.key = self.take("CONSUL_CLIENT_KEY").map(PathBuf::from);
+        }
+        if tls.ca.is_none() && self.get("CONSUL_CAPATH").is_some() {
+            tracing::warn!("CONSUL_CAPATH is not supported, so the system's CAs are trusted; set CONSUL_CACERT");
+        }
+        if self.flag("CONSUL_HTTP_SSL_VERIFY") == Some(false) {
+            tracing::warn!("CONSUL_HTTP_SSL_VERIFY=false is ignored: the agent's certificate is always verified");
+        }
+    }
+
+    /// True if the variables may have caused this failure, so that the URL alone may work.
+    pub(crate) fn may_have_caused(&self, error: &Error) -> bool {
+        match self.used.contains(&SSL) {
+            // An agent that got as far as a denial speaks TLS, and must not be sent a token in plain text.
+            true => error.kind() != ErrorKind::Denied,
+            false => !self.used.is_empty() && !error.is_retryable(),
+        }
+    }
+
+    /// Adds the names of the applied variables to an error.
+    pub(crate) fn explain(&self, error: Error) -> Error {
+        match self.used.is_empty() {
+            true => error,
+            false => Error::refused(error.kind(), format!("{error} (using {})", self.used.join(", "))),
+        }
+    }
+
+    /// Reports that the URL connected only without the variables.
+    pub(crate) fn warn_unused(&self, error: &Error) {
+        let (names, plain) = (self.used.join(", "), if self.used.contains(&SSL) { " and WITHOUT TLS" } else { "" });
+        tracing::warn!(
+            "connected to Consul without {names}{plain}; correct or unset the variables, or enforce the settings in \
+             a consuls:// URL. With them: {error}"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn applied(url: &str, variables: &[(&str, &str)]) -> ConsulConfig {
+        let lookup = |name: &str| variables.iter().find(|(own, _)| *own == name).map(|(_, value)| (*value).to_owned());
+        Environment::new(lookup).apply(ConsulConfig::from_url(&url.parse().unwrap()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn tls_files_apply_only_to_tls_and_only_where_the_url_has_none() {
+        let files = [("CONSUL_CACERT", "env.pem"), ("CONSUL_CLIENT_CERT", "c.pem"), ("CONSUL_CLIENT_KEY", "k.pem")];
+        assert_eq!(applied("consul://h", &files).tls, None);
+        assert_eq!(applied("consul://h", &[(SSL, "0")]).tls, None);
+        assert_eq!(applied("consul://h", &[(SSL, "True")]).tls, Some(Tls::default()));
+        let expected = Tls::with_ca("url.pem").identity("c.pem", "k.pem");
+        assert_eq!(applied("consuls://h?ca=url.pem", &files).tls, Some(expected));
+    }
+
+    #[test]
+    fn a_token_file_comes_before_the_token_variable_unless_it_is_empty() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let variables = [("CONSUL_HTTP_TOKEN_FILE", file.path().to_str().unwrap()), ("CONSUL_HTTP_TOKEN", "variable")];
+        assert_eq!(applied("consul://h", &variables).token.as_deref(), Some("variable"));
+        std::fs::write(&file, "file\n").unwrap();
+        assert_eq!(applied("consul://h", &variables).token.as_deref(), Some("file"));
+    }
+}
