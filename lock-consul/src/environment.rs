@@ -7,6 +7,8 @@ use lock_core::{Error, ErrorKind, Result, Tls};
 
 use crate::config::ConsulConfig;
 
+/// The log target of likely mistakes, which the command prints even without `-v`.
+pub(crate) const MISTAKE_TARGET: &str = "leasehold::input";
 const SSL: &str = "CONSUL_HTTP_SSL";
 
 /// The process's variables, and those among them that were applied.
@@ -34,7 +36,7 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
             "1" | "t" | "true" => Some(true),
             "0" | "f" | "false" => Some(false),
             other => {
-                tracing::warn!("{name}={other} is ignored; set it to true or false");
+                tracing::warn!(target: MISTAKE_TARGET, "{name}={other} is ignored; set it to true or false");
                 None
             }
         }
@@ -67,10 +69,16 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
             tls.key = self.take("CONSUL_CLIENT_KEY").map(PathBuf::from);
         }
         if tls.ca.is_none() && self.get("CONSUL_CAPATH").is_some() {
-            tracing::warn!("CONSUL_CAPATH is not supported, so the system's CAs are trusted; set CONSUL_CACERT");
+            tracing::warn!(
+                target: MISTAKE_TARGET,
+                "CONSUL_CAPATH is not supported, so the system's CAs are trusted; set CONSUL_CACERT"
+            );
         }
         if self.flag("CONSUL_HTTP_SSL_VERIFY") == Some(false) {
-            tracing::warn!("CONSUL_HTTP_SSL_VERIFY=false is ignored: the agent's certificate is always verified");
+            tracing::warn!(
+                target: MISTAKE_TARGET,
+                "CONSUL_HTTP_SSL_VERIFY=false is ignored: the agent's certificate is always verified"
+            );
         }
     }
 
@@ -95,6 +103,7 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
     pub(crate) fn warn_unused(&self, error: &Error) {
         let (names, plain) = (self.used.join(", "), if self.used.contains(&SSL) { " and WITHOUT TLS" } else { "" });
         tracing::warn!(
+            target: MISTAKE_TARGET,
             "connected to Consul without {names}{plain}; correct or unset the variables, or enforce the settings in \
              a consuls:// URL. With them: {error}"
         );
