@@ -14,7 +14,8 @@ pub(crate) const BEST_GUARANTEES: Guarantees = Guarantees::NONE
     .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
     .expiry(Expiry::Ttl(ClockKind::Wall))
     .waiting(WaitStyle::Notified)
-    .offers(Offers::ALL);
+    .offers(Offers::ALL)
+    .run_records(true);
 
 /// The facts about all these servers, and the guarantees that follow from them.
 pub(crate) fn assess(servers: &[ServerInfo], config: &RedisConfig) -> (Vec<Fact>, Guarantees) {

@@ -21,6 +21,8 @@ pub(crate) const SLOT_COUNT: u16 = 16_384;
 const SEPARATOR: &str = "\u{1f}";
 /// Begins the name of a semaphore in its key.
 const PERMITS: &str = "permits:";
+/// Begins the name of a job in the key of its run records.
+const RUNS: &str = "runs:";
 
 impl Keys {
     /// # Errors
@@ -80,16 +82,31 @@ impl Keys {
 
     /// The name with this key; `None` for another key.
     pub(crate) fn name(&self, space: Space, key: &[u8]) -> Option<LockName> {
-        let rest = std::str::from_utf8(key).ok()?.strip_prefix(&self.prefix)?;
-        let name = match space {
-            Space::Locks => rest,
-            Space::Permits => {
-                let rest = rest.strip_prefix(SEPARATOR)?;
-                let rest = if self.cluster { rest.split_once('}')?.1 } else { rest };
-                rest.strip_prefix(PERMITS)?
-            }
-        };
-        LockName::new(name).ok()
+        match space {
+            Space::Locks => LockName::new(std::str::from_utf8(key).ok()?.strip_prefix(&self.prefix)?).ok(),
+            Space::Permits => self.name_in_auxiliary(PERMITS, key),
+        }
+    }
+
+    fn name_in_auxiliary(&self, what: &str, key: &[u8]) -> Option<LockName> {
+        let rest = std::str::from_utf8(key).ok()?.strip_prefix(&self.prefix)?.strip_prefix(SEPARATOR)?;
+        let rest = if self.cluster { rest.split_once('}')?.1 } else { rest };
+        LockName::new(rest.strip_prefix(what)?).ok()
+    }
+
+    /// The run records of a job, in the slot of its lock.
+    pub(crate) fn runs(&self, name: &LockName) -> String {
+        self.auxiliary(self.lock_slot(name), RUNS, name.as_str())
+    }
+
+    /// The job whose run records have this key; `None` for another key.
+    pub(crate) fn job(&self, key: &[u8]) -> Option<LockName> {
+        self.name_in_auxiliary(RUNS, key)
+    }
+
+    /// The pattern of the keys of all run records, and of some others.
+    pub(crate) fn all_runs(&self) -> String {
+        format!("{}{RUNS}*", self.pattern())
     }
 
     /// The pattern of the keys of all names of a space, and of some others.
@@ -236,7 +253,9 @@ mod tests {
                 let name = LockName::new(name).unwrap();
                 let of_name =
                     [Space::Locks, Space::Permits].map(|space| [keys.shares(space, &name), keys.mark(space, &name)]);
-                for key in auxiliary.iter().chain(of_name.as_flattened()) {
+                let runs = keys.runs(&name);
+                assert_eq!(keys.job(runs.as_bytes()).as_ref(), Some(&name), "{runs:?}");
+                for key in auxiliary.iter().chain(of_name.as_flattened()).chain([&runs]) {
                     assert_eq!(keys.slot(key), slot, "{key:?} beside {prefix}{name}");
                     assert_eq!(keys.name(Space::Locks, key.as_bytes()), None, "{key:?}");
                     assert_eq!(keys.name(Space::Permits, key.as_bytes()), None, "{key:?}");

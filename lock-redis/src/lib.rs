@@ -36,11 +36,12 @@
 //! | `hand_over` | a lock goes to the next holder in one step |
 //! | `share`, `conversion`, `publication` | readers and permits, a lease that gets another share, the values of holders |
 //! | `listing`, `operator` | inspecting, listing and breaking locks |
+//! | `runs` | the run records of jobs |
 //! | `realm` | the realm of the data, and scripts that depend on it |
 //! | `quorum_member` | raising tokens and keeping a record, for a quorum |
 //! | `replication`, `acknowledgement` | waiting for replicas, and sharing one `WAIT` |
 //! | `connect` | opening a store |
-//! | `config`, `topology`, `tls`, `driver` | settings, URLs, certificates |
+//! | `config`, `topology`, `dialects`, `login`, `tls`, `driver` | settings, URLs, passwords, certificates |
 //! | `keys`, `value`, `tokens` | the layout in Redis, and the tokens known here |
 //! | `claim_state` | the store's part of a claim |
 //! | `script`, `script_call`, `reply` | the Lua scripts of `scripts/`, their calls and replies |
@@ -93,6 +94,7 @@ mod reply;
 mod request;
 mod routed;
 mod router;
+mod runs;
 mod script;
 mod script_call;
 mod sentinel_watch;

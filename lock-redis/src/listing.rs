@@ -33,7 +33,9 @@ impl RedisStore {
     ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         let mut after = after.cloned();
         loop {
-            let names = self.scan_names(space, after.as_ref(), limit).await?;
+            let names = self
+                .scan_names(&self.keys.names(space), |key| self.keys.name(space, key), after.as_ref(), limit)
+                .await?;
             let held = self.holders_of(space, &names).await?;
             // A page whose locks have all ended meanwhile is not the end of the list.
             if !held.is_empty() || names.is_empty() {
@@ -128,16 +130,21 @@ impl RedisStore {
         Ok(holders.into_iter().map(|(_, by)| by).collect())
     }
 
-    /// The first `limit` names after `after` that have a key.
-    async fn scan_names(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+    /// The first `limit` names after `after` that have a key which matches `pattern`.
+    pub(crate) async fn scan_names(
+        &self,
+        pattern: &str,
+        name_of: impl Fn(&[u8]) -> Option<LockName>,
+        after: Option<&LockName>,
+        limit: usize,
+    ) -> Result<Vec<LockName>> {
         let mut names = BTreeSet::new();
         for node in self.connections()?.router.all().await? {
             let mut cursor = 0_u64;
             loop {
-                let (next, keys) = self.scan(&node, cursor, &self.keys.names(space)).await?;
+                let (next, keys) = self.scan(&node, cursor, pattern).await?;
                 for key in keys {
-                    let Some(name) = self.keys.name(space, &key).filter(|name| after.is_none_or(|after| name > after))
-                    else {
+                    let Some(name) = name_of(&key).filter(|name| after.is_none_or(|after| name > after)) else {
                         continue;
                     };
                     names.insert(name);

@@ -25,6 +25,8 @@ pub(crate) enum Script {
     Publish,
     InspectShares,
     RegisterSlot,
+    ReadRuns,
+    ReplaceRuns,
     MissingRights,
 }
 
@@ -92,6 +94,8 @@ impl Script {
             Script::HandOver => [READ, NEXT_TOKEN, OWNS, include_str!("scripts/hand_over.lua")].concat(),
             Script::Publish => [READ, LEASE, include_str!("scripts/publish.lua")].concat(),
             Script::InspectShares => [READ, LEASE, include_str!("scripts/inspect_shares.lua")].concat(),
+            Script::ReadRuns => include_str!("scripts/read_runs.lua").to_owned(),
+            Script::ReplaceRuns => [READ, COMPARE, OWNS, include_str!("scripts/replace_runs.lua")].concat(),
             Script::MissingRights => include_str!("scripts/missing_rights.lua").to_owned(),
         }
     }
@@ -114,6 +118,8 @@ impl Script {
             Script::Realm | Script::RegisterSlot => "reading the realm",
             Script::MoveCounter => "migrating a token counter",
             Script::Record => "accessing the quorum record",
+            Script::ReadRuns => "reading run records",
+            Script::ReplaceRuns => "writing a run record",
             Script::MissingRights => "checking this user's privileges",
         }
     }

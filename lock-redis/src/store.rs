@@ -8,7 +8,8 @@ use std::time::Duration;
 use lock_core::runtime::PerRuntime;
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, LockName,
-    LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, WaitStyle, async_trait,
+    LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space, TokenRaiser, WaitStyle,
+    async_trait,
 };
 
 use crate::claim_state::ClaimState;
@@ -116,6 +117,10 @@ impl LockStore for RedisStore {
     }
 
     fn publisher(&self) -> Option<&dyn Publisher> {
+        Some(self)
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
         Some(self)
     }
 

@@ -23,6 +23,7 @@ mod redlock;
 mod replicas;
 mod resharding;
 mod resumed_holders;
+mod runs;
 mod runtimes;
 mod security;
 mod shares;

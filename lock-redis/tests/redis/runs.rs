@@ -1,0 +1,54 @@
+//! Run records, where Redis has faults that the conformance suite does not cover.
+
+use std::time::Duration;
+
+use lock_core::{Claim, LockStore, StoredRuns};
+use lock_testkit::RedisServer;
+
+use crate::fixture::{LONG, grant, name, open, server, swap_roles};
+
+const KEY: &str = "lock:\u{1f}runs:job";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_has_no_expiry_and_a_lingering_lock_cannot_write_it() {
+    let server = server();
+    let store = open(&server.url()).await;
+    let (runs, job) = (store.run_store().unwrap(), name("job"));
+    let keys = server.cli(&["DBSIZE"]);
+    assert_eq!(runs.read_runs(&job).await.unwrap(), None);
+    assert_eq!(server.cli(&["DBSIZE"]), keys);
+    let claim = Claim::new(job.clone(), LONG);
+    grant(&store, &claim).await;
+    assert!(runs.replace_runs(&job, Some(&claim), None, Some("")).await.unwrap());
+    assert!(!runs.replace_runs(&job, Some(&claim), None, Some("x")).await.unwrap(), "an empty text is a text");
+    let before = runs.read_runs(&job).await.unwrap();
+    assert_eq!(before, Some(StoredRuns::new("")));
+    assert_eq!(server.cli(&["PTTL", KEY]), "-1");
+    store.release(&claim, Duration::from_secs(600)).await.unwrap();
+    assert!(!runs.replace_runs(&job, Some(&claim), before.as_ref(), Some("late")).await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
+async fn a_record_counts_only_once_the_replicas_have_it_and_is_never_read_from_one() {
+    let master = server();
+    let replica = RedisServer::replica_of(&master, &[]);
+    let (plain, waiting) = (open(&master.url()).await, open(&format!("{}?wait=1", master.url())).await);
+    let (runs, job) = (waiting.run_store().unwrap(), name("job"));
+    replica.pause();
+    let error = runs.replace_runs(&job, None, None, Some("started")).await.unwrap_err();
+    assert!(error.may_have_taken_effect() && error.to_string().contains("0 of 1 replicas"), "{error}");
+    // The core reads again after such an error, and takes its own text for success.
+    let error = runs.read_runs(&job).await.unwrap_err();
+    assert!(error.to_string().contains("0 of 1 replicas"), "{error}");
+    replica.resume();
+    let patient = open(&format!("{}?wait=1&wait_timeout=30s", master.url())).await;
+    assert_eq!(patient.run_store().unwrap().read_runs(&job).await.unwrap(), Some(StoredRuns::new("started")));
+    assert_eq!(replica.cli(&["GET", KEY]), "started");
+
+    swap_roles(&master, &replica);
+    for job in [job, name("absent")] {
+        let error = plain.run_store().unwrap().read_runs(&job).await.unwrap_err();
+        assert!(error.to_string().contains("replica"), "{error}");
+    }
+}
