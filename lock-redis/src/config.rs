@@ -7,6 +7,8 @@ use lock_core::kit::sql::FailOver;
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
+use crate::dialects;
+use crate::login::EnvPassword;
 use crate::topology::Topology;
 
 /// Settings for the Redis store, equivalent to a URL such as `redis://app:secret@10.0.0.1/0?prefix=lock:`.
@@ -31,8 +33,13 @@ pub struct RedisConfig {
     /// The number of the database; a cluster has only 0.
     pub database: u32,
     /// TLS settings. Without a CA file, the system's CAs are trusted. In a URL, use the `rediss` scheme, or
-    /// `tls=true` with sentinels or a cluster; `ca`, `certificate` and `key` name the files.
+    /// `tls=true`; `ca`, `certificate` and `key` name the files.
     pub tls: Option<Tls>,
+    /// Whether the server's certificate is verified; by default true. With false, anyone on the network path can
+    /// pose as the server. A CA file is verified against regardless, and then only the host name goes unchecked.
+    pub verify_certificate: bool,
+    /// Whether the server's certificate must name the host; by default true.
+    pub verify_hostname: bool,
     /// The prefix of every key, before the lock's name; by default
     /// [`DEFAULT_PREFIX`](RedisConfig::DEFAULT_PREFIX).
     pub prefix: String,
@@ -42,7 +49,7 @@ pub struct RedisConfig {
     /// Time limit for one call to a server, by default
     /// [`DEFAULT_RESPONSE_TIMEOUT`](RedisConfig::DEFAULT_RESPONSE_TIMEOUT).
     pub response_timeout: Duration,
-    /// Number of replicas that must acknowledge a grant or a renewal; by default 0.
+    /// Number of replicas that must acknowledge a grant, a renewal or a run record; by default 0.
     pub wait: u32,
     /// Time limit for their acknowledgement, by default
     /// [`DEFAULT_WAIT_TIMEOUT`](RedisConfig::DEFAULT_WAIT_TIMEOUT).
@@ -52,6 +59,8 @@ pub struct RedisConfig {
     pub durable: Option<bool>,
     /// Declares which server can take the master's place. With `None`, the topology and the replicas decide.
     pub failover: Option<FailOver>,
+    /// Tried if the server requires a password and none is set. Only `from_url` reads the environment.
+    pub(crate) env_passwords: Vec<EnvPassword>,
 }
 
 impl RedisConfig {
@@ -65,8 +74,22 @@ impl RedisConfig {
     pub const DEFAULT_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 
     /// The URL keys of every scheme.
-    const KEYS: [&str; 7] =
-        ["prefix", "connect_timeout", "response_timeout", "wait", "wait_timeout", "durable", "failover"];
+    const KEYS: [&str; 14] = [
+        "prefix",
+        "connect_timeout",
+        "response_timeout",
+        "wait",
+        "wait_timeout",
+        "durable",
+        "failover",
+        "database",
+        "tls",
+        "ca",
+        "certificate",
+        "key",
+        "verify_certificate",
+        "verify_hostname",
+    ];
 
     /// Creates default settings for these servers.
     pub fn new(topology: Topology) -> RedisConfig {
@@ -79,6 +102,8 @@ impl RedisConfig {
             sentinel_password: None,
             database: 0,
             tls: None,
+            verify_certificate: true,
+            verify_hostname: true,
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             connect_timeout: Self::DEFAULT_CONNECT_TIMEOUT,
             response_timeout: Self::DEFAULT_RESPONSE_TIMEOUT,
@@ -86,6 +111,7 @@ impl RedisConfig {
             wait_timeout: Self::DEFAULT_WAIT_TIMEOUT,
             durable: None,
             failover: None,
+            env_passwords: Vec::new(),
         }
     }
 
@@ -96,19 +122,22 @@ impl RedisConfig {
         self
     }
 
-    /// Parses a store URL.
+    /// Parses a store URL, or the URL of another Redis client.
+    ///
+    /// If it has no password, those in `REDISCLI_AUTH` and `VALKEYCLI_AUTH` are used for a server that requires one.
     ///
     /// # Errors
     ///
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an unsupported URL part, an unknown
     /// parameter or a value out of range.
     pub fn from_url(url: &StoreUrl) -> Result<RedisConfig> {
-        let is_tls = Self::check_keys(url)?;
+        let url = &dialects::translate(url)?;
+        Self::check_keys(url)?;
         let (topology, database) = Topology::from_url(url)?;
         let mut config = RedisConfig::new(topology);
         config.database = database;
         config.set_logins(url)?;
-        config.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;
+        config.set_tls(url)?;
         if let Some(prefix) = url.value("prefix") {
             config.prefix = prefix.to_owned();
         }
@@ -129,44 +158,47 @@ impl RedisConfig {
         Ok(config)
     }
 
-    /// Checks that the scheme is one of Redis and has all keys of the URL; true if it uses TLS.
-    fn check_keys(url: &StoreUrl) -> Result<bool> {
-        let mut keys = Self::KEYS.to_vec();
-        let is_tls = match url.scheme() {
-            "redis" => false,
-            "rediss" => true,
-            "redis+unix" => {
-                keys.push("database");
-                false
-            }
-            "redis-sentinel" => {
-                keys.extend(["tls", "database", "sentinel_user", "sentinel_password"]);
-                url.flag("tls")?.unwrap_or(false)
-            }
-            "redis-cluster" => {
-                keys.push("tls");
-                url.flag("tls")?.unwrap_or(false)
-            }
+    /// Checks that the scheme is one of Redis and has all keys of the URL.
+    fn check_keys(url: &StoreUrl) -> Result<()> {
+        let more: &[&str] = match url.scheme() {
+            "redis" | "rediss" | "redis+unix" | "redis-cluster" => &[],
+            "redis-sentinel" => &["sentinel_user", "sentinel_password"],
             other => {
                 return Err(Error::invalid_config(format!(
                     "{other}: is not a Redis scheme; use redis, rediss, redis+unix, redis-sentinel or redis-cluster"
                 )));
             }
         };
-        if is_tls {
-            keys.extend(Tls::KEYS);
+        dialects::only_keys(url, &[&Self::KEYS[..], more].concat())
+    }
+
+    fn set_tls(&mut self, url: &StoreUrl) -> Result<()> {
+        let (certificate, hostname) = (url.flag("verify_certificate")?, url.flag("verify_hostname")?);
+        (self.verify_certificate, self.verify_hostname) = (certificate.unwrap_or(true), hostname.unwrap_or(true));
+        let is_tls = match (url.scheme(), url.flag("tls")?) {
+            ("rediss", Some(false)) => return Err(Error::invalid_config("tls=false contradicts rediss:; use redis:")),
+            ("redis+unix", Some(true)) => {
+                return Err(Error::invalid_config("a Unix socket has no TLS; remove tls=true, or use rediss://HOST"));
+            }
+            (scheme, flag) => flag.unwrap_or(scheme == "rediss"),
+        };
+        let file = Tls::KEYS.into_iter().find(|key| url.value(key).is_some());
+        let verification = [certificate, hostname].contains(&Some(true)).then_some("verifying the server");
+        if let Some(setting) = file.or(verification).filter(|_| !is_tls) {
+            return Err(Error::invalid_config(format!("{setting} requires TLS; use rediss:// or add tls=true")));
         }
-        url.only_keys(&keys)?;
-        Ok(is_tls)
+        self.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;
+        Ok(())
     }
 
     fn set_logins(&mut self, url: &StoreUrl) -> Result<()> {
-        if let Some((user, password)) = url.login()? {
-            (self.user, self.password) = (Some(user).filter(|user| !user.is_empty()), Some(password));
-        }
-        if let Some(provider) = url.credentials() {
-            self.user = url.user().filter(|user| !user.is_empty()).map(str::to_owned);
-            self.credentials = Some(provider.clone());
+        self.user = url.user().filter(|user| !user.is_empty()).map(str::to_owned);
+        self.password = url.password().map(str::to_owned);
+        self.credentials = url.credentials().cloned();
+        self.env_passwords = EnvPassword::all();
+        if self.env_passwords.is_empty() {
+            // Otherwise the client would silently connect as the default user.
+            url.login()?;
         }
         self.sentinel_user = url.value("sentinel_user").map(str::to_owned);
         self.sentinel_password = url.value("sentinel_password").map(str::to_owned);
@@ -185,6 +217,9 @@ impl RedisConfig {
             ("wait_timeout", self.wait_timeout),
         ] {
             check_duration(key, time, &TIMEOUT_RANGE)?;
+        }
+        if cfg!(not(unix)) && matches!(self.topology, Topology::Socket(_)) {
+            return Err(Error::invalid_config("this platform has no Unix sockets; use redis://HOST"));
         }
         if let Topology::Cluster(_) = self.topology
             && self.database != 0
@@ -223,6 +258,8 @@ impl fmt::Debug for RedisConfig {
             .field("sentinel_password", &hidden(&self.sentinel_password))
             .field("database", &self.database)
             .field("tls", &self.tls)
+            .field("verify_certificate", &self.verify_certificate)
+            .field("verify_hostname", &self.verify_hostname)
             .field("prefix", &self.prefix)
             .field("wait", &self.wait)
             .field("durable", &self.durable)
@@ -268,9 +305,22 @@ mod tests {
             ("redis:", "one host"),
             ("redis://a,b", "one host"),
             ("redis://a/x", "a number"),
-            ("redis://me@a", "user:password"),
+            ("redis://a/1?db=2", "databases 1 and 2"),
+            ("redis://a?db=1&database=2", "db contradicts"),
+            ("redis-cluster://a?db=1", "no database 1"),
+            ("redis://:a@a?password=b", "remove one"),
+            ("redis://a?pasword=b", "did you mean password?"),
+            ("rediss://a?ssl_cert_req=none", "did you mean ssl_cert_reqs?"),
+            ("rediss://a?ssl_cert_reqs=maybe", "required or none"),
+            ("rediss://a?ssl_cert_reqs=required&skip_verify=true", "contradicts"),
+            ("rediss://a?ssl=False", "contradicts rediss"),
+            ("rediss://a?ssl_ca_path=/etc", "name it with ca"),
+            ("redis://a?ssl_cert_reqs=required", "requires TLS"),
+            ("unix:///s?ssl=true", "no TLS"),
+            ("redis://a?keyPrefix=app:", "use prefix"),
+            ("redis://a?master_name=m", "redis-sentinel://HOST,HOST/m"),
             ("redis://a?tpyo=1", "prefix, connect_timeout"),
-            ("redis://a?ca=x", "valid parameters:"),
+            ("redis://a?ca=x", "ca requires TLS"),
             ("rediss://a?key=x", "both or neither"),
             ("redis+unix://h/x", "redis+unix:///"),
             ("redis-sentinel://a", "service"),
@@ -284,6 +334,34 @@ mod tests {
             assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}");
             assert!(error.to_string().contains(says), "{url}: {error}");
         }
+    }
+
+    #[test]
+    fn urls_of_other_clients_mean_the_same_as_ours() {
+        for (theirs, ours) in [
+            ("valkeys://pw@h/1/", "rediss://:pw@h/1"),
+            ("redis://me@h/2?password=pw&db=2&ssl=True", "rediss://me:pw@h/2"),
+            ("redis://pw@h?username=me", "redis://me:pw@h"),
+            ("unix:///s?user=me&pass=pw&db=3&protocol=resp3", "redis+unix://me:pw@/s?database=3"),
+            ("rediss://h?protocol=3#insecure", "rediss://h?verify_certificate=false"),
+            ("rediss://h?ssl_certfile=c&ssl_keyfile=k&ssl_ca_certs=a", "rediss://h?certificate=c&key=k&ca=a"),
+            (
+                "redis://h?socket_timeout=0.5&connectTimeout=2500",
+                "redis://h?response_timeout=500ms&connect_timeout=2500ms",
+            ),
+            ("redis://h?dial_timeout=3s&timeout=5m", "redis://h?connect_timeout=3s&response_timeout=60s"),
+            ("redis://h?read_timeout=-1&dial_timeout=0&timeout=5&socket_timeout=nan", "redis://h"),
+            (
+                "redis://h?socket_timeout=9&response_timeout=1s&maxRetriesPerRequest=null",
+                "redis://h?response_timeout=1s",
+            ),
+            ("redis-sentinel://a,b/4?sentinelMasterId=m&clientName=web", "redis-sentinel://a,b/m?database=4"),
+            ("redis-cluster://a/0", "redis-cluster://a"),
+        ] {
+            assert_eq!(read(theirs).unwrap(), read(ours).unwrap(), "{theirs}");
+        }
+        let config = read("rediss://h?prefix=a#insecure").unwrap();
+        assert_eq!((config.prefix.as_str(), config.verify_certificate), ("a#insecure", true));
     }
 
     #[test]

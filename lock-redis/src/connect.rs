@@ -36,6 +36,9 @@ impl RedisStore {
     pub async fn connect(config: RedisConfig) -> Result<RedisStore> {
         config.check()?;
         let connector = Connector::new(&config)?;
+        if let Some(tls) = connector.tls() {
+            tls.warn();
+        }
         RedisStore::over(config, connector).await
     }
 

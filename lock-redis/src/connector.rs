@@ -5,32 +5,35 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use lock_core::{CredentialsProvider, Effect, Error, ErrorKind, Result};
 use redis::aio::MultiplexedConnection;
 use redis::io::tcp::{TcpSettings, socket2::TcpKeepalive};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, FromRedisValue, IntoConnectionInfo, ProtocolVersion,
-    RedisConnectionInfo, TlsCertificates,
+    RedisConnectionInfo, RedisError, RedisResult,
 };
 
 use crate::config::RedisConfig;
 use crate::endpoint::Endpoint;
 use crate::error;
 use crate::handle::Handle;
+use crate::login::{EnvPassword, likely_mistake};
 use crate::primary::Primary;
 use crate::subscriptions::Subscriptions;
-use crate::tls::load_certificates;
+use crate::tls::TlsSettings;
 use crate::topology::Topology;
 
 /// Opens connections to one endpoint: address, login, TLS and time limit.
 #[derive(Clone)]
 pub(crate) struct Connector {
     endpoint: Endpoint,
-    tls: Option<TlsCertificates>,
+    tls: Option<TlsSettings>,
     login: RedisConnectionInfo,
     sentinel_login: RedisConnectionInfo,
     /// Asked for the login at each new connection, in place of that above.
     credentials: Option<CredentialsProvider>,
+    env_passwords: Vec<EnvPassword>,
     timeout: Duration,
     is_cluster: bool,
     durable: Option<bool>,
@@ -74,10 +77,15 @@ impl Connector {
         };
         Ok(Connector {
             endpoint,
-            tls: load_certificates(config)?,
+            tls: TlsSettings::load(config)?,
             login: login(&config.user, &config.password).set_db(i64::from(config.database)),
-            sentinel_login: login(&config.sentinel_user, &config.sentinel_password),
+            // A user without a password has never been sent to the sentinels.
+            sentinel_login: login(
+                &config.sentinel_password.as_ref().and(config.sentinel_user.clone()),
+                &config.sentinel_password,
+            ),
             credentials: config.credentials.clone(),
+            env_passwords: config.env_passwords.clone(),
             timeout: config.connect_timeout,
             is_cluster: matches!(config.topology, Topology::Cluster(_)),
             durable: config.durable,
@@ -105,6 +113,10 @@ impl Connector {
 
     pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.endpoint
+    }
+
+    pub(crate) fn tls(&self) -> Option<&TlsSettings> {
+        self.tls.as_ref()
     }
 
     /// Time limit for connecting.
@@ -172,27 +184,68 @@ impl Connector {
     }
 
     fn address(&self, host: &str, port: u16) -> ConnectionAddr {
-        match self.tls {
+        match &self.tls {
             None => ConnectionAddr::Tcp(host.to_owned(), port),
-            Some(_) => ConnectionAddr::TcpTls { host: host.to_owned(), port, insecure: false, tls_params: None },
+            Some(tls) => tls.address(host, port),
         }
     }
 
+    /// Connects and logs in. A password from the environment may be meant for another server, so it is sent only
+    /// if this server asks for one, or the login names a user.
     async fn open(
         &self,
         address: ConnectionAddr,
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
     ) -> Result<MultiplexedConnection> {
-        let failed = |error: redis::RedisError| error::classify_connect(&self.endpoint.to_string(), &error);
+        let mut passwords = self.env_passwords.iter().filter(|_| login.password().is_none());
+        let mut from_env = login.username().and_then(|_| passwords.next());
+        loop {
+            let login = from_env.map_or_else(|| login.clone(), |env| login.clone().set_password(&env.password));
+            // Boxed, because the nested futures would exceed the compiler's recursion limit.
+            let error = match self.open_as(address.clone(), &login, subscriptions.clone()).boxed().await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => error,
+            };
+            match passwords.next() {
+                Some(next) if error::needs_password(&error) || error::is_wrong_password(&error) => {
+                    from_env = Some(next)
+                }
+                _ => return Err(self.explain(&error, &login, from_env)),
+            }
+            subscriptions.reopen();
+        }
+    }
+
+    /// The error of connecting, with what the settings tell about its cause.
+    fn explain(&self, error: &RedisError, login: &RedisConnectionInfo, from_env: Option<&EnvPassword>) -> Error {
+        let failure = error::classify_connect(&self.endpoint.to_string(), error);
+        let hint = match (error::tls_cause(error), from_env) {
+            (Some(rustls::Error::InvalidCertificate(why)), _) => self.tls().and_then(|tls| tls.remedy(why)),
+            _ if !error::is_wrong_password(error) => None,
+            (_, Some(env)) => Some(format!("the password is from {}", env.variable)),
+            (_, None) => likely_mistake(login).map(str::to_owned),
+        };
+        match hint {
+            Some(hint) => Error::refused(failure.kind(), format!("{failure}; {hint}")),
+            None => failure,
+        }
+    }
+
+    async fn open_as(
+        &self,
+        address: ConnectionAddr,
+        login: &RedisConnectionInfo,
+        subscriptions: Arc<Subscriptions>,
+    ) -> RedisResult<MultiplexedConnection> {
         // No Nagle delay for small messages; keepalive notices a host that vanished.
         let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
         let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive);
         let is_tls = matches!(address, ConnectionAddr::TcpTls { .. });
-        let info = address.into_connection_info().map_err(failed)?;
+        let info = address.into_connection_info()?;
         let info = info.set_redis_settings(login.clone()).set_tcp_settings(tcp);
         let client = match &self.tls {
-            Some(certificates) if is_tls => Client::build_with_tls(info, certificates.clone()),
+            Some(tls) if is_tls => tls.client(info),
             _ => Client::open(info),
         };
         // Each call sets its own deadline.
@@ -203,7 +256,7 @@ impl Connector {
                 subscriptions.on_push(&push);
                 Ok::<(), ()>(())
             });
-        client.map_err(failed)?.get_multiplexed_async_connection_with_config(&settings).await.map_err(failed)
+        client?.get_multiplexed_async_connection_with_config(&settings).await
     }
 
     /// Asks all sentinels at once for the master, and connects to the one that most of them name

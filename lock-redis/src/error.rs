@@ -188,7 +188,9 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
     let (kind, what) = match code(error) {
         "NOAUTH" => (
             ErrorKind::Denied,
-            "the server requires a password; use redis://:PASSWORD@HOST or redis://USER:PASSWORD@HOST".to_owned(),
+            "the server requires a password; use redis://:PASSWORD@HOST or redis://USER:PASSWORD@HOST, or set \
+             REDISCLI_AUTH"
+                .to_owned(),
         ),
         "WRONGPASS" | "NOPERM" => (ErrorKind::Denied, LOGIN.to_owned()),
         _ if is_login => (ErrorKind::Denied, LOGIN.to_owned()),
@@ -220,12 +222,27 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
 
 const TOO_OLD: &str = "Redis 6 or later is required";
 
-/// The reason for which a TLS handshake failed, and on which side; `None` for another failure.
-fn tls_failure(error: &RedisError) -> Option<String> {
+/// True if the server refused a connection because it has no password.
+pub(crate) fn needs_password(error: &RedisError) -> bool {
+    code(error) == "NOAUTH"
+}
+
+/// True if the server refused the user name or password.
+pub(crate) fn is_wrong_password(error: &RedisError) -> bool {
+    code(error) == "WRONGPASS" || error.kind() == redis::ErrorKind::AuthenticationFailed
+}
+
+/// The cause of a failed TLS handshake; `None` for another failure.
+pub(crate) fn tls_cause(error: &RedisError) -> Option<&rustls::Error> {
     // The client wraps the cause in a shared pointer.
     let cause = error.source()?.downcast_ref::<Arc<dyn std::error::Error + Send + Sync>>()?;
     let io_cause = cause.downcast_ref::<std::io::Error>().and_then(|error| error.get_ref());
-    let tls = io_cause.and_then(|error| error.downcast_ref()).or_else(|| cause.downcast_ref::<rustls::Error>())?;
+    io_cause.and_then(|error| error.downcast_ref()).or_else(|| cause.downcast_ref())
+}
+
+/// The reason for which a TLS handshake failed, and on which side; `None` for another failure.
+fn tls_failure(error: &RedisError) -> Option<String> {
+    let tls = tls_cause(error)?;
     Some(match tls {
         rustls::Error::InvalidCertificate(_) => {
             certificate_refusal(&tls.to_string()).unwrap_or_else(|| tls.to_string())

@@ -70,6 +70,7 @@ mod connector;
 mod conversion;
 mod detached;
 mod diagnose;
+mod dialects;
 mod driver;
 mod endpoint;
 mod error;
@@ -79,6 +80,7 @@ mod hand_over;
 mod handle;
 mod keys;
 mod listing;
+mod login;
 mod node;
 mod operator;
 #[cfg(feature = "redis-connection")]

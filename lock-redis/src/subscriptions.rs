@@ -97,6 +97,11 @@ impl Subscriptions {
         state.channels.drain().for_each(|(_, channel)| channel.notify());
     }
 
+    /// Prepares for another attempt to connect, after a refusal that may have closed the connection.
+    pub(crate) fn reopen(&self) {
+        self.state().closed = false;
+    }
+
     pub(crate) fn is_closed(&self) -> bool {
         self.state().closed
     }

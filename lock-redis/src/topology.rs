@@ -36,11 +36,19 @@ impl Topology {
     /// Invalid configuration for hosts, a path or a database that the scheme does not take.
     pub(crate) fn from_url(url: &StoreUrl) -> Result<(Topology, u32)> {
         let path = url.path().trim_start_matches('/');
-        let database = |text: &str| match text {
-            "" => Ok(0),
-            _ => text
-                .parse()
+        let number = |text: &str| match text.trim_end_matches('/') {
+            "" => Ok(None),
+            text => text
+                .parse::<u32>()
+                .map(Some)
                 .map_err(|_| Error::invalid_config(format!("{url} is invalid: the database must be a number"))),
+        };
+        let database = |path: &str| match (number(path)?, number(url.value("database").unwrap_or_default())?) {
+            // Clients disagree about which one wins.
+            (Some(one), Some(other)) if one != other => {
+                Err(Error::invalid_config(format!("{url} names the databases {one} and {other}; remove one of them")))
+            }
+            (one, other) => Ok(one.or(other).unwrap_or(0)),
         };
         let refuse = |form: &str| Err(Error::invalid_config(format!("{url} is invalid: expected {form}")));
         match url.scheme() {
@@ -49,9 +57,7 @@ impl Topology {
                 _ => refuse("one host, as in redis://host:6379/0"),
             },
             "redis+unix" => match (url.hosts(), url.path()) {
-                ([], path) if path.starts_with('/') => {
-                    Ok((Topology::Socket(path.into()), database(url.value("database").unwrap_or_default())?))
-                }
+                ([], path) if path.starts_with('/') => Ok((Topology::Socket(path.into()), database("")?)),
                 _ => refuse("a socket path, as in redis+unix:///run/redis.sock"),
             },
             "redis-sentinel" => {
@@ -60,10 +66,12 @@ impl Topology {
                     return refuse("sentinels and a service, as in redis-sentinel://h1,h2,h3/service");
                 }
                 let topology = Topology::Sentinels { hosts, service: path.to_owned() };
-                Ok((topology, database(url.value("database").unwrap_or_default())?))
+                Ok((topology, database("")?))
             }
             _ => match url.endpoints(DEFAULT_PORT) {
-                hosts if !hosts.is_empty() && path.is_empty() => Ok((Topology::Cluster(hosts), 0)),
+                hosts if !hosts.is_empty() && matches!(path, "" | "0") => {
+                    Ok((Topology::Cluster(hosts), database(path)?))
+                }
                 _ => refuse("some of the cluster's hosts and no path, as in redis-cluster://h1,h2,h3"),
             },
         }
