@@ -24,6 +24,8 @@ async fn who_waits_for_a_name_that_lingers_asks_again_by_itself_when_its_time_is
     next.release().await.unwrap();
 
     let (holder, waiter) = (Claim::new(name.clone(), secs(60)), Claim::queueing(name, secs(60)));
+    // As long as possible below the ten seconds after which every waiter asks again.
+    let time = secs(9);
     ours.request(&holder).await.unwrap();
     ours.release(&holder, time).await.unwrap();
     let Attempt::Held(held) = theirs.request(&waiter).await.unwrap() else { panic!("granted while it lingers") };
@@ -74,10 +76,13 @@ async fn an_operator_frees_a_name_that_lingers_and_whoever_looks_deletes_what_ha
 async fn servers_that_know_nodes_with_a_ttl_delete_what_nobody_looks_at() {
     let properties = ["zookeeper.extendedTypesEnabled=true", "znode.container.checkIntervalMs=200"];
     let zookeeper = ZooKeeper::start_configured(&[], &properties);
-    let (locks, client) = (locks(zookeeper.endpoints(), secs(60)).await, client(&zookeeper).await);
-    locks.lock("job").hold_at_least(secs(2)).acquire().await.unwrap().release().await.unwrap();
-    assert_eq!(nodes(&client, "job").await.len(), 1);
-    until("its end", || async { nodes(&client, "job").await.is_empty() }).await;
+    let client = client(&zookeeper).await;
+    let (store, claim) = (store(zookeeper.endpoints()).await, Claim::new(unique_name("job"), secs(60)));
+    let (name, began) = (claim.name().as_str(), Instant::now());
+    assert!(matches!(store.request(&claim).await.unwrap(), Attempt::Granted(_)));
+    store.release(&claim, secs(2)).await.unwrap();
+    until("its end", || async { nodes(&client, name).await.is_empty() }).await;
+    assert!(began.elapsed() >= secs(2), "deleted after {:?}", began.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,4 +110,23 @@ async fn a_permit_stays_blocked_after_its_empty_container_was_deleted() {
     let waiter = Claim::queueing(name, secs(60)).with_share(Share::Permit(NonZeroU32::MIN));
     let attempt = ours.request(&waiter).await.unwrap();
     assert!(matches!(&attempt, Attempt::Held(held) if held.by.vacant), "{attempt:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_neither_shortens_nor_stretches_a_hold() {
+    let (mut zookeeper, time) = (ZooKeeper::start(1), secs(600));
+    let (ours, claim) = (store(zookeeper.endpoints()).await, Claim::new(unique_name("job"), secs(60)));
+    assert!(!ours.guarantees().limits.stretches_hold);
+    assert!(matches!(ours.request(&claim).await.unwrap(), Attempt::Granted(_)));
+    let before_release = Instant::now();
+    ours.release(&claim, time).await.unwrap();
+    let after_release = Instant::now();
+    zookeeper.kill_all();
+    zookeeper.start_all();
+    let theirs = store(zookeeper.endpoints()).await;
+    let at_least = after_release.elapsed();
+    let passed = time - theirs.inspect(claim.name(), Space::Locks).await.unwrap()[0].remaining.unwrap();
+    // The server's times are whole milliseconds.
+    let (at_most, rounding) = (before_release.elapsed(), Duration::from_millis(5));
+    assert!(at_least <= passed + rounding && passed <= at_most + rounding, "{at_least:?}, {passed:?}, {at_most:?}");
 }

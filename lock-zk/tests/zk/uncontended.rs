@@ -3,14 +3,18 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::pin::pin;
+use std::time::{Duration, Instant};
 
-use lock_core::{ErrorKind, LockName, Locks};
+use futures_util::future::{FutureExt as _, join_all};
+use lock_core::{Attempt, Claim, ErrorKind, LockName, LockStore, Locks, ReleaseOutcome};
 use lock_testkit::ZooKeeper;
+use lock_zk::ZkStore;
 use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::fixture::{
-    client, locks, nodes, secs, session_of, shared_server, start_waiting, unique_name, until, within_bound,
+    client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name, until,
+    within_bound,
 };
 
 /// The uses of a lock before its acquires save the read.
@@ -62,18 +66,57 @@ fn requests(zookeeper: &ZooKeeper) -> u64 {
     answer.lines().find_map(|line| line.strip_prefix("Received: ")).unwrap().parse().unwrap()
 }
 
+/// Runs `work`, and expects at most `limit` requests besides pings and heartbeats, which depend on its duration.
+async fn with_at_most<T>(limit: u64, zookeeper: &ZooKeeper, work: impl Future<Output = T>) -> T {
+    let (began, before) = (Instant::now(), requests(zookeeper));
+    let output = work.await;
+    let sent = requests(zookeeper) - before;
+    let idle = 10 + 3 * began.elapsed().as_secs();
+    assert!(sent <= limit + idle, "{sent} requests in {:?}, expected {limit} and up to {idle} more", began.elapsed());
+    output
+}
+
+/// Starts all calls before the server can answer any, so that batching does not depend on the scheduler.
+async fn together<F: Future>(zookeeper: &ZooKeeper, calls: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+    let (proxy, mut calls) = (zookeeper.server(0).proxy(), pin!(tokio::task::unconstrained(join_all(calls))));
+    proxy.hold();
+    let early = calls.as_mut().now_or_never();
+    proxy.forward();
+    match early {
+        Some(outputs) => outputs,
+        None => calls.await,
+    }
+}
+
+fn claim(name: &LockName) -> Claim {
+    Claim::queueing(name.clone(), secs(100))
+}
+
+/// Requests a lock that must be granted, and returns its token.
+async fn grant(store: &ZkStore, claim: &Claim) -> u64 {
+    match store.request(claim).await.unwrap() {
+        Attempt::Granted(lease) => lease.token.unwrap().number(),
+        held => panic!("{held:?}"),
+    }
+}
+
+async fn release(store: &ZkStore, claim: &Claim) {
+    assert_eq!(store.release(claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_that_is_used_often_costs_a_request_to_acquire_and_one_to_release() {
     let zookeeper = ZooKeeper::start(1);
     let (ours, name) = (locks(zookeeper.endpoints(), secs(100)).await, unique_name("often"));
     warm_up(&ours, &name).await;
     let before = requests(&zookeeper);
-    for _ in 0..100 {
-        cycle(&ours, &name).await;
-    }
-    // The rest are heartbeats.
-    let sent = requests(&zookeeper) - before;
-    assert!((200..230).contains(&sent), "{sent} requests for 100 cycles");
+    let cycles = async {
+        for _ in 0..100 {
+            cycle(&ours, &name).await;
+        }
+    };
+    with_at_most(200, &zookeeper, cycles).await;
+    assert!(requests(&zookeeper) - before >= 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,59 +124,42 @@ async fn locks_that_are_used_at_the_same_time_share_requests_and_each_has_tokens
     const NAMES: usize = 64;
     const CYCLES: usize = 50;
     let zookeeper = ZooKeeper::start(1);
-    let ours = locks(zookeeper.endpoints(), secs(100)).await;
+    let ours = store(zookeeper.proxy_endpoints()).await;
     let names: Vec<_> = (0..NAMES).map(|_| unique_name("together")).collect();
-    for name in &names {
-        warm_up(&ours, name).await;
-    }
-    let before = requests(&zookeeper);
-    let mut tasks = tokio::task::JoinSet::new();
-    for name in names {
-        let ours = ours.clone();
-        tasks.spawn(async move {
-            let mut last = None;
-            for _ in 0..CYCLES {
-                let guard = ours.lock(&name).acquire().await.unwrap();
-                let token = guard.token_if_any().cloned();
-                assert!(token > last, "{token:?} after {last:?}");
-                last = token;
-                guard.release().await.unwrap();
-            }
-        });
-    }
-    tasks.join_all().await;
-    let sent = requests(&zookeeper) - before;
-    assert!(sent < (NAMES * CYCLES) as u64 / 2, "{sent} requests for {} cycles", NAMES * CYCLES);
+    let mut last = vec![0; NAMES];
+    let mut run_cycles = async |count| {
+        for _ in 0..count {
+            let claims: Vec<_> = names.iter().map(claim).collect();
+            let tokens = together(&zookeeper, claims.iter().map(|claim| grant(&ours, claim))).await;
+            assert!(tokens.iter().zip(&last).all(|(token, last)| token > last), "{tokens:?} after {last:?}");
+            last = tokens;
+            together(&zookeeper, claims.iter().map(|claim| release(&ours, claim))).await;
+        }
+    };
+    run_cycles(WARM_UP_CYCLES as usize).await;
+    with_at_most((NAMES * CYCLES) as u64 / 2, &zookeeper, run_cycles(CYCLES)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_names_share_requests_and_one_that_another_program_holds_keeps_none_of_them() {
     const LOCKS: u64 = 200;
     let zookeeper = ZooKeeper::start(1);
-    let (ours, client) = (locks(zookeeper.endpoints(), secs(60)).await, client(&zookeeper).await);
-    let acquire_all = async |names: &[LockName]| {
-        let acquires: Vec<_> = names.iter().map(|name| tokio::spawn(ours.lock(name).acquire())).collect();
-        let mut guards = Vec::new();
-        for acquire in acquires {
-            guards.push(acquire.await.unwrap().unwrap());
-        }
-        guards
-    };
+    let (store, client) = (store(zookeeper.proxy_endpoints()).await, client(&zookeeper).await);
+    let ours = locks_on(&store, secs(100));
     let new_names = || -> Vec<_> { (0..LOCKS).map(|_| unique_name("new")).collect() };
     // After this one it expects new names.
     cycle(&ours, &unique_name("first")).await;
-    let before = requests(&zookeeper);
-    let guards = acquire_all(&new_names()).await;
-    let sent = requests(&zookeeper) - before;
-    assert!(sent < LOCKS / 2, "{sent} requests for {LOCKS} locks");
+    let claims: Vec<_> = new_names().iter().map(claim).collect();
+    with_at_most(LOCKS / 2, &zookeeper, together(&zookeeper, claims.iter().map(|claim| grant(&store, claim)))).await;
 
     let (names, held) = (new_names(), unique_name("held"));
     client.mkdir(&format!("/app/{held}"), &CreateMode::Container.with_acls(Acls::anyone_all())).await.unwrap();
     let entry = enter_queue(&client, &held).await;
     let waiting = tokio::spawn(ours.lock(&held).acquire());
-    let others = acquire_all(&names).await;
-    for guard in guards.iter().chain(&others) {
-        assert_eq!(nodes(&client, guard.name().as_str()).await.len(), 1);
+    let others = join_all(names.iter().map(|name| tokio::spawn(ours.lock(name).acquire()))).await;
+    let others: Vec<_> = others.into_iter().map(|guard| guard.unwrap().unwrap()).collect();
+    for name in claims.iter().map(Claim::name).chain(others.iter().map(|guard| guard.name())) {
+        assert_eq!(nodes(&client, name.as_str()).await.len(), 1);
     }
     assert!(!waiting.is_finished(), "another program holds it");
     client.delete(&entry, None).await.unwrap();
@@ -146,11 +172,11 @@ async fn a_node_that_somebody_deleted_keeps_no_other_from_being_released() {
     let zookeeper = shared_server();
     let (ours, client) = (locks(zookeeper.endpoints(), secs(100)).await, client(zookeeper).await);
     let names: Vec<_> = (0..LOCKS).map(|_| unique_name("broken")).collect();
-    let guards = futures_util::future::join_all(names.iter().map(|name| ours.lock(name).acquire())).await;
+    let guards = join_all(names.iter().map(|name| ours.lock(name).acquire())).await;
     for name in names.iter().step_by(10) {
         client.delete(&nodes(&client, name.as_str()).await[0], None).await.unwrap();
     }
-    futures_util::future::join_all(guards.into_iter().map(|guard| guard.unwrap().release())).await;
+    join_all(guards.into_iter().map(|guard| guard.unwrap().release())).await;
     for name in &names {
         assert!(nodes(&client, name.as_str()).await.is_empty(), "{name}");
         cycle(&ours, name).await;
@@ -186,25 +212,25 @@ async fn acquires_that_travel_together_and_are_dropped_when_their_replies_were_l
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_behind_another_of_its_process_costs_a_request_to_wait_one_to_look_and_one_to_release() {
-    const TASKS: u64 = 4;
     const CYCLES: u64 = 100;
     let zookeeper = ZooKeeper::start(1);
-    let (ours, name) = (locks(zookeeper.endpoints(), secs(100)).await, unique_name("behind"));
-    warm_up(&ours, &name).await;
-    let before = requests(&zookeeper);
-    let mut tasks = tokio::task::JoinSet::new();
-    for _ in 0..TASKS {
-        let (ours, name) = (ours.clone(), name.clone());
-        tasks.spawn(async move {
-            for _ in 0..CYCLES {
-                cycle(&ours, &name).await;
-            }
-        });
-    }
-    tasks.join_all().await;
-    // Who waits for long, or finds nobody before it, costs one more; a heartbeat is one too.
-    let sent = requests(&zookeeper) - before;
-    assert!(sent < 4 * TASKS * CYCLES, "{sent} requests for {} cycles", TASKS * CYCLES);
+    let (ours, name) = (store(zookeeper.endpoints()).await, unique_name("behind"));
+    let mut holder = claim(&name);
+    grant(&ours, &holder).await;
+    let handovers = async {
+        for _ in 0..CYCLES {
+            let waiter = claim(&name);
+            let Attempt::Held(held) = ours.request(&waiter).await.unwrap() else { panic!("two holders") };
+            // A long wait also sets a watch. This one is not polled during the release, however long that takes.
+            let mut wait = ours.wait(&waiter, &held);
+            assert!((&mut wait).now_or_never().is_none());
+            release(&ours, &holder).await;
+            within_bound("its turn", wait).await.unwrap();
+            grant(&ours, &waiter).await;
+            holder = waiter;
+        }
+    };
+    with_at_most(3 * CYCLES, &zookeeper, handovers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
