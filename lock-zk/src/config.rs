@@ -86,7 +86,7 @@ impl ZkConfig {
     ///
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with a message that says what is expected.
     pub fn from_url(url: &StoreUrl) -> Result<ZkConfig> {
-        let url = &with_own_keys(url, &OLD_KEYS)?;
+        let url = &with_own_keys(url, &OLD_KEYS)?.with_standard_scheme();
         let is_tls = url.scheme() == "zks";
         let mut keys = URL_KEYS.to_vec();
         if is_tls {
@@ -181,12 +181,9 @@ impl Login {
 
 /// Reads the files, for the client.
 fn load_tls(tls: &Tls) -> Result<TlsOptions> {
-    // The client takes the provider that the program installed; if it installed none, this one.
-    drop(rustls::crypto::ring::default_provider().install_default());
-    let files = tls.read()?;
+    let files = tls.load()?;
     let ca = files.ca.as_ref().ok_or_else(missing_ca)?;
-    let refuse =
-        |file: &PemFile, error: ZkError| file.refuse("it contains no PEM certificate or key").with_source(error);
+    let refuse = |file: &PemFile, error: ZkError| file.refuse(error);
     let options = TlsOptions::new().with_pem_ca(ca.text()?).map_err(|error| refuse(ca, error))?;
     match &files.identity {
         None => Ok(options),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use lock_core::kit::Sessions;
 use lock_core::{Clock, Result};
@@ -9,9 +10,12 @@ use zookeeper_client::Client;
 
 use crate::acl::node_acls;
 use crate::config::ZkConfig;
-use crate::ensemble::{Ensemble, estimate_tick, read_voters};
+use crate::ensemble::{
+    Ensemble, estimate_standalone_tick, estimate_tick, is_standalone, is_tick_doubtful, read_voters,
+};
 use crate::error::classify;
 use crate::factory::SessionFactory;
+use crate::handshake;
 use crate::layout::Layout;
 use crate::opener::{SessionOpener, retry_unavailable};
 use crate::realm::RealmNode;
@@ -68,14 +72,29 @@ impl ZkStore {
 /// Learns what it can about the servers. It fails only if no session can be opened.
 async fn probe(opener: &SessionOpener) -> Result<Ensemble> {
     let config = opener.config();
-    opener.reader().await?;
+    if let Err(error) = opener.reader().await {
+        return Err(handshake::explain(error, config).await);
+    }
     let longest = retry_unavailable(config.connect_timeout / 2, || opener.longest_session()).await.ok();
     let tick = match config.tick {
         Some(tick) => tick,
-        None => {
-            estimate_tick(retry_unavailable(config.connect_timeout / 2, || opener.shortest_session()).await?, longest)
-        }
+        None => probe_tick(opener, longest).await?,
     };
     let voters = opener.read_retrying(read_voters).await.unwrap_or_else(|error| Err(error.to_string()));
     Ok(Ensemble { voters, tick, longest_session: longest, durable: config.durable })
+}
+
+async fn probe_tick(opener: &SessionOpener, longest: Option<Duration>) -> Result<Duration> {
+    let shortest = retry_unavailable(opener.config().connect_timeout / 2, || opener.shortest_session()).await?;
+    let (tick, standalone) = (estimate_tick(shortest, longest), estimate_standalone_tick(shortest, longest));
+    if tick != standalone && opener.read_retrying(is_standalone).await.unwrap_or(false) {
+        return Ok(standalone);
+    }
+    if is_tick_doubtful(shortest, longest) {
+        tracing::warn!(
+            "cannot derive ZooKeeper's tickTime from its session timeouts, and assuming {tick:?} is unsafe if it is \
+             more than twice that; set tick= in the URL"
+        );
+    }
+    Ok(tick)
 }

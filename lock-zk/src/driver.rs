@@ -17,7 +17,7 @@ impl Driver for ZkDriver {
         StoreKind {
             schemes: &["zk", "zks"],
             example: "zk://10.0.0.1,10.0.0.2,10.0.0.3/app",
-            at_best: Guarantees::of_consensus(3).offers(Offers::ALL),
+            at_best: Guarantees::of_consensus(3).offers(Offers::ALL).run_records(true),
             provided: "the loss of a minority with 3 or more servers",
         }
     }

@@ -7,8 +7,9 @@ use zookeeper_client::{Client, Error as ZkError};
 
 use crate::error::{CallError, classify};
 
-/// ZooKeeper's `tickTime` if none is configured. The sample configuration has a shorter one.
+/// ZooKeeper's `tickTime` if none is configured, and in its sample configuration.
 const DEFAULT_TICK: Duration = Duration::from_secs(3);
+const SAMPLE_TICK: Duration = Duration::from_secs(2);
 
 /// The shortest session that is used, in ticks. A heartbeat takes a tick, and shows the state of a
 /// tick ago.
@@ -54,17 +55,38 @@ impl Ensemble {
         let mut limits = LeaseLimits::NONE.shortest_ttl(self.tick * MIN_TICKS);
         limits.longest_ttl = self.longest_session;
         let at_best = Guarantees::of_consensus(*self.voters.as_ref().unwrap_or(&usize::MAX));
-        at_best.offers(Offers::ALL).limits(limits).given(&self.facts())
+        at_best.offers(Offers::ALL).run_records(true).limits(limits).given(&self.facts())
     }
 }
 
 /// Estimates `tickTime` from the session timeouts, which default to 2 and 20 ticks.
 ///
-/// An estimate above the real tick only slows heartbeats, and one of at least half of it is safe. So the
-/// shortest session decides, unless it implies an unusually long tick that the longest one contradicts.
+/// An estimate above the real tick only slows heartbeats, and one of at least half of it is safe. Either timeout
+/// may have been changed, so the one that implies the longer tick decides. The longest is often raised by far,
+/// and implies no more than the default tick. The result leaves room for a lease in the longest session, and
+/// is even then at least a quarter of the shortest.
 pub(crate) fn estimate_tick(shortest: Duration, longest: Option<Duration>) -> Duration {
-    let plausible = |longest: Duration| (longest / 20).max(DEFAULT_TICK).min(longest / MIN_TICKS);
-    (shortest / 2).min(longest.map_or(Duration::MAX, plausible))
+    let longest = longest.unwrap_or(Duration::MAX);
+    (shortest / 2).max((longest / 20).min(DEFAULT_TICK)).min(longest / MIN_TICKS)
+}
+
+/// Estimates the tick of a standalone server. It sees every request itself, so any estimate is safe, and a short
+/// one allows short leases.
+pub(crate) fn estimate_standalone_tick(shortest: Duration, longest: Option<Duration>) -> Duration {
+    let plausible = longest.map_or(Duration::MAX, |longest| (longest / 20).max(DEFAULT_TICK));
+    estimate_tick(shortest, longest).min(shortest / 2).min(plausible)
+}
+
+/// Returns true if the timeouts may be a lowered minimum beside the default maximum of a tick too long for the
+/// estimate. The minimum of the sample configuration, or more, is taken to be unchanged.
+pub(crate) fn is_tick_doubtful(shortest: Duration, longest: Option<Duration>) -> bool {
+    shortest < SAMPLE_TICK * 2 && longest.is_some_and(|longest| longest / 20 > DEFAULT_TICK * 2)
+}
+
+/// Returns true if the server is known to have no peers, not even observers.
+pub(crate) async fn is_standalone(client: Client) -> Result<bool, CallError> {
+    let (config, _) = client.get_config().await.map_err(|failure| classify("reading the ensemble", failure, false))?;
+    Ok(config.is_empty())
 }
 
 /// Reads the number of voting servers, or why it is unknown.
@@ -89,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tick_is_estimated_from_both_session_timeouts() {
+    fn the_tick_of_a_standalone_server_is_estimated_from_both_session_timeouts() {
         for (shortest, longest, tick) in [
             (4, Some(40), 2_000),
             (20, Some(200), 10_000),
@@ -99,8 +121,25 @@ mod tests {
             (10, Some(10), 2_500),
             (4, None, 2_000),
         ] {
-            let estimate = estimate_tick(Duration::from_secs(shortest), longest.map(Duration::from_secs));
+            let estimate = estimate_standalone_tick(Duration::from_secs(shortest), longest.map(Duration::from_secs));
             assert_eq!(estimate, Duration::from_millis(tick), "{shortest} {longest:?}");
+        }
+    }
+
+    #[test]
+    fn the_estimate_is_safe_unless_a_long_tick_exceeds_the_shortest_session() {
+        let secs = Duration::from_secs;
+        for tick in [1, 2, 3, 6, 7, 10, 60].map(secs) {
+            assert_eq!(estimate_tick(tick * 2, Some(tick * 20)), tick);
+            assert!(!is_tick_doubtful(tick * 2, Some(tick * 20)));
+            for (shortest, longest) in [(2, 2), (2, 4), (2, 9), (2, 1_000), (15, 20), (20, 20)] {
+                let estimate = estimate_tick(tick * shortest, Some(tick * longest));
+                assert!(estimate >= tick.min(tick * longest / MIN_TICKS), "{tick:?} {shortest} {longest}");
+                assert!(estimate * MIN_TICKS <= tick * longest, "{tick:?} {shortest} {longest}");
+            }
+            for longest in [Some(tick * 20), Some(tick * 1_000)] {
+                assert!(estimate_tick(secs(1), longest) >= tick / 2 || is_tick_doubtful(secs(1), longest), "{tick:?}");
+            }
         }
     }
 

@@ -71,6 +71,18 @@ impl Layout {
         format!("{}/%sessions", self.base)
     }
 
+    /// The path below which run records are. No lock's node has this name.
+    pub(crate) fn runs_path(&self) -> String {
+        format!("{}/%runs", self.base)
+    }
+
+    /// The node of a job's run records. It is in one of 256 buckets, because ZooKeeper lists all children of a
+    /// node in one reply. The hash is part of the stored format.
+    pub(crate) fn runs_node(&self, name: &LockName) -> String {
+        let bucket = name.as_str().bytes().fold(0_u8, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte));
+        format!("{}/{bucket:02x}/{}", self.runs_path(), self.encode(name))
+    }
+
     /// The lock whose node has this name below the base; `None` for other nodes.
     pub(crate) fn name_of(&self, node: &str) -> Option<LockName> {
         // One lock has one node: other encodings of its name are none.
@@ -157,7 +169,7 @@ mod tests {
     #[test]
     fn nodes_that_are_no_locks_are_told_apart() {
         let layout = Layout::new("/app").unwrap();
-        for node in ["%realm", "%sessions", "%2f", "%41", "%", "%2", "%+1", "%FF"] {
+        for node in ["%realm", "%runs", "%sessions", "%2f", "%41", "%", "%2", "%+1", "%FF"] {
             assert_eq!(layout.name_of(node), None, "{node}");
         }
         for path in ["/app/a%2Fb/x", "/app/a%2Fb/leases/x", "/app/leases/x", "/app/leases/leases/x"] {

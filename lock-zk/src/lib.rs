@@ -61,6 +61,7 @@
 //! | `release.rs` | the deletion of an entry |
 //! | `renewal.rs` | renewals, and what they show of the leases |
 //! | `inspect.rs` | reads of holders and waiters, and the list of all names |
+//! | `runs.rs` | the run records of jobs |
 //! | `operator.rs` | breaking a lock |
 //! | `diagnose.rs` | the findings for operators |
 //! | `fence_condition.rs` | [`FenceCondition`]: for fenced writes inside ZooKeeper |
@@ -83,6 +84,7 @@
 //! | `limit.rs` | the bound |
 //! | `write_sender.rs` | entries that are made and deleted at the same time, in one transaction |
 //! | `opener.rs` | opening a session |
+//! | `handshake.rs` | the reason for a failed TLS handshake |
 //! | `resolver.rs` | the addresses of servers that answer |
 //! | `realm.rs` | the realm, which is checked on every new session |
 //! | `acl.rs` | the access control list of the nodes |
@@ -109,6 +111,7 @@ mod factory;
 mod fence_condition;
 mod folder;
 mod folder_watcher;
+mod handshake;
 mod heartbeat;
 mod inspect;
 mod last_entries;
@@ -130,6 +133,7 @@ mod release;
 mod renewal;
 mod request;
 mod resolver;
+mod runs;
 mod server_time;
 mod session;
 mod session_client;

@@ -120,7 +120,7 @@ async fn responds(address: SocketAddr, timeout: Duration) -> bool {
 }
 
 /// The host and the port of a server; without a port, the client's default.
-fn split(server: &str) -> (&str, u16) {
+pub(crate) fn split(server: &str) -> (&str, u16) {
     match server.rsplit_once(':') {
         Some((host, port)) if !host.ends_with(':') => {
             (host.trim_start_matches('[').trim_end_matches(']'), port.parse().unwrap_or(DEFAULT_PORT))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use lock_core::kit::Sessions;
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Lease,
-    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Share, Space, TokenRaiser,
+    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Share, Space, TokenRaiser,
     async_trait,
 };
 use zookeeper_client::Acls;
@@ -78,6 +78,10 @@ impl LockStore for ZkStore {
     }
 
     fn publisher(&self) -> Option<&dyn Publisher> {
+        Some(self)
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
         Some(self)
     }
 

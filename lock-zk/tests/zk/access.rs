@@ -86,10 +86,18 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
     // The certificate authenticates the client.
     assert_closed_to_others(&zookeeper, &locks).await;
 
+    let (ca, key) = (std::fs::read_to_string(at("right.pem")).unwrap(), at("wrong-client.key"));
+    std::fs::write(at("bom.pem"), format!("\u{feff}{ca}")).unwrap();
+    open(&url("127.0.0.1", "bom", "right")).await.unwrap();
+    let error = open(&good.replace(&at("right-client.key"), &key)).await.unwrap_err();
+    assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains(&key), "{error}");
+    for url in [url("127.0.0.1", "wrong", "right"), url("localhost", "right", "right")] {
+        let error = open(&url).await.unwrap_err();
+        assert!(error.kind() == ErrorKind::Denied && error.to_string().contains("server certificate"), "{error}");
+    }
+
     let none = format!("zks://127.0.0.1:{port}/app?tick=500ms&ca={}", at("right.pem"));
     for (url, what) in [
-        (url("127.0.0.1", "wrong", "right"), "a wrong authority"),
-        (url("localhost", "right", "right"), "a wrong name"),
         (url("127.0.0.1", "right", "wrong"), "a stranger's certificate"),
         (none, "no certificate"),
         (format!("zk://127.0.0.1:{port}/app?tick=500ms"), "plain text"),

@@ -25,6 +25,7 @@ mod privileges;
 mod probes;
 mod realm;
 mod replies;
+mod runs;
 mod runtimes;
 mod servers;
 mod sessions;

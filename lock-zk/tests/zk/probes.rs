@@ -81,3 +81,20 @@ async fn opening_outlasts_a_connection_that_the_server_closes() {
     let (store, ()) = tokio::join!(open_url(&url), close);
     Locks::builder_of(store.unwrap()).build().lock("job").acquire().await.unwrap().release().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn an_ensemble_with_unusual_session_timeouts_gets_no_estimate_below_its_tick() {
+    for (lines, tick) in [(&["tickTime=7000", "maxSessionTimeout=40000"][..], 7), (&["minSessionTimeout=1000"], 2)] {
+        let zookeeper = ZooKeeper::start_stock(2, lines, &[]);
+        let store = open_url(&format!("zk://{}/app", zookeeper.endpoints().join(","))).await.unwrap();
+        assert_eq!(store.guarantees().limits.shortest_ttl, Some(secs(4 * tick)), "{lines:?}");
+        Locks::builder_of(store).build().lock("job").acquire().await.unwrap().release().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_zookeeper_scheme_opens_the_same_store() {
+    let open = async |scheme| open_url(&format!("{scheme}://{}/app", shared_server().endpoints()[0])).await.unwrap();
+    assert_eq!(open("zookeeper").await.realm(), open("zk").await.realm());
+}
