@@ -98,3 +98,10 @@ async fn the_zookeeper_scheme_opens_the_same_store() {
     let open = async |scheme| open_url(&format!("{scheme}://{}/app", shared_server().endpoints()[0])).await.unwrap();
     assert_eq!(open("zookeeper").await.realm(), open("zk").await.realm());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standalone_server_keeps_its_short_leases_when_the_maximum_session_timeout_is_raised() {
+    let store = open_url(&format!("zk://{}/app", shared_server().endpoints()[0])).await.unwrap();
+    // An ensemble would get twelve seconds. A slow server gets more than its four ticks.
+    assert!(store.guarantees().limits.shortest_ttl.unwrap() < secs(12), "{:?}", store.guarantees());
+}
