@@ -7,7 +7,7 @@ use futures_util::future::{join, try_join_all};
 use lock_core::kit::Sessions;
 use lock_core::kit::locked;
 use lock_core::runtime::PerRuntime;
-use lock_core::{Clock, Error, Fact, Guarantees, HeldBy, Realm, Result};
+use lock_core::{Clock, Error, Fact, Guarantees, HeldBy, Moment, Realm, Result};
 
 use crate::call::{CallError, CallKind, CallReply};
 use crate::config::EtcdConfig;
@@ -42,6 +42,7 @@ pub(crate) struct Backend {
     pub(crate) heartbeat: Heartbeat,
     pub(crate) watches: Watches,
     pub(crate) key_pool: Arc<KeyPool>,
+    pub(crate) last_etcdctl_check: Mutex<Option<Moment>>,
 }
 
 /// Maximum number of keys in one read: by default, etcd takes transactions of up to 128 operations.
@@ -70,6 +71,7 @@ impl Backend {
             heartbeat: Heartbeat::new(members.clone(), layout.tombstone_prefix().into_bytes()),
             watches: Watches::new(members.clone()),
             key_pool: KeyPool::new(),
+            last_etcdctl_check: Mutex::default(),
             members,
             layout,
         })

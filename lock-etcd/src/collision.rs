@@ -14,10 +14,13 @@ pub(crate) fn is_entry(range: &[u8], key: &LockKey) -> bool {
         1 => limit_of_folder(range, &key.key).is_some(),
         _ => false,
     };
-    // etcd's recipes name a key after its lease, and wait for such keys at any depth.
-    let is_recipe = || key.key.ends_with(format!("/{:x}", key.lease_id).as_bytes());
     let has_record = || HolderRecord::decode(candidate_record(&key.key).unwrap_or(&key.value)).is_some();
-    key.lease_id != 0 && (is_recipe() || (is_in_place && has_record()) || is_of_later_version(&key.value))
+    key.lease_id != 0 && (is_of_recipe(key) || (is_in_place && has_record()) || is_of_later_version(&key.value))
+}
+
+/// etcd's recipes name a key after its lease, and wait for such keys at any depth.
+pub(crate) fn is_of_recipe(key: &LockKey) -> bool {
+    key.key.ends_with(format!("/{:x}", key.lease_id).as_bytes())
 }
 
 /// True if the value is a holder's record with a kind of share that this version does not know.

@@ -74,6 +74,7 @@ impl EtcdConfig {
 
     /// Parses a URL: `etcd://[user:password@]host[:port],host/prefix`, or `etcds://` for TLS. The parameters
     /// are `connect_timeout`, `response_timeout` and `durable`, and the TLS files `ca`, `certificate` and `key`.
+    /// The `ETCDCTL_` variables are not read here, but by [`EtcdDriver`](crate::EtcdDriver).
     ///
     /// # Errors
     ///
@@ -110,7 +111,7 @@ impl EtcdConfig {
 
 /// Reads the files, for the client.
 pub(crate) fn load_tls(tls: &Tls) -> Result<etcd_client::TlsOptions> {
-    let files = tls.read()?;
+    let files = tls.load()?;
     let mut options = match &files.ca {
         Some(ca) => etcd_client::TlsOptions::new().ca_certificate(etcd_client::Certificate::from_pem(ca.bytes())),
         None => etcd_client::TlsOptions::new().with_native_roots(),

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use lock_core::{Clock, Driver, Guarantees, LockStore, Offers, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
-use crate::config::EtcdConfig;
-use crate::store::EtcdStore;
+use crate::{environment, facts};
 
 /// Opens etcd at `etcd://host,host/prefix`, and with TLS at `etcds://`.
+///
+/// Settings that the URL omits are taken from `ETCDCTL_USER`, `ETCDCTL_PASSWORD`, `ETCDCTL_CACERT`,
+/// `ETCDCTL_CERT` and `ETCDCTL_KEY`. They never break a URL that connects alone.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EtcdDriver;
 
@@ -17,7 +19,7 @@ impl Driver for EtcdDriver {
         StoreKind {
             schemes: &["etcd", "etcds"],
             example: "etcd://10.0.0.1,10.0.0.2,10.0.0.3/app",
-            at_best: Guarantees::of_consensus(3).offers(Offers::ALL),
+            at_best: facts::at_best(3),
             provided: "the loss of a minority with 3 or more members",
         }
     }
@@ -27,6 +29,6 @@ impl Driver for EtcdDriver {
     }
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        Ok(Arc::new(EtcdStore::connect(EtcdConfig::from_url(url)?, clock).await?))
+        Ok(Arc::new(environment::connect(url, clock).await?))
     }
 }

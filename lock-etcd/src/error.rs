@@ -36,6 +36,12 @@ enum ServerError {
     Denied,
 }
 
+/// A part of etcd's error for a login at a cluster that has none.
+pub(crate) const LOGIN_DISABLED: &str = "authentication is not enabled";
+
+/// The end of the message for a missing login.
+pub(crate) const LOGIN_REQUIRED: &str = "; etcd requires a login, use etcd://USER:PASSWORD@HOST";
+
 /// Errors of etcd by a part of their text. The gRPC code is not enough: it is "unknown" for many of
 /// etcd's errors, and a proxy loses the others.
 const SERVER_ERRORS: [(&str, ServerError); 28] = [
@@ -69,7 +75,7 @@ const SERVER_ERRORS: [(&str, ServerError); 28] = [
     ("no native certs found", ServerError::NoSystemCas),
     ("permission denied", ServerError::Denied),
     ("authentication failed", ServerError::Denied),
-    ("authentication is not enabled", ServerError::Denied),
+    (LOGIN_DISABLED, ServerError::Denied),
     ("user name", ServerError::Denied),
     ("password", ServerError::Denied),
 ];
@@ -123,7 +129,9 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> At
     let reached = kind != ErrorKind::Denied && (from_server || !never_sent(&all));
     let hint = match server_error {
         Some(ServerError::NoSystemCas) => "; set ca to a CA file",
-        _ if contains("user name is empty") => "; etcd requires a login, use etcd://USER:PASSWORD@HOST",
+        _ if contains("user name is empty") => LOGIN_REQUIRED,
+        _ if contains(LOGIN_DISABLED) => "; remove the login from the URL",
+        _ if contains("etcdserver: permission denied") => "; the user needs readwrite on the prefix",
         _ => "",
     };
     let text = format!("{action} failed at etcd member {member}: {}{hint}", refusal.unwrap_or_else(|| message(causes)));

@@ -1,6 +1,6 @@
 //! The facts about a cluster, and the guarantees that follow from them.
 
-use lock_core::{Evidence, Fact, Fault, Finding, Guarantees, Offers, Result, Severity};
+use lock_core::{Evidence, Fact, Fault, Finding, Guarantees, LeaseLimits, Offers, Result, Severity};
 
 /// What a handle knows about its cluster.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ impl ClusterFacts {
     }
 
     pub(crate) fn guarantees(&self) -> Guarantees {
-        Guarantees::of_consensus(*self.voters.as_ref().unwrap_or(&3)).offers(Offers::ALL).given(&self.facts)
+        at_best(*self.voters.as_ref().unwrap_or(&3)).given(&self.facts)
     }
 
     pub(crate) fn quorum_finding(&self) -> Finding {
@@ -28,6 +28,14 @@ impl ClusterFacts {
         }
         finding
     }
+}
+
+/// The guarantees of a sound cluster with this many voters.
+///
+/// A minimum hold is a lease, whose countdown a new leader restarts. etcd exposes no clock by which a client
+/// could safely end it sooner.
+pub(crate) fn at_best(voters: usize) -> Guarantees {
+    Guarantees::of_consensus(voters).offers(Offers::ALL).run_records(true).limits(LeaseLimits::NONE.stretches_hold())
 }
 
 fn quorum(voters: &Result<usize>) -> Fact {

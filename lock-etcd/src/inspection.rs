@@ -174,7 +174,7 @@ impl Backend {
         }
     }
 
-    async fn get(&self, key: Vec<u8>, options: GetOptions) -> Result<GetResponse> {
+    pub(crate) async fn get(&self, key: Vec<u8>, options: GetOptions) -> Result<GetResponse> {
         let read = |client: Arc<Client>| {
             let (key, options) = (key.clone(), options.clone());
             async move { client.kv_client().get(key, Some(options)).await }

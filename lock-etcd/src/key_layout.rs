@@ -116,6 +116,16 @@ impl KeyLayout {
         format!("{}%realm", self.prefix).into_bytes()
     }
 
+    /// The prefix of all run records. It is in no lock's range, since no name is encoded with `%r`.
+    pub(crate) fn runs_prefix(&self) -> Vec<u8> {
+        format!("{}%runs/", self.prefix).into_bytes()
+    }
+
+    /// The key of a job's run records. The name is not encoded, so that keys sort like names.
+    pub(crate) fn runs_key(&self, name: &LockName) -> Vec<u8> {
+        [&self.runs_prefix(), name.as_str().as_bytes()].concat()
+    }
+
     /// The prefix of all keys of this space. That of locks has those of semaphores in it.
     pub(crate) fn prefix_of(&self, space: Space) -> String {
         match space {
@@ -210,6 +220,16 @@ mod tests {
         for key in ["app/a/b/7b", "other/a/7b", "app/a", "app/a/zz", "app/%41/7b", "app/%gone/7b-1", "app/%realm"] {
             assert_eq!(names.name_of(Space::Locks, key.as_bytes()), None, "{key}");
             assert_eq!(names.name_of(Space::Permits, key.as_bytes()), None, "{key}");
+        }
+    }
+
+    #[test]
+    fn run_records_are_no_locks() {
+        let names = KeyLayout::new("app/");
+        for text in ["7b", "read/7b", "a/7b", "{", "0000000001/7b"] {
+            for space in [Space::Locks, Space::Permits] {
+                assert_eq!(names.name_of(space, &names.runs_key(&name(text))), None, "{text}");
+            }
         }
     }
 

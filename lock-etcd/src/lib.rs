@@ -49,7 +49,7 @@
 //! | file | content |
 //! |---|---|
 //! | `store` | [`EtcdStore`]: the contract |
-//! | `driver`, `config` | URLs and settings |
+//! | `driver`, `config`, `environment` | URLs, settings and the variables of `etcdctl` |
 //! | `backend` | the state of one handle, and the calls that every operation uses |
 //! | `request` | requests for locks, and waiting for them |
 //! | `sharer_request` | the same for readers and holders of permits |
@@ -58,6 +58,8 @@
 //! | `place` | the place of a waiter in the queue |
 //! | `promotion` | the move of an admitted waiter to its long lease |
 //! | `collision` | keys below a name that are not locks |
+//! | `etcdctl_check` | the warning about a lock of `etcdctl` under other keys |
+//! | `runs` | the run records of jobs |
 //! | `release` | releases, and the withdrawal of waiters |
 //! | `renewal` | renewals, and the deletion of orphaned keys |
 //! | `inspection`, `line` | who holds a name, and who waits for it |
@@ -88,7 +90,9 @@ mod connections;
 mod conversion;
 mod diagnose;
 mod driver;
+mod environment;
 mod error;
+mod etcdctl_check;
 mod facts;
 mod fail_over;
 mod fence_condition;
@@ -118,6 +122,7 @@ mod released_entry;
 mod renewal;
 mod reply;
 mod request;
+mod runs;
 mod shared_lease;
 mod sharer_request;
 mod sharer_transactions;

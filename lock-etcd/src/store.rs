@@ -4,11 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use lock_core::kit::suggest_certificate;
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Holder,
-    Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Share, Space, TokenRaiser,
-    async_trait,
+    Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Share, Space,
+    TokenRaiser, async_trait,
 };
 
 use crate::backend::Backend;
@@ -88,7 +89,12 @@ impl LockStore for EtcdStore {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        self.backend.request(claim).await
+        let backend = &self.backend;
+        if backend.is_etcdctl_check_due(claim) {
+            // Boxed, so that the future of other requests stays small.
+            return Box::pin(join(backend.request(claim), backend.warn_of_etcdctl(claim.name()))).await.0;
+        }
+        backend.request(claim).await
     }
 
     async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
@@ -112,6 +118,10 @@ impl LockStore for EtcdStore {
     }
 
     fn publisher(&self) -> Option<&dyn Publisher> {
+        Some(self)
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
         Some(self)
     }
 

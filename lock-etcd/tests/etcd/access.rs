@@ -38,11 +38,16 @@ async fn open(url: &str) -> Result<()> {
 /// The variable that makes the TLS test open this URL and do nothing else.
 const CHILD_URL: &str = "LEASEHOLD_TEST_TLS_URL";
 
-/// Opens `url` in a new process, because the system's CAs are chosen by the environment.
-fn opens_with_system_ca(url: &str, ca: &str) -> bool {
+/// Opens `url` in a new process with only these variables. An error is that process's output.
+fn open_with(url: &str, variables: &[(&str, &str)]) -> Result<(), String> {
     let mut child = Command::new(std::env::current_exe().unwrap());
-    child.arg("access::with_tls_").env(CHILD_URL, url).env("SSL_CERT_FILE", ca).env_remove("SSL_CERT_DIR");
-    child.output().unwrap().status.success()
+    child.arg("access::with_tls_").env_clear().env(CHILD_URL, url).envs(variables.iter().copied());
+    let output = child.output().unwrap();
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stdout).unwrap()) }
+}
+
+fn opens_with_system_ca(url: &str, ca: &str) -> bool {
+    open_with(url, &[("SSL_CERT_FILE", ca)]).is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,6 +84,27 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
     assert!(!opens_with_system_ca(&without_ca, &at("wrong.pem")), "an unknown CA was trusted");
     let other_ca = url("127.0.0.1", "wrong", "right");
     assert!(!opens_with_system_ca(&other_ca, &at("right.pem")), "the system's CAs were trusted beside `ca`");
+
+    let bare = format!("etcds://127.0.0.1:{client}/app");
+    let (ca, certificate, key) = (at("right.pem"), at("right-client.pem"), at("right-client.key"));
+    let mut variables = vec![("ETCDCTL_CERT", &*certificate), ("ETCDCTL_KEY", &key)];
+    open_with(&format!("{bare}?ca={ca}"), &variables).unwrap();
+    variables.push(("ETCDCTL_CACERT", &ca));
+    open_with(&bare, &variables).unwrap();
+    assert!(open_with(&other_ca, &variables).is_err(), "ETCDCTL_CACERT was trusted beside `ca`");
+    // This server has no logins, which etcdctl accepts too.
+    variables.push(("ETCDCTL_USER", "app:s3cret"));
+    open_with(&bare, &variables).unwrap();
+    let unrelated = [("SSL_CERT_FILE", &*ca), ("ETCDCTL_CACERT", "/missing"), ("ETCDCTL_USER", "app")];
+    open_with(&without_ca, &unrelated).unwrap();
+    open_with(&good, &[("ETCDCTL_CERT", "/missing"), ("ETCDCTL_KEY", "/missing")]).unwrap();
+    let error = open_with(&bare, &[("ETCDCTL_CACERT", "/missing")]).unwrap_err();
+    assert!(error.contains("/missing") && error.contains("ETCDCTL_CACERT"), "{error}");
+
+    std::fs::write(at("bom.pem"), format!("\u{feff}{}", std::fs::read_to_string(&ca).unwrap())).unwrap();
+    open(&url("127.0.0.1", "bom", "right")).await.unwrap();
+    let error = open(&good.replace(&key, &at("wrong-client.key"))).await.unwrap_err();
+    assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("wrong-client.key"), "{error}");
 
     let wrong_authority = open(&url("127.0.0.1", "wrong", "right")).await.unwrap_err();
     assert_eq!(wrong_authority.kind(), ErrorKind::Denied, "{wrong_authority:?}");
@@ -134,5 +160,32 @@ async fn what_keeps_a_member_from_being_reached_is_told_in_one_line() {
             "the inside of an error is shown: {text}"
         );
         assert!(text.len() < 200, "{text}");
+    }
+}
+
+#[test]
+fn the_login_of_etcdctl_is_used_where_the_url_has_none() {
+    let etcd = Etcd::start_with(1, &["--bcrypt-cost", "4"]);
+    etcd.require_login("app", "s3:cret", "app/");
+    let url = |login: &str| format!("etcd://{login}{}/app?response_timeout=20s", etcd.endpoints()[0]);
+    let (user, password) = ("ETCDCTL_USER", "ETCDCTL_PASSWORD");
+    for (login, variables) in [
+        ("", &[(user, "app:s3:cret")][..]),
+        ("", &[(user, "app"), (password, "s3:cret")]),
+        ("app@", &[(password, "s3:cret")]),
+        ("app@", &[(user, "app:s3:cret"), (password, "")]),
+        ("app:s3%3Acret@", &[(user, "other:wr0ng")]),
+    ] {
+        open_with(&url(login), variables).unwrap();
+    }
+    for (login, variables, expected) in [
+        ("", &[][..], "etcd requires a login, use etcd://USER:PASSWORD@HOST or set ETCDCTL_USER"),
+        ("", &[(user, "app")], "set ETCDCTL_PASSWORD"),
+        ("", &[(user, "app:wr0ng")], "(using ETCDCTL_USER)"),
+        ("app@", &[(user, "other:s3:cret")], "has a user but no password"),
+        ("app:wr0ng@", &[(user, "app:s3:cret")], "authentication failed"),
+    ] {
+        let error = open_with(&url(login), variables).unwrap_err();
+        assert!(error.contains(expected) && !error.contains("cret") && !error.contains("wr0ng"), "{error}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lock_core::{Clock, ErrorKind, Evidence, Fault, Guarantees, LockStore, Locks, Registry, Result, Severity};
+use lock_core::{Clock, Driver, ErrorKind, Evidence, Fault, Guarantees, LockStore, Locks, Registry, Result, Severity};
 use lock_etcd::EtcdDriver;
 use lock_testkit::Etcd;
 
@@ -54,4 +54,12 @@ async fn hidden_probes_never_strengthen_the_verdict_or_prevent_locking() {
         assert_eq!(evidence(&*hidden, code).await.0, expected, "{code}");
     }
     Locks::builder_of(hidden).build().lock(unique_name("facts")).acquire().await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_records_and_stretched_holds_are_declared() {
+    let store = open(&format!("etcd://{}/facts?response_timeout=20s", shared_server().endpoints()[0])).await.unwrap();
+    for guarantees in [store.guarantees(), EtcdDriver.kind().at_best] {
+        assert!(guarantees.run_records && guarantees.limits.stretches_hold, "{guarantees:?}");
+    }
 }
