@@ -4,7 +4,7 @@ use lock_core::{Effect, Error, ErrorKind, Result, Sequencer};
 use sqlx::{AssertSqlSafe, MySql, Row as _, Transaction};
 
 use crate::error;
-use crate::fence::FenceCondition;
+use crate::fence::{FenceCondition, Writers};
 
 impl FenceCondition {
     /// Checks inside your transaction that this holder is not stale. Call it first: no conflicting lease is
@@ -36,12 +36,6 @@ impl FenceCondition {
     ///
     /// The transaction may or may not be fenced. Roll it back, or call this again.
     pub async fn admit(&self, transaction: &mut Transaction<'_, MySql>, holder: impl Into<Sequencer>) -> Result<()> {
-        if !self.has_one_writer {
-            return Err(Error::invalid_config(
-                "a transaction cannot be fenced on a multi-primary cluster, where row locks are local to one member; \
-                 send all writes to one member, and declare failover=synchronous",
-            ));
-        }
         let holder = holder.into();
         let (name, number, id) = (holder.name(), holder.token().number(), holder.holder().to_string());
         let query = |sql: &str, leases: usize| {
@@ -60,6 +54,15 @@ impl FenceCondition {
         for index in possible {
             if query(checks[index], 1).fetch_optional(&mut **transaction).await.map_err(failure)?.is_some() {
                 return Ok(());
+            }
+        }
+        if self.writers != Writers::One {
+            let probe = query(&format!("select 1 from dual where true{}", self.writers.condition()), 0);
+            if probe.fetch_optional(&mut **transaction).await.map_err(failure)?.is_none() {
+                return Err(Error::invalid_config(
+                    "a transaction cannot be fenced on a multi-primary cluster, where row locks are local to one \
+                     member; send all writes to one member, and declare failover=synchronous or with_single_writer()",
+                ));
             }
         }
         let text = format!("\"{name}\" is no longer held with token {number}; roll back the transaction");

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 #[cfg(feature = "sqlx-pool")]
 use lock_core::kit::refuse_beside;
-use lock_core::kit::sql::{FailOver, TlsMode, with_own_keys};
+use lock_core::kit::sql::{FailOver, TlsMode};
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
+use crate::other_clients::translate;
 use crate::table::Table;
 
 /// Settings for the MySQL store, equivalent to a URL such as
@@ -22,15 +23,16 @@ pub struct MySqlConfig {
     pub hosts: Vec<(String, u16)>,
     /// The path of a Unix socket, instead of hosts.
     pub socket: Option<PathBuf>,
-    /// The user, by default `root`.
+    /// The user. By default `root` is tried, and then the system user.
     pub user: Option<String>,
-    /// The password.
+    /// The password. By default `MYSQL_PWD` is tried, and then none.
     pub password: Option<String>,
     /// Supplies the credentials for each new connection, instead of the password.
     pub credentials: Option<CredentialsProvider>,
     /// The TLS mode (`sslmode` in a URL).
     pub tls_mode: TlsMode,
-    /// The TLS files. Without a CA file, the system's CAs are trusted.
+    /// The TLS files. With a CA file, TLS is required and verified in every mode except `Disable`. The system's
+    /// CAs are always trusted too.
     pub tls: Tls,
     /// The table of leases, by default [`Table::DEFAULT`] in the database of the URL.
     pub table: Table,
@@ -71,10 +73,6 @@ pub enum Mode {
     Advisory,
 }
 
-/// The keys of other clients of this server, each with ours of the same meaning.
-const SYNONYMS: [(&str, &str); 4] =
-    [("ssl-mode", "sslmode"), ("ssl-ca", "ca"), ("ssl-cert", "certificate"), ("ssl-key", "key")];
-
 impl MySqlConfig {
     /// 1, since concurrent operations are batched into one message.
     pub const DEFAULT_CONNECTIONS: usize = 1;
@@ -88,7 +86,7 @@ impl MySqlConfig {
     pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
 
     const DEFAULT_PORT: u16 = 3306;
-    const KEYS: [&str; 14] = [
+    const KEYS: [&str; 22] = [
         "table",
         "mode",
         "failover",
@@ -103,6 +101,15 @@ impl MySqlConfig {
         "certificate",
         "key",
         "socket",
+        "host",
+        "port",
+        "user",
+        "password",
+        // The most common ones of other clients, so that typos of them get a suggestion.
+        "charset",
+        "reconnect",
+        "sslaccept",
+        "useSSL",
     ];
 
     /// Creates default settings for these hosts and this table.
@@ -133,31 +140,75 @@ impl MySqlConfig {
         MySqlConfig { durable: Some(durable), ..self }
     }
 
-    /// Parses a store URL.
+    /// Parses a store URL, which may have the parameters of other MySQL clients. Without a host or socket, it
+    /// uses `MYSQL_HOST`, `MYSQL_TCP_PORT` and `MYSQL_UNIX_PORT`.
     ///
     /// # Errors
     ///
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a missing URL part, an unknown parameter or
     /// a value out of range.
     pub fn from_url(url: &StoreUrl) -> Result<MySqlConfig> {
-        let url = &with_own_keys(url, &SYNONYMS)?;
+        MySqlConfig::from_url_in(url, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    }
+
+    fn from_url_in(url: &StoreUrl, variable: Environment<'_>) -> Result<MySqlConfig> {
+        let (url, tls_mode) = &translate(url)?;
         url.only_keys(&Self::KEYS)?;
         let database = url.path().trim_start_matches('/');
         let database = (!database.is_empty()).then_some(database);
         let table = Table::parse(url.value("table").unwrap_or(Table::DEFAULT), database)?;
-        let mut config = MySqlConfig::new(url.endpoints(Self::DEFAULT_PORT), table);
-        config.socket = url.value("socket").map(PathBuf::from);
-        config.user = url.user().filter(|user| !user.is_empty()).map(str::to_owned);
-        config.password = url.password().map(str::to_owned);
+        let mut config = MySqlConfig::new([], table);
+        config.set_address(url, variable)?;
+        config.user = given_once(url, "user", url.user().filter(|user| !user.is_empty()))?;
+        config.password = given_once(url, "password", url.password())?;
         config.credentials = url.credentials().cloned();
-        config.tls_mode = TlsMode::from_url(url)?.unwrap_or(config.tls_mode);
+        config.tls_mode = tls_mode.unwrap_or(config.tls_mode);
         config.tls = Tls::from_url(url)?;
         config.mode = Mode::from_url(url)?;
         config.failover = FailOver::from_url(url)?;
         config.durable = url.flag("durable")?;
         config.set_limits(url)?;
         config.check()?;
+        if config.tls_mode == TlsMode::Disable && config.tls != Tls::default() {
+            tracing::warn!(target: "leasehold", store = "mysql", "TLS is disabled, so the TLS files are not used");
+        }
         Ok(config)
+    }
+
+    /// Takes the hosts or the socket from the URL, or from the environment if it has neither.
+    fn set_address(&mut self, url: &StoreUrl, variable: Environment<'_>) -> Result<()> {
+        let parse = |key: &str, text: &str| {
+            let invalid = |_| Error::invalid_config(format!("{key}={text} is invalid: expected a port, such as 3306"));
+            text.parse::<u16>().map_err(invalid)
+        };
+        let mut port = url.value("port").map(|text| parse("port", text)).transpose()?;
+        let mut hosts = url.hosts().to_vec();
+        if let Some(host) = given_once(url, "host", hosts.first().map(|_| ""))?.filter(|_| hosts.is_empty()) {
+            hosts.push((host, None));
+        }
+        self.socket = url.value("socket").map(PathBuf::from);
+        let default_port = variable("MYSQL_TCP_PORT");
+        if self.socket.is_some() {
+            // Other clients need a host in the URL even for a socket.
+            hosts.retain(|(host, _)| !["localhost", "127.0.0.1"].contains(&host.as_str()));
+        } else if hosts.is_empty() {
+            let host = variable("MYSQL_HOST");
+            if port.is_none() && host.as_deref().is_none_or(|host| host == "localhost") {
+                self.socket = variable("MYSQL_UNIX_PORT").map(PathBuf::from);
+            }
+            if port.is_none() {
+                port = default_port.map(|text| parse("MYSQL_TCP_PORT", &text)).transpose()?;
+            }
+            let host = host.or_else(|| port.map(|_| "localhost".to_owned())).filter(|_| self.socket.is_none());
+            hosts.extend(host.map(|host| (host, None)));
+        } else if port.is_some() && hosts.iter().all(|(_, own)| own.is_some_and(|own| Some(own) != port)) {
+            return Err(Error::invalid_config("the port is given twice; remove port= from the URL"));
+        } else if hosts.iter().any(|(_, own)| own.or(port).is_none()) && default_port.is_some_and(|it| it != "3306") {
+            tracing::warn!(target: "leasehold", store = "mysql",
+                "MYSQL_TCP_PORT is ignored for a host in the URL, which uses 3306; add the port to the URL");
+        }
+        self.hosts = hosts.into_iter().map(|(host, own)| (host, own.or(port).unwrap_or(Self::DEFAULT_PORT))).collect();
+        Ok(())
     }
 
     /// Takes the numbers and times from the URL.
@@ -243,6 +294,19 @@ impl MySqlConfig {
     }
 }
 
+/// Looks up an environment variable.
+type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// A setting that is either in the URL's authority or in the parameter `key`.
+fn given_once(url: &StoreUrl, key: &str, in_authority: Option<&str>) -> Result<Option<String>> {
+    match (in_authority, url.value(key)) {
+        (Some(one), Some(other)) if one != other => {
+            Err(Error::invalid_config(format!("the {key} is given twice; remove {key}= from the URL")))
+        }
+        (one, other) => Ok(one.or(other).map(str::to_owned)),
+    }
+}
+
 impl Mode {
     fn from_url(url: &StoreUrl) -> Result<Mode> {
         match url.value("mode") {
@@ -278,7 +342,24 @@ mod tests {
     use super::*;
 
     fn read(url: &str) -> Result<MySqlConfig> {
-        MySqlConfig::from_url(&url.parse().unwrap())
+        MySqlConfig::from_url_in(&url.parse().unwrap(), &|_| None)
+    }
+
+    #[test]
+    fn the_environment_gives_the_address_only_if_the_url_has_none() {
+        let all = [("MYSQL_HOST", "env"), ("MYSQL_TCP_PORT", "7"), ("MYSQL_UNIX_PORT", "/s")];
+        for (url, variables, same) in [
+            ("mysql://h/d", &all[..], "mysql://h:3306/d"),
+            ("mysql:///d?socket=/own", &all, "mysql://localhost/d?socket=/own"),
+            ("mysql:///d?host=h&port=8", &all, "mysql://h:8/d"),
+            ("mysql:///d", &all, "mysql://env:7/d"),
+            ("mysql:///d", &all[1..], "mysql:///d?socket=/s"),
+            ("mysql:///d", &all[1..2], "mysql://localhost:7/d"),
+        ] {
+            let variable = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, it)| (*it).to_owned());
+            let config = MySqlConfig::from_url_in(&url.parse().unwrap(), &variable).unwrap();
+            assert_eq!(config, read(same).unwrap(), "{url} with {variables:?}");
+        }
     }
 
     #[test]
@@ -308,6 +389,9 @@ mod tests {
             ("mysql://a/d?sslmode=on", "verify-full"),
             ("mysql://a/d?certificate=x", "both or neither"),
             ("mysql://a/d?timeout=1s", "use response_timeout"),
+            ("mysql://me@a/d?user=you", "user is given twice"),
+            ("mysql://a/d?host=b", "host is given twice"),
+            ("mysql://a:1/d?port=2", "port is given twice"),
             ("mysql://a/d?socket=/run/s", "combined with a host"),
         ] {
             let error = read(url).unwrap_err();

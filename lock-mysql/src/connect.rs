@@ -8,12 +8,13 @@ use lock_core::{Error, Fault, Result};
 use crate::batcher::Batcher;
 use crate::config::{Mode, MySqlConfig};
 use crate::database::Database;
-use crate::fence::FenceCondition;
+use crate::fence::{FenceCondition, Writers};
 use crate::poller::Poller;
 #[cfg(feature = "sqlx-pool")]
 use crate::pool::{Pools, PrimaryConnector};
 use crate::pruner::Pruner;
 use crate::row_decoder::RowDecoder;
+use crate::runs::RunReads;
 use crate::server_status::ServerStatus;
 use crate::statements::Statements;
 use crate::store::MySqlStore;
@@ -39,7 +40,6 @@ impl MySqlStore {
             let text = "mode=advisory requires AdvisoryStore; use it, or connect by URL";
             return Err(Error::invalid_config(text));
         }
-        config.tls_mode.check_files(&config.tls)?;
         MySqlStore::over(Database::dedicated(&config)).await
     }
 
@@ -102,6 +102,8 @@ impl MySqlStore {
             guarantees,
             facts: server.facts().into(),
             has_one_writer: server.has_one_writer(),
+            logs_statements: server.variables.logs_statements(),
+            run_reads: RunReads::new(&server.variables),
             statements,
             database,
         })
@@ -112,7 +114,8 @@ impl MySqlStore {
     /// On a multi-primary cluster, where row locks are local to one member, it admits nobody. Declare
     /// [`FailOver::Synchronous`](crate::FailOver::Synchronous) if all writers use the same member.
     pub fn fence_condition(&self) -> FenceCondition {
-        FenceCondition::of(&self.database.config().table, self.has_one_writer)
+        let writers = if self.has_one_writer { Writers::One } else { Writers::Several };
+        FenceCondition::of(&self.database.config().table, writers)
     }
 
     /// Deletes, in small batches, the rows of names that have been unused for `idle`, and returns their

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::TlsMode;
-use lock_core::{Error, Result};
+use lock_core::{Result, Tls};
 use sqlx::ConnectOptions as _;
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 
@@ -33,7 +33,7 @@ pub(crate) fn addresses(config: &MySqlConfig) -> Vec<Address<'_>> {
     hosts.chain(config.socket.as_deref().map(Address::Socket)).collect()
 }
 
-/// The options of a connection to this server. The settings of its session come later, all at once.
+/// The options of a connection to this server, without the login. The settings of its session come later, all at once.
 pub(crate) fn connect_options(config: &MySqlConfig, address: Address<'_>) -> Result<MySqlConnectOptions> {
     let options = MySqlConnectOptions::new().set_names(false).timezone(None);
     let mut options = options.pipes_as_concat(false).no_engine_substitution(false);
@@ -41,46 +41,28 @@ pub(crate) fn connect_options(config: &MySqlConfig, address: Address<'_>) -> Res
         Address::Host(host, port) => options.host(host).port(port),
         Address::Socket(path) => options.socket(path),
     };
-    if let Some(user) = &config.user {
-        options = options.username(user);
-    }
-    if let Some(password) = &config.password {
-        options = options.password(password);
-    }
     Ok(with_tls(options, config)?.disable_statement_logging())
 }
 
+/// Reads the files for each connection, so that renewed certificates are used.
 fn with_tls(mut options: MySqlConnectOptions, config: &MySqlConfig) -> Result<MySqlConnectOptions> {
-    let tls = &config.tls;
-    options = options.ssl_mode(match config.tls_mode {
-        TlsMode::Disable => MySqlSslMode::Disabled,
-        TlsMode::Allow | TlsMode::Prefer => MySqlSslMode::Preferred,
-        TlsMode::Require => MySqlSslMode::Required,
-        TlsMode::VerifyCa => MySqlSslMode::VerifyCa,
+    let mode = match config.tls_mode {
+        TlsMode::Disable => return Ok(options.ssl_mode(MySqlSslMode::Disabled)),
         TlsMode::VerifyFull => MySqlSslMode::VerifyIdentity,
-    });
-    if config.tls_mode == TlsMode::VerifyCa {
-        ensure_tls_provider()?;
+        TlsMode::VerifyCa => MySqlSslMode::VerifyCa,
+        _ if config.tls.ca.is_some() => MySqlSslMode::VerifyCa,
+        TlsMode::Require => MySqlSslMode::Required,
+        TlsMode::Allow | TlsMode::Prefer => MySqlSslMode::Preferred,
+    };
+    // Loading installs a crypto provider for the whole process, which sqlx needs only for `VerifyCa`.
+    if matches!(mode, MySqlSslMode::VerifyCa) || config.tls != Tls::default() {
+        let files = config.tls.load()?;
+        if let Some(ca) = files.ca {
+            options = options.ssl_ca_from_pem(ca.bytes().to_vec());
+        }
+        if let Some((certificate, key)) = files.identity {
+            options = options.ssl_client_cert_from_pem(certificate.bytes()).ssl_client_key_from_pem(key.bytes());
+        }
     }
-    if let Some(ca) = &tls.ca {
-        options = options.ssl_ca(ca);
-    }
-    if let (Some(certificate), Some(key)) = (&tls.certificate, &tls.key) {
-        options = options.ssl_client_cert(certificate).ssl_client_key(key);
-    }
-    Ok(options)
-}
-
-/// Makes sure that the process has a TLS provider. With `verify-ca` alone the client takes the
-/// provider that the process has chosen, and panics where a program links two and chose none. A
-/// choice of the program is kept.
-fn ensure_tls_provider() -> Result<()> {
-    if rustls::crypto::CryptoProvider::get_default().is_none() {
-        // Another thread may choose first: then that is the choice.
-        drop(rustls::crypto::ring::default_provider().install_default());
-    }
-    match rustls::crypto::CryptoProvider::get_default() {
-        Some(_) => Ok(()),
-        None => Err(Error::invalid_config("sslmode=verify-ca needs a rustls crypto provider, and none is installed")),
-    }
+    Ok(options.ssl_mode(mode))
 }

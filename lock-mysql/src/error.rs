@@ -105,6 +105,11 @@ pub(crate) fn is_denied(error: &sqlx::Error) -> bool {
     matches!(number(error), Some(1044 | 1142 | 1143 | 1227 | 1370))
 }
 
+/// True if the server rejected the user or the password.
+pub(crate) fn is_wrong_login(error: &sqlx::Error) -> bool {
+    matches!(number(error), Some(1045 | 1698))
+}
+
 /// The error of an attempt to connect.
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
     let (kind, what) = match number(error) {

@@ -30,6 +30,7 @@ begin
     declare is_shared boolean default left(token, 1) = 's';
     declare token_realm, seen_realm varbinary(1024);
     declare token_number, refused_below bigint unsigned;
+    declare is_multi_primary boolean;
     if token is null or token not regexp '^[xs][.][0-9]{1,20}[.][^ ]+$' then
         signal sqlstate '22023' set message_text = 'this is no fencing token: it is one word, such as x.42.sqlite:6f0c';
     end if;
@@ -44,5 +45,18 @@ begin
     end if;
     update fence_marks set exclusive = if(is_shared, exclusive, token_number), highest = greatest(highest, token_number)
         where name = lock_id;
+    if version() like '%MariaDB%' then
+        select count(*) > 0 into is_multi_primary from information_schema.global_variables
+            where variable_name = 'wsrep_on' and variable_value = 'ON';
+    else
+        select count(*) > 0 into is_multi_primary from performance_schema.global_variables
+            where (variable_name, variable_value) in (('wsrep_on', 'ON'), ('group_replication_single_primary_mode', 'OFF'));
+    end if;
+    -- A cluster detects conflicts between changes only, and a repeated token changes no mark. So every entry
+    -- changes a counter, and of two concurrent transactions on different members one fails to commit.
+    if is_multi_primary then
+        insert into fence_marks values (concat(x'00', sha2(lock_id, 256)), '', 0, 0)
+            on duplicate key update highest = highest + 1;
+    end if;
 end //
 delimiter ;

@@ -7,6 +7,7 @@ use lock_core::Result;
 
 use crate::database::Database;
 use crate::reply::{bytes, number};
+use crate::runs::IS_NO_RECORD;
 use crate::statement::{Statement, Value};
 
 /// Each lease table with its fence table.
@@ -52,7 +53,7 @@ async fn unmatched(database: &Database, table: &str, other: &str) -> Result<Vec<
     let sql = format!(
         "select a.name, a.token, a.holder from {table} a
          left join {other} b on b.name = a.name and b.token = a.token and b.holder = a.holder
-         where b.name is null limit 500"
+         where b.name is null and {IS_NO_RECORD} limit 500"
     );
     let reply = database.run(Statement::new("checking the fence", sql).with(&[])).await?;
     let key = |row| {

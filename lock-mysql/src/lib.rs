@@ -30,7 +30,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `config` | the configuration |
+//! | `config`, `other_clients`, `login` | the configuration; URL parameters of other clients; the default login |
 //! | `table` | the name of the table |
 //! | `driver` | opening stores by URL |
 //! | `connect`, `connect_options`, `primary`, `primary_check`, `variables` | opening a store; connecting to the primary |
@@ -41,6 +41,7 @@
 //! | `columns`, `row`, `row_name`, `description`, `row_decoder` | what a row says |
 //! | `shares` | readers, permits, conversions and published values |
 //! | `request`, `release`, `renewal`, `operator`, `pruner` | requesting, releasing and renewing leases, breaking locks, removing old rows |
+//! | `runs` | run records of jobs |
 //! | `batcher` | requests and releases of the same time, as one change of many rows |
 //! | `poller` | waiting for a release |
 //! | `claim_state` | what the store keeps with a claim |
@@ -70,8 +71,10 @@ mod fence;
 mod fence_rows;
 #[cfg(feature = "sqlx-pool")]
 mod lender;
+mod login;
 mod message;
 mod operator;
+mod other_clients;
 mod poller;
 mod pool;
 mod primary;
@@ -85,6 +88,7 @@ mod request;
 mod row;
 mod row_decoder;
 mod row_name;
+mod runs;
 mod schema;
 mod server_status;
 mod shares;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Effect, Error, ErrorKind, Result, random};
-use sqlx::mysql::MySqlSslMode;
+use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 use sqlx::{Connection as _, MySqlConnection};
 use tokio::time::timeout;
 
@@ -13,6 +13,7 @@ use crate::config::MySqlConfig;
 use crate::connect_options::{Address, addresses, connect_options};
 use crate::connection::{Client, Connection, run};
 use crate::error;
+use crate::login::Logins;
 use crate::primary_check::{
     CLUSTER_VARIABLES, IS_GROUP_MEMBER, PrimaryCheck, READ_ONLY, check_group_mode, check_writable,
 };
@@ -87,15 +88,23 @@ pub(crate) async fn outsiders(config: &MySqlConfig) -> Vec<String> {
 async fn connect_to(config: &MySqlConfig, address: Address<'_>) -> Result<Connection> {
     let server = address.to_string();
     let options = connect_options(config, address)?;
-    let failure = |failure: sqlx::Error| error::classify_connect(&server, &failure);
-    let mut client = MySqlConnection::connect_with(&options).await;
     let is_plain_socket = matches!(address, Address::Socket(_)) && config.tls_mode == TlsMode::Disable;
-    if is_plain_socket && client.as_ref().err().and_then(error::number) == Some(1045) {
-        // On a socket MySQL expects an uncached password in clear text, which sqlx sends only over TLS.
-        client = MySqlConnection::connect_with(&options.ssl_mode(MySqlSslMode::Preferred)).await;
+    let (logins, mut refusal) = (Logins::of(config), None);
+    for (user, password) in logins.all() {
+        let options = password.into_iter().fold(options.clone().username(user), MySqlConnectOptions::password);
+        let mut client = MySqlConnection::connect_with(&options).await;
+        if is_plain_socket && client.as_ref().err().and_then(error::number) == Some(1045) {
+            // On a socket MySQL expects an uncached password in clear text, which sqlx sends only over TLS.
+            client = MySqlConnection::connect_with(&options.ssl_mode(MySqlSslMode::Preferred)).await;
+        }
+        match client {
+            Ok(client) => return open_session(Client::Own(client), server, config).await,
+            Err(failed) if error::is_wrong_login(&failed) => refusal = refusal.or(Some(failed)),
+            Err(failed) => return Err(error::classify_connect(&server, &failed)),
+        }
     }
-    let client = client.map_err(failure)?;
-    open_session(Client::Own(client), server, config).await
+    let refusal = refusal.expect("BUG: there is a login to try");
+    Err(logins.explain(config, &error::classify_connect(&server, &refusal)))
 }
 
 /// Gives the session of a new connection its settings, and checks that they stay, and that the server

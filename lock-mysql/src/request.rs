@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::kit::Submission;
 use lock_core::kit::sql::Home;
-use lock_core::{Attempt, Claim, Effect, Error, HandOver, Lease, Result, Share, async_trait};
+use lock_core::{Attempt, Claim, Effect, Error, ErrorKind, HandOver, Lease, Result, Share, async_trait};
 
 use crate::claim_state::ClaimState;
 use crate::description::{Description, value_of};
@@ -38,17 +38,20 @@ impl MySqlStore {
         // Nearly all that ask for a lock find it without shares, and a writer comes among readers.
         let is_writer = claim.share() == Share::Write;
         let begins_with_shares = is_writer || Home::of(claim)[0] == Home::Share || ClaimState::may_have_mark(claim);
-        for tried in 0..MAX_REQUESTS {
-            let attempt = match begins_with_shares {
-                true => self.request_share(claim).await?,
+        for tried in 1..=MAX_REQUESTS {
+            // Only the request of a share tells a fenced transaction from a lost race.
+            let is_last = tried == MAX_REQUESTS;
+            let attempt = match begins_with_shares || is_last {
+                true => self.request_share(claim, is_last).await?,
                 false => self.request_lock(claim).await?,
             };
             if let Some(attempt) = attempt {
                 return Ok(attempt);
             }
-            tokio::time::sleep(Duration::from_millis(tried)).await;
+            tokio::time::sleep(Duration::from_millis(tried - 1)).await;
         }
-        Ok(busy())
+        let text = format!("mysql: \"{}\" changed during each of {MAX_REQUESTS} requests; try again", claim.name());
+        Err(Error::refused(ErrorKind::Unavailable, text))
     }
 
     /// Requests a lock once. `None`: others have just changed the name.
@@ -68,7 +71,7 @@ impl MySqlStore {
             return attempt;
         };
         if row.state == State::Shared {
-            return self.request_share(claim).await;
+            return self.request_share(claim, false).await;
         }
         // Otherwise it was released since, its fence row is locked, or the realm has changed.
         let is_in_the_way = row.is_taken() && !row.is_held_by(claim.holder());

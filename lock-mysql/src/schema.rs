@@ -20,7 +20,8 @@ pub(crate) const VERSION: u32 = 1;
 /// Names are bytes, so that no collation takes two of them for one.
 ///
 /// Replicas filter table definitions by the selected database. The realm is drawn when the script runs, and
-/// again before a missing lease table is created, because tokens then start over.
+/// again before a missing lease table is created, because tokens then start over. `pruned_to = x'00'` marks a
+/// lease table that has never had a row.
 const SCHEMA: &str = "create database if not exists {database};
 use {database};
 create table if not exists {m} (
@@ -31,7 +32,7 @@ create table if not exists {m} (
     pruned_to varbinary(513) not null default '',
     replica_seen datetime(6)
 ) engine = InnoDB;
-update {m} set realm = {realm} where id = 1 and not exists (
+update {m} set realm = {realm}, pruned_to = x'00' where id = 1 and not exists (
     select 1 from information_schema.tables where table_schema = database() and table_name = '{name}');
 create table if not exists {t} (
     name varbinary(513) not null primary key,
@@ -73,7 +74,7 @@ create table if not exists {sf} (
     primary key (name, token, holder),
     foreign key (name, token, holder) references {s} (name, token, holder) on update cascade on delete cascade
 ) engine = InnoDB row_format = dynamic;
-insert ignore into {m} (id, version, realm, floor) values (1, {version}, {realm}, 0);
+insert ignore into {m} (id, version, realm, floor, pruned_to) values (1, {version}, {realm}, 0, x'00');
 ";
 
 const FRESH_REALM: &str = "concat('mysql:', left(sha2(concat(rand(), rand(), utc_timestamp(6)), 256), 32))";

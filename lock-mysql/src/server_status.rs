@@ -35,7 +35,8 @@ pub(crate) const AT_BEST: Guarantees = Guarantees::NONE
     .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
     .expiry(Expiry::Ttl(ClockKind::Wall))
     .waiting(WaitStyle::Polled)
-    .offers(Offers::ALL);
+    .offers(Offers::ALL)
+    .run_records(true);
 
 const DURABILITY: [&str; 5] =
     ["innodb_flush_log_at_trx_commit", "innodb_flush_method", "innodb_doublewrite", "log_bin", "sync_binlog"];
@@ -48,7 +49,7 @@ const WHICH_SERVER: &str = "select concat_ws(' ', @@hostname, @@port, @@server_i
 
 impl ServerStatus {
     pub(crate) async fn read(database: &Database) -> ServerStatus {
-        let names = [&DURABILITY[..], &CLUSTER_VARIABLES, &["gtid_slave_pos", "version"]].concat();
+        let names = [&DURABILITY[..], &CLUSTER_VARIABLES, &["binlog_format", "gtid_slave_pos", "version"]].concat();
         let shown = database.probe(&format!("show global variables {}", named(&names))).await;
         let variables = Variables::read(shown.iter().flat_map(Reply::rows));
         let reader = database.probe(WHICH_SERVER).await;

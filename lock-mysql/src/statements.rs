@@ -77,7 +77,17 @@ const LOOK: &str = concat!("select ", row_columns!(), " from {m} m left join {t}
 /// Inserts the first rows of these `{names}`, which nobody holds; `{wanted}` selects the same ones.
 /// Their token is that of the floor, below which are those of all rows that were removed. The floor is
 /// read under a lock that pruning waits for. If another process inserts the same row, that is as good.
-const INSERT_FREE: &str = "start transaction;
+///
+/// `init` and pruning mark an empty table with `pruned_to = x'00'`, which sorts before every name. An empty
+/// table without that mark may have lost its tokens to `TRUNCATE` or `DELETE`, so the floor jumps past them.
+/// Fence rows that a `TRUNCATE` left get their leases back, or they would admit former holders forever.
+const INSERT_FREE: &str = "select pruned_to = x'00', pruned_to <> x'00' and not exists (select 1 from {t})
+        into @is_marked, @was_emptied from {m} where id = 1;
+    start transaction;
+    update {m} set floor = floor + @was_emptied * 1000000000000, pruned_to = ''
+        where id = if(@is_marked or @was_emptied, 1, 0);
+    insert ignore into {t} (name, holder, state, token, since, expires_at)
+        select name, holder, 'free', token, utc_timestamp(6), utc_timestamp(6) from {tf} where @was_emptied;
     insert ignore into {t} (name, holder, state, token, since, expires_at)
         select w.name, x'00000000000000000000000000000000', 'free', floor, utc_timestamp(6), utc_timestamp(6)
         from {m} join ({wanted}) w
@@ -182,8 +192,10 @@ const PRUNE: &str = "start transaction;
     select coalesce(max(token), 0) into @highest from {t} where name > @after and name <= @last and {is_idle};
     update {m} set floor = greatest(floor, @highest) where id = 1;
     delete from {t} where name > @after and name <= @last and {is_idle} and token <= @highest;
-    select row_count() as removed, if(@seen < $2, '', @last) as last;
-    update {m} set pruned_to = if(@seen < $2, '', @last) where id = 1;
+    set @removed = row_count(), @last = if(@seen < $2, '', @last);
+    select @removed as removed, @last as last;
+    select not exists (select 1 from {t}) into @is_empty;
+    update {m} set pruned_to = if(@is_empty and (@removed or pruned_to = x'00'), x'00', @last) where id = 1;
     commit";
 
 /// The condition for a row whose last lease ended `$1` microseconds ago.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use lock_core::kit::sql::Home;
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver,
-    HeldBy, LockName, LockStore, Publisher, RaiseOutcome, Realm, ReleaseOutcome, RenewalBatch, Result, Space,
+    HeldBy, LockName, LockStore, Publisher, RaiseOutcome, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space,
     TokenRaiser, async_trait,
 };
 
@@ -18,6 +18,7 @@ use crate::poller::Poller;
 use crate::pruner::Pruner;
 use crate::row_decoder::RowDecoder;
 use crate::row_name::row_name_of;
+use crate::runs::RunReads;
 use crate::statement::Value;
 use crate::statements::Statements;
 
@@ -41,6 +42,9 @@ pub struct MySqlStore {
     pub(crate) guarantees: Guarantees,
     pub(crate) facts: Vec<Fact>,
     pub(crate) has_one_writer: bool,
+    /// True if the server logs statements, so that a request waits for a fenced transaction.
+    pub(crate) logs_statements: bool,
+    pub(crate) run_reads: RunReads,
 }
 
 #[async_trait]
@@ -86,6 +90,10 @@ impl LockStore for MySqlStore {
     }
 
     fn hand_over(&self) -> Option<&dyn HandOver> {
+        Some(self)
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
         Some(self)
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use lock_core::{Effect, Error, ErrorKind, Realm, Result};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::config::MySqlConfig;
 use crate::database::Database;
@@ -14,6 +14,7 @@ use crate::{error, fence_rows, schema};
 
 /// Time limit for creating the tables: a disk that is busy takes seconds for it.
 const INIT_TIMEOUT: Duration = Duration::from_secs(30);
+const INIT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The row of the table of one row, and the number of tables that are transactional.
 const META: &str = "select version, realm, (
@@ -61,11 +62,21 @@ pub(crate) async fn read(database: &Database) -> Result<Realm> {
 pub async fn init(config: MySqlConfig) -> Result<()> {
     const ACTION: &str = "creating the tables";
     config.check()?;
-    config.tls_mode.check_files(&config.tls)?;
     let config = MySqlConfig { response_timeout: INIT_TIMEOUT, ..config };
     let mut connection = connect(&config).await?;
     let script = schema::script(&config.table);
-    match timeout(INIT_TIMEOUT, connection.run(script, &mut Vec::new())).await {
+    let creating = async {
+        loop {
+            match connection.run(script.clone(), &mut Vec::new()).await {
+                // Another `init` is running, and the script can be repeated.
+                Err(failed) if error::is_row_locked(&failed) || error::is_conflict(&failed) => {
+                    sleep(INIT_RETRY_INTERVAL).await;
+                }
+                ended => return ended,
+            }
+        }
+    };
+    match timeout(INIT_TIMEOUT, creating).await {
         Ok(Ok(())) => {}
         Ok(Err(failed)) if error::is_denied(&failed) => {
             let text = format!(

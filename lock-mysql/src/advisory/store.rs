@@ -99,7 +99,7 @@ impl AdvisoryStore {
 impl LockStore for AdvisoryStore {
     fn guarantees(&self) -> Guarantees {
         let at_best = self.rows.guarantees().offers(Offers::NONE).limits(LeaseLimits::NONE.ends_with_process());
-        at_best.given(&self.facts())
+        at_best.run_records(false).given(&self.facts())
     }
 
     fn facts(&self) -> Vec<Fact> {

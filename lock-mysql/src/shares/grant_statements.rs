@@ -99,8 +99,9 @@ const TAKE_OVER: &str = "{lock_name};
     {show_name};
     commit";
 
-/// Removes the shares of a name that have ended. One that fences a transaction stays.
-const REMOVE_ENDED: &str = "delete from {s} where name = $1 and expires_at <= utc_timestamp(6) and {share_is_unfenced}";
+/// Removes the shares of a name that have ended. One that fences a transaction stays, and is returned.
+const REMOVE_ENDED: &str = "delete from {s} where name = $1 and expires_at <= utc_timestamp(6) and {share_is_unfenced};
+    select 1 from {s} where name = $1 and expires_at <= utc_timestamp(6) limit 1";
 
 /// Turns the lease of `$2` into a share, `$5` its limit, with the same token. The row's token rises,
 /// as with every new share. If the lease is such a share already, that is returned.

@@ -52,8 +52,8 @@ impl Standing {
 
 impl MySqlStore {
     /// Requests a share, or a lock whose name has or had shares. `None`: the name had no row, shares
-    /// that have ended, or a locked fence row.
-    pub(crate) async fn request_share(&self, claim: &Claim) -> Result<Option<Attempt>> {
+    /// that have ended, or a locked fence row. If this request `is_last`, a locked fence row counts as a holder.
+    pub(crate) async fn request_share(&self, claim: &Claim, is_last: bool) -> Result<Option<Attempt>> {
         let is_whole = Home::of(claim)[0] == Home::Name;
         let marks = is_whole && claim.queues();
         if marks {
@@ -73,6 +73,8 @@ impl MySqlStore {
         ];
         let reply = match self.database.try_run(statement.with(&values)).await? {
             Outcome::Done(reply) => reply,
+            // The row is busy with other grants, which may leave room for this share.
+            Outcome::RowLocked(error) if !is_whole && !self.logs_statements => return Err(error),
             Outcome::RowLocked(error) => return self.blocked(error).await.map(Some),
         };
         let standing = self.standing(&reply, statement.action)?;
@@ -99,7 +101,7 @@ impl MySqlStore {
             return self.remove_ended_shares(claim).await.map(|removed| (!removed).then(busy));
         }
         if standing.is_fenced {
-            return Ok(None);
+            return Ok(is_last.then(busy));
         }
         let (by, remaining) = match &standing.other {
             // A whole name is kept by shares alone.
@@ -128,12 +130,14 @@ impl MySqlStore {
         Ok(standing)
     }
 
-    /// Removes the shares of a name that have ended; returns false if one of them is
-    /// locked for too long.
+    /// Removes the shares of a name that have ended; returns false if fenced transactions keep all of them.
     pub(super) async fn remove_ended_shares(&self, claim: &Claim) -> Result<bool> {
         let step = self.statements.grants.remove_ended.with(&[row_name_of(claim)]);
         match self.database.try_run(step).await? {
-            Outcome::Done(_) => Ok(true),
+            Outcome::Done(reply) => {
+                let has_removed = reply.results.first().is_some_and(|deleted| deleted.affected > 0);
+                Ok(has_removed || reply.rows().next().is_none())
+            }
             Outcome::RowLocked(error) => self.blocked(error).await.map(|_| false),
         }
     }

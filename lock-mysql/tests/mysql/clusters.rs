@@ -1,14 +1,18 @@
 //! Galera clusters and replication groups.
 
+use std::io::Write as _;
 use std::path::Path;
+use std::process::Stdio;
 use std::time::Duration;
 
 use lock_core::{Claim, ErrorKind, LockStore};
+use lock_mysql::FenceCondition;
 use lock_testkit::{MariaDb, MySqlGroup};
 use sqlx::MySqlPool;
 
 use crate::fence::passes;
 use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, try_open, until, warnings};
+use crate::runs::keep_record;
 
 fn galera() -> MariaDb {
     const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
@@ -43,6 +47,52 @@ async fn fence_admits(server: &MariaDb, keys: &str) -> bool {
     passes(&mut transaction, store.fence_condition().check(), &claim, &token).await.unwrap()
 }
 
+/// Returns true if the condition that is made without a store admits a current holder.
+async fn table_fence_admits(server: &MariaDb, keys: &str) -> bool {
+    let store = open(&format!("{}?{keys}", server.url())).await;
+    let claim = Claim::new(name("fenced by table"), LONG);
+    let token = grant(&*store, &claim).await;
+    server.sql("create user fenced; grant select on locks.* to fenced");
+    let url = server.url().replace("root@", "fenced@");
+    let mut transaction = MySqlPool::connect(&url).await.unwrap().begin().await.unwrap();
+    let fence = FenceCondition::of_table("locks.leasehold").unwrap();
+    let is_admitted = passes(&mut transaction, fence.check(), &claim, &token).await.unwrap();
+    #[cfg(feature = "sqlx-pool")]
+    {
+        let holder = lock_core::Sequencer::new(claim.name().clone(), token.clone(), claim.holder());
+        let refusal = fence.admit(&mut transaction, holder).await.err().map(|error| error.kind());
+        assert_eq!(refusal, (!is_admitted).then_some(ErrorKind::InvalidConfig));
+    }
+    assert!(passes(&mut transaction, fence.with_single_writer().check(), &claim, &token).await.unwrap());
+    is_admitted
+}
+
+/// Checks that entering the fence again with the same token is replicated, and so can conflict with a later
+/// holder on another member. `position` shows how far the cluster's log is.
+fn assert_entering_is_replicated(server: &MariaDb, position: &str) {
+    let mut client = server.client().stdin(Stdio::piped()).spawn().unwrap();
+    client.stdin.take().unwrap().write_all(lock_mysql::FENCE_SQL.as_bytes()).unwrap();
+    assert!(client.wait().unwrap().success());
+    let enter = || server.sql(&format!("begin; call enter_fence('job', 'x.7.r'); commit; {position}"));
+    assert_ne!(enter(), enter());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_fence_of_a_table_admits_the_holder_on_a_single_server() {
+    let server = MariaDb::start(&[]);
+    init(&server.url()).await.unwrap();
+    assert!(table_fence_admits(&server, "mode=rows").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
+async fn a_single_primary_group_has_a_fence_and_keeps_run_records() {
+    let group = MySqlGroup::start(1, &[]);
+    let url = deploy(group.primary(), &group.hosts()).await;
+    assert!(table_fence_admits(group.primary(), "mode=rows").await);
+    keep_record(&*open(&url).await, "nightly").await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
 async fn a_server_of_a_galera_cluster_is_refused_for_correctness_and_grants_locks() {
@@ -57,6 +107,9 @@ async fn a_server_of_a_galera_cluster_is_refused_for_correctness_and_grants_lock
     guard.release().await.unwrap();
     assert!(!fence_admits(&server, "mode=rows").await);
     assert!(fence_admits(&server, "failover=synchronous").await);
+    assert!(!table_fence_admits(&server, "mode=rows").await);
+    assert_entering_is_replicated(&server, "show status like 'wsrep_last_committed'");
+    keep_record(&*store, "nightly").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -126,6 +179,10 @@ async fn a_multi_primary_group_gives_no_fence() {
     assert!(is_refused("mode=rows").await && is_refused("failover=synchronous").await);
     assert!(!is_refused("failover=asynchronous").await);
     assert!(!fence_admits(server, "failover=asynchronous").await);
+    assert!(!table_fence_admits(server, "failover=asynchronous").await);
+    assert_entering_is_replicated(server, "select @@global.gtid_executed");
+    server.sql("create user app; grant all on locks.* to app");
+    keep_record(&*open(&format!("{}?failover=asynchronous", server.url().replace("root@", "app@"))).await, "job").await;
     server.sql(
         "stop group_replication; set global group_replication_enforce_update_everywhere_checks = on;
          set global group_replication_bootstrap_group = on; start group_replication",

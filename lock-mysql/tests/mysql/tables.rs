@@ -7,7 +7,7 @@ use lock_mysql::MySqlDriver;
 use lock_testkit::MariaDb;
 
 use crate::failover::{LOGS, follow};
-use crate::fixture::{LONG, Table, codes, grant, init, name, open, shared_server, try_open, until, warnings};
+use crate::fixture::{LONG, Table, codes, grant, init, name, open, session, shared_server, try_open, until, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn making_them_again_or_at_the_same_time_changes_nothing() {
@@ -132,4 +132,52 @@ async fn fence_rows_that_an_inconsistent_dump_left_are_found_and_repaired() {
         assert_eq!(rows(&format!("{leases}_fence")), rows(&leases));
     }
     assert_eq!(owner.inspect(reader.name(), Space::Locks).await.unwrap().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn init_waits_for_a_slow_one() {
+    let table = Table::new().await;
+    let slow = session(&table.server, &format!("begin; select * from {}_meta for update", table.name)).await;
+    let url = table.url_of("root", "");
+    let mut waiting = std::pin::pin!(init(&url));
+    // Longer than a lock operation waits for a row.
+    let early = tokio::time::timeout(Duration::from_secs(3), &mut waiting).await;
+    assert!(early.is_err(), "{early:?}");
+    drop(slow);
+    waiting.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_keep_rising_after_the_lease_table_is_emptied() {
+    let table = Table::new().await;
+    let (store, t) = (table.open().await, &table.name);
+    let next = async |share| {
+        let claim = Claim::new(name("job"), LONG).with_share(share);
+        let token = grant(&*store, &claim).await;
+        store.release(&claim, Duration::ZERO).await.unwrap();
+        token.number()
+    };
+    let realm = store.realm();
+    store.prune(LONG).await.unwrap();
+    assert_eq!(next(Share::Lock).await, 1);
+    table.server.sql(&format!("update {t} set expires_at = '2000-01-01'"));
+    assert_eq!(store.prune(LONG).await.unwrap(), 1);
+    let mut last = next(Share::Lock).await;
+    assert_eq!(last, 2, "pruning keeps count of the tokens");
+    let truncate = format!("set foreign_key_checks = 0; truncate {t}; truncate {t}_fence");
+    for (loss, share) in
+        [(&format!("delete from {t}"), Share::Lock), (&truncate, Share::Lock), (&truncate, Share::Read)]
+    {
+        table.server.sql(loss);
+        init(&table.url_of("root", "")).await.unwrap();
+        store.prune(LONG).await.unwrap();
+        let token = next(share).await;
+        assert!(token > last, "{loss}: {token} after {last}");
+        last = token;
+    }
+    table.server.sql(&format!("set foreign_key_checks = 0; truncate {t}"));
+    let token = next(Share::Lock).await;
+    assert!(token > last, "{token} after {last}");
+    assert_eq!(table.server.sql(&format!("select token from {t}_fence")), token.to_string());
+    assert_eq!(store.realm(), realm);
 }
