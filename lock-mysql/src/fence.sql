@@ -46,8 +46,9 @@ begin
     update fence_marks set exclusive = if(is_shared, exclusive, token_number), highest = greatest(highest, token_number)
         where name = lock_id;
     if version() like '%MariaDB%' then
-        select count(*) > 0 into is_multi_primary from information_schema.global_variables
-            where variable_name = 'wsrep_on' and variable_value = 'ON';
+        -- Only MariaDB runs this comment. MySQL would reject the table even in this branch.
+        set is_multi_primary = true /*M! and exists (select 1 from information_schema.global_variables
+            where variable_name = 'wsrep_on' and variable_value = 'ON') */;
     else
         select count(*) > 0 into is_multi_primary from performance_schema.global_variables
             where (variable_name, variable_value) in (('wsrep_on', 'ON'), ('group_replication_single_primary_mode', 'OFF'));
