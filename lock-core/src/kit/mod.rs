@@ -41,4 +41,6 @@ pub use self::refuse_beside::refuse_beside;
 pub use self::sessions::{Heartbeat, SessionBackend, SessionHandle, Sessions};
 pub use self::single_flight::SingleFlight;
 pub use self::text_file::{read_secret, read_text};
+pub use crate::open::likely_mistake::{MISTAKE_TARGET, duration_mistake, warn_of_mistake};
+pub use crate::open::redact::{redact, redact_value, resembles_store_url};
 pub use crate::sync::locked;

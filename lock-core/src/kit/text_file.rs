@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use crate::open::likely_mistake::warn_of_mistake;
 use crate::words::{Error, Result};
 
 const MAX_SECRET_BYTES: u64 = 64 * 1024;
@@ -40,7 +41,8 @@ pub fn read_text(path: &Path, limit: u64) -> io::Result<String> {
     decode(&read(path, limit)?).ok_or_else(|| io::Error::other("it is not text; save it as UTF-8"))
 }
 
-/// Reads a password or token from a file of at most 64 KiB, without its final line end.
+/// Reads a password or token from a file of at most 64 KiB, without its final line end. Logs a warning if
+/// it is empty or has other surrounding whitespace.
 ///
 /// # Errors
 ///
@@ -49,7 +51,15 @@ pub fn read_secret(file: &Path) -> Result<String> {
     let text = read_text(file, MAX_SECRET_BYTES)
         .map_err(|error| Error::invalid_config(format!("cannot read the password file {}: {error}", file.display())))?;
     let text = text.strip_suffix('\n').unwrap_or(&text);
-    Ok(text.strip_suffix('\r').unwrap_or(text).to_owned())
+    let secret = text.strip_suffix('\r').unwrap_or(text);
+    let oddity = match secret {
+        "" => "is empty",
+        _ if secret.contains(['\n', '\r']) => "has more than one line, and all of them are used as the password",
+        _ if secret.trim() != secret => "starts or ends with whitespace, which is used as part of the password",
+        _ => return Ok(secret.to_owned()),
+    };
+    warn_of_mistake(format_args!("the password file {} {oddity}", file.display()));
+    Ok(secret.to_owned())
 }
 
 #[cfg(test)]

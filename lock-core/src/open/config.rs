@@ -1,15 +1,18 @@
 //! [`Config`]: named profiles of stores, for a program's own configuration file.
 
 mod environment;
+mod write;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer, de};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 use super::connect::Connect;
+use super::likely_mistake::{parse_duration, warn_of_mistake};
+use super::redact::redact_value;
 use super::registry::Registry;
 use super::url::{StoreUrl, parse_host};
 use crate::words::{Error, Expiry, Faults, Guarantees, Offers, Result, WaitStyle};
@@ -44,7 +47,8 @@ use crate::words::{Error, Expiry, Faults, Guarantees, Offers, Result, WaitStyle}
 /// The profile name is uppercased, and characters other than letters and digits become `_`.
 ///
 /// An unknown key in a profile is a deserialization error. `Debug` hides passwords, but a deserialization
-/// error may quote the offending line.
+/// error may quote the offending line. `Serialize` writes `***` for passwords and tokens; to include them,
+/// serialize [`reveal`](Config::reveal).
 #[derive(Clone, Debug, Default, Deserialize)]
 #[non_exhaustive]
 pub struct Config {
@@ -94,7 +98,7 @@ pub struct Profile {
 
 /// A [`StoreUrl`] as separate fields.
 #[derive(Clone, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `scheme`, `hosts` and `path`")]
 #[non_exhaustive]
 pub struct StoreParts {
     /// The scheme, which chooses the store.
@@ -108,6 +112,7 @@ pub struct StoreParts {
     /// The user.
     pub user: Option<String>,
     /// The password.
+    #[serde(default, deserialize_with = "password")]
     pub password: Option<String>,
     /// The URL parameters. Values may be strings, integers or booleans.
     #[serde(default)]
@@ -119,7 +124,7 @@ pub struct StoreParts {
 pub struct KeyValue(String);
 
 /// What the locks are used for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Purpose {
@@ -131,7 +136,7 @@ pub enum Purpose {
 }
 
 /// Requirements on a store. A requirement that is not set is not checked.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 #[non_exhaustive]
 pub struct Require {
@@ -179,7 +184,15 @@ impl Config {
         };
         Ok(match environment::override_of(name)? {
             Some(url) => Profile { url: Some(url), url_env: None, store: None, ..found.clone() },
-            None => found.clone(),
+            None => {
+                if let Some(path) = found.relative_sqlite_path() {
+                    warn_of_mistake(format_args!(
+                        "the profile {name:?} has the relative SQLite path {path:?}, so each working directory has \
+                         its own locks; use an absolute path"
+                    ));
+                }
+                found.clone()
+            }
         })
     }
 }
@@ -198,8 +211,8 @@ impl Profile {
     /// if a variable or file that it needs is missing.
     pub fn store_url(&self) -> Result<StoreUrl> {
         let url: StoreUrl = match (&self.url, &self.url_env, &self.store) {
-            (Some(url), None, None) => url.parse()?,
-            (None, Some(variable), None) => environment::required(variable)?.parse()?,
+            (Some(url), None, None) => parse_url(url)?,
+            (None, Some(variable), None) => parse_url(&environment::required(variable)?)?,
             (None, None, Some(parts)) => parts.to_url()?,
             (None, None, None) => {
                 return Err(Error::invalid_config("no store is configured: set `url`, `url-env` or `store`"));
@@ -214,8 +227,23 @@ impl Profile {
                 let (user, password) = (url.user().unwrap_or_default().to_owned(), crate::kit::read_secret(file)?);
                 Ok(url.with_user(user, Some(password)))
             }
+            Some(file) if url.password() == Some("") => {
+                warn_of_mistake(format_args!(
+                    "the password file {} is not used, because the URL has an empty password; remove the colon \
+                     before the @",
+                    file.display()
+                ));
+                Ok(url)
+            }
             _ => Ok(url),
         }
+    }
+
+    fn relative_sqlite_path(&self) -> Option<&str> {
+        let in_url = self.url.as_deref().and_then(|url| url.trim().trim_start_matches("jdbc:").strip_prefix("sqlite:"));
+        let in_parts = self.store.as_ref().filter(|store| store.scheme == "sqlite").map(|store| store.path.as_str());
+        let path = in_url.and_then(|url| url.split('?').next()).or(in_parts)?;
+        (!Path::new(path).has_root() && !path.starts_with("%2F") && !["", ":memory:"].contains(&path)).then_some(path)
     }
 
     /// Returns a future that connects to the store with these settings. If the purpose is `correctness`, it
@@ -250,6 +278,24 @@ impl Profile {
         }
         Ok(connect)
     }
+}
+
+/// Parses a URL, with a warning if it seems to be SQLAlchemy's `sqlite:///relative/path`.
+fn parse_url(text: &str) -> Result<StoreUrl> {
+    let url: StoreUrl = text.parse()?;
+    let relative = url.path().strip_prefix('/').filter(|path| !path.starts_with('/'));
+    if let Some(relative) = relative.filter(|_| text.trim_start().starts_with("sqlite:///")) {
+        // Other clients write absolute paths this way, so check which reading fits the file system.
+        let directory = Path::new(relative).parent().unwrap_or(Path::new(""));
+        let [here, in_root] = [".", "/"].map(|base| Path::new(base).join(directory).canonicalize().ok());
+        if in_root.is_none() || here.is_some() && here != in_root {
+            warn_of_mistake(format_args!(
+                "sqlite:///{relative} is the absolute path /{relative}, not a relative one as in SQLAlchemy; write \
+                 sqlite:{relative} or sqlite:/{relative}"
+            ));
+        }
+    }
+    Ok(url)
 }
 
 impl StoreParts {
@@ -327,8 +373,16 @@ impl<'de> Deserialize<'de> for KeyValue {
             }
         }
 
-        deserializer.deserialize_any(Visitor)
+        // The deserializer's own error would quote the value, which may be a secret.
+        deserializer
+            .deserialize_any(Visitor)
+            .map_err(|_| de::Error::custom("expected a string, an integer or a boolean"))
     }
+}
+
+/// Deserializes a password, with an error that does not quote it.
+fn password<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Option::deserialize(deserializer).map_err(|_| de::Error::custom("the password must be a string; put it in quotes"))
 }
 
 /// A time as text, in the same format as in a URL.
@@ -343,7 +397,7 @@ fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, 
         }
 
         fn visit_str<E: de::Error>(self, text: &str) -> Result<Duration, E> {
-            humantime::parse_duration(text).map_err(|_| E::invalid_value(de::Unexpected::Str(text), &self))
+            parse_duration(text).ok_or_else(|| E::invalid_value(de::Unexpected::Str(&redact_value(text)), &self))
         }
     }
 
@@ -355,7 +409,7 @@ impl fmt::Debug for Profile {
         f.debug_struct("Profile")
             // Neither the environment nor a file is read for this.
             .field("url", &self.url.as_ref().map(|url| url.parse::<StoreUrl>()))
-            .field("url_env", &self.url_env)
+            .field("url_env", &self.url_env.as_deref().map(redact_value))
             .field("store", &self.store)
             .field("password_file", &self.password_file)
             .field("purpose", &self.purpose)

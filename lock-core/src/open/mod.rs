@@ -3,6 +3,10 @@
 pub(crate) mod config;
 pub(crate) mod connect;
 pub(crate) mod credentials;
+pub(crate) mod likely_mistake;
+#[cfg(all(test, feature = "test-util"))]
+mod properties;
+pub(crate) mod redact;
 pub(crate) mod registry;
 pub(crate) mod tls;
 pub(crate) mod url;

@@ -316,3 +316,44 @@ const FIRST_VERSION: &str = "leasehold fence 1\n608819f9 {\"realm\":\"test:one\"
     f5d3c8d0 {\"realm\":\"test:two\"}\n\
     6b738817 {\"realm\":\"test:two\",\"seen\":[\"a\",2]}\n\
     6ab1e220 {\"realm\":\"test:two\",\"seen\":[\"a\",3]}\n";
+
+#[test]
+fn a_huge_damaged_file_is_refused_without_being_read() {
+    let (_directory, path) = place();
+    Fence::open(&path).unwrap().raise(&name("a"), &token(5)).unwrap();
+    // The file is sparse, and larger than the memory of a test machine.
+    File::options().write(true).open(&path).unwrap().set_len(1 << 40).unwrap();
+    let refusal = Fence::open(&path).unwrap_err().to_string();
+    assert!(refusal.contains("is damaged"), "{refusal}");
+}
+
+#[test]
+#[cfg(feature = "test-util")]
+fn an_edited_file_is_refused_or_loses_at_most_its_last_record() {
+    use crate::fence::format::{HEADER, line};
+    use crate::fence::highest::HighestTokens;
+
+    let (_directory, path) = place();
+    for seed in 0..500 {
+        let mut random = crate::testing::Random::new(seed);
+        let (mut tokens, mut bytes, mut lists) = (HighestTokens::default(), HEADER.as_bytes().to_vec(), Vec::new());
+        for number in 1..=2 + random.below(4) {
+            let name = name(random.one_of(&["a", "b \"c\"", "鍵", "\\n"]));
+            let record = tokens.admit(&name, &token(number)).unwrap().unwrap();
+            bytes.extend(line(&record).bytes());
+            tokens.apply(record);
+            lists.push(tokens.list());
+        }
+        let read = |bytes: &[u8]| {
+            fs::write(&path, bytes).unwrap();
+            Fence::open(&path).and_then(|fence| fence.list())
+        };
+        assert_eq!(read(&bytes).unwrap(), tokens.list(), "seed {seed}");
+        let (at, any) = (random.below(bytes.len() as u64) as usize, random.next_u64() as u8);
+        bytes[at] = random.one_of(&[0, b'\n', b' ', b'1', 0xff, any]);
+        match read(&bytes) {
+            Ok(list) => assert!(lists[lists.len() - 2..].contains(&list), "seed {seed}"),
+            Err(error) => assert_eq!(error.kind(), ErrorKind::InvalidConfig, "seed {seed}: {error}"),
+        }
+    }
+}

@@ -2,13 +2,17 @@
 
 use std::env::{self, VarError};
 
+use crate::open::likely_mistake::warn_of_mistake;
 use crate::words::{Error, Result};
 
 /// The store that the environment names for a profile, if it does.
 pub(super) fn override_of(profile: &str) -> Result<Option<String>> {
     let variable = override_variable(profile);
     match env::var(&variable) {
-        Ok(url) if url.is_empty() => Ok(None),
+        Ok(url) if url.is_empty() => {
+            warn_of_mistake(format_args!("{variable} is empty, so the profile's own store is used"));
+            Ok(None)
+        }
         Ok(url) => Ok(Some(url)),
         Err(VarError::NotPresent) => Ok(None),
         Err(VarError::NotUnicode(_)) => Err(no_text(&variable)),
@@ -25,6 +29,9 @@ fn override_variable(profile: &str) -> String {
 pub(super) fn required(variable: &str) -> Result<String> {
     match env::var(variable) {
         Ok(value) if !value.is_empty() => Ok(value),
+        Err(VarError::NotPresent) if variable.contains([':', '=', '@', '/']) => Err(Error::invalid_config(
+            "`url-env` takes the name of an environment variable; for the URL itself, write `url =`",
+        )),
         Ok(_) | Err(VarError::NotPresent) => {
             Err(Error::invalid_config(format!("the environment variable {variable}, named by `url-env`, is not set")))
         }

@@ -180,3 +180,42 @@ async fn the_defaults_of_a_profile_reach_its_locks() {
     assert_eq!(contended.kind(), ErrorKind::Contended);
     assert!(contended.held_by().unwrap().to_string().contains("nightly"));
 }
+
+#[test]
+fn a_configuration_is_written_without_secrets_unless_it_is_revealed() {
+    let text = r#"
+        [locks.a]
+        url = "redis://app:hunter2@h?sentinel_password=hunter2"
+        ttl = "1m 30s"
+        purpose = "correctness"
+        require = { records-survive = ["crash"], expiry = { ttl = "boot-time" } }
+        [locks.b]
+        store = { scheme = "consul", hosts = ["h"], password = "hunter2", keys = { token = "hunter2", n = 1 } }
+        [locks.c]
+        url = "redis://app@h"
+        password-file = "/run/secret"
+    "#;
+    let config: Config = toml::from_str(text).unwrap();
+    let (hidden, revealed) = (toml::to_string(&config).unwrap(), toml::to_string(&config.reveal()).unwrap());
+    assert_eq!(hidden, revealed.replace("hunter2", "***"));
+    for read in [
+        toml::from_str::<Config>(&revealed).unwrap(),
+        serde_json::from_value(serde_json::json!(config.reveal())).unwrap(),
+    ] {
+        assert_eq!(format!("{read:?}"), format!("{config:?}"));
+        for name in ["a", "b"] {
+            assert_eq!(read.locks[name].store_url().unwrap(), config.locks[name].store_url().unwrap());
+        }
+    }
+}
+
+#[test]
+fn a_misplaced_secret_is_not_part_of_an_error() {
+    for parts in ["password = 31337", "keys = { token = 31337.5 }"] {
+        let error = toml::from_str::<Config>(&format!("[locks.p]\nstore = {{ scheme = 'a', {parts} }}")).unwrap_err();
+        assert!(error.message().contains("string") && !error.message().contains("31337"), "{error}");
+    }
+    let profile = profile("url-env = 'redis://:hunter2@h'");
+    let shown = format!("{} {profile:?}", profile.store_url().unwrap_err());
+    assert!(shown.contains("`url =`") && !shown.contains("hunter2"), "{shown}");
+}

@@ -3,6 +3,7 @@
 mod keywords;
 mod parse;
 mod reveal;
+mod stray_text;
 mod values;
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use std::fmt;
 
 pub(crate) use self::parse::parse_host;
 use super::credentials::CredentialsProvider;
+use super::redact::{HIDDEN, is_secret, redact_value};
 use crate::words::{Error, Result};
 
 /// A store's address and settings: `scheme://user:password@host:port,host/path?key=value`, or `scheme:path`
@@ -23,7 +25,8 @@ use crate::words::{Error, Result};
 /// `host=db user=app`, becomes a `postgres:` URL with those parameters.
 ///
 /// `Display` and `Debug` print `***` for the password, for a user without a password (which may itself be a
-/// secret), and for every parameter whose name ends in `password`, `secret` or `token`.
+/// secret), for parameters with names like `password`, `pwd`, `secret` or `token`, and for a login that a
+/// typo has moved into the path.
 ///
 /// ```
 /// # fn main() -> lock_core::Result<()> {
@@ -42,8 +45,6 @@ pub struct StoreUrl {
     keys: BTreeMap<String, String>,
     credentials: Option<CredentialsProvider>,
 }
-
-const SECRET: &str = "***";
 
 /// Spellings of other programs, each with the key that means the same here.
 const OTHER_SPELLINGS: [(&str, &str); 5] = [
@@ -226,11 +227,12 @@ impl fmt::Display for StoreUrl {
                 // A user without a password may be a password: some clients of Redis treat it as
                 // one, and a token stands there too.
                 match self.password.as_deref() {
-                    None | Some("") => write!(f, "{SECRET}@")?,
-                    Some(_) => write!(f, "{user}:{SECRET}@")?,
+                    None | Some("") => write!(f, "{HIDDEN}@")?,
+                    Some(_) => write!(f, "{user}:{HIDDEN}@")?,
                 }
             }
             for (at, (host, port)) in self.hosts.iter().enumerate() {
+                let host = redact_value(host);
                 let comma = if at > 0 { "," } else { "" };
                 let (open, close) = if host.contains(':') { ("[", "]") } else { ("", "") };
                 write!(f, "{comma}{open}{host}{close}")?;
@@ -239,10 +241,24 @@ impl fmt::Display for StoreUrl {
                 }
             }
         }
-        f.write_str(&self.path)?;
+        // With a wrong number of slashes the login is in the path, and after a `?` in it, in the parameters.
+        let is_socket = self.scheme.ends_with("unix") && !self.path.contains(':');
+        let may_have_login = self.hosts.is_empty() && !self.path.is_empty() && self.scheme != "sqlite" && !is_socket;
+        let may_be_cut = may_have_login && (self.path.contains(':') || !self.path.starts_with('/'));
+        let has_at = |(key, value): (&str, &str)| key.contains('@') || value.contains('@');
+        let path = redact_value(&self.path);
+        match self.path.rsplit_once('@') {
+            _ if may_be_cut && self.parameters().any(has_at) => return f.write_str(HIDDEN),
+            Some((_, host)) if may_have_login && path.ends_with(host) => write!(f, "{HIDDEN}@{host}")?,
+            Some(_) if may_have_login => f.write_str(HIDDEN)?,
+            _ => f.write_str(&path)?,
+        }
+        // A secret in the path may continue after a `?`.
+        if path != self.path && path.ends_with(HIDDEN) {
+            return Ok(());
+        }
         for (at, (key, value)) in self.keys.iter().enumerate() {
-            let secret = ["password", "secret", "token"].iter().any(|word| key.ends_with(word));
-            let value = if secret { SECRET } else { value };
+            let value = if is_secret(key, value) { HIDDEN.to_owned() } else { redact_value(value) };
             write!(f, "{}{key}={value}", if at == 0 { "?" } else { "&" })?;
         }
         Ok(())

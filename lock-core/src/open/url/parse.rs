@@ -4,7 +4,9 @@ use std::str::FromStr;
 
 use percent_encoding::percent_decode_str;
 
-use super::{StoreUrl, keywords};
+use super::{StoreUrl, keywords, stray_text};
+use crate::open::likely_mistake::warn_of_mistake;
+use crate::open::redact::{is_go_dsn, redact_value};
 use crate::words::{Error, Result};
 
 impl FromStr for StoreUrl {
@@ -22,6 +24,12 @@ impl FromStr for StoreUrl {
             let pairs = keywords::parse(text)
                 .map_err(|why| Error::invalid_config(format!("invalid PostgreSQL connection string: {why}")))?;
             return Ok(pairs.into_iter().fold(StoreUrl::new("postgres"), |url, (key, value)| url.with_key(key, value)));
+        }
+        if is_go_dsn(text) {
+            return Err(Error::invalid_config(
+                "a Go MySQL DSN is not a store URL; write USER:PASSWORD@tcp(HOST:PORT)/DATABASE as \
+                 mysql://USER:PASSWORD@HOST:PORT/DATABASE",
+            ));
         }
         let is_sql = |url: &&str| ["postgresql:", "mysql:", "mariadb:", "sqlite:"].iter().any(|of| url.starts_with(of));
         let text = text.strip_prefix("jdbc:").filter(is_sql).unwrap_or(text);
@@ -63,6 +71,9 @@ impl FromStr for StoreUrl {
                 return Err(refuse(&format!("the parameter {key:?} is given twice")));
             }
             url = url.with_key(key, decode(value)?);
+        }
+        if let Some(mistake) = stray_text::find(&url, text, path, keys) {
+            warn_of_mistake(mistake);
         }
         Ok(url)
     }
@@ -131,6 +142,7 @@ fn check_scheme(scheme: &str) -> Result<()> {
 /// Refusal of a text that is no URL. It is shown only if it is a path or a host, and so no password.
 fn without_colon(text: &str) -> String {
     if text.starts_with(['/', '.']) || text.ends_with(".db") {
+        let text = redact_value(text);
         return format!("{text} is a path, not a store URL; use sqlite:{text}");
     }
     if is_host(text) || text == "localhost" {

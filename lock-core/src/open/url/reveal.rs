@@ -9,6 +9,15 @@ use super::StoreUrl;
 /// What is encoded in a path: all but what is plain everywhere, and slashes.
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
+fn is_plain(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || "-._".contains(letter)
+}
+
+/// True for an IPv6 address, with or without a zone.
+fn is_ipv6(host: &str) -> bool {
+    host.contains(':') && host.chars().all(|letter| is_plain(letter) || ":%".contains(letter))
+}
+
 impl StoreUrl {
     /// Returns the full URL including secrets, for passing to another process. Do not log it. It parses back
     /// to an equal URL, except for any [credentials provider](StoreUrl::with_credentials).
@@ -28,7 +37,11 @@ impl StoreUrl {
         let hosts = self.hosts.iter().map(|(host, port)| {
             let host = match host {
                 socket if socket.starts_with(['/', '@']) => encoded(socket),
-                ipv6 if ipv6.contains(':') => format!("[{ipv6}]"),
+                // Only libpq's hosts are percent-decoded.
+                odd if self.scheme.starts_with("postgres") && !odd.chars().all(is_plain) && !is_ipv6(odd) => {
+                    encoded(odd)
+                }
+                ipv6 if ipv6.contains([':', '[']) && !ipv6.contains(']') => format!("[{ipv6}]"),
                 _ => host.clone(),
             };
             match port {
@@ -44,7 +57,8 @@ impl StoreUrl {
             _ => _ = write!(text, "{}", utf8_percent_encode(&self.path, IN_PATH)),
         }
         for (at, (key, value)) in self.keys.iter().enumerate() {
-            _ = write!(text, "{}{}={}", if at == 0 { '?' } else { '&' }, key, encoded(value));
+            let key = utf8_percent_encode(key, IN_PATH);
+            _ = write!(text, "{}{key}={}", if at == 0 { '?' } else { '&' }, encoded(value));
         }
         text
     }

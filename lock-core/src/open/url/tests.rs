@@ -49,6 +49,15 @@ fn the_forms_of_other_clients_are_read() {
 }
 
 #[test]
+fn a_go_dsn_is_refused_with_the_url_form() {
+    for text in ["app:S3CRET@tcp(h:3306)/db?tls=true", "app@unix(/s)/db", "app:S3CRET@/db", "mysql://a:S3CRET@tcp(h)/d"]
+    {
+        let error = text.parse::<StoreUrl>().unwrap_err().to_string();
+        assert!(error.contains("mysql://USER:PASSWORD@HOST") && !error.contains("S3CRET"), "{error}");
+    }
+}
+
+#[test]
 fn a_misspelled_parameter_gets_a_suggestion() {
     let error = url("x:?perfix=a").only_keys(&["ca", "prefix"]).unwrap_err().to_string();
     assert!(error.contains("did you mean prefix?"), "{error}");

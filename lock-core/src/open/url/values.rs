@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use super::StoreUrl;
 use crate::kit::duration::check_duration;
+use crate::open::likely_mistake::parse_duration;
+use crate::open::redact::redact_value;
 use crate::words::{Error, Result};
 
 impl StoreUrl {
@@ -37,7 +39,7 @@ impl StoreUrl {
     ///
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if it is not a duration.
     pub fn duration(&self, key: &str) -> Result<Option<Duration>> {
-        self.parse_value(key, "a duration such as 500ms, 2s or 1m", |text| humantime::parse_duration(text).ok())
+        self.parse_value(key, "a duration such as 500ms, 2s or 1m", parse_duration)
     }
 
     /// Parses a parameter as a number.
@@ -71,6 +73,7 @@ impl StoreUrl {
 
     fn parse_value<T>(&self, key: &str, what: &str, parse: impl FnOnce(&str) -> Option<T>) -> Result<Option<T>> {
         let Some(text) = self.value(key) else { return Ok(None) };
-        parse(text).map(Some).ok_or_else(|| Error::invalid_config(format!("{key}={text} is invalid: expected {what}")))
+        let invalid = || Error::invalid_config(format!("{key}={} is invalid: expected {what}", redact_value(text)));
+        parse(text).map(Some).ok_or_else(invalid)
     }
 }

@@ -1,0 +1,93 @@
+//! Serializes a [`Config`] in the form in which it is deserialized.
+
+use serde::{Serialize, Serializer};
+use serde_json::{Map, Value, json};
+
+use super::{Config, Profile, StoreParts};
+use crate::open::redact::{HIDDEN, is_secret, redact_parameters, redact_value};
+
+impl Config {
+    /// Returns a value that serializes like this configuration, but includes its passwords and tokens. Use it
+    /// to write a configuration file, and do not log it.
+    pub fn reveal(&self) -> impl Serialize + use<> {
+        self.written(Profile::written)
+    }
+
+    fn written(&self, profile: impl Fn(&Profile) -> Value) -> Value {
+        json!({ "locks": self.locks.iter().map(|(name, each)| (name.clone(), profile(each))).collect::<Map<_, _>>() })
+    }
+}
+
+impl Serialize for Config {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.written(|profile| profile.redacted().written()).serialize(serializer)
+    }
+}
+
+impl Serialize for Profile {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.redacted().written().serialize(serializer)
+    }
+}
+
+impl Profile {
+    fn redacted(&self) -> Profile {
+        let url = |url: &str| match redact_value(url) {
+            // With a password file, a lone user name is not a password.
+            hidden if self.password_file.is_some() && hidden.contains("//***@") => redact_parameters(url),
+            hidden => hidden,
+        };
+        let mut profile = self.clone();
+        profile.url = self.url.as_deref().map(url);
+        profile.url_env = self.url_env.as_deref().map(redact_value);
+        if let Some(store) = &mut profile.store {
+            store.password = store.password.as_ref().map(|_| HIDDEN.to_owned());
+            for (key, value) in &mut store.keys {
+                value.0 = if is_secret(key, &value.0) { HIDDEN.to_owned() } else { redact_value(&value.0) };
+            }
+        }
+        profile
+    }
+
+    fn written(&self) -> Value {
+        // No `..`, so that a new field cannot be forgotten.
+        let Profile {
+            url,
+            url_env,
+            store,
+            password_file,
+            purpose,
+            ttl,
+            wait,
+            call_timeout,
+            margin,
+            holder_info,
+            require,
+        } = self;
+        let [ttl, wait, call_timeout, margin] =
+            [ttl, wait, call_timeout, margin].map(|time| time.map(|time| humantime::format_duration(time).to_string()));
+        let store = store.as_ref().map(|StoreParts { scheme, hosts, path, user, password, keys }| {
+            let keys: Map<_, _> = keys.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect();
+            json!({ "scheme": scheme, "hosts": hosts, "path": path, "user": user, "password": password, "keys": keys })
+        });
+        without_nulls(json!({
+            "url": url,
+            "url-env": url_env,
+            "store": store,
+            "password-file": password_file.as_ref().map(|file| file.to_string_lossy()),
+            "purpose": purpose,
+            "ttl": ttl,
+            "wait": wait,
+            "call-timeout": call_timeout,
+            "margin": margin,
+            "holder-info": holder_info,
+            "require": require,
+        }))
+    }
+}
+
+/// TOML has no null.
+fn without_nulls(value: Value) -> Value {
+    let Value::Object(fields) = value else { return value };
+    fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(key, value)| (key, without_nulls(value))).collect()
+}
