@@ -19,6 +19,9 @@ pub(crate) const TOKEN: &str = "LEASEHOLD_TOKEN";
 pub(crate) const REALM: &str = "LEASEHOLD_REALM";
 /// The proof of its lease: name, token and holder in one word.
 pub(crate) const SEQUENCER: &str = "LEASEHOLD_SEQUENCER";
+/// The URL of its store, without secrets. It selects nothing: a nested command only warns if it falls back to
+/// another store.
+pub(crate) const OUTER_STORE: &str = "LEASEHOLD_OUTER_STORE";
 /// The period of a scheduled job. Nested commands inherit it.
 const PERIOD: &str = "LEASEHOLD_PERIOD";
 /// The proofs of all leases that the command runs under, also those of the commands around it, with

@@ -1,12 +1,16 @@
-//! Logs: on standard error, and off unless asked for.
+//! Logs: on standard error, and off unless asked for, except for the library's warnings about likely mistakes.
 
-use std::io;
+use std::{fmt, io};
 
+use leasehold::store::kit::MISTAKE_TARGET;
+use tracing::field::Field;
+use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::failure::Failure;
+use crate::output;
 
 /// Prefixes of our own log targets: those of the stores, and those of the library and this command.
 const OWN_TARGETS: [&str; 2] = ["lock_", "leasehold"];
@@ -19,14 +23,43 @@ pub(crate) fn init(verbose: u8) -> Result<(), Failure> {
             Failure::config(format!("invalid LEASEHOLD_LOG={filter}: {error}; expected a level such as debug"))
         })?,
         None => match verbose {
-            0 => return Ok(()),
+            0 => Targets::new(),
             1 => own_targets(LevelFilter::DEBUG),
             _ => own_targets(LevelFilter::TRACE),
         },
     };
-    let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_ansi(false);
-    tracing_subscriber::registry().with(lines).with(filter).init();
+    let lines = tracing_subscriber::fmt::layer().with_writer(|| LogLines).with_ansi(false);
+    let lines = lines.with_filter(filter.with_target(MISTAKE_TARGET, LevelFilter::OFF));
+    let mistakes = Mistakes.with_filter(Targets::new().with_target(MISTAKE_TARGET, LevelFilter::WARN));
+    tracing_subscriber::registry().with(lines).with(mistakes).init();
     Ok(())
+}
+
+/// Passes log lines to [`output::print_log`]. The formatter writes each event in one call.
+struct LogLines;
+
+impl io::Write for LogLines {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        output::print_log(String::from_utf8_lossy(line).trim_end());
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Prints the message of each event as a warning.
+struct Mistakes;
+
+impl<S: Subscriber> Layer<S> for Mistakes {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+            if field.name() == "message" {
+                output::print_mistake(&format!("{value:?}"));
+            }
+        });
+    }
 }
 
 fn own_targets(level: LevelFilter) -> Targets {

@@ -9,6 +9,7 @@
 //! | `store.rs` | the URL of the store, and lock names |
 //! | `waiting_line.rs`, `live_line.rs` | the line that shows the holder during a wait; lines that are kept up to date |
 //! | `output.rs`, `failure.rs` | results, notices, exit statuses |
+//! | `layout.rs`, `secrets.rs` | tables that fit the terminal; redaction of all output |
 //! | `logs.rs` | logging |
 
 mod cli;
@@ -16,9 +17,11 @@ mod commands;
 mod environment;
 mod failure;
 mod holding;
+mod layout;
 mod live_line;
 mod logs;
 mod output;
+mod secrets;
 mod store;
 mod supervise;
 mod waiting_line;
@@ -36,6 +39,7 @@ fn main() -> ExitCode {
     if lock_torture::is_worker() {
         return lock_torture::run_worker();
     }
+    secrets::remember_process();
     if let Err(failure) = check_descriptors() {
         return output::report(&failure);
     }

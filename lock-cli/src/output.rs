@@ -1,14 +1,18 @@
 //! Output: escaped text, notices on standard error, results on standard output.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::process::ExitCode;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use leasehold::store::kit::locked;
 use leasehold::{FencingToken, HeldBy, LockName, Share};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
+use crate::{layout, secrets};
 
 /// `--quiet`, which is for all of this process.
 static QUIET: AtomicBool = AtomicBool::new(false);
@@ -26,16 +30,19 @@ pub(crate) fn is_quiet() -> bool {
 /// Makes text of others safe for a terminal: escapes control characters, and those that change the
 /// direction of writing.
 pub(crate) fn escape(text: &str) -> String {
-    let turns = |c| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
             '\n' | '\r' | '\t' | '\0' => shown.extend(c.escape_debug()),
-            c if c.is_control() || turns(c) || matches!(c, '\u{2028}' | '\u{2029}') => shown.extend(c.escape_unicode()),
+            c if steers_terminal(c) => shown.extend(c.escape_unicode()),
             c => shown.push(c),
         }
     }
     shown
+}
+
+fn steers_terminal(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// A duration for people: whole seconds, or milliseconds below one second.
@@ -73,7 +80,20 @@ pub(crate) fn print_notice(message: &str) {
 
 /// Prints one line on standard error, and ignores failures.
 pub(crate) fn print_warning(message: &str) {
-    let _ = writeln!(io::stderr(), "leasehold: {}", escape(message));
+    print_log(&format!("leasehold: {message}"));
+}
+
+/// Prints one line on standard error, redacted and escaped, and ignores failures.
+pub(crate) fn print_log(line: &str) {
+    let _ = io::stderr().write_all((escape(&secrets::in_message(line)) + "\n").as_bytes());
+}
+
+/// Points out a likely mistake, once per process and not with `--quiet`.
+pub(crate) fn print_mistake(message: &str) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if locked(&PRINTED).insert(message.to_owned()) {
+        print_notice(&format!("warning: {message}"));
+    }
 }
 
 /// Prints a failure on standard error, and returns its exit status.
@@ -86,21 +106,33 @@ pub(crate) fn report(failure: &Failure) -> ExitCode {
     failure.status()
 }
 
-/// Writes a result to standard output; its colours only to a terminal that has them.
+/// Writes a result, which may be JSON, to standard output without its secrets.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
+    let Some(mut json) = text.starts_with(['{', '[']).then(|| text.parse::<Value>().ok()).flatten() else {
+        return print_verbatim(&secrets::in_result(text));
+    };
+    secrets::in_json(&mut json);
+    // serde_json escapes only the control characters below U+0020.
+    let mut escaped = String::with_capacity(text.len());
+    for c in json.to_string().chars() {
+        match steers_terminal(c) {
+            true => escaped += &format!("\\u{:04x}", u32::from(c)),
+            false => escaped.push(c),
+        }
+    }
+    print_verbatim(&escaped)
+}
+
+/// Writes text to standard output without redacting it; its colours only to a terminal that has them.
+pub(crate) fn print_verbatim(text: &str) -> Result<(), Failure> {
     let mut out = anstream::stdout().lock();
     writeln!(out, "{text}").and_then(|()| out.flush()).map_err(|error| Failure::output(&error))
 }
 
-/// Columns as wide as their widest cell.
+/// A table for standard output. Cells are redacted first, because wrapping could split a secret.
 pub(crate) fn table(rows: &[Vec<String>]) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
-    let widths: Vec<_> = (0..rows.first().map_or(0, Vec::len)).map(width).collect();
-    let line = |row: &Vec<String>| {
-        let cells: Vec<_> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        cells.join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+    let rows: Vec<Vec<_>> = rows.iter().map(|row| row.iter().map(|cell| secrets::in_result(cell)).collect()).collect();
+    layout::table(&rows, layout::available())
 }
 
 /// The holder of a name as JSON. The fields are documented in `docs/reference/command.md`, and stay.
@@ -135,12 +167,6 @@ pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn columns_are_as_wide_as_their_widest_cell() {
-        let rows = [["a", "bb"], ["ccc", "–"]].map(|row| row.map(str::to_owned).to_vec());
-        assert_eq!(table(&rows), "a    bb\nccc  –");
-    }
 
     #[test]
     fn text_of_others_cannot_steer_a_terminal() {

@@ -3,19 +3,51 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
-use leasehold::{Config, LockName, Profile, StoreUrl};
+use leasehold::store::kit::{read_text, resembles_store_url};
+use leasehold::{Config, HolderInfo, LockName, Profile, StoreUrl};
 
 use crate::cli::StoreArgs;
 use crate::failure::Failure;
+use crate::{environment, output, secrets};
+
+const MAX_CONFIG_BYTES: u64 = 1024 * 1024;
+
+/// Variables that a user may expect to select the store.
+const IGNORED_VARIABLES: [&str; 4] = ["LEASEHOLD_URL", "LEASEHOLD_STORE_URL", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"];
 
 /// The store of a command, with the settings of its profile: the one that is [`named`], else an SQLite
 /// file in the user's state folder, which is made if it is not there.
 pub(crate) fn chosen(args: &StoreArgs) -> Result<Profile, Failure> {
     match named(args)? {
         Some(profile) => Ok(profile),
-        None => Ok(Profile::at(default_url()?)),
+        None => {
+            let default = Profile::at(default_url()?);
+            if let Some(ignored) = ignored_choice(&default) {
+                output::print_mistake(&format!(
+                    "{ignored}, so this command uses a local SQLite file; set --store or LEASEHOLD_STORE"
+                ));
+            }
+            Ok(default)
+        }
     }
+}
+
+/// Describes a sign that the user expects another store than the default.
+fn ignored_choice(default: &Profile) -> Option<String> {
+    if let Some(outer) = std::env::var(environment::OUTER_STORE).ok().filter(|outer| *outer != describe(default)) {
+        return Some(format!("the store of the enclosing run, {outer}, is not inherited"));
+    }
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    IGNORED_VARIABLES.into_iter().find(is_set).map(|name| format!("{name} does not select the store"))
+}
+
+/// The store's URL without its secrets.
+pub(crate) fn describe(store: &Profile) -> String {
+    let mut store = store.clone();
+    store.password_file = None;
+    store.store_url().map(|url| url.to_string()).unwrap_or_default()
 }
 
 /// The store that the user has named, if there is one: on the command line, else in the environment.
@@ -63,13 +95,10 @@ fn variable(name: &str) -> Result<Option<OsString>, Failure> {
 
 /// This profile of a file, else the only one.
 fn profile(file: &Path, name: Option<String>) -> Result<Profile, Failure> {
+    // Read once, because the file may be a pipe.
+    static CONFIG: OnceLock<Result<Config, String>> = OnceLock::new();
     let refused = |why: String| Failure::config(format!("configuration file {}: {why}", file.display()));
-    let text = std::fs::read_to_string(file).map_err(|error| refused(error.to_string()))?;
-    // Without the line that it is about, which may have a password.
-    let config: Config = toml::from_str(&text).map_err(|error| {
-        let line = 1 + error.span().map_or(0, |span| text[..span.start].matches('\n').count());
-        refused(format!("line {line}: {}", error.message()))
-    })?;
+    let config = CONFIG.get_or_init(|| read_config(file)).clone().map_err(refused)?;
     if config.locks.is_empty() {
         return Err(refused("no profile is defined; add a [locks.NAME] section".to_owned()));
     }
@@ -82,7 +111,34 @@ fn profile(file: &Path, name: Option<String>) -> Result<Profile, Failure> {
             return Err(refused(format!("several profiles are defined ({known}); choose one with --profile")));
         }
     };
-    config.profile(&name).map_err(|error| refused(error.to_string()))
+    let profile = config.profile(&name).map_err(|error| refused(error.to_string()))?;
+    if let Some(info) = profile.holder_info.as_ref().filter(|info| info.len() > HolderInfo::MAX_TEXT_BYTES) {
+        output::print_mistake(&format!(
+            "holder-info is cut from {} to {} bytes",
+            info.len(),
+            HolderInfo::MAX_TEXT_BYTES
+        ));
+    }
+    Ok(profile)
+}
+
+fn read_config(file: &Path) -> Result<Config, String> {
+    let text =
+        read_text(file, MAX_CONFIG_BYTES).map_err(|error| match resembles_store_url(&file.to_string_lossy()) {
+            true => "this looks like a store URL; use --store or LEASEHOLD_STORE".to_owned(),
+            false => error.to_string(),
+        })?;
+    if let Ok(table) = text.parse() {
+        secrets::remember_toml(&toml::Value::Table(table));
+    }
+    // Without the line that it is about, which may have a password.
+    toml::from_str(&text).map_err(|error| {
+        let (span, message) = (error.span().unwrap_or_default(), error.message());
+        let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
+        let is_url = text.get(span).is_some_and(|value| resembles_store_url(value.trim_matches(['"', '\''])));
+        let hint = if is_url { "; for a store URL, write url = \"URL\" under [locks.NAME]" } else { "" };
+        format!("line {line}: {message}{hint}")
+    })
 }
 
 fn default_url() -> Result<String, Failure> {

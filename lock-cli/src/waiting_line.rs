@@ -15,6 +15,7 @@ pub(crate) struct WaitingLine {
     names: String,
     style: Style,
     since: Instant,
+    limit: Option<Duration>,
     ahead: Ahead,
     drawn: bool,
 }
@@ -59,7 +60,13 @@ impl WaitingLine {
             (false, true) => Style::Live,
             (false, false) => Style::Once,
         };
-        WaitingLine { names, style, since: Instant::now(), ahead: Ahead::default(), drawn: false }
+        WaitingLine { names, style, since: Instant::now(), limit: None, ahead: Ahead::default(), drawn: false }
+    }
+
+    /// Also shows the limit of the wait.
+    pub(crate) fn up_to(mut self, limit: Option<Duration>) -> WaitingLine {
+        self.limit = limit;
+        self
     }
 
     /// The cell that the waiting acquire sets.
@@ -77,7 +84,9 @@ impl WaitingLine {
             Style::Once if self.drawn || self.since.elapsed() < Self::MIN_WAIT => return,
             Style::Once => output::print_notice(&text),
             Style::Live => {
-                let text = format!("{text}; waited {}", output::format_duration(whole_seconds(self.since.elapsed())));
+                let waited = output::format_duration(whole_seconds(self.since.elapsed()));
+                let limit = self.limit.map(|limit| format!(" of {}", output::format_duration(limit)));
+                let text = format!("{text}; waited {waited}{}", limit.unwrap_or_default());
                 let _ = live_line::redraw(io::stderr(), "", &text);
             }
         }

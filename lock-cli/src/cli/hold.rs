@@ -8,8 +8,8 @@ use clap::{Args, ValueEnum};
 use leasehold::Profile;
 
 use super::once::Once;
-use super::time::{duration, hold, ttl};
-use crate::failure::status;
+use super::time::{duration, hold, seconds, ttl};
+use crate::failure::{Failure, status};
 
 /// How a name is waited for and held.
 #[derive(Debug, Args)]
@@ -21,7 +21,7 @@ pub(crate) struct Terms {
     /// profile, or 30s)
     #[arg(long, value_name = "TIME", value_parser = ttl)]
     pub(crate) ttl: Option<Duration>,
-    /// Description of the holder, shown by `status` and `list`
+    /// Description of the holder, shown by `status` and `list` (at most 256 bytes)
     #[arg(long, value_name = "TEXT")]
     pub(crate) info: Option<String>,
     /// Time between SIGTERM and SIGKILL when the lease is lost (default: a quarter of the TTL, at most 5s)
@@ -53,15 +53,15 @@ impl Terms {
 #[derive(Debug, Args)]
 pub(crate) struct Run {
     /// Do not wait; exit with code 75 if the lock is held
-    #[arg(long = "try", conflicts_with = "wait")]
+    #[arg(short = 'n', long = "try", aliases = ["nonblock", "nonblocking", "nb"], conflicts_with = "wait")]
     pub(crate) try_once: bool,
     /// Exit code if the lock is not acquired in time; use 0 if it is enough that another host runs the job
-    #[arg(long, value_name = "STATUS", default_value_t = status::NOT_FREE)]
+    #[arg(short = 'E', long, value_name = "STATUS", default_value_t = status::NOT_FREE)]
     pub(crate) conflict_exit_code: u8,
     #[command(flatten)]
     pub(crate) terms: Terms,
     /// Take a read lock, which is shared with other readers and excludes writers
-    #[arg(long, conflicts_with_all = ["write", "slots"])]
+    #[arg(short = 's', long, alias = "shared", conflicts_with_all = ["write", "slots"])]
     pub(crate) read: bool,
     /// Take a write lock, which is exclusive like the default lock
     #[arg(long, conflicts_with = "slots")]
@@ -95,6 +95,36 @@ pub(crate) struct Run {
     pub(crate) command: Vec<OsString>,
     #[command(flatten)]
     pub(crate) once: Once,
+    #[command(flatten)]
+    flock: Flock,
+}
+
+const FLOCK: &str = "As in flock(1), with -n, -s and -E";
+
+/// The options of flock(1) that are not just another name for one of ours.
+#[derive(Debug, Args)]
+struct Flock {
+    /// Like --wait, but a number without a unit is in seconds
+    #[arg(short = 'w', long, value_name = "TIME", value_parser = seconds, help_heading = FLOCK)]
+    #[arg(conflicts_with_all = ["wait", "try_once"])]
+    timeout: Option<Duration>,
+    /// Take an exclusive lock, which is the default
+    #[arg(short = 'x', short_alias = 'e', long, conflicts_with_all = ["read", "slots"], help_heading = FLOCK)]
+    exclusive: bool,
+    /// Run this line with $SHELL -c instead of COMMAND
+    #[arg(short = 'c', long = "command", value_name = "LINE", conflicts_with = "command", help_heading = FLOCK)]
+    shell_line: Option<OsString>,
+}
+
+impl Run {
+    /// Translates the options of flock(1) into our own.
+    pub(super) fn apply_flock_options(&mut self) {
+        self.terms.wait = self.terms.wait.or(self.flock.timeout);
+        if let Some(line) = self.flock.shell_line.take() {
+            let shell = std::env::var_os("SHELL").filter(|shell| !shell.is_empty());
+            self.command = vec![shell.unwrap_or_else(|| "/bin/sh".into()), "-c".into(), line];
+        }
+    }
 }
 
 /// What a command that fails does to the time for which its name is held at least.
@@ -119,6 +149,22 @@ pub(crate) struct Elect {
     /// Command and arguments; put `--` first if the command starts with -
     #[arg(value_name = "COMMAND", trailing_var_arg = true, required = true)]
     pub(crate) command: Vec<OsString>,
+}
+
+impl Elect {
+    /// Linux limits one argument to the same size.
+    const MAX_VALUE_KIB: usize = 128;
+
+    /// Refuses an oversized value. A value parser would quote all of it in its error.
+    pub(crate) fn check_value(&self) -> Result<(), Failure> {
+        match self.value.as_ref().map(String::len).filter(|bytes| *bytes > Self::MAX_VALUE_KIB * 1024) {
+            Some(bytes) => Err(Failure::usage(format!(
+                "--value has {bytes} bytes, but the limit is {} KiB; publish an address instead of the data",
+                Self::MAX_VALUE_KIB
+            ))),
+            None => Ok(()),
+        }
+    }
 }
 
 fn slots(text: &str) -> Result<NonZeroU32, String> {

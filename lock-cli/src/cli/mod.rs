@@ -1,10 +1,12 @@
 //! The command line.
 
+mod complaint;
 #[cfg(test)]
 mod documented;
 mod fence;
 mod generate;
 mod hold;
+mod likely_mistakes;
 mod once;
 mod operators;
 mod steps;
@@ -16,8 +18,8 @@ mod torture;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ErrorKind};
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::fence::{FenceAdopt, FenceCommand, FenceRaise, FenceRun, FenceShow, TokenArg};
 pub(crate) use self::generate::Generate;
@@ -48,15 +50,18 @@ pub(crate) struct Cli {
     /// Print only results and errors, without progress or notices
     #[arg(short, long, global = true, help_heading = GLOBAL)]
     pub(crate) quiet: bool,
+    /// Warnings about this command line.
+    #[arg(skip)]
+    pub(crate) likely_mistakes: Vec<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a command while holding a lock, and stop it if the lease is lost
-    #[command(after_help = EXIT_STATUSES)]
+    #[command(after_help = format!("{RUN_EXAMPLES}\n\n{RUN_NOTES}"))]
     Run(Run),
     /// Run a command each time this process is elected leader
-    #[command(after_help = EXIT_STATUSES)]
+    #[command(after_help = RUN_NOTES)]
     Elect(Elect),
     /// Show the leader of an election
     Leader(Leader),
@@ -97,12 +102,19 @@ pub(crate) enum Command {
 
 const EXAMPLES: &str = "\
 Examples:
-  leasehold run nightly -- ./report.sh   hold the lock \"nightly\" while report.sh runs
+  leasehold run nightly -- ./report.sh   run under the lock \"nightly\"
   leasehold status nightly               show who holds it
-  leasehold run --help                   options for waiting, cron jobs and shared locks";
+  leasehold run --help                   waiting, cron jobs and shared locks";
+
+const RUN_EXAMPLES: &str = "\
+Examples:
+  leasehold run --wait 5m nightly -- ./report.sh
+  leasehold run --try --store redis://10.0.0.1 nightly -- ./report.sh";
 
 /// What stands below the options of a command that runs another one.
-const EXIT_STATUSES: &str = "\
+const RUN_NOTES: &str = "\
+TIME is a number with a unit, such as 500ms, 30s, 5m, 1h30m or 2d.
+
 Exit codes:
   the command's exit code, or 128 + n if it was killed by signal n
   69  the store is unreachable
@@ -112,9 +124,21 @@ Exit codes:
 
 /// Reads the command line; `Err` if there is nothing more to do.
 pub(crate) fn parse() -> Result<Cli, Result<ExitCode, Failure>> {
-    let mut words: Vec<_> = std::env::args_os().collect();
+    parse_from(std::env::args_os().collect())
+}
+
+fn parse_from(mut words: Vec<OsString>) -> Result<Cli, Result<ExitCode, Failure>> {
     remove_second_dashes(&mut words).map_err(Err)?;
-    Cli::try_parse_from(words).map_err(|error| match error.kind() {
+    let mut command = Cli::command();
+    let parsed = command.try_get_matches_from_mut(&words).and_then(|matches| {
+        let mut cli = Cli::from_arg_matches(&matches)?;
+        cli.likely_mistakes = likely_mistakes::find(&command, &matches, &words);
+        if let Command::Run(run) = &mut cli.command {
+            run.apply_flock_options();
+        }
+        Ok(cli)
+    });
+    parsed.map_err(|error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             let _ = error.print();
             Ok(ExitCode::SUCCESS)
@@ -123,13 +147,7 @@ pub(crate) fn parse() -> Result<Cli, Result<ExitCode, Failure>> {
             let _ = error.print();
             Err(Failure::new(crate::failure::status::USAGE, ""))
         }
-        ErrorKind::InvalidSubcommand if error.get(ContextKind::SuggestedSubcommand).is_none() => {
-            let complaint = one_line(&error.render().to_string());
-            Err(Failure::usage(format!(
-                "{complaint}; to run a command under a lock, use: leasehold run NAME -- COMMAND"
-            )))
-        }
-        _ => Err(Failure::usage(one_line(&error.render().to_string()))),
+        _ => Err(Failure::usage(complaint::describe(&error, &command, &words))),
     })
 }
 
@@ -148,22 +166,11 @@ fn remove_second_dashes(words: &mut Vec<OsString>) -> Result<(), Failure> {
     }
     if words.get(dashes + 2).is_none_or(|word| word != "--") {
         return Err(Failure::usage(format!(
-            "the NAME is missing before --: {command} NAME -- COMMAND…; see leasehold --help"
+            "the NAME is missing before --: {command} NAME -- COMMAND…; see leasehold {command} --help"
         )));
     }
     words.remove(dashes + 2);
     Ok(())
-}
-
-/// The complaint of the parser and its tips, without the usage, on one line.
-fn one_line(text: &str) -> String {
-    let (complaint, rest) = text.split_once("\n\n").unwrap_or((text, ""));
-    let complaint = complaint.lines().map(str::trim).collect::<Vec<_>>().join(" ");
-    // That a mistyped option could be a value helps nobody.
-    let tips =
-        rest.lines().map(str::trim).filter(|line| line.starts_with("tip: ") && !line.starts_with("tip: to pass "));
-    let parts: Vec<_> = [complaint.strip_prefix("error: ").unwrap_or(&complaint)].into_iter().chain(tips).collect();
-    format!("{}; see leasehold --help", parts.join("; "))
 }
 
 #[cfg(test)]
@@ -177,15 +184,13 @@ mod tests {
 
     #[test]
     fn a_complaint_of_the_parser_is_one_line() {
-        let error = Cli::try_parse_from(["leasehold", "run", "demo", "--ttl", "0", "--", "true"]).unwrap_err();
-        let line = one_line(&error.render().to_string());
+        let line = run(&["run", "demo", "--ttl", "0", "--", "true"]).unwrap_err();
         assert!(line.contains("'0'") && line.contains("10ms to 30days") && !line.contains('\n'), "{line}");
     }
 
     #[test]
     fn a_tip_is_part_of_the_complaint() {
-        let error = Cli::try_parse_from(["leasehold", "run", "--tri", "demo", "--", "true"]).unwrap_err();
-        let line = one_line(&error.render().to_string());
+        let line = run(&["run", "--tri", "demo", "--", "true"]).unwrap_err();
         assert!(
             line.starts_with("unexpected argument '--tri' found; tip: a similar argument exists: '--try'; "),
             "{line}"
@@ -194,11 +199,56 @@ mod tests {
     }
 
     fn run(words: &[&str]) -> Result<Run, String> {
-        let mut words: Vec<_> = ["leasehold"].iter().chain(words).map(OsString::from).collect();
-        remove_second_dashes(&mut words).map_err(|failure| format!("{failure:?}"))?;
-        match Cli::try_parse_from(words).map_err(|error| error.to_string())?.command {
+        match parse(words)?.command {
             Command::Run(run) => Ok(run),
             _ => panic!("not run"),
+        }
+    }
+
+    fn parse(words: &[&str]) -> Result<Cli, String> {
+        let words = ["leasehold"].iter().chain(words).map(OsString::from).collect();
+        parse_from(words).map_err(|ended| ended.unwrap_err().message().to_owned())
+    }
+
+    #[test]
+    fn a_value_over_the_limit_is_refused_without_being_quoted() {
+        let value = "x".repeat(128 * 1024 + 1);
+        let Command::Elect(elect) = parse(&["elect", "--value", &value, "a", "true"]).unwrap().command else {
+            panic!()
+        };
+        let refusal = elect.check_value().unwrap_err();
+        assert!(refusal.message().contains("128 KiB") && refusal.message().len() < 200, "{refusal:?}");
+    }
+
+    #[test]
+    fn no_argument_shows_a_secret_in_a_complaint_or_warning() {
+        let mut cli = Cli::command();
+        cli.build();
+        let fence = cli.find_subcommand("fence").unwrap().get_subcommands().map(|sub| (vec!["fence"], sub));
+        let commands = cli.get_subcommands().map(|sub| (Vec::new(), sub)).chain(fence);
+        let forms = [
+            "redis://:S3c{}S3c@h",
+            "postgres:/app:S3c{}S3c@h/db",
+            "jdbc:mysql://h/db?Password=S3c{}S3c",
+            "app:S3c{}S3c@tcp(h:3306)/db",
+            "host=h password='S3c{}S3c'",
+        ];
+        // Their lengths have no common factor, so the positions cycle through all combinations.
+        let middles = ["", " ", "@", "/", "\"", "\n\n", "#"];
+        let mut urls =
+            forms.iter().cycle().zip(middles.iter().cycle()).map(|(form, middle)| form.replace("{}", middle));
+        for (mut path, command) in commands.filter(|(_, command)| command.get_name() != "help") {
+            path.push(command.get_name());
+            let options = command.get_arguments().filter_map(clap::Arg::get_long).filter(|long| *long != "help");
+            let mut lines: Vec<_> = options.map(|long| format!("--{long}=URL a b")).collect();
+            lines.extend(["URL", "a URL", "URL a", "a b URL"].map(str::to_owned));
+            for (line, url) in lines.iter().zip(&mut urls) {
+                let words: Vec<_> = line.split(' ').map(|word| word.replace("URL", &url)).collect();
+                words.iter().for_each(|word| crate::secrets::remember(word));
+                let words: Vec<_> = path.iter().copied().chain(words.iter().map(String::as_str)).collect();
+                let said = parse(&words).map_or_else(|complaint| complaint, |cli| cli.likely_mistakes.join(" "));
+                assert!(!crate::secrets::in_message(&said).contains("S3c"), "{words:?}: {said}");
+            }
         }
     }
 

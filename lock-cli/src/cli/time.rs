@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold::Lock;
+use leasehold::store::kit::duration_mistake;
 
 /// A time such as `30s`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
@@ -15,7 +16,7 @@ pub(super) fn ttl(text: &str) -> Result<Duration, String> {
     if (<Lock>::MIN_TTL..=<Lock>::MAX_TTL).contains(&ttl) {
         return Ok(ttl);
     }
-    Err("the TTL must be from 10ms to 30days".to_owned())
+    Err(out_of_range(text, "the TTL must be from 10ms to 30days"))
 }
 
 /// A time for which a name is held or blocked.
@@ -24,5 +25,14 @@ pub(super) fn hold(text: &str) -> Result<Duration, String> {
     if !time.is_zero() && time <= <Lock>::MAX_TTL {
         return Ok(time);
     }
-    Err("expected a duration above 0 and up to 30days".to_owned())
+    Err(out_of_range(text, "expected a duration above 0 and up to 30days"))
+}
+
+/// A number of seconds, as flock(1) takes it, or a time with a unit.
+pub(super) fn seconds(text: &str) -> Result<Duration, String> {
+    text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).map_or_else(|| duration(text), Ok)
+}
+
+fn out_of_range(text: &str, range: &str) -> String {
+    duration_mistake(text).map_or_else(|| range.to_owned(), |mistake| format!("{range}; {mistake}"))
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::cli::{Doctor, StoreArgs};
 use crate::failure::{self, Failure};
-use crate::{output, store};
+use crate::{layout, output, secrets, store};
 
 /// Number of round trips that are measured. The shortest counts: all else that the machines do only
 /// adds to it.
@@ -53,6 +53,9 @@ pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode
         true => diagnosis.json(&url).to_string(),
         false => diagnosis.text(&url),
     })?;
+    if store::named(&store_args)?.is_none() {
+        output::print_notice("this default store excludes only this user's commands on this machine; see --store");
+    }
     Ok(if diagnosis.is_sound() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -77,7 +80,7 @@ impl Diagnosis {
 
     /// The diagnosis of a store that could not be opened.
     fn unopened(failure: &Failure) -> Diagnosis {
-        let findings = vec![Finding::error("connection", failure.message())];
+        let findings = vec![Finding::error("connection", secrets::in_message(failure.message()))];
         Diagnosis { promises: None, shortfalls: Vec::new(), findings }
     }
 
@@ -98,9 +101,11 @@ impl Diagnosis {
         let lines = self.findings.iter().map(|finding| {
             let subject = finding.subject.as_ref().map(|subject| format!("{subject}: ")).unwrap_or_default();
             let (style, severity, code) = (style(finding.severity), finding.severity.to_string(), finding.code);
-            let text = output::escape(&format!("{subject}{}", finding.text));
+            let text = output::escape(&secrets::in_result(&format!("{subject}{}", finding.text)));
+            let text = layout::paragraph(&text, "warning    ".len() + width, layout::available());
             format!("{style}{severity:7}{style:#}  {code:width$}  {text}")
         });
+        let purpose = layout::paragraph(&purpose, 0, layout::available());
         format!("{url}\n{purpose}\n\n{}", lines.collect::<Vec<_>>().join("\n"))
     }
 

@@ -20,10 +20,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Runs the command as the leader, each time that this process is elected, until it ends by itself.
 pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let name = store::name(&args.name)?;
+    args.check_value()?;
     let store = store::chosen(store_args)?;
     args.terms.complete(&store);
     let command = HeldCommand {
         command: &args.command,
+        store: store::describe(&store),
         grace: grace(&args.terms, None)?,
         at_most: None,
         on_failure: OnFailure::Keep,
@@ -43,7 +45,7 @@ async fn lead(
     signals: &mut Signals,
 ) -> Result<ExitCode, Failure> {
     loop {
-        let mut line = WaitingLine::new(format!("\"{name}\""));
+        let mut line = WaitingLine::new(format!("\"{name}\"")).up_to(args.terms.wait);
         let election = with_terms!(locks.election(name), &args.terms, line.ahead());
         let value = args.value.clone().unwrap_or_else(|| HolderInfo::of_this_process("").host);
         let leader = wait(campaign(&election, &value), &mut line, signals).await?;

@@ -15,6 +15,8 @@ use crate::{environment, output};
 /// A command that runs while names are held.
 pub(super) struct HeldCommand<'a> {
     pub(super) command: &'a [OsString],
+    /// The store's URL, without secrets.
+    pub(super) store: String,
     /// The time between SIGTERM and SIGKILL.
     pub(super) grace: Duration,
     /// The time after which it is stopped.
@@ -44,7 +46,7 @@ impl HeldCommand<'_> {
     pub(super) async fn run(&self, holding: Holding, signals: &mut Signals) -> Outcome {
         let began = Instant::now();
         let leases = holding.leases();
-        let job = environment::describe(&holding, Job::new(self.command));
+        let job = environment::describe(&holding, Job::new(self.command).env(environment::OUTER_STORE, &self.store));
         let length = self.at_most.map_or(leases.ttl(), |limit| limit.min(leases.ttl()));
         let policy = StopPolicy::new(length, self.grace);
         let ending = supervise(job, &leases, policy, signals).await;

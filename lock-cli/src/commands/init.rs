@@ -1,5 +1,6 @@
 //! `leasehold init`: makes what a store needs before it can be used.
 
+use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use leasehold::Effect;
@@ -26,5 +27,8 @@ pub(crate) async fn run(args: Init, store_args: &StoreArgs) -> Result<(), Failur
     }
     let late = |_| leasehold::Error::no_answer(&url, INIT_TIMEOUT, Effect::None);
     tokio::time::timeout(INIT_TIMEOUT, registry.init(&url)).await.map_err(late)??;
+    if io::stderr().is_terminal() {
+        output::print_notice(&format!("{url} is initialized"));
+    }
     Ok(())
 }

@@ -12,7 +12,9 @@ use crate::{output, store};
 pub(crate) async fn run(args: Leader, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let name = store::name(&args.name)?;
     let election = super::locks(store_args).await?.election(&name);
-    let print = |by: Option<&HeldBy>| output::print(&line(&name, by, args.json));
+    // The value is published for programs, which need all of it.
+    let write = if args.json { output::print } else { output::print_verbatim };
+    let print = |by: Option<&HeldBy>| write(&line(&name, by, args.json));
     if !args.watch {
         let leader = election.leader().await?;
         if leader.is_none() && !args.json {

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::holders;
 use crate::cli::{List, StoreArgs};
 use crate::failure::Failure;
-use crate::output;
+use crate::{output, store};
 
 const HEADER: [&str; 6] = ["NAME", "SHARE", "HOLDER", "SINCE", "ENDS IN", "TOKEN"];
 
@@ -23,8 +23,13 @@ pub(crate) async fn run(args: List, store_args: &StoreArgs) -> Result<(), Failur
     }
     let rows: Vec<_> = held.iter().map(|(name, by)| row(name, by)).collect();
     match io::stdout().is_terminal() {
-        true if rows.is_empty() => Ok(()),
-        true => output::print(&table(rows)),
+        true if rows.is_empty() => {
+            let matching = if args.prefix.is_empty() { "" } else { " with this prefix" };
+            let store = store::describe(&store::chosen(store_args)?);
+            output::print_notice(&format!("no lock{matching} is held in {store}"));
+            Ok(())
+        }
+        true => output::print(&output::table(&with_header(rows))),
         false => rows.iter().try_for_each(|row| output::print(&row.join("\t"))),
     }
 }
@@ -48,10 +53,9 @@ fn row(name: &LockName, by: &HeldBy) -> Vec<String> {
         .to_vec()
 }
 
-/// The rows below a header, in columns.
-fn table(rows: Vec<Vec<String>>) -> String {
+fn with_header(rows: Vec<Vec<String>>) -> Vec<Vec<String>> {
     let header = HEADER.map(str::to_owned).to_vec();
-    output::table(&std::iter::once(header).chain(rows).collect::<Vec<_>>())
+    std::iter::once(header).chain(rows).collect()
 }
 
 #[cfg(test)]
@@ -66,7 +70,7 @@ mod tests {
         by.info = Some(HolderInfo::new("build-7", 4711, "nightly"));
         (by.held_for, by.remaining) = (Some(Duration::from_secs(125)), Some(Duration::from_secs(28)));
         let names = ["a", "reports/nightly"].map(|name| LockName::new(name).unwrap());
-        let table = table(names.iter().map(|name| row(name, &by)).collect());
+        let table = crate::layout::table(&with_header(names.iter().map(|name| row(name, &by)).collect()), 80);
         let lines: Vec<_> = table.lines().collect();
         assert_eq!(lines[0], "NAME             SHARE  HOLDER                      SINCE  ENDS IN  TOKEN");
         assert_eq!(lines[2], "reports/nightly  lock   build-7 pid 4711 (nightly)  2m 5s  28s");

@@ -54,6 +54,7 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
     if cli.quiet {
         output::be_quiet();
     }
+    cli.likely_mistakes.iter().for_each(|mistake| output::print_mistake(mistake));
     let store = &cli.store;
     match cli.command {
         Command::Run(args) => return run::run(args, store).await,

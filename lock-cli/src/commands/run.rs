@@ -28,6 +28,7 @@ pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCod
     }
     let held = HeldCommand {
         command: &args.command,
+        store: store::describe(&store),
         grace: grace(&args.terms, args.at_most)?,
         at_most: args.at_most,
         on_failure: args.on_failure,
@@ -57,7 +58,7 @@ async fn hold(
              scheduled job use --once-per",
         );
     }
-    let mut line = WaitingLine::new(output::quote(names, conjunction(args)));
+    let mut line = WaitingLine::new(output::quote(names, conjunction(args))).up_to(args.terms.wait);
     let holding = match job(locks.lock(&names[0]), args, &line.ahead())? {
         Some(job) => {
             let starting = async { if args.try_once { job.try_start().await } else { job.start().await.map(Some) } };

@@ -16,16 +16,21 @@ use crate::{live_line, output, store};
 pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
+    let store = output::escape(&store::describe(&store::chosen(store_args)?));
     if args.watch {
-        return watch(&locks, &name, args.json).await;
+        return watch(&locks, &name, &store, args.json).await;
     }
     let status = NameStatus::read(&locks, &name).await?;
-    output::print(&if args.json { status.json() } else { status.text() })
+    output::print(&match args.json {
+        true => status.json(),
+        false if io::stdout().is_terminal() => format!("store      {store}\n{}", status.text()),
+        false => status.text(),
+    })
 }
 
 /// Writes a line at each change. On a terminal the last one is kept up to date. A store that does not
 /// answer is waited for.
-async fn watch(locks: &Locks, name: &LockName, json: bool) -> Result<(), Failure> {
+async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Result<(), Failure> {
     let is_live = !json && io::stdout().is_terminal();
     let (mut changes, mut seen, mut is_away) = (Changes::of(locks, name).await, None, false);
     loop {
@@ -36,7 +41,7 @@ async fn watch(locks: &Locks, name: &LockName, json: bool) -> Result<(), Failure
                 match is_live {
                     true => {
                         let before = if is_new && seen.is_some() { "\n" } else { "" };
-                        live_line::redraw(io::stdout(), before, &status.line())
+                        live_line::redraw(io::stdout(), before, &format!("{}; store {store}", status.line()))
                             .map_err(|error| Failure::output(&error))?;
                     }
                     false if is_new => output::print(&if json { status.json() } else { status.line() })?,

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::cli::Stores;
 use crate::failure::Failure;
-use crate::output;
+use crate::{layout, output};
 
 /// Shows the guarantees of every kind of store that was compiled in, and the names of the others.
 pub(crate) fn run(args: Stores) -> Result<(), Failure> {
@@ -27,7 +27,20 @@ pub(crate) fn run(args: Stores) -> Result<(), Failure> {
     for missing in registry.missing() {
         notes.push(format!("{}: not compiled in, it needs the feature `{}`", missing.schemes[0], missing.feature));
     }
-    output::print(&format!("{}\n\n{}", output::table(&rows(&kinds)), notes.join("\n")))
+    let notes: Vec<_> = notes.iter().map(|note| layout::paragraph(note, 2, layout::available())).collect();
+    output::print(&format!("{}\n\n{}", tables(&kinds).join("\n\n"), notes.join("\n")))
+}
+
+/// One table, or on a narrow terminal several with as many stores as fit.
+fn tables(mut kinds: &[StoreKind]) -> Vec<String> {
+    let mut tables = Vec::new();
+    while !kinds.is_empty() {
+        let fits = |count: &usize| layout::table_width(&rows(&kinds[..*count])) <= layout::available();
+        let (first, rest) = kinds.split_at((1..=kinds.len()).rfind(fits).unwrap_or(1));
+        tables.push(output::table(&rows(first)));
+        kinds = rest;
+    }
+    tables
 }
 
 /// A column for each kind of store, so that the table stays narrow however many there are.

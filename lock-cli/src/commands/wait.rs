@@ -24,7 +24,9 @@ pub(crate) async fn run(args: Wait, store_args: &StoreArgs) -> Result<(), Failur
             return Ok(());
         }
         if is_over {
-            return Err(Failure::new(status::NOT_FREE, format!("\"{name}\" {}", output::held_by(&held))));
+            let limit = output::format_duration(args.wait.unwrap_or_default());
+            let text = format!("\"{name}\" {}; the wait timed out after {limit}", output::held_by(&held));
+            return Err(Failure::new(status::NOT_FREE, text));
         }
         match until {
             Some(until) => _ = timeout_at(until, changes.next()).await,

@@ -72,3 +72,10 @@ fn an_empty_variable_or_a_profile_without_a_file_never_selects_the_local_store()
     let mut run = leasehold(&place, &["run", "job", "--", "true"]);
     assert_eq!(say(run.env("LEASEHOLD_STORE", "sqlite:a.db").env("LEASEHOLD_CONFIG", "")).code, Some(0));
 }
+
+#[test]
+fn the_file_may_be_a_pipe() {
+    let place = Place::used();
+    let script = format!("echo 'locks.a.url = {:?}' | $LEASEHOLD --config /dev/stdin status job", place.store());
+    assert_eq!(place.say(&["run", "outer", "sh", "-c", &script]).out, "free\n");
+}

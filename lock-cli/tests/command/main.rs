@@ -22,6 +22,7 @@ mod election;
 mod etcd;
 mod fence;
 mod file;
+mod flock;
 #[cfg(all(
     feature = "consul",
     feature = "etcd",
@@ -51,6 +52,7 @@ mod recipes;
 #[cfg(feature = "redis")]
 mod redis;
 mod run;
+mod secrets;
 #[cfg(any(feature = "consul", feature = "etcd", feature = "redis"))]
 mod servers;
 mod signals;
@@ -61,3 +63,4 @@ mod terminal;
 mod tls;
 #[cfg(all(feature = "redis", feature = "torture"))]
 mod torture;
+mod warnings;

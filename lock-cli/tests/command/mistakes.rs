@@ -87,7 +87,8 @@ fn a_wrong_command_line() {
             (&["run", "demo", "--ttl", "1ms", "--", "true"], 64, "invalid value '1ms'…10ms to 30days"),
             (&["run", "demo", "--ttl", "400days", "--", "true"], 64, "invalid value '400days'…10ms to 30days"),
             (&["run", "demo", "--ttl", "soon", "--", "true"], 64, "invalid value 'soon'…a duration such as 500ms, 30s"),
-            (&["run", "demo", "--ttl", "-3s", "--", "true"], 64, "…see leasehold --help"),
+            (&["run", "demo", "--ttl", "-3s", "--", "true"], 64, "…see leasehold run --help"),
+            (&["run", "demo", "--ttl", "5M", "--", "true"], 64, "…30days; …means months; for minutes, write 5m"),
             (
                 &["run", "demo", "--wait", "3", "--", "true"],
                 64,
@@ -108,6 +109,16 @@ fn a_wrong_command_line() {
                 64,
                 "unexpected argument '--tri' found; tip: a similar argument exists: '--try'; see",
             ),
+            (
+                &["elect", "--timeout", "5", "demo", "true"],
+                64,
+                "unexpected argument '--timeout' found; to limit…--wait 5s",
+            ),
+            (&["elect", "--shared", "demo", "true"], 64, "unexpected argument '--shared' found; only…--read"),
+            (&["run", "-u", "demo", "true"], 64, "unexpected argument '-u' found; `run` releases the lock"),
+            (&["list", "--endpoints", "h:2379"], 64, "…--store etcd://HOST:2379; see leasehold list --help"),
+            (&["realm", "redis://:hunter2@h"], 64, "unexpected argument 'redis://:***@h' found; give the store as"),
+            (&["run", "demo", "-c", "true", "touch", "bad"], 64, "…cannot be used with"),
             (&["list", "--yaml"], 64, "unexpected argument '--yaml'"),
             (&["elect", "demo", "--try", "--", "true"], 64, "unexpected argument '--try'"),
             (
@@ -177,12 +188,14 @@ fn a_wrong_url() {
             ("Redis://h", "a store URL must start with…lowercase letters…use redis: instead of Redis:"),
             ("sqllite:x.db", "unknown store sqllite:; did you mean sqlite:?"),
             ("http://localhost:2379", "unknown store http:; did you mean etcd: or consul:?"),
-            ("zookeeper://h", "unknown store zookeeper:; did you mean zk:?"),
+            (
+                "app:hunter2@tcp(h:3306)/db",
+                "a Go MySQL DSN is not a store URL; …mysql://USER:PASSWORD@HOST:PORT/DATABASE",
+            ),
             ("mongodb://h", "unknown store mongodb:; available stores: memory:"),
             ("nosuch://user:hunter2@host/", "unknown store nosuch:"),
             // What a shell or a file of variables made of it.
-            ("\"redis://h\"", "the store URL has quotes or whitespace around it; remove them"),
-            ("redis://h\n", "the store URL has quotes or whitespace around it; remove them"),
+            ("\"redis://h\"", "the store URL has quotes around it; remove them"),
             (
                 "redis://$REDIS_HOST",
                 "invalid redis: URL: a host contains an invalid character…check for an unexpanded variable",
@@ -227,11 +240,17 @@ fn a_wrong_configuration() {
     write("unit", "[locks.a]\nurl = 'redis://h'\nttl = '30'\n");
     write("section", "[lock.a]\nurl = 'redis://h'\n");
     write("flat", "[locks]\nurl = 'redis://h'\n");
+    write("store", "[locks.a]\nstore = 'redis://:hunter2@h'\n");
+    write("huge", &"# padding\n".repeat(110_000));
     write("variable", "[locks.a]\nurl-env = 'REPORTS_STORE'\n");
     write("secret", "[locks.a]\nurl = 'redis://h'\npassword-file = 'missing'\n");
     are_told(
         &place,
         &[
+            (&["--config", "store", "list"], 78, "configuration file store: line 2: …write url = "),
+            (&["--config", "huge", "list"], 78, "configuration file huge: it exceeds the limit of 1024 KiB"),
+            (&["--config", "/dev/zero", "list"], 78, "configuration file /dev/zero: it exceeds the limit"),
+            (&["--config", "redis://:hunter2@h", "list"], 78, "…looks like a store URL; use --store"),
             (&["--config", "missing", "list"], 78, "configuration file missing: No such file"),
             (
                 &["--config", "two", "list"],

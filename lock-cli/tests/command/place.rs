@@ -44,7 +44,7 @@ impl Place {
     pub(crate) fn leasehold(&self, args: &[&str]) -> Command {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("leasehold"));
         command.args(args).current_dir(self.folder.path()).env("LEASEHOLD_STORE", self.store());
-        for name in ["NAME", "HOLDER", "TOKEN", "REALM", "SEQUENCER", "HELD", "DEADLINE", "LOG"] {
+        for name in ["NAME", "HOLDER", "TOKEN", "REALM", "SEQUENCER", "HELD", "DEADLINE", "LOG", "OUTER_STORE"] {
             command.env_remove(format!("LEASEHOLD_{name}"));
         }
         command.env("LEASEHOLD", assert_cmd::cargo::cargo_bin!("leasehold")).stdin(Stdio::null());

@@ -177,3 +177,34 @@ fn a_hang_up_ends_the_command() {
     assert_eq!(screen.end(), 129);
     assert!(!runs(pid));
 }
+
+#[test]
+fn status_and_an_empty_list_name_the_store() {
+    let place = Place::used();
+    for args in [&["status", "demo"][..], &["list"]] {
+        let screen = Screen::leasehold(&place, args);
+        screen.shows(&place.store());
+        assert_eq!(screen.end(), 0);
+    }
+}
+
+#[test]
+fn help_and_tables_fit_eighty_columns() {
+    let place = Place::new();
+    let (name, info) = ("請求書/".repeat(8), "a long description ".repeat(6));
+    assert_eq!(place.say(&["acquire", &name, "--ttl", "1h", "--info", &info]).code, Some(0));
+    for args in [&["--help"][..], &["run", "-h"], &["run", "--help"], &["stores"], &["list"]] {
+        let pair = native_pty_system().openpty(PtySize { rows: 24, cols: 80, ..PtySize::default() }).unwrap();
+        let mut command = CommandBuilder::new(assert_cmd::cargo::cargo_bin!("leasehold"));
+        command.args(args);
+        command.env("LEASEHOLD_STORE", place.store());
+        let mut child = pair.slave.spawn_command(command).unwrap();
+        drop(pair.slave);
+        let mut bytes = Vec::new();
+        pair.master.try_clone_reader().unwrap().read_to_end(&mut bytes).unwrap();
+        assert!(child.wait().unwrap().success() && !bytes.is_empty(), "{args:?}");
+        let mut parser = vt100::Parser::new(400, 80, 0);
+        parser.process(&bytes);
+        assert!(!(0..400).any(|row| parser.screen().row_wrapped(row)), "{}", parser.screen().contents());
+    }
+}

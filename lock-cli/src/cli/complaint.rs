@@ -1,0 +1,74 @@
+//! Turns an error of the argument parser into one line with a remedy.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ErrorKind};
+use leasehold::store::kit::resembles_store_url;
+
+use crate::secrets;
+
+/// The message for `error`, which `cli` returned for these words.
+pub(super) fn describe(error: &clap::Error, cli: &clap::Command, words: &[OsString]) -> String {
+    // First, because joining the lines changes the values that are quoted.
+    let text = secrets::in_message(&error.render().to_string());
+    let (complaint, rest) = text.split_once("\n\n").unwrap_or((&text, ""));
+    let complaint = complaint.lines().map(str::trim).collect::<Vec<_>>().join(" ");
+    let complaint = complaint.strip_prefix("error: ").unwrap_or(&complaint);
+    // That a mistyped option could be a value helps nobody.
+    let tips =
+        rest.lines().map(str::trim).filter(|line| line.starts_with("tip: ") && !line.starts_with("tip: to pass "));
+    let (path, command) = subcommand(cli, words);
+    let tips = hint(error, command).map_or_else(|| tips.collect(), |hint| vec![hint]);
+    format!("{}; see {path} --help", [vec![complaint], tips].concat().join("; "))
+}
+
+/// The innermost subcommand that the words name, with its full name.
+fn subcommand<'c>(cli: &'c clap::Command, words: &[OsString]) -> (String, &'c clap::Command) {
+    words.iter().skip(1).fold((cli.get_name().to_owned(), cli), |(path, command), word| {
+        command.find_subcommand(word).map_or((path.clone(), command), |sub| (format!("{path} {}", sub.get_name()), sub))
+    })
+}
+
+/// Advice for the habits of other tools, where clap's guess by spelling would mislead.
+fn hint(error: &clap::Error, command: &clap::Command) -> Option<&'static str> {
+    let word = match error.kind() {
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand),
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
+        _ => None,
+    };
+    let has = |option| command.get_arguments().any(|arg| arg.get_long() == Some(option));
+    Some(match word?.to_string().as_str() {
+        word if resembles_store_url(word) => "give the store as --store URL",
+        "--endpoints" | "--endpoint" | "--http-addr" | "--host" | "--server" | "--url" => {
+            "give the store as --store URL, such as --store etcd://HOST:2379"
+        }
+        "-w" | "--timeout" if has("wait") => "to limit the wait, use --wait with a unit, such as --wait 5s",
+        "-n" | "--nb" | "--nonblock" | "--try" if has("wait") => "to fail instead of waiting, use --wait 0s",
+        "-s" | "--shared" => "only `leasehold run --read` takes a shared lock",
+        "-x" | "-e" | "--exclusive" => "locks are exclusive by default",
+        "-c" | "--command" if has("wait") => "to run a shell line, end with -- sh -c 'LINE'",
+        "-u" | "--unlock" => "`run` releases the lock when its command exits; after `acquire`, use `release`",
+        "-o" | "--close" if has("try") => "leave it out: the command does not inherit the lock",
+        "-F" | "--no-fork" if has("try") => "leave it out: leasehold must keep running to renew the lease",
+        "torture" if error.kind() == ErrorKind::InvalidSubcommand && command.get_name() == "leasehold" => {
+            "`leasehold torture` is not compiled in; install the command with `--features torture`"
+        }
+        _ if error.kind() == ErrorKind::InvalidSubcommand && error.get(ContextKind::SuggestedSubcommand).is_none() => {
+            "to run a command under a lock, use: leasehold run NAME -- COMMAND"
+        }
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_build_without_torture_names_the_feature() {
+        let cli = clap::Command::new("leasehold").subcommand(clap::Command::new("stores"));
+        let words = ["leasehold", "torture", "--serve", "redis"].map(OsString::from);
+        let line = describe(&cli.clone().try_get_matches_from(&words).unwrap_err(), &cli, &words);
+        assert!(line.contains("--features torture") && !line.contains("stores"), "{line}");
+    }
+}

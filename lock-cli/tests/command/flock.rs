@@ -1,0 +1,26 @@
+//! The options of flock(1).
+
+use crate::place::Place;
+
+#[test]
+fn they_mean_what_they_mean_to_flock() {
+    let place = Place::new();
+    for (outer, inner, code) in [
+        ("-x", "-n", 75),
+        ("--exclusive", "--nonblock -E 9", 9),
+        ("-e", "-w 0.05 -E 1", 1),
+        ("-s", "--timeout 0 -x", 75),
+        ("-s", "-n --shared", 3),
+        ("-s", "-sw 60", 3),
+    ] {
+        let line = format!("$LEASEHOLD run {inner} job -c 'exit 3'");
+        let output = place.leasehold(&["run", outer, "job", "-c", &line]).env("SHELL", "").output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{outer} {inner}: {output:?}");
+    }
+}
+
+#[test]
+fn the_command_keeps_its_own_short_options() {
+    let said = Place::new().say(&["run", "job", "echo", "a", "-n", "-c", "-w", "-x"]);
+    assert_eq!(said.out, "a -n -c -w -x\n", "{said:?}");
+}

@@ -1,0 +1,116 @@
+//! No output shows a password, wherever the user has put it.
+
+use crate::place::{Place, Said};
+
+/// Positions of `URL` on a command line or in a variable.
+const LINES: [&str; 22] = [
+    "URL",
+    "--store URL list",
+    "--config URL list",
+    "--config good.toml --profile URL list",
+    "doctor --json URL",
+    "init URL",
+    "prune URL",
+    "realm URL",
+    "status a URL",
+    "status --json URL",
+    "leader URL",
+    "clear URL URL",
+    "-vv run URL --info URL -- LEASEHOLD list",
+    "run URL -- LEASEHOLD list --json",
+    "run URL -- LEASEHOLD run --try URL true",
+    "run a URL",
+    "fence show --file URL",
+    "fence run --file f --name URL --token URL true",
+    "LEASEHOLD_STORE=URL list",
+    "LEASEHOLD_LOG=URL list",
+    "LEASEHOLD_SEQUENCER=URL fence run --file f true",
+    "LEASEHOLD_LOCKS_A_URL=URL --config good.toml list",
+];
+
+/// Positions of `URL` in a configuration file.
+const FILES: [&str; 16] = [
+    "locks = URL",
+    "[locks]\nurl = URL",
+    "[locks.URL]\n[locks.b]",
+    "[locks.a]\nURL = 1",
+    "[locks.a]\nurl = URL",
+    "[locks.a]\nurl = [URL]",
+    "[locks.a]\nurl-env = URL",
+    "[locks.a]\nstore = URL",
+    "[locks.a]\nstore = { scheme = URL }",
+    "[locks.a]\nstore = { scheme = 'memory', hosts = URL }",
+    "[locks.a]\nstore = { scheme = 'memory', path = URL, keys = { k = URL } }",
+    "[locks.a]\nurl = 'memory:'\npassword-file = URL",
+    "[locks.a]\nttl = URL",
+    "[locks.a]\npurpose = URL",
+    "[locks.a]\nrequire = URL",
+    "[locks.a]\nrequire = { offers = [URL] }",
+];
+
+/// The URL for a seed. Each form is refused before connecting, or names a missing socket of this place.
+fn url(place: &Place, seed: usize) -> String {
+    let socket = place.path("none").display().to_string();
+    let password = format!("S3c{}S3c", ["", " ", "@", "\"", "#", ":", "\\"][seed % 7]);
+    [
+        format!("redis+unix://:{password}@{socket}"),
+        format!("redis+unix:/:{password}@{socket}"),
+        format!("jdbc:sqlite:{socket}?Pwd={password}"),
+        format!("app:{password}@unix({socket})/db"),
+        format!("host={socket} dbname=db password='{password}'"),
+    ][seed % 5]
+        .clone()
+}
+
+fn assert_hidden(said: &Said, position: &str, url: &str) {
+    assert!(!said.out.contains("S3c") && !said.err.contains("S3c"), "{position} with {url}: {said:?}");
+    assert!(!said.out.is_empty() || !said.err.is_empty(), "{position} printed nothing");
+}
+
+fn try_all_positions(seed: usize) {
+    let place = Place::used();
+    std::fs::write(place.path("good.toml"), format!("[locks.a]\nurl = {:?}", place.store())).unwrap();
+    for (at, line) in LINES.iter().enumerate() {
+        let url = url(&place, seed + at);
+        let mut command = place.leasehold(&[]);
+        for word in line.split(' ') {
+            match (word, word.strip_suffix("=URL")) {
+                (_, Some(variable)) => command.env(variable, &url),
+                ("URL", _) => command.arg(&url),
+                ("LEASEHOLD", _) => command.arg(assert_cmd::cargo::cargo_bin!("leasehold")),
+                _ => command.arg(word),
+            };
+        }
+        assert_hidden(&Said::of(command.output().unwrap()), line, &url);
+    }
+    for (at, file) in FILES.iter().enumerate() {
+        let url = url(&place, seed + at);
+        std::fs::write(place.path("c.toml"), file.replace("URL", &format!("{url:?}"))).unwrap();
+        assert_hidden(&place.say(&["--config", "c.toml", "doctor", "--json"]), file, &url);
+    }
+}
+
+#[test]
+fn a_secret_url_is_hidden_in_every_position() {
+    try_all_positions(0);
+}
+
+#[test]
+#[ignore = "full tier"]
+fn every_form_of_a_secret_url_is_hidden_in_every_position() {
+    (1..35).for_each(try_all_positions);
+}
+
+#[test]
+fn ordinary_names_and_published_values_are_printed_whole() {
+    let place = Place::new();
+    let (name, value) = ("user:alice@example.com/?token=a", "redis://:shared@h\u{7f}\u{9b}\u{202e}");
+    let script = r#"$LEASEHOLD list; $LEASEHOLD leader "$LEASEHOLD_NAME"; $LEASEHOLD leader --json "$LEASEHOLD_NAME""#;
+    let said = place.say(&["elect", "--value", value, name, "sh", "-c", script]);
+    let lines: Vec<_> = said.out.lines().collect();
+    assert!(lines[0].starts_with(name) && lines[1].starts_with("redis://:shared@h"), "{said:?}");
+    let json: serde_json::Value = lines[2].parse().unwrap();
+    assert_eq!((json["name"].as_str(), json["value"].as_str()), (Some(name), Some(value)));
+    assert!(lines[2].is_ascii(), "{said:?}");
+    assert!(!place.say(&["-vv", "run", "a\u{202e}", "true"]).err.contains('\u{202e}'));
+}

@@ -1,0 +1,92 @@
+//! Input that is valid but probably a mistake keeps its meaning, and gets one warning.
+
+use std::process::Command;
+
+use crate::place::{Place, Said};
+
+/// The command with the words of this line, and only the default store.
+fn leasehold(place: &Place, line: &str) -> Command {
+    let words = shlex::split(line).unwrap();
+    let mut command = place.leasehold(&words.iter().map(String::as_str).collect::<Vec<_>>());
+    for name in ["LEASEHOLD_STORE", "LEASEHOLD_CONFIG", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"] {
+        command.env_remove(name);
+    }
+    command.env("XDG_STATE_HOME", place.path("state"));
+    command
+}
+
+/// Checks that the command has one warning, or none if `says` is empty.
+fn warns(command: &mut Command, says: &str) -> Said {
+    let said = Said::of(command.output().unwrap());
+    let warnings: Vec<_> = said.err.lines().filter(|line| line.starts_with("leasehold: warning: ")).collect();
+    assert_eq!(warnings.len(), usize::from(!says.is_empty()), "{command:?}: {said:?}");
+    assert!(warnings.iter().all(|warning| warning.contains(says)), "{says}: {said:?}");
+    said
+}
+
+#[test]
+fn on_the_command_line() {
+    let place = Place::new();
+    let long_info = format!("--info {} a", "x".repeat(257));
+    let absolute = format!("--store sqlite://{} a", place.path("a.db").display());
+    for (options, name, says) in [
+        ("--wait 5M a", "a", "for minutes, write 5m"),
+        ("-v --wait 5M a", "a", "for minutes, write 5m"),
+        ("--ttl '1 0s' a", "a", "read as 10s"),
+        ("--wait 1m 30s", "30s", "write 1m30s"),
+        ("redis://h", "redis://h", "use --store"),
+        ("/var/lock/a.lock", "/var/lock/a.lock", "does not exclude flock"),
+        (long_info.as_str(), "a", "cut from 257 to 256 bytes"),
+        ("--store 'sqlite:${STATE}.db' a", "a", "unexpanded variable"),
+        ("--store 'sqlite:a.db # main' a", "a", "does not start a comment"),
+        ("--store sqlite:100%.db a", "a", "%25"),
+        ("--store sqlite:a.db?busy_timeout=1%200s a", "a", "read as 10s"),
+        ("-q --wait 5M a", "a", ""),
+        ("--wait '1m 30s' postgres:backup", "postgres:backup", ""),
+        ("--store sqlite:%23.db /jobs/a", "/jobs/a", ""),
+        (absolute.as_str(), "a", ""),
+    ] {
+        let said = warns(&mut leasehold(&place, &format!("run {options} -- printenv LEASEHOLD_NAME")), says);
+        assert_eq!((said.code, said.out.trim_end()), (Some(0), name), "{options}: {said:?}");
+    }
+    for (line, out) in [("list redis://h", ""), ("status redis://h", "free\n")] {
+        let said = warns(&mut leasehold(&place, line), "use --store");
+        assert_eq!((said.code, said.out.as_str()), (Some(0), out));
+    }
+    // `init --print` does not open the store.
+    warns(&mut leasehold(&place, "init --print sqlite:///locks.db"), "SQLAlchemy");
+    warns(&mut leasehold(&place, "init --print zk://a/app,b:2181/app"), "list all hosts before the path");
+}
+
+#[test]
+fn in_a_profile() {
+    let place = Place::new();
+    for (settings, password, says) in [
+        ("url = 'sqlite:a.db'", "", "relative SQLite path"),
+        ("store = { scheme = 'sqlite', path = 'a.db' }", "", "relative SQLite path"),
+        ("url = 'memory:'\nwait = '5M'", "", "months"),
+        ("url = 'memory://default:@h'\npassword-file = 'pw'", "right", "pw is not used"),
+        ("url = 'memory:'\npassword-file = 'pw'", "\n", "pw is empty"),
+        ("url = 'memory:'\npassword-file = 'pw'", "right\n\n", "more than one line"),
+        ("url = 'memory:'\npassword-file = 'pw'", "right \n", "whitespace"),
+        ("url = 'memory:'\npassword-file = 'pw'", "\u{feff}right\r\n", ""),
+    ] {
+        std::fs::write(place.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
+        std::fs::write(place.path("pw"), password).unwrap();
+        assert_eq!(warns(&mut leasehold(&place, "--config c.toml init --print"), says).code, Some(0));
+    }
+}
+
+#[test]
+fn when_the_default_store_is_probably_not_meant() {
+    let place = Place::new();
+    for name in ["LEASEHOLD_URL", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"] {
+        assert_eq!(warns(leasehold(&place, "status a").env(name, "unused"), name).out, "free\n");
+        warns(leasehold(&place, "--store sqlite:a.db run a true").env(name, "unused"), "");
+    }
+    let nested = |outer, inner| leasehold(&place, &format!("{outer} run a sh -c '$LEASEHOLD {inner} status a'"));
+    assert_eq!(warns(&mut nested("--store sqlite:a.db", ""), "enclosing run, sqlite:a.db,").out, "free\n");
+    for store in ["", "--store sqlite:a.db"] {
+        assert!(warns(&mut nested(store, store), "").out.starts_with("held by"));
+    }
+}
