@@ -8,13 +8,14 @@ use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use lock_core::kit::locked;
-use lock_core::{Error, ErrorKind, Filesystem, Result};
+use lock_core::{Error, ErrorKind, Result};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::config::SqliteConfig;
 use crate::error::{self, OpenError, invalid_file};
 use crate::inode::{Inode, check_single_path};
+use crate::system::check_filesystem;
 use crate::wal_files::WalFiles;
 
 /// The path and the identity of a lock file.
@@ -59,14 +60,7 @@ impl LockFile {
             return Err(invalid_file(&path, what));
         }
         check_single_path(&real, &file)?;
-        // A failed probe only weakens the guarantees.
-        if let Ok(Filesystem::Shared(name)) = Filesystem::of(&real) {
-            let what = format!(
-                "is on {name}, which other machines may write to; the sqlite: store needs a local file system \
-                 because lease expiry uses one machine's clock"
-            );
-            return Err(invalid_file(&path, what));
-        }
+        check_filesystem(&path, &real)?;
         Ok(LockFile { inode: (&file).into(), place: place(&file), path, real })
     }
 
@@ -91,6 +85,8 @@ impl LockFile {
         let connect = || {
             let connection = Connection::open_with_flags(&self.real, flags)?;
             connection.busy_timeout(Duration::ZERO)?;
+            // On macOS a plain `fsync` leaves the data in the drive's cache. Other systems ignore this.
+            connection.execute_batch("pragma fullfsync = on")?;
             // The file may be another user's: nothing in it may run by itself.
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;

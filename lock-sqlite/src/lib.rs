@@ -46,6 +46,7 @@
 //! | `changes`, `shared` | notifications of changes; state shared with the thread |
 //! | `error` | classifying errors |
 
+mod byte_lock;
 mod changes;
 mod config;
 mod diagnose;
@@ -73,6 +74,7 @@ mod share_statements;
 mod shared;
 mod statements;
 mod store;
+mod system;
 mod tables;
 mod thread;
 mod wal_files;

@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use lock_core::{Error, Result};
 
+use crate::system;
+
 /// The machine and the boot in which this process runs: times in the file are comparable only
 /// within them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Machine {
     /// The kernel's random identity of this boot.
     pub(crate) boot: Arc<str>,
-    /// The machine's identity across boots; `None` if it has none, as in many containers.
+    /// The machine's identity across boots; `None` if it has none, as on macOS and in many containers.
     pub(crate) id: Option<Arc<str>>,
     /// The identity of the lock file on its disk; `None` where an earlier version of this program
     /// did not record it.
@@ -24,7 +26,6 @@ impl Machine {
     ///
     /// Invalid configuration where the boot-time clock is not the machine's own, or the kernel has
     /// no boot id.
-    #[cfg(target_os = "linux")]
     pub(crate) fn current(place: &str) -> Result<Machine> {
         let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
         if has_boottime_offset(&offsets) {
@@ -33,23 +34,13 @@ impl Machine {
                  machine's boot-time clock",
             ));
         }
-        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map_err(|error| {
-            let text = "the sqlite: store needs /proc/sys/kernel/random/boot_id to detect leases from before a reboot";
-            Error::invalid_config(text).with_source(error)
-        })?;
+        let boot = system::boot_id()?;
         let id = ["/etc/machine-id", "/var/lib/dbus/machine-id"].iter().find_map(|path| {
             let id = std::fs::read_to_string(path).ok()?;
             let id = id.trim();
             (id.len() == 32 && id.bytes().all(|b| b.is_ascii_hexdigit())).then(|| id.into())
         });
-        Ok(Machine { boot: boot.trim().into(), id, place: Some(place.into()) })
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub(crate) fn current(_place: &str) -> Result<Machine> {
-        Err(Error::invalid_config(
-            "the sqlite: store runs on Linux only: lease expiry needs its boot-time clock and boot ID",
-        ))
+        Ok(Machine { boot: boot.into(), id, place: Some(place.into()) })
     }
 
     /// True if times that were written on `other` are comparable here. One kernel has one clock,
@@ -65,18 +56,6 @@ impl Machine {
                 _ => is_same_file,
             }
     }
-}
-
-/// The boot-time clock, in nanoseconds: it never steps, and counts while the machine is suspended.
-#[cfg(target_os = "linux")]
-pub(crate) fn boot_time() -> i64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    time.tv_sec.saturating_mul(1_000_000_000).saturating_add(time.tv_nsec)
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn boot_time() -> i64 {
-    unreachable!("BUG: no store opens where there is no boot-time clock")
 }
 
 /// Reads lines such as `boottime 1000 0`.
@@ -131,11 +110,5 @@ mod tests {
         let earlier = |id: Option<&str>| Machine { place: None, ..machine("c", id) };
         assert!(machine("b", None).shares_clock_with(&earlier(None)));
         assert!(!machine("b", None).shares_clock_with(&earlier(Some("x"))));
-    }
-
-    #[test]
-    fn the_boot_time_clock_goes_forward() {
-        let earlier = boot_time();
-        assert!(earlier > 0 && boot_time() >= earlier);
     }
 }

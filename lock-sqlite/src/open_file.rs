@@ -7,6 +7,7 @@ use lock_core::Result;
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
+use crate::byte_lock::Owner;
 use crate::config::SqliteConfig;
 use crate::error::{self, OpenError};
 use crate::file::LockFile;
@@ -49,7 +50,7 @@ impl OpenFile {
             return Err(OpenError::Gone(file.replaced()));
         }
         let machine = Machine::current(&file.place)?;
-        let mut presence = Presence::open(&file)?;
+        let mut presence = Presence::open(&file, Owner::BEST)?;
         let before = WalFiles::find(file.real())?;
         if presence.is_used_with_other_log(&file, before.as_ref())? {
             return Err(OpenError::OtherLog);

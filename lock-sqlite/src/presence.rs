@@ -7,9 +7,8 @@ use std::sync::{Mutex, MutexGuard};
 
 use lock_core::Result;
 use lock_core::kit::locked;
-use nix::fcntl::{FcntlArg, fcntl};
-use nix::libc;
 
+use crate::byte_lock::Owner;
 use crate::error::{self, OpenError};
 use crate::file::LockFile;
 use crate::inode::Inode;
@@ -26,6 +25,9 @@ use crate::wal_files::WalFiles;
 ///
 /// A process that closes a file loses its POSIX locks on it, SQLite's too. So all stores of a
 /// process share one open file, which is closed when none of them has a connection.
+///
+/// Where the lock belongs to the process, SQLite releases it when it closes its last connection to
+/// the file. It is therefore taken only while a connection has its log open, and again for each one.
 #[derive(Debug)]
 pub(crate) struct Presence {
     inode: Inode,
@@ -37,12 +39,15 @@ pub(crate) struct Presence {
 /// the database would believe that it is the last, and delete the log.
 ///
 /// It must be dropped before the connection, which needs the exclusive lock to merge the log.
+///
+/// Where locks belong to the process there is no copy: unlocking it would unlock SQLite's own.
 #[derive(Debug)]
 pub(crate) struct SharedLock(Inode);
 
 /// The use of one lock file by this process.
 struct FileUse {
     file: File,
+    owner: Owner,
     stores: usize,
     shared_locks: usize,
     /// The byte that is locked, and the number of stores for which it is.
@@ -59,7 +64,7 @@ const SHARED_BYTE: i64 = (1 << 30) + 2;
 
 impl Presence {
     /// Opens the file, and announces nothing yet.
-    pub(crate) fn open(file: &LockFile) -> Result<Presence, OpenError> {
+    pub(crate) fn open(file: &LockFile, owner: Owner) -> Result<Presence, OpenError> {
         let mut uses = in_use();
         if let Some(file_use) = uses.get_mut(&file.inode) {
             file_use.stores += 1;
@@ -75,7 +80,7 @@ impl Presence {
             }
             return Err(OpenError::OtherLog);
         }
-        uses.insert(file.inode, FileUse { file: open, stores: 1, shared_locks: 0, announced: None });
+        uses.insert(file.inode, FileUse { file: open, owner, stores: 1, shared_locks: 0, announced: None });
         Ok(Presence { inode: file.inode, announced: false })
     }
 
@@ -102,7 +107,10 @@ impl Presence {
     /// Copies the shared lock of a connection that has opened its log.
     pub(crate) fn lock_shared(&self, file: &LockFile) -> Result<SharedLock> {
         if let Some(file_use) = in_use().get_mut(&self.inode) {
-            lock(&file_use.file, libc::F_RDLCK, SHARED_BYTE).map_err(|failed| unknown_users(file, &failed))?;
+            if file_use.owner != Owner::Process {
+                let copied = file_use.owner.lock_shared(&file_use.file, SHARED_BYTE);
+                copied.map_err(|failed| unknown_users(file, &failed))?;
+            }
             file_use.shared_locks += 1;
         }
         Ok(SharedLock(self.inode))
@@ -114,9 +122,9 @@ impl Drop for SharedLock {
         let mut uses = in_use();
         let Some(file_use) = uses.get_mut(&self.0) else { return };
         file_use.shared_locks -= 1;
-        if file_use.shared_locks == 0 {
+        if file_use.shared_locks == 0 && file_use.owner != Owner::Process {
             // If that fails, the log is left for the next process to merge.
-            let _ = lock(&file_use.file, libc::F_UNLCK, SHARED_BYTE);
+            let _ = file_use.owner.unlock(&file_use.file, SHARED_BYTE);
         }
     }
 }
@@ -167,9 +175,9 @@ impl FileUse {
     }
 
     fn announce(&mut self, byte: i64) -> io::Result<bool> {
-        if self.announced.is_none() {
-            lock(&self.file, libc::F_RDLCK, byte)?;
-            self.announced = Some((byte, 0));
+        if self.announced.is_none_or(|(announced, _)| announced == byte) {
+            self.owner.lock_shared(&self.file, byte)?;
+            self.announced.get_or_insert((byte, 0));
         }
         let others = self.is_used_with_other_log(Some(byte));
         if let Some((_, stores)) = &mut self.announced {
@@ -187,19 +195,14 @@ impl FileUse {
         *stores -= 1;
         if *stores == 0 {
             // If that fails, closing the file unlocks it, which happens after the last store.
-            let _ = lock(&self.file, libc::F_UNLCK, *byte);
+            let _ = self.owner.unlock(&self.file, *byte);
             self.announced = None;
         }
     }
 
-    /// True if any other open file has a lock on a byte from `from` up to `to`.
+    /// True if another process has a lock on a byte from `from` up to `to`.
     fn is_locked(&self, from: i64, to: i64) -> io::Result<bool> {
-        if from >= to {
-            return Ok(false);
-        }
-        let mut found = range(libc::F_WRLCK, from, to - from);
-        fcntl(&self.file, FcntlArg::F_OFD_GETLK(&mut found))?;
-        Ok(i32::from(found.l_type) != libc::F_UNLCK)
+        self.owner.is_locked(&self.file, from, to)
     }
 }
 
@@ -212,22 +215,93 @@ fn byte(wal_files: &WalFiles) -> i64 {
     FIRST_BYTE + (wal_files.hash() % (LAST_BYTE - FIRST_BYTE + 1).unsigned_abs()).cast_signed()
 }
 
-fn lock(file: &File, kind: i32, byte: i64) -> io::Result<()> {
-    fcntl(file, FcntlArg::F_OFD_SETLK(&range(kind, byte, 1)))?;
-    Ok(())
-}
-
-fn range(kind: i32, start: i64, length: i64) -> libc::flock {
-    // A lock of an open file description belongs to no process: the kernel demands 0.
-    libc::flock {
-        l_type: kind as libc::c_short,
-        l_whence: libc::SEEK_SET as libc::c_short,
-        l_start: start as libc::off_t,
-        l_len: length as libc::off_t,
-        l_pid: 0,
-    }
-}
-
 fn unknown_users(file: &LockFile, failed: &io::Error) -> lock_core::Error {
     error::classify_path(file.path(), failed, "the file system cannot report whether other processes use the lock file")
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use rusqlite::Connection;
+
+    use super::*;
+    use crate::config::SqliteConfig;
+
+    /// A store's use of a file with the locks that macOS has. Fields are in the order of `OpenFile`.
+    struct User {
+        shared_lock: SharedLock,
+        connection: Connection,
+        presence: Presence,
+        byte: i64,
+    }
+
+    fn join(file: &LockFile) -> Option<User> {
+        let mut presence = Presence::open(file, Owner::Process).ok().unwrap();
+        let connection = file.connect().unwrap();
+        connection.execute_batch("pragma journal_mode = wal; create table if not exists t (a)").unwrap();
+        let log = WalFiles::find(file.real()).unwrap().unwrap();
+        let is_announced = presence.announce(file, &log).unwrap();
+        is_announced.then(|| User {
+            shared_lock: presence.lock_shared(file).unwrap(),
+            connection,
+            presence,
+            byte: byte(&log),
+        })
+    }
+
+    /// The descriptor stands for another process: its open file description locks conflict with ours.
+    fn setup() -> (tempfile::TempDir, LockFile, File) {
+        let directory = tempfile::tempdir().unwrap();
+        let file = LockFile::find(&SqliteConfig::new(directory.path().join("locks.db"))).unwrap();
+        let other = File::open(file.real()).unwrap();
+        (directory, file, other)
+    }
+
+    fn sees(other: &File, byte: i64) -> bool {
+        Owner::OpenFile.is_locked(other, byte, byte + 1).unwrap()
+    }
+
+    #[test]
+    fn process_locks_last_until_the_last_store_closes() {
+        let (_directory, file, other) = setup();
+        let (first, second) = (join(&file).unwrap(), join(&file).unwrap());
+        let byte = first.byte;
+        drop(first);
+        assert!(sees(&other, byte));
+        let User { shared_lock, connection, presence, .. } = second;
+        drop(shared_lock);
+        assert!(sees(&other, SHARED_BYTE), "SQLite keeps its own shared lock");
+        drop((connection, presence));
+        assert!(!sees(&other, byte));
+    }
+
+    #[test]
+    fn process_lock_is_taken_again_after_sqlite_released_it() {
+        let (_directory, file, other) = setup();
+        let User { shared_lock, connection, presence, byte } = join(&file).unwrap();
+        // Another process's shared lock keeps the log in place.
+        Owner::OpenFile.lock_shared(&other, SHARED_BYTE).unwrap();
+        drop((shared_lock, connection));
+        assert!(!sees(&other, byte));
+        let next = join(&file).unwrap();
+        drop(presence);
+        assert!(next.byte == byte && sees(&other, byte));
+    }
+
+    #[test]
+    fn process_locks_detect_a_user_with_another_log() {
+        let (_directory, file, other) = setup();
+        let user = join(&file).unwrap();
+        assert!(!users_of(file.inode).unwrap().has_others);
+        Owner::OpenFile.lock_shared(&other, user.byte).unwrap();
+        assert!(users_of(file.inode).unwrap().has_others && join(&file).is_some());
+        let foreign = if user.byte == FIRST_BYTE { LAST_BYTE } else { FIRST_BYTE };
+        Owner::OpenFile.lock_shared(&other, foreign).unwrap();
+        assert!(join(&file).is_none());
+    }
+
+    #[test]
+    fn connections_ask_for_a_full_sync() {
+        let (_directory, file, _other) = setup();
+        assert!(file.connect().unwrap().query_row("pragma fullfsync", [], |row| row.get::<_, bool>(0)).unwrap());
+    }
 }

@@ -12,13 +12,13 @@ use rusqlite::{Connection, OptionalExtension, params};
 
 use crate::error::{OpError, corrupt};
 use crate::key::{Key, space_number};
-use crate::machine::boot_time;
 use crate::open_file::OpenFile;
 use crate::row::{LiveLease, Row, VACANT, WRITES, deadline_after};
 use crate::schema;
 use crate::share_statements::ShareStatements;
 use crate::shared::Shared;
 use crate::statements::Statements;
+use crate::system::boot_time;
 
 /// Number of rows, held or free, above which each new name triggers a sweep of free rows.
 const MAX_UNSWEPT_ROWS: i64 = 10_000;
