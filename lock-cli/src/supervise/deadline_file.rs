@@ -3,41 +3,56 @@
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use super::boot_time;
 
 /// The variable that names the file.
 const VARIABLE: &str = "LEASEHOLD_DEADLINE";
 
-/// A file in memory with the deadline of a command, for a `leasehold run` inside the command. It is
-/// kept up to date.
+/// The start of the name of a file in the temporary directory.
+const PREFIX: &str = "leasehold-deadline-";
+
+/// A file with the deadline of a command, for a `leasehold run` inside the command. It is kept up to
+/// date. It is in memory where `/proc` can name such a file, and else in the temporary directory.
 ///
 /// It has one line: the holder, the lead, and twice the deadline. That is a moment of the boot-time
 /// clock in nanoseconds; whoever reads it while it is written sees two that differ.
 #[derive(Debug)]
 pub(crate) struct DeadlineFile {
     file: File,
+    path: PathBuf,
     holder: String,
     lead: u64,
 }
 
 impl DeadlineFile {
-    /// A file for the command of the holder that the environment names; `None` where the system has
-    /// none of the kind.
+    /// A file for the command of the holder that the environment names; `None` if none can be
+    /// created.
     pub(crate) fn new(lead: u64) -> Option<DeadlineFile> {
-        Some(DeadlineFile { file: in_memory()?, holder: holder()?, lead })
+        let holder = holder()?;
+        let (file, path) = in_memory().or_else(temporary)?;
+        Some(DeadlineFile { file, path, holder, lead })
     }
 
     /// The variable for the environment of the command.
     pub(crate) fn variable(&self) -> (&'static str, OsString) {
-        (VARIABLE, format!("/proc/{}/fd/{}", std::process::id(), self.file.as_raw_fd()).into())
+        (VARIABLE, self.path.clone().into())
     }
 
     /// Writes the deadline.
     pub(crate) fn write(&self, until: u64) {
         let line = format!("{} {:020} {until:020} {until:020}\n", self.holder, self.lead);
         let _ = self.file.write_all_at(line.as_bytes(), 0);
+    }
+}
+
+impl Drop for DeadlineFile {
+    fn drop(&mut self) {
+        if is_temporary(&self.path) {
+            let _ = std::fs::remove_file(&self.path);
+        }
     }
 }
 
@@ -57,7 +72,7 @@ impl OuterDeadline {
     }
 
     fn open(path: &OsStr, holder: &str) -> Option<OuterDeadline> {
-        let path = Path::new(path).starts_with("/proc").then_some(path)?;
+        let path = Some(Path::new(path)).filter(|path| path.starts_with("/proc") || is_temporary(path))?;
         let file = File::open(path).ok()?;
         let outer = OuterDeadline::from_file(file)?;
         (read(&outer.file)?.holder == holder).then_some(outer)
@@ -110,13 +125,27 @@ fn read(file: &File) -> Option<Line> {
 }
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
-fn in_memory() -> Option<File> {
-    rustix::fs::memfd_create("leasehold-deadline", rustix::fs::MemfdFlags::CLOEXEC).ok().map(File::from)
+fn in_memory() -> Option<(File, PathBuf)> {
+    use std::os::fd::AsRawFd as _;
+
+    let file = rustix::fs::memfd_create("leasehold-deadline", rustix::fs::MemfdFlags::CLOEXEC).ok()?;
+    let path = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()));
+    path.exists().then(|| (file.into(), path))
 }
 
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
-fn in_memory() -> Option<File> {
+fn in_memory() -> Option<(File, PathBuf)> {
     None
+}
+
+fn temporary() -> Option<(File, PathBuf)> {
+    let name = format!("{PREFIX}{}-{}", std::process::id(), boot_time::now());
+    let path = std::path::absolute(std::env::temp_dir().join(name)).ok()?;
+    Some((File::options().write(true).create_new(true).mode(0o600).open(&path).ok()?, path))
+}
+
+fn is_temporary(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(PREFIX.as_bytes()))
 }
 
 #[cfg(all(test, target_os = "linux"))]
@@ -125,7 +154,16 @@ mod tests {
 
     #[test]
     fn a_deadline_is_read_as_it_stands_and_only_if_it_is_the_holders() {
-        let deadline = DeadlineFile { file: in_memory().unwrap(), holder: "abc".to_owned(), lead: 3 };
+        check(in_memory().unwrap());
+    }
+
+    #[test]
+    fn a_temporary_file_behaves_like_one_in_memory() {
+        check(temporary().unwrap());
+    }
+
+    fn check((file, path): (File, PathBuf)) {
+        let deadline = DeadlineFile { file, path, holder: "abc".to_owned(), lead: 3 };
         let path = deadline.variable().1;
         assert!(OuterDeadline::open(&path, "abc").is_none(), "nothing was written yet");
         deadline.write(7);

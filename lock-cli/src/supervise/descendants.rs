@@ -4,15 +4,39 @@
 //! A process whose parent has ended becomes a child of the nearest ancestor that [adopts](adopt)
 //! orphans. So nothing that a command has started leaves its tree, and a walk down the tree finds
 //! it.
+//!
+//! That needs Linux's `/proc`. Without it no descendant [is visible](are_visible), and a command is
+//! its process group.
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpid, waitid};
+use std::sync::LazyLock;
+
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpid, test_kill_process_group, waitid};
 
 use self::process::Process;
-pub(crate) use self::process::adopt;
 
 /// Limit of immediate repetitions of a walk that finds new processes: a fork during a walk is found
 /// by the next one.
 const MAX_KILL_ROUNDS: usize = 100;
+
+/// True if the system lists processes. Otherwise every walk finds nothing, which proves nothing.
+pub(crate) fn are_visible() -> bool {
+    static ARE_VISIBLE: LazyLock<bool> = LazyLock::new(|| Process::look(getpid()).is_some());
+    *ARE_VISIBLE
+}
+
+/// From now on this process is the parent of those below it whose own parents have ended.
+pub(crate) fn adopt() {
+    // Orphans that cannot be listed could not be reaped, and their group would never end.
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if are_visible() {
+        let _ = rustix::process::set_child_subreaper(Some(getpid()));
+    }
+}
+
+/// True if this process group has no member, not even an unreaped one.
+pub(crate) fn is_group_gone(group: Pid) -> bool {
+    test_kill_process_group(group) == Err(rustix::io::Errno::SRCH)
+}
 
 /// Sends SIGTERM and SIGCONT to everything below `root` that is not in this group.
 pub(crate) fn terminate(root: Pid, group: Pid) {
@@ -89,20 +113,12 @@ fn below(root: Pid, wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
     found
 }
 
-#[cfg(any(target_os = "linux", target_os = "android"))]
 mod process {
     use std::collections::HashMap;
     use std::fs;
     use std::path::Path;
 
-    use rustix::process::{
-        Pid, PidfdFlags, Signal, getpid, kill_process, pidfd_open, pidfd_send_signal, set_child_subreaper,
-    };
-
-    /// From now on this process is the parent of those below it whose own parents have ended.
-    pub(crate) fn adopt() {
-        let _ = set_child_subreaper(Some(getpid()));
-    }
+    use rustix::process::{Pid, Signal, kill_process};
 
     /// A process, as it was when it was looked at.
     #[derive(Debug)]
@@ -144,14 +160,17 @@ mod process {
         pub(super) fn signal(&self, signal: Signal) {
             // A handle stays the same process's; whether it is this one is looked up when it is
             // open.
-            let handle = pidfd_open(self.pid, PidfdFlags::empty());
+            #[cfg(target_os = "linux")]
+            let handle = rustix::process::pidfd_open(self.pid, rustix::process::PidfdFlags::empty());
             if Process::look(self.pid).is_none_or(|process| process.started != self.started) {
                 return;
             }
-            let _ = match handle {
-                Ok(handle) => pidfd_send_signal(handle, signal),
-                Err(_) => kill_process(self.pid, signal),
-            };
+            #[cfg(target_os = "linux")]
+            if let Ok(handle) = handle {
+                let _ = rustix::process::pidfd_send_signal(handle, signal);
+                return;
+            }
+            let _ = kill_process(self.pid, signal);
         }
     }
 
@@ -195,43 +214,6 @@ mod process {
         let lists = threads.into_iter().flatten().flatten().filter_map(list);
         let pids = |list: String| list.split_whitespace().filter_map(|pid| pid.parse().ok()).collect::<Vec<_>>();
         lists.flat_map(pids).filter_map(Pid::from_raw).collect()
-    }
-}
-
-/// Where the system says nothing of the processes below another, a command is its process group.
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
-mod process {
-    use rustix::process::{Pid, Signal};
-
-    pub(crate) fn adopt() {}
-
-    pub(super) struct Process {
-        pub(super) pid: Pid,
-        pub(super) group: i32,
-        pub(super) started: u64,
-        pub(super) ignored: u64,
-        pub(super) is_dead: bool,
-        pub(super) is_watchdog: bool,
-    }
-
-    impl Process {
-        pub(super) fn look(_: Pid) -> Option<Process> {
-            None
-        }
-
-        pub(super) fn signal(&self, _: Signal) {}
-    }
-
-    pub(super) struct Children;
-
-    impl Children {
-        pub(super) fn look() -> Children {
-            Children
-        }
-
-        pub(super) fn of(&self, _: Pid) -> Vec<Pid> {
-            Vec::new()
-        }
     }
 }
 

@@ -129,7 +129,8 @@ impl FrameSocket {
     /// read for hours; whoever never gets it believes in an earlier deadline, which is safe.
     pub(crate) fn send(&self, frame: Frame) {
         // Not `try_write`, which waits for a readiness event of the socket.
-        let _ = rustix::net::send(&self.socket, &frame, SendFlags::NOSIGNAL);
+        // A Rust program ignores SIGPIPE, so `MSG_NOSIGNAL`, which is not portable, is not needed.
+        let _ = rustix::net::send(&self.socket, &frame, SendFlags::empty());
     }
 
     /// The next frame; `None` if the other side has ended.

@@ -18,6 +18,9 @@
 //! when nobody will signal the group any more. Until then the command's process id, which is the
 //! group's id, cannot be given to another process, so that neither can hit a stranger; and the
 //! group is never without somebody who knows it, from its first moment on.
+//!
+//! Without `/proc`, as on macOS, only the group is stopped. To wait for its end the watchdog must
+//! reap the command first; the id then stays reserved for as long as the group has a member.
 
 mod boot_time;
 mod deadline_file;

@@ -2,6 +2,8 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::task::Poll;
 
 use rustix::process::Signal;
@@ -117,9 +119,25 @@ impl Signals {
 /// The signals that this process ignores, as a set of bits. Reading it from the system needs no
 /// unsafe code; where it cannot be read, none is.
 fn ignored() -> u64 {
+    static INHERITED: LazyLock<u64> = LazyLock::new(|| ignored_by_shell(Command::new("/bin/sh")).unwrap_or(0));
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let set = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    set.and_then(|set| u64::from_str_radix(set.trim(), 16).ok()).unwrap_or(0)
+    set.and_then(|set| u64::from_str_radix(set.trim(), 16).ok()).unwrap_or_else(|| *INHERITED)
+}
+
+/// Finds the ignored signals without `/proc`: a shell inherits them, and POSIX forbids it to trap them.
+fn ignored_by_shell(mut shell: Command) -> Option<u64> {
+    const SCRIPT: &str = r#"for n do trap "echo $n" "$n"; kill "-$n" $$; done; echo end"#;
+    // SIGWINCH has no effect by default, so it does not matter.
+    let signals = FORWARDED.into_iter().filter(|signal| *signal != Signal::WINCH).chain([Signal::TSTP]);
+    let numbers = signals.map(Signal::as_raw);
+    shell.args(["-c", SCRIPT, "sh"]).args(numbers.clone().map(|number| number.to_string())).env_clear();
+    let mut shell = shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;
+    let trapped = shell.stdout.take().map(io::read_to_string);
+    // This fails if SIGCHLD is ignored.
+    let _ = shell.wait();
+    let trapped = trapped?.ok().filter(|trapped| trapped.lines().any(|line| line == "end"))?;
+    Some(numbers.filter(|number| !trapped.lines().any(|line| line.parse() == Ok(*number))).map(bit).sum())
 }
 
 fn bit(signal: i32) -> u64 {
@@ -130,6 +148,17 @@ fn bit(signal: i32) -> u64 {
 mod tests {
     use super::*;
 
+    #[test]
+    fn a_shell_reports_the_signals_that_it_inherits_as_ignored() {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", r#"trap '' HUP USR2; exec /bin/sh "$@""#, "sh"]);
+        let set = ignored_by_shell(shell).unwrap();
+        let found =
+            [Signal::HUP, Signal::USR2, Signal::USR1, Signal::TERM].map(|signal| set & bit(signal.as_raw()) != 0);
+        assert_eq!(found, [true, true, false, false]);
+    }
+
+    #[cfg(target_os = "linux")]
     #[test]
     fn a_rust_program_ignores_broken_pipes_and_nothing_else_that_is_passed_on() {
         assert_ne!(ignored() & bit(Signal::PIPE.as_raw()), 0);

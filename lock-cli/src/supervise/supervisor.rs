@@ -92,7 +92,7 @@ fn start_watchdog(job: &Job, policy: StopPolicy, deadline: u64, signals: &Signal
         return Err(io::ErrorKind::OutOfMemory.into());
     }
     let frame = Order::Start(deadline).to_frame();
-    sendmsg(&ours, &[IoSlice::new(&frame)], &mut ancillary, SendFlags::NOSIGNAL)?;
+    sendmsg(&ours, &[IoSlice::new(&frame)], &mut ancillary, SendFlags::empty())?;
     Ok((FrameSocket::new(ours)?, watchdog))
 }
 
@@ -334,7 +334,10 @@ impl Supervisor {
             self.signal(Signal::KILL);
             descendants::kill(getpid(), &self.strangers);
             // The lock is released after this: nothing may still run then.
-            let gone = handed_on && descendants::is_empty(getpid(), &self.strangers);
+            let gone = match self.group {
+                Some(group) if !descendants::are_visible() => descendants::is_group_gone(group),
+                _ => handed_on && descendants::is_empty(getpid(), &self.strangers),
+            };
             if gone || boot_time::until(until).is_zero() {
                 break;
             }

@@ -5,6 +5,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 
+use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use tokio::signal::unix::Signal as ChildSignals;
 
@@ -14,7 +15,7 @@ use super::frame::{FRAME_BYTES, FrameSocket, Order, Report};
 use super::run_limit::RunLimit;
 use super::signals::Signals;
 use super::watchdog_order::WatchdogOrder;
-use super::watched_command::{POLL_INTERVAL, WatchedCommand};
+use super::watched_command::WatchedCommand;
 use crate::failure::Failure;
 
 /// The main function of the watchdog: starts the command on the order of the supervisor, and stops
@@ -22,6 +23,7 @@ use crate::failure::Failure;
 pub(crate) async fn watch(order: WatchdogOrder) -> Result<ExitCode, Failure> {
     let failed = |error: io::Error| Failure::system(format!("the watchdog failed: {error}"));
     // `pkill leasehold` must hit the supervisor and not the watchdog.
+    #[cfg(any(target_os = "linux", target_os = "android"))]
     let _ = rustix::thread::set_name(c"lock-watchdog");
     // Signals that would end it are received and ignored: it ends after the command.
     let signals = Signals::new()?;
@@ -69,7 +71,7 @@ async fn serve(
             },
             _ = children.recv() => watch.poll(&link),
             () = watch.due() => watch.on_due(&link),
-            () = tokio::time::sleep(POLL_INTERVAL) => watch.poll(&link),
+            () = tokio::time::sleep(watch.poll_interval()) => watch.poll(&link),
         }
     }
 }
@@ -85,7 +87,7 @@ fn receive_start(socket: &UnixStream) -> io::Result<Option<StartOrder>> {
     let mut frame = [0; FRAME_BYTES];
     let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(4))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
-    let received = recvmsg(socket, &mut [IoSliceMut::new(&mut frame)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)?.bytes;
+    let received = recvmsg(socket, &mut [IoSliceMut::new(&mut frame)], &mut ancillary, RecvFlags::empty())?.bytes;
     if received == 0 {
         return Ok(None);
     }
@@ -94,6 +96,10 @@ fn receive_start(socket: &UnixStream) -> io::Result<Option<StartOrder>> {
         if let RecvAncillaryMessage::ScmRights(received) = message {
             descriptors.extend(received);
         }
+    }
+    // macOS cannot set the flag on receipt. No process is started before this.
+    for descriptor in &descriptors {
+        fcntl_setfd(descriptor, FdFlags::CLOEXEC)?;
     }
     let invalid = || io::Error::from(io::ErrorKind::InvalidData);
     let outer = (descriptors.len() == 4).then(|| descriptors.pop()).flatten();

@@ -18,7 +18,10 @@ use super::{boot_time, descendants};
 use crate::failure::Failure;
 
 /// Interval at which the command is polled: a signal may be missed.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Interval at which the rest of a group is polled where its end raises no SIGCHLD.
+const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Interval at which SIGKILL is repeated until nothing is left.
 const KILL_RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -158,6 +161,11 @@ impl WatchedCommand {
         descendants::terminate(getpid(), self.group);
     }
 
+    pub(super) fn poll_interval(&self) -> Duration {
+        let is_draining = self.end.is_some() && !self.has_reported;
+        if is_draining && !descendants::are_visible() { GROUP_POLL_INTERVAL } else { POLL_INTERVAL }
+    }
+
     /// Polls the state of the command. It stays unreaped, so that the id of the group is not
     /// reused.
     pub(super) fn poll(&mut self, link: &FrameSocket) {
@@ -171,7 +179,7 @@ impl WatchedCommand {
             link.send(Report::Suspended(status).to_frame());
         }
         if self.end.is_none() {
-            self.end = wait(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).map(|status| end_of(&status));
+            self.end = wait(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).and_then(|status| end_of(&status));
             self.notice_at = self.end.map(|_| boot_time::now().saturating_add(nanos(NOTICE_DELAY)));
         }
         if let Some(end) = self.end.filter(|_| self.is_finished()) {
@@ -190,15 +198,26 @@ impl WatchedCommand {
     fn is_finished(&self) -> bool {
         if self.kill_at.is_some() {
             let given_up = self.gone_by.is_some_and(|at| boot_time::until(at).is_zero());
-            return given_up || descendants::is_empty(getpid(), &[]);
+            let is_empty = || descendants::is_empty(getpid(), &[]);
+            return given_up || if descendants::are_visible() { is_empty() } else { self.has_group_ended(None) };
         }
         if self.is_signalled {
-            return descendants::has_ended(getpid(), self.group, None);
+            return self.has_group_ended(None);
         }
         // A terminal signals the group directly. A shell's background jobs ignore that, and may never end.
         let by_terminal = |signal: &Signal| self.end == Some(Report::Killed(signal.as_raw()));
         let signal = [Signal::INT, Signal::QUIT, Signal::HUP].into_iter().find(by_terminal);
-        signal.is_none() || descendants::has_ended(getpid(), self.group, signal)
+        signal.is_none() || self.has_group_ended(signal)
+    }
+
+    /// Whether the group of the ended command is empty, except for processes known to ignore `signal`.
+    fn has_group_ended(&self, signal: Option<Signal>) -> bool {
+        if descendants::are_visible() {
+            return descendants::has_ended(getpid(), self.group, signal);
+        }
+        // The unreaped command would count as a member. The remaining members keep the id reserved.
+        let _ = waitid(WaitId::Pid(self.group), WaitIdOptions::EXITED | WaitIdOptions::NOHANG);
+        descendants::is_group_gone(self.group)
     }
 
     /// Goes on without a supervisor until the command has ended.
@@ -215,15 +234,29 @@ impl WatchedCommand {
             tokio::select! {
                 _ = children.recv() => {}
                 () = self.due() => self.on_due(link),
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = tokio::time::sleep(self.poll_interval()) => {}
             }
         }
     }
 }
 
-fn end_of(status: &WaitIdStatus) -> Report {
-    match (status.exit_status(), status.terminating_signal()) {
-        (Some(status), _) => Report::Exited(status),
-        (None, signal) => Report::Killed(signal.unwrap_or(Signal::KILL.as_raw())),
+/// `None` if the process has not ended: macOS also reports a stopped one to a wait for an exit.
+fn end_of(status: &WaitIdStatus) -> Option<Report> {
+    status.exit_status().map(Report::Exited).or_else(|| status.terminating_signal().map(Report::Killed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stopped_process_has_not_ended() {
+        let mut child = std::process::Command::new("sh").args(["-c", "kill -STOP $$"]).spawn().unwrap();
+        let pid = Pid::from_child(&child);
+        let wait = |options| waitid(WaitId::Pid(pid), options | WaitIdOptions::NOWAIT).unwrap().unwrap();
+        let stopped = end_of(&wait(WaitIdOptions::STOPPED));
+        child.kill().unwrap();
+        assert_eq!((stopped, end_of(&wait(WaitIdOptions::EXITED))), (None, Some(Report::Killed(9))));
+        child.wait().unwrap();
     }
 }
