@@ -99,7 +99,25 @@ impl Drop for Process {
 
 #[track_caller]
 pub(crate) fn not_installed(program: &str, error: &std::io::Error) -> ! {
-    panic!("{program} cannot be started: {error}; install it, as ./test.sh does for the tests")
+    panic!("{program} cannot be started: {error}; {}", install_advice(program))
+}
+
+/// How to install a program. Users of `leasehold torture` read this too, and may have no checkout.
+fn install_advice(program: &str) -> String {
+    let packages = match program.rsplit('/').next().unwrap_or(program) {
+        "redis-server" | "redis-cli" => "redis-server",
+        "redis-sentinel" => "redis-sentinel",
+        "etcd" | "etcdctl" => "etcd-server etcd-client",
+        "postgres" | "initdb" | "psql" | "pg_isready" | "pg_basebackup" | "pg_ctl" => "postgresql",
+        "pgbouncer" => "pgbouncer",
+        "mariadbd" | "mariadb" | "mariadb-install-db" => "mariadb-server-core mariadb-client-core",
+        "java" | "zookeeper.jar" => "default-jre-headless libzookeeper-java libnetty-java",
+        "setpriv" => "util-linux",
+        "cc" => "gcc",
+        "go" => "golang-go",
+        _ => return "install it and add its directory to PATH".to_owned(),
+    };
+    format!("on Debian and Ubuntu, run: apt-get install {packages}")
 }
 
 /// True if all threads of this process are stopped, or have ended. On a busy machine some go on for a
@@ -121,6 +139,12 @@ mod tests {
 
     fn sleeper() -> Process {
         Process::start(Command::new("sleep").arg("1000"))
+    }
+
+    #[test]
+    #[should_panic(expected = "run: apt-get install etcd-server etcd-client")]
+    fn a_missing_server_names_its_package() {
+        Process::start(&mut Command::new("/missing/etcd"));
     }
 
     #[test]

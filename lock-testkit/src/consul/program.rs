@@ -1,12 +1,14 @@
 //! [`program`]: the program `consul`.
 
 use std::env;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
+use crate::process::not_installed;
 use crate::release::user_cache;
 
-/// The module that `./test.sh` builds, which says the version.
-const MODULE: &str = include_str!("../../../scripts/consul/go.mod");
+/// The version that `./test.sh` builds, from `scripts/consul/go.mod`.
+const VERSION: &str = "1.14.11";
 
 /// The program `consul`: that of the search path, or the one that `./test.sh` has built.
 ///
@@ -15,10 +17,8 @@ const MODULE: &str = include_str!("../../../scripts/consul/go.mod");
 /// If there is neither.
 pub(super) fn program() -> PathBuf {
     let on_path = env::var_os("PATH").into_iter().flat_map(|path| env::split_paths(&path).collect::<Vec<_>>());
-    let version = MODULE.lines().find_map(|line| line.strip_prefix("require github.com/hashicorp/consul v"));
-    let built = user_cache().join("leasehold").join(format!("consul-{}", version.expect("a version")));
+    let built = user_cache().join("leasehold").join(format!("consul-{VERSION}"));
     let programs = on_path.chain([built.clone()]).map(|folder| folder.join("consul"));
-    programs.into_iter().find(|program| program.is_file()).unwrap_or_else(|| {
-        panic!("consul is neither on the path nor in {}: ./test.sh --install builds it", built.display())
-    })
+    let found = programs.into_iter().find(|program| program.is_file());
+    found.unwrap_or_else(|| not_installed("consul", &ErrorKind::NotFound.into()))
 }

@@ -69,5 +69,5 @@ pub(crate) fn faketime_library() -> PathBuf {
     let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
     let libraries = folders.map(|folder| folder.path().join("faketime/libfaketime.so.1"));
     let found = libraries.filter(|library| library.exists()).last();
-    found.expect("libfaketime must be installed, as ./test.sh does for the tests")
+    found.expect("libfaketime is not in /usr/lib/*/faketime; on Debian and Ubuntu, run: apt-get install faketime")
 }

@@ -95,6 +95,12 @@ impl ZooKeeperServer {
 
     /// A `java` command with the classes of its release.
     pub fn java(&self) -> Command {
+        if self.release.is_none()
+            && let Some(jar) = CLASS_PATH.split(':').next()
+            && let Err(error) = std::fs::metadata(jar)
+        {
+            crate::process::not_installed(jar, &error);
+        }
         let mut command = Command::new("java");
         // A fast start matters: it lives for seconds.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx256m", "-cp"]);
