@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Holds what the README says of Rust versions and of other systems: checks the library with the oldest Rust, and its core
-# for Windows and macOS. A toolchain or target that is missing is installed; where it cannot be had, a line says so.
+# Type-checks the library with the oldest supported Rust, and its core for Windows and macOS. Installs missing
+# toolchains, and exits with 77 if one cannot be installed and no check failed. check-cross.sh covers the stores.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/toolchain.sh
 
 # What is checked here has artifacts of its own, so that nothing else is built again.
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/platforms
@@ -30,22 +31,42 @@ for package in json.load(sys.stdin)["packages"]:
         print(name, "needs Rust", needs)' "$oldest" "$features"
 }
 
-features=$(stores | paste -sd,),blocking,metrics,test-util
-if cargo "+$oldest" --version >/dev/null 2>&1 ||
-  rustup toolchain install "$oldest" --profile minimal --no-self-update >/dev/null 2>&1; then
-  cargo "+$oldest" check --quiet --locked --package leasehold --features "$features"
-  echo "Rust $oldest builds leasehold with $features"
-else
-  found=$(too_new "$features")
-  [ -z "$found" ] || { echo "$found" >&2; exit 1; }
-  echo "Rust $oldest cannot be had here; no dependency of leasehold with $features says that it needs a newer one"
-fi
-
-for target in x86_64-pc-windows-gnu aarch64-apple-darwin; do
-  if rustup target add "$target" >/dev/null 2>&1; then
-    cargo check --quiet --locked --package leasehold --features blocking,metrics,test-util --target "$target"
-    echo "leasehold builds for $target"
-  else
-    echo "the target $target cannot be had here, and is not checked"
+oldest_rust() {
+  local features found
+  features=$(stores | paste -sd,),blocking,metrics,test-util
+  if ! use_rust "$oldest"; then
+    found=$(too_new "$features")
+    [ -z "$found" ] || { echo "$found" >&2; exit 1; }
+    not_checked "Rust $oldest (no dependency declares a newer one)"
   fi
-done
+  cargo check --quiet --locked --package leasehold --features "$features"
+  echo "leasehold with $features type-checks with Rust $oldest"
+}
+
+core_for() {
+  use_target "$1" || not_checked "the core for $1"
+  cargo check --quiet --locked --package leasehold --features blocking,metrics,test-util --target "$1"
+  echo "leasehold without stores type-checks for $1"
+}
+
+# Each check selects its toolchain in a subshell. `set -e` has no effect inside a condition, so the status is tested
+# afterwards.
+result=0
+check() {
+  set +e
+  (set -e; "$@")
+  local status=$?
+  set -e
+  case $status in
+    0) ;;
+    "$NOT_CHECKED") result=$status ;;
+    *) exit "$status" ;;
+  esac
+}
+
+scripts/install-test-tools.sh --build
+check oldest_rust
+check core_for x86_64-pc-windows-gnu
+check core_for aarch64-apple-darwin
+echo "the command and the stores are compiled for other systems only by ./test.sh --full"
+exit "$result"

@@ -38,5 +38,5 @@ done < <(git ls-files -z --cached --others --exclude-standard -- . ':!*.rs' "${e
 
 "$tools/bin/ruff" check --quiet --no-cache "${python[@]}"
 "$tools/bin/mypy" --strict --no-error-summary --cache-dir "$tools/mypy-cache" "${typed[@]}"
-"$tools/bin/shellcheck" "${shell[@]}"
+"$tools/bin/shellcheck" --external-sources "${shell[@]}"
 echo "${#python[@]} Python and ${#shell[@]} shell scripts pass"

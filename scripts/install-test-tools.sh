@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installs the servers and tools that `./test.sh` needs. With --full, also those of the full tier.
+# Installs the servers and tools that `./test.sh` needs. With --full, also those of the full tier. With --build, only
+# those that compile every crate.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -7,11 +8,14 @@ fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
 
 # Each entry is a command or a file pattern, and the Debian package that has it. Where Debian splits a server, the
 # package is the one that does not start a service.
-needed=(
+needed_to_build=(
   cc:gcc
   python3:python3
   protoc:protobuf-compiler
   /usr/include/google/protobuf/descriptor.proto:libprotobuf-dev
+)
+needed=(
+  "${needed_to_build[@]}"
   faketime:faketime
   unshare:util-linux
   setpriv:util-linux
@@ -44,6 +48,8 @@ needed_by_full=(
   mvn:maven
   sqlite3:sqlite3
   strace:strace
+  git:git
+  '/usr/lib/python3*/ensurepip:python3-venv'
   /usr/lib/galera/libgalera_smm.so:galera-4
   # Other clients, which must exclude our locks.
   javac:default-jdk-headless
@@ -55,6 +61,7 @@ needed_by_full=(
 
 case $* in
   "") ;;
+  --build) needed=("${needed_to_build[@]}") ;;
   --full) needed+=("${needed_by_full[@]}") ;;
   *) fail "unknown argument \"$*\" for --install; give --full or nothing" ;;
 esac
@@ -105,5 +112,5 @@ build_consul() {
 }
 
 install_packages
-build_consul
+[ "$*" = --build ] || build_consul
 [ "$*" != --full ] || scripts/install-current-servers.sh

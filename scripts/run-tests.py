@@ -30,7 +30,7 @@ CROSS_STORE = {"leasehold", "lock-cli", "stores"}
 # The slowest programs start first, so that none is left running alone at the end.
 SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "lock-postgres", "lock-mysql"]
 # These load the whole machine, and run alone.
-EXCLUSIVE = {"stores/load", "stores/histories", "models/search", "models/places", "semver"}
+EXCLUSIVE = {"stores/load", "stores/histories", "models/search", "models/places", "semver", "install", "macos", "windows"}
 
 # Current releases, by the store that runs on them; see `lock_testkit::Release`.
 RELEASES = {
@@ -175,6 +175,8 @@ def plan(full: bool, store: str | None) -> list[Job]:
         jobs.append(Job("links", ["scripts/check-links.py"]))
     if full and not store:
         jobs.append(Job("semver", ["scripts/check-semver.sh"]))
+        jobs.append(Job("install", ["scripts/check-install.sh"]))
+        jobs.extend(Job(system, ["scripts/check-cross.sh", system]) for system in ["macos", "windows"])
     rank = {package: at for at, package in enumerate(SLOWEST_FIRST)}
     return sorted(jobs, key=lambda job: (rank.get(job.package, len(rank)), job.name))
 

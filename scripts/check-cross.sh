@@ -1,0 +1,62 @@
+#!/usr/bin/env bash
+# Cross-compiles from Linux, with Zig for the C code and the linker. Nothing is run.
+#
+#   scripts/check-cross.sh macos     builds the command with every store for aarch64-apple-darwin
+#   scripts/check-cross.sh windows   type-checks the library with the network stores for x86_64-pc-windows-gnu
+#
+# Exits with 77 if the Rust target cannot be installed. LEASEHOLD_CROSS_TARGET_DIR sets the build directory.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+source scripts/toolchain.sh
+
+CARGO_TARGET_DIR=$(realpath -m "${LEASEHOLD_CROSS_TARGET_DIR:-${CARGO_TARGET_DIR:-target}/cross}")
+export CARGO_TARGET_DIR CARGO_INCREMENTAL=0 CFLAGS=-O0
+
+install_tools() {
+  local zig=$CARGO_TARGET_DIR/tools/zig
+  scripts/install-test-tools.sh --build
+  if [ ! -x "$zig/bin/cargo-zigbuild" ]; then
+    python3 -m venv "$zig" || { echo "Zig is installed with Python's venv module; on Debian, install python3-venv" >&2; exit 1; }
+    "$zig/bin/pip" install --quiet --disable-pip-version-check 'ziglang==0.17.*' 'cargo-zigbuild==0.24.*'
+  fi
+  export PATH=$zig/bin:$PATH
+}
+
+# Zig has Apple's C library but not the frameworks, which only Apple's SDK provides. Empty stubs stand in for them,
+# and undefined symbols are left for the loader.
+stub_frameworks() {
+  local directory=$1 name
+  for name in CoreFoundation Security SystemConfiguration; do
+    mkdir -p "$directory/$name.framework"
+    cat >"$directory/$name.framework/$name.tbd" <<STUB
+--- !tapi-tbd
+tbd-version: 4
+targets: [ arm64-macos ]
+install-name: '/System/Library/Frameworks/$name.framework/Versions/A/$name'
+...
+STUB
+  done
+}
+
+case $* in
+  macos)
+    target=aarch64-apple-darwin frameworks=$CARGO_TARGET_DIR/frameworks
+    use_target $target || not_checked "the command for $target"
+    install_tools
+    stub_frameworks "$frameworks"
+    cargo-zigbuild rustc --quiet --locked --package lock-cli --bin leasehold --features all-stores --target $target -- \
+      -D warnings -L "framework=$frameworks" -C link-arg=-Wl,-undefined,dynamic_lookup
+    echo "the command with every store builds for $target; it was not run"
+    ;;
+  windows)
+    target=x86_64-pc-windows-gnu features=consul,etcd,mysql,postgres,redis,zk,blocking,metrics,test-util
+    use_target $target || not_checked "the network stores for $target"
+    install_tools
+    AWS_LC_SYS_PREBUILT_NASM=1 cargo-zigbuild check --quiet --locked --package leasehold --features $features --target $target
+    echo "leasehold with $features type-checks for $target; it was not linked or run"
+    ;;
+  *)
+    echo "unknown system \"$*\"; give macos or windows" >&2
+    exit 2
+    ;;
+esac
