@@ -14,7 +14,6 @@ pub(crate) enum Owner {
     OpenFile,
     /// The process, as with SQLite's own locks, with which these merge. Closing any descriptor of
     /// the file releases them all.
-    #[cfg_attr(all(target_os = "linux", not(test)), expect(dead_code, reason = "Linux has the stronger kind"))]
     Process,
 }
 
