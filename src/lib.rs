@@ -56,9 +56,10 @@
 //! | Task | Items |
 //! |---|---|
 //! | Connect to a store | [`connect`], [`Config`], [`StoreUrl`], [`Tls`], [`CredentialsProvider`], [`registry`] |
-//! | Require guarantees | [`Connect::for_correctness`], [`Guarantees`], [`Fault`], [`Offer`] |
+//! | Require guarantees | [`Connect::for_correctness`], [`Guarantees`], [`Fault`], [`Offer`], [`LeaseNeeds`] |
 //! | Acquire a lock | [`Locks`], [`FencedLocks`], [`Lock`] |
 //! | Hold a lock | [`LockGuard`], [`FencedGuard`], [`Validity`], [`LossReason`] |
+//! | Hold a lock across processes | [`LockGuard::detach`], [`Locks::release_holder`], [`Locks::extend_holder`] |
 //! | Read-write locks | [`RwLock`], [`ReadGuard`], [`FencedReadGuard`] |
 //! | Semaphores | [`Semaphore`], [`Permit`], [`FencedPermit`] |
 //! | Leader election | [`Election`], [`Leader`], [`FencedLeader`] |
@@ -112,7 +113,7 @@ pub use lock_core::{
 };
 pub use lock_core::{Effect, Error, ErrorKind, LossReason, Result};
 pub use lock_core::{Election, FencedLeader, Leader};
-pub use lock_core::{Evidence, Finding, LeaseLimits, Severity};
+pub use lock_core::{Evidence, Finding, LeaseLimits, LeaseNeeds, Severity};
 pub use lock_core::{Fence, FenceMarks, FencingToken, Filesystem, Pass, Realm, Sequencer};
 pub use lock_core::{
     Fenced, FencedGuard, FencedLocks, Guard, Lock, LockGuard, LockName, Locks, LocksBuilder, Validity,

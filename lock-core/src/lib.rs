@@ -136,6 +136,6 @@ pub use self::quorum::{Member, Quorum, QuorumDriver};
 pub use self::words::random;
 pub use self::words::{
     Clock, ClockKind, Effect, Error, ErrorKind, Expiry, Fault, Faults, FencingToken, Guarantees, HeldBy, Holder,
-    HolderInfo, LeaseLimits, LockName, LossReason, Moment, Offer, Offers, ParseHolderError, ParseTokenError, Realm,
-    Result, Share, Shortfall, Space, Suspender, WaitStyle,
+    HolderInfo, LeaseLimits, LeaseNeeds, LockName, LossReason, Moment, Offer, Offers, ParseHolderError,
+    ParseTokenError, Realm, Result, Share, Shortfall, Space, Suspender, WaitStyle,
 };

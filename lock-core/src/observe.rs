@@ -62,6 +62,11 @@ pub(crate) fn ttl_lowered(Observed { name, .. }: Observed<'_>, requested: Durati
     tracing::warn!(%name, ?requested, ?granted, "the store lowers the TTL");
 }
 
+pub(crate) fn hold_may_stretch(name: &LockName) {
+    const TEXT: &str = "this store can keep a lock for longer than hold_at_least; for a scheduled job use once_per";
+    tracing::warn!(target: "lock_core::stretched_hold", %name, "{TEXT}");
+}
+
 pub(crate) fn renewed(held: usize, not_held: usize) {
     tracing::trace!(held, not_held, "renewed");
     meter::count_renewal_round("answered");

@@ -149,3 +149,20 @@ fn spans_say_which_lock_it_was_and_how_it_ended_as_the_page_says() {
         assert!(page.contains(&format!("`{attribute}`")), "the page has no {attribute}");
     }
 }
+
+#[cfg(feature = "test-util")]
+#[test]
+fn a_store_that_can_stretch_a_hold_is_warned_of_once() {
+    use lock_core::{Guarantees, LeaseLimits, Offers};
+
+    for (limits, warnings) in [(LeaseLimits::NONE, 0), (LeaseLimits::NONE.stretches_hold(), 1)] {
+        let log = logged(Level::WARN, async {
+            let like = Guarantees::NONE.offers(Offers::ALL).limits(limits);
+            let locks = lock_core::testing::TestStore::like(like).builder().build();
+            for name in ["a", "b"] {
+                locks.lock(name).hold_at_least(SECOND).run(async |_| ()).await.unwrap();
+            }
+        });
+        assert_eq!(log.matches("longer than hold_at_least").count(), warnings, "{log}");
+    }
+}

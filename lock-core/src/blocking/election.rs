@@ -28,6 +28,15 @@ impl<G: Guard> Description<crate::Election<G>> {
         self.wait_for(self.inner().campaign(value)).map(BlockingGuard::new)
     }
 
+    /// Like [`campaign`](Description::campaign), but returns `None` without waiting if there is a leader.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`](super::Lock::try_acquire).
+    pub fn try_campaign(&self, value: impl AsRef<[u8]>) -> Result<Option<Leader<G>>> {
+        Ok(self.wait_for(self.inner().try_campaign(value))?.map(BlockingGuard::new))
+    }
+
     /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
     /// leader, resigns and returns its output. If leadership was lost first, `work` runs again after the
     /// next election win. The work is not interrupted: it should [check](crate::Validity::check) its lease

@@ -9,7 +9,7 @@ use super::wait_for::wait_for;
 use crate::locks::guard::sealed::Held;
 use crate::locks::{Sequencer, Validity};
 use crate::observe;
-use crate::words::{LossReason, Result};
+use crate::words::{Holder, LossReason, Result};
 
 /// A guard with blocking methods. It dereferences to the async guard and to [`Validity`], so
 /// `guard.check()`, `guard.remaining()` and `guard.token()` work as usual.
@@ -125,6 +125,17 @@ pub(super) fn run_if_held<W>(
 }
 
 impl LockGuard {
+    /// Gives up the guard without releasing the lease, like [`crate::LockGuard::detach`].
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::LockGuard::detach`].
+    pub fn detach(self) -> Result<Holder> {
+        // After a refusal, this waits for the release. A detached lease has none.
+        let BlockingGuard(guard, mut wait) = self;
+        guard.detach().inspect(|_| wait.0.clear())
+    }
+
     /// Downgrades to a read lock, like [`crate::LockGuard::downgrade`].
     ///
     /// # Errors
@@ -136,6 +147,17 @@ impl LockGuard {
 }
 
 impl FencedGuard {
+    /// Gives up the guard without releasing the lease, like [`crate::LockGuard::detach`].
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::LockGuard::detach`].
+    pub fn detach(self) -> Result<Holder> {
+        // After a refusal, this waits for the release. A detached lease has none.
+        let BlockingGuard(guard, mut wait) = self;
+        guard.detach().inspect(|_| wait.0.clear())
+    }
+
     /// Downgrades to a read lock, like [`crate::LockGuard::downgrade`]. The token number is unchanged.
     ///
     /// # Errors

@@ -6,12 +6,21 @@ use super::description::Description;
 use super::guard::BlockingGuard;
 use crate::locks::Guard;
 use crate::locks::scoped::unless_lost;
-use crate::words::{Holder, Result};
+use crate::words::{Holder, LockName, Result};
 
 /// The blocking version of [`crate::Lock`].
 pub type Lock<G = crate::LockGuard> = Description<crate::Lock<G>>;
 
 impl<G: Guard> Description<crate::Lock<G>> {
+    /// Returns the lock's name.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Lock::name`].
+    pub fn name(&self) -> Result<&LockName> {
+        self.inner().name()
+    }
+
     /// Disables lease renewal, like [`crate::Lock::fixed`].
     #[must_use]
     pub fn fixed(self) -> Self {

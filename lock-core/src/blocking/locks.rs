@@ -10,7 +10,7 @@ use super::wait_for::wait_for;
 use crate::contract::{BreakMode, Eviction, Finding};
 use crate::locks::{Guard, Sequencer};
 use crate::open::Connect;
-use crate::words::{Guarantees, HeldBy, LockName, Realm, Result, Space};
+use crate::words::{Guarantees, HeldBy, Holder, LockName, Realm, Result, Space};
 
 /// The blocking version of [`crate::Locks`]. Clones are cheap and share the same store.
 ///
@@ -184,6 +184,24 @@ impl<G: Guard> Locks<G> {
     /// As [`crate::Locks::inspect`].
     pub fn break_lock(&self, name: impl AsRef<str>, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         wait_for(self.0.break_lock(name, seen, how))
+    }
+
+    /// Releases the lease that this holder has detached.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::release_holder`].
+    pub fn release_holder(&self, name: impl AsRef<str>, holder: Holder) -> Result<()> {
+        wait_for(self.0.release_holder(name, holder))
+    }
+
+    /// Extends the lease that this holder has detached, so that it lasts for at least `ttl`.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::extend_holder`].
+    pub fn extend_holder(&self, name: impl AsRef<str>, holder: Holder, ttl: std::time::Duration) -> Result<()> {
+        wait_for(self.0.extend_holder(name, holder, ttl))
     }
 
     /// Returns the recent runs of a job, the latest first.

@@ -371,6 +371,11 @@ impl Claim {
         &self.0.deadline
     }
 
+    /// True if its lease has a maximum hold time, or is over.
+    pub(crate) fn has_limit(&self) -> bool {
+        self.0.deadline.moment() != Deadline::NEVER
+    }
+
     /// Ends its lease as lost. The first reason stays.
     pub(crate) fn lose(&self, why: LossReason) {
         if self.0.deadline.end(why) {

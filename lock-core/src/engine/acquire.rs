@@ -1,6 +1,7 @@
 //! [`acquire`]: the loop of requests and waits, one for every store.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::call::catch_panic;
@@ -66,6 +67,11 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
     // Without this, a caller's loop over a store that answers at once would starve other tasks.
     tokio::task::coop::consume_budget().await;
     let _admitted = engine.admit()?;
+    let is_single_attempt = matches!(wanted.patience, Patience::None | Patience::For(Duration::ZERO));
+    if is_single_attempt && engine.withdrawing.load(Ordering::Acquire) > 0 {
+        // If the release hangs, the request reports what the store says.
+        let _ = Box::pin(tokio::time::timeout(engine.call_timeout, engine.dropped.attempted(&wanted.name))).await;
+    }
     let started = engine.clock.now();
     let waits = wanted.patience != Patience::None;
     let queued = waits && engine.store.guarantees().waiting == WaitStyle::Queued;

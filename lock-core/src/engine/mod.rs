@@ -14,6 +14,7 @@
 //! | `limits` | leases that are given back at a moment of their own |
 //! | `renewal_round` | one renewal call, for one batch |
 //! | `withdrawal` | releasing whatever a claim may hold; `withdrawal_state`: a withdrawal that waits for the task |
+//! | `dropped` | releases that an acquire without a wait lets go first |
 //! | `reused_holders` | the order of the claims of a caller-supplied holder |
 //! | `call` | the limits of a call to the store |
 //! | `progress` | the time limit of a call that waits behind others |
@@ -21,6 +22,7 @@
 mod acquire;
 mod baton;
 mod call;
+mod dropped;
 mod limits;
 mod pending;
 mod progress;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tracing::instrument::WithSubscriber as _;
 
+use super::dropped::Dropped;
 use super::limits::Limits;
 use super::progress::Progress;
 use super::reused_holders::ReusedHolders;
@@ -45,6 +46,9 @@ pub(crate) struct Engine {
     pub(crate) outage: Outage,
     pub(crate) queues: Arc<WaitQueues>,
     pub(super) holders: Arc<ReusedHolders>,
+    pub(super) dropped: Arc<Dropped>,
+    /// The warning that the store can stretch a minimum hold has been logged.
+    pub(crate) has_reported_hold: AtomicBool,
     /// A shortened TTL has been logged.
     pub(super) has_reported_ttl: AtomicBool,
     pub(super) timers: Mutex<Timers>,
@@ -97,6 +101,8 @@ impl Engine {
             meter,
             queues: Arc::default(),
             holders: Arc::default(),
+            dropped: Arc::default(),
+            has_reported_hold: AtomicBool::new(false),
             has_reported_ttl: AtomicBool::new(false),
             timers: Mutex::default(),
             limits: Mutex::default(),
@@ -242,7 +248,11 @@ impl Engine {
 
     /// Withdraws `claim` in the background, after finishing the `request` that is in flight.
     pub(crate) fn withdraw(self: &Arc<Self>, claim: Claim, request: Option<StoreCall<Attempt>>) {
-        let state = self.begin_withdrawal(claim, request, self.clock.now());
+        let mut state = self.begin_withdrawal(claim, request, self.clock.now());
+        // After a call without an answer, waiting would only delay the next error.
+        if !state.claim.is_in_doubt() {
+            state.first_attempt = Some(self.dropped.add(state.name()));
+        }
         self.resume_withdrawal(state);
     }
 

@@ -77,6 +77,7 @@ impl Withdrawal {
         let mut pause = MIN_RETRY_DELAY;
         loop {
             let result = self.attempt_in_turn().await;
+            self.state.first_attempt = None;
             match &result {
                 Ok(_) if !self.state.claim.is_in_doubt() => break,
                 Err(error) if is_final(error) => {
@@ -214,7 +215,7 @@ impl Drop for Withdrawal {
             }
             calls = Calls::default();
         }
-        let WithdrawalState { claim, began, settled, releasing, quiet_at, .. } = &mut self.state;
+        let WithdrawalState { claim, began, settled, releasing, quiet_at, first_attempt, .. } = &mut self.state;
         self.engine.resume_withdrawal(WithdrawalState {
             claim: claim.clone(),
             calls,
@@ -222,6 +223,7 @@ impl Drop for Withdrawal {
             settled: *settled,
             releasing: releasing.take(),
             quiet_at: *quiet_at,
+            first_attempt: first_attempt.take(),
         });
     }
 }

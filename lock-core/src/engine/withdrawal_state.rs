@@ -1,5 +1,6 @@
 //! [`WithdrawalState`]: a withdrawal that waits in the engine.
 
+use super::dropped::FirstAttempt;
 use super::reused_holders::Releasing;
 use crate::contract::{Attempt, Claim, ReleaseOutcome, StoreCall};
 use crate::words::{LockName, Moment};
@@ -15,6 +16,8 @@ pub(crate) struct WithdrawalState {
     pub(super) releasing: Option<Releasing>,
     /// Until then, a release that names no token may still be applied, and would end any lease of the holder.
     pub(super) quiet_at: Option<Moment>,
+    /// Present until the first attempt of a background release has ended.
+    pub(super) first_attempt: Option<FirstAttempt>,
 }
 
 /// Calls of a withdrawal that are in flight.
@@ -31,7 +34,7 @@ pub(super) struct Calls {
 impl WithdrawalState {
     pub(super) fn new(claim: Claim, request: Option<StoreCall<Attempt>>, began: Moment) -> WithdrawalState {
         let calls = Calls { request, ..Calls::default() };
-        WithdrawalState { claim, calls, began, settled: false, releasing: None, quiet_at: None }
+        WithdrawalState { claim, calls, began, settled: false, releasing: None, quiet_at: None, first_attempt: None }
     }
 
     pub(super) fn name(&self) -> &LockName {

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::TryFutureExt as _;
 use tracing::field::Empty;
@@ -80,6 +81,10 @@ impl Acquisition<'_> {
         }
         let mut request = self.terms.request(name, self.share, patience, engine.clock.margin(self.terms.ttl))?;
         guarantees.limits.check(request.ttl, request.lock_delay, request.fixed, self.terms.hold_at_least)?;
+        let may_stretch = guarantees.limits.stretches_hold && self.terms.hold_at_least.is_some();
+        if may_stretch && !engine.has_reported_hold.swap(true, Ordering::Relaxed) {
+            observe::hold_may_stretch(&request.name);
+        }
         request.value = self.value.clone();
         request.meter = engine.meter.class(self.terms.class);
         Ok(request)

@@ -222,6 +222,9 @@ pub type FencedLeader = Leader<FencedGuard>;
 impl<G: Guard> Leader<G> {
     /// Replaces the leader's published value.
     ///
+    /// From the first call on, the leader reads its value every third of the TTL, and every second once a call
+    /// has had no answer. If an earlier value reached the store late, it publishes the latest one again.
+    ///
     /// # Errors
     ///
     /// [`Lost`](crate::ErrorKind::Lost) if it is no longer the leader. If the store does not respond, returns the

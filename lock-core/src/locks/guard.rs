@@ -142,7 +142,8 @@ impl ReadGuard {
     /// release the read lock and acquire the write lock.
     ///
     /// A guard cannot be upgraded again if its [downgrade](LockGuard::downgrade) had to be retried: the
-    /// earlier request could still arrive and admit readers alongside the writer.
+    /// earlier request could still arrive and admit readers alongside the writer. If a refused upgrade is
+    /// applied late, the guard undoes it within a third of the TTL.
     ///
     /// # Errors
     ///

@@ -1,17 +1,20 @@
 //! [`HeldLease`]: the lease of a guard, whatever share it has.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tracing::field::Empty;
 
+use super::upkeep::{Corrections, leave_time_for_hold};
 use super::validity::Validity;
-use crate::contract::{Claim, ReleaseOutcome};
+use crate::contract::{Claim, ReleaseOutcome, refusal};
 use crate::engine::{Engine, Grant, Withdrawal};
 use crate::observe::Verb;
-use crate::words::{Error, ErrorKind, FencingToken, LossReason, Moment, Result, Share};
+use crate::words::{
+    Error, ErrorKind, Expiry, FencingToken, Guarantees, Holder, LeaseNeeds, LossReason, Moment, Result, Share,
+};
 use crate::{observe, runtime};
 
 /// A lease that is held until it is given back or lost. Every guard has one, and adds what its
@@ -20,8 +23,8 @@ pub struct HeldLease {
     engine: Arc<Engine>,
     validity: Validity,
     token: Option<FencingToken>,
-    /// A call that makes it a reader's was cut off, and may still be applied.
-    may_be_downgraded: bool,
+    /// Set by the first conversion or publication.
+    corrections: OnceLock<Arc<Corrections>>,
     given_back: AtomicBool,
 }
 
@@ -35,7 +38,7 @@ impl HeldLease {
             engine: engine.clone(),
             validity,
             token: grant.token,
-            may_be_downgraded: false,
+            corrections: OnceLock::new(),
             given_back: AtomicBool::new(false),
         }
     }
@@ -44,6 +47,9 @@ impl HeldLease {
     pub(crate) fn start_times(&self, at_least: Option<Duration>, at_most: Option<Duration>) {
         if let Some(length) = at_least {
             self.claim().hold_until(self.engine.clock.now().after(length));
+            if self.claim().is_fixed() {
+                leave_time_for_hold(&self.engine, &self.validity);
+            }
         }
         if let Some(length) = at_most {
             self.engine.limit(self.claim(), self.engine.clock.now().after(length));
@@ -140,12 +146,14 @@ impl HeldLease {
         let refused =
             || Error::refused(ErrorKind::TooWeak, "this store does not support upgrading or downgrading a lease");
         let converter = engine.store.converter().ok_or_else(refused)?;
-        if to.is_exclusive() && self.may_be_downgraded {
+        let corrections = self.corrections.get_or_init(Arc::default).clone();
+        let mut turn = corrections.turn.lock().await;
+        if to.is_exclusive() && turn.may_be_downgraded {
             // Applied after the upgrade, that call would let readers in beside the writer.
             return Ok(false);
         }
         claim.converting_to(to);
-        let token = self.token.as_ref().map(FencingToken::number).unwrap_or_default();
+        let token = turn.stored_token.or(self.token.as_ref().map(FencingToken::number)).unwrap_or_default();
         if to.is_exclusive() {
             // An upgrade takes a new number, even if its response is lost.
             claim.set_token(None);
@@ -153,9 +161,9 @@ impl HeldLease {
         let mut delay = RETRY_DELAYS.0;
         let converted = loop {
             self.validity.check()?;
-            match engine.bounded(Verb::Convert, converter.convert(&claim, token, to)).await {
+            match corrections.track(engine.bounded(Verb::Convert, converter.convert(&claim, token, to))).await {
                 Err(error) if error.is_retryable() => {
-                    self.may_be_downgraded |= !to.is_exclusive() && error.may_have_taken_effect();
+                    turn.may_be_downgraded |= !to.is_exclusive() && error.may_have_taken_effect();
                     engine.clock.sleep_until(engine.clock.now().after(delay)).await;
                     delay = (delay * 2).min(RETRY_DELAYS.1);
                 }
@@ -171,8 +179,10 @@ impl HeldLease {
                 let _ = engine.renew_now(self.validity.session()).await;
             }
             self.validity.check()?;
+            corrections.watch(&engine, &self.validity);
             return Ok(false);
         };
+        turn.stored_token = None;
         claim.converted_to(to);
         claim.set_token(lease.token.as_ref().map(FencingToken::number));
         self.token = lease.token.map(|token| token.of_share(to));
@@ -185,8 +195,11 @@ impl HeldLease {
         self.validity.check()?;
         let refused = || Error::refused(ErrorKind::TooWeak, "this store does not support publishing values");
         let publisher = self.engine.store.publisher().ok_or_else(refused)?;
+        let corrections = self.corrections.get_or_init(Arc::default);
+        corrections.watch(&self.engine, &self.validity);
+        let _turn = corrections.turn.lock().await;
         self.claim().publishes(value);
-        match self.engine.bounded(Verb::Publish, publisher.publish(self.claim(), value)).await? {
+        match corrections.track(self.engine.bounded(Verb::Publish, publisher.publish(self.claim(), value))).await? {
             true => Ok(()),
             false => {
                 let reason = self.validity.check().err().unwrap_or(LossReason::NotHeld);
@@ -194,6 +207,28 @@ impl HeldLease {
                 Err(reason.into())
             }
         }
+    }
+
+    /// Gives up the lease without releasing it.
+    pub(crate) fn detach(self) -> Result<Holder> {
+        let (engine, claim) = (&self.engine, self.claim());
+        let least = Guarantees::NONE.leases(LeaseNeeds::NONE.outlives_process());
+        refusal::require(&*engine.store, &least, "this store", || "; keep the guard instead of detaching it".into())?;
+        self.validity.check()?;
+        let has_times = !claim.linger(&engine.clock).is_zero() || claim.has_limit();
+        if !claim.is_fixed() || has_times {
+            let name = claim.name();
+            let text =
+                format!("cannot detach \"{name}\": acquire it with fixed(), and without hold_at_least or at_most");
+            return Err(Error::invalid_config(text));
+        }
+        self.end(engine.clock.now());
+        if !matches!(engine.store.guarantees().expiry, Some(Expiry::Ttl(_))) {
+            // The client may close a session that is dropped, or keep alive one that is not. So the engine
+            // keeps it, and releases it at its end. Nobody can have extended it.
+            engine.track(self.validity.session());
+        }
+        Ok(claim.holder())
     }
 
     /// Ends all belief in the lease, before the store may grant the name to another holder. Returns

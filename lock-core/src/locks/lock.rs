@@ -51,6 +51,9 @@ impl<G: Guard> Lock<G> {
 
     /// Disables renewal. When the TTL ends, the lock is released and the guard reports it as lost. A TTL
     /// above the store's [limit](crate::LeaseLimits::longest_ttl) is refused.
+    ///
+    /// If a [minimum hold](Lock::hold_at_least) outlasts the TTL, the store's lease is extended once, so that the
+    /// release has time to write the hold. The guard still ends with the TTL.
     #[must_use]
     pub fn fixed(mut self) -> Self {
         self.terms.fixed = true;
@@ -104,6 +107,9 @@ impl<G: Guard> Lock<G> {
     }
 
     /// Tries to acquire the lock with a single request, without waiting. Returns `None` if it is held.
+    ///
+    /// If a guard of this name from the same [`Locks`](crate::Locks) was just dropped, its release goes first,
+    /// which takes at most the call timeout.
     ///
     /// Bind the guard to a variable that lives as long as the work. The first two lines below release the
     /// lock before the work begins, without a compiler warning:

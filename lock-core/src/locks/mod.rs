@@ -7,6 +7,8 @@
 //! | `description`, `terms` | how it is acquired and held, the same for all of them |
 //! | `acquisition` | from a description to a guard |
 //! | `guard`, `fenced`, `held_lease` | guards, and the lease that each has |
+//! | `detached` | leases without a guard |
+//! | `upkeep` | background work that only some leases need |
 //! | `validity`, `sequencer` | what a holder may believe, and can prove |
 //! | `scoped` | a lock around some work |
 //! | `observer` | who leads, and what it shows |
@@ -15,6 +17,7 @@
 mod acquisition;
 mod all_of;
 mod description;
+mod detached;
 pub(crate) mod election;
 pub(crate) mod fenced;
 pub(crate) mod guard;
@@ -31,6 +34,7 @@ pub(crate) mod semaphore;
 pub(crate) mod sequencer;
 pub(crate) mod settings;
 pub(crate) mod terms;
+mod upkeep;
 pub(crate) mod validity;
 
 pub use self::all_of::AllOf;

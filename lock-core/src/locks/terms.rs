@@ -77,11 +77,16 @@ impl Terms {
         })
     }
 
+    pub(super) fn check_ttl(ttl: Duration) -> Result<()> {
+        match (Self::MIN_TTL..=Self::MAX_TTL).contains(&ttl) {
+            true => Ok(()),
+            false => Err(Error::invalid_config(format!("the TTL {ttl:?} is out of range: expected 10 ms to 30 days"))),
+        }
+    }
+
     fn check(&self, margin: Duration) -> Result<()> {
         let refused = |text| Err(Error::invalid_config(text));
-        if !(Self::MIN_TTL..=Self::MAX_TTL).contains(&self.ttl) {
-            return refused(format!("the TTL {:?} is out of range: expected 10 ms to 30 days", self.ttl));
-        }
+        Self::check_ttl(self.ttl)?;
         if margin >= self.ttl {
             return refused(format!(
                 "the margin {margin:?} leaves no validity within the TTL {:?}; use a smaller margin",

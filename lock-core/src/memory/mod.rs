@@ -126,6 +126,7 @@ impl LockStore for MemoryStore {
             .waiting(waiting)
             .offers(Offers::ALL)
             .run_records(true)
+            .holder_times(true)
     }
 
     fn realm(&self) -> Realm {
@@ -277,7 +278,14 @@ impl TokenRaiser for MemoryStore {
 #[async_trait]
 impl Converter for MemoryStore {
     async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
-        let converted = self.change(&key(claim), |line, last_token| line.convert(claim, token, to, last_token));
+        let yields = to.is_exclusive() && self.guarantees().upgrade_yields;
+        let converted = self.change(&key(claim), |line, last_token| {
+            let is_reader = line.held_mut(claim).is_some_and(|entry| !entry.share.is_exclusive());
+            if yields && is_reader && line.waiters().next().is_some() {
+                return None;
+            }
+            line.convert(claim, token, to, last_token)
+        });
         Ok(converted.map(|number| Lease::new(claim.ttl(), Some(self.token(number)), Retention::Complete)))
     }
 }

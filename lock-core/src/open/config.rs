@@ -15,7 +15,7 @@ use super::likely_mistake::{parse_duration, warn_of_mistake};
 use super::redact::redact_value;
 use super::registry::Registry;
 use super::url::{StoreUrl, parse_host};
-use crate::words::{Error, Expiry, Faults, Guarantees, Offers, Result, WaitStyle};
+use crate::words::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result, WaitStyle};
 
 /// Named store profiles, read from the `locks` section of your configuration file in any serde format. Other
 /// sections are ignored.
@@ -153,6 +153,8 @@ pub struct Require {
     pub offers: Offers,
     /// True if the store must keep run records.
     pub run_records: bool,
+    /// Requirements on leases, such as `{ longest-ttl = "30m", outlives-process = true }`.
+    pub leases: LeaseNeeds,
 }
 
 impl Config {
@@ -334,6 +336,7 @@ impl From<Require> for Guarantees {
         least.tokens_survive = require.tokens_survive;
         least.expiry = require.expiry;
         least.run_records = require.run_records;
+        least.leases = require.leases;
         require.waiting.map_or(least, |waiting| least.waiting(waiting))
     }
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Quorum;
-use super::call::undecided;
+use super::call::{bounded, undecided};
 use super::vote::Votes;
-use crate::contract::{Claim, ReleaseOutcome};
+use crate::contract::{Claim, LockStore, ReleaseOutcome};
 use crate::words::{Effect, Result};
 
 impl Quorum {
@@ -20,10 +20,15 @@ impl Quorum {
         votes.set_wanted(false);
         votes.forget();
         let had: Vec<_> = votes.each.iter().map(|vote| vote.may_hold()).collect();
+        let is_foreign = claim.reuses_holder() && token.is_some() && !had.contains(&true);
         // To all members, including those that did not answer or refused.
         let mut answers = self.each(|at, store| {
-            let votes = votes.clone();
-            async move { votes.release(at, &*store?, token, linger, limit).await }
+            let (votes, claim) = (votes.clone(), claim.clone());
+            async move {
+                let store = store?;
+                let shown = if is_foreign { token_at(at, &*store, &claim, limit).await } else { None };
+                votes.release(at, &*store, shown.or(token), linger, limit).await
+            }
         });
         let (mut held, mut not_held, mut forgotten, mut failed) = (0, 0, false, Vec::new());
         while let Some((at, answer)) = answers.recv().await {
@@ -81,4 +86,12 @@ impl Quorum {
             left.retain(|awaited| *awaited != at);
         }
     }
+}
+
+/// The token that a member has for a lease that another process acquired. A member that answered after the
+/// ballot was decided has a smaller one than the quorum; a greater one may belong to a later lease.
+async fn token_at(at: usize, store: &dyn LockStore, claim: &Claim, limit: Duration) -> Option<u64> {
+    let holders = bounded(at, limit, store.inspect(claim.name(), claim.share().space())).await.ok()?;
+    let own = holders.into_iter().find(|by| by.holder == Some(claim.holder()))?;
+    Some(own.token?.number()).filter(|number| Some(*number) <= claim.token())
 }

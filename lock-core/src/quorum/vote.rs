@@ -71,7 +71,8 @@ impl Votes {
             })
         };
         let each = (0..members).map(|_| vote()).collect();
-        Votes { each, token: Mutex::default(), wanted: AtomicBool::new(false), late_releases }
+        // Another process may have acquired the lease of a known holder, so it can be renewed without a request.
+        Votes { each, token: Mutex::default(), wanted: AtomicBool::new(claim.reuses_holder()), late_releases }
     }
 
     /// Notes that the claim is wanted, before members are asked, or no longer, before it is given

@@ -2,12 +2,15 @@
 //! can compare.
 
 use std::fmt;
+use std::time::Duration;
 
+use humantime::format_duration;
 use serde::{Deserialize, Serialize};
 
 use super::fault::{Fault, Faults};
 use super::lease_limits::LeaseLimits;
-use super::offer::Offers;
+use super::lease_needs::LeaseNeeds;
+use super::offer::{Offer, Offers};
 
 /// How a lease that is not renewed ends, and whose clock decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -103,10 +106,19 @@ pub struct Guarantees {
     /// True if the store keeps the run records that a [`Job`](crate::Job) needs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub run_records: bool,
-    /// The lease times that the store can keep. They are checked for each request, not by
-    /// [`shortfalls`](Guarantees::shortfalls).
+    /// The lease times that the store can keep. They are checked for each request. To require a time at connect,
+    /// use [`leases`](Guarantees::leases).
     #[serde(default, skip_serializing_if = "LeaseLimits::is_none")]
     pub limits: LeaseLimits,
+    /// True if an upgrade is refused while another claim waits in the store's queue.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub upgrade_yields: bool,
+    /// True if [`HeldBy`](crate::HeldBy) always has `held_for` and `remaining` for a holder of this library.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub holder_times: bool,
+    /// Requirements on leases. It is used only in a requirement; a store leaves it unset.
+    #[serde(default, skip_serializing_if = "LeaseNeeds::is_none")]
+    pub leases: LeaseNeeds,
 }
 
 impl Guarantees {
@@ -119,6 +131,9 @@ impl Guarantees {
         offers: Offers::NONE,
         run_records: false,
         limits: LeaseLimits::NONE,
+        upgrade_yields: false,
+        holder_times: false,
+        leases: LeaseNeeds::NONE,
     };
 
     /// What a correctness lock requires: tokens that survive a crash, a power loss and a failover. A store
@@ -128,7 +143,8 @@ impl Guarantees {
         Guarantees::NONE.tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]));
 
     /// Returns the guarantees of a consensus store with this many voters, session-based leases and a wait
-    /// queue, such as etcd or ZooKeeper. With three or more voters it survives the loss of a minority.
+    /// queue, such as etcd or ZooKeeper. With three or more voters it survives the loss of a minority. Its
+    /// tokens are positions in the queue, so an upgrade cannot overtake a waiter.
     pub fn of_consensus(voters: usize) -> Guarantees {
         let mut records = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]);
         if voters >= 3 {
@@ -140,6 +156,7 @@ impl Guarantees {
             .tokens_survive(tokens)
             .expiry(Expiry::Session(ClockKind::Monotonic))
             .waiting(WaitStyle::Queued)
+            .upgrade_yields(true)
     }
 
     /// Sets the faults that lock records survive.
@@ -191,6 +208,27 @@ impl Guarantees {
         self
     }
 
+    /// Sets whether an upgrade is refused while another claim waits.
+    #[must_use]
+    pub const fn upgrade_yields(mut self, yields: bool) -> Self {
+        self.upgrade_yields = yields;
+        self
+    }
+
+    /// Sets whether the times of a holder are always reported.
+    #[must_use]
+    pub const fn holder_times(mut self, are_reported: bool) -> Self {
+        self.holder_times = are_reported;
+        self
+    }
+
+    /// Sets the requirements on leases.
+    #[must_use]
+    pub const fn leases(mut self, needs: LeaseNeeds) -> Self {
+        self.leases = needs;
+        self
+    }
+
     /// Returns the requirements in `least` that these guarantees do not meet.
     pub fn shortfalls(&self, least: &Guarantees) -> Vec<Shortfall> {
         let mut missing = Vec::new();
@@ -210,14 +248,38 @@ impl Guarantees {
         if self.waiting < least.waiting {
             missing.push(Shortfall::Waiting(least.waiting));
         }
-        let offers = least.offers - self.offers;
+        let needs = &least.leases;
+        let implied = |is_needed: bool, offer: Offer| if is_needed { offer.into() } else { Offers::NONE };
+        let linger = implied(needs.longest_hold.is_some() || needs.exact_hold, Offer::Linger);
+        let offers = (least.offers | linger | implied(needs.upgrade_before_waiters, Offer::Upgrade)) - self.offers;
         if !offers.is_empty() {
             missing.push(Shortfall::Offers(offers));
         }
         if least.run_records && !self.run_records {
             missing.push(Shortfall::RunRecords);
         }
+        missing.extend(self.lease_shortfalls(needs));
         missing
+    }
+
+    fn lease_shortfalls(&self, needs: &LeaseNeeds) -> impl Iterator<Item = Shortfall> {
+        let limits = &self.limits;
+        let below = |limit: Option<Duration>, needed: Option<Duration>| limit.filter(|limit| needed > Some(*limit));
+        let raised = limits.shortest_ttl.filter(|limit| needs.shortest_ttl.is_some_and(|needed| needed < *limit));
+        let ends_with_process = limits.ends_with_process || self.expiry == Some(Expiry::Connection);
+        let upgrade_yields = self.upgrade_yields && self.offers.contains(Offer::Upgrade.into());
+        [
+            raised.map(Shortfall::ShortestTtl),
+            below(limits.longest_ttl, needs.longest_ttl).map(Shortfall::LongestTtl),
+            below(limits.longest_hold, needs.longest_hold).map(Shortfall::LongestHold),
+            (needs.exact_hold && limits.stretches_hold).then_some(Shortfall::StretchesHold),
+            (needs.outlives_process && ends_with_process).then_some(Shortfall::EndsWithProcess),
+            (needs.individual_ttl && !matches!(self.expiry, Some(Expiry::Ttl(_)))).then_some(Shortfall::IndividualTtl),
+            (needs.upgrade_before_waiters && upgrade_yields).then_some(Shortfall::UpgradeYields),
+            (needs.holder_times && !self.holder_times).then_some(Shortfall::HolderTimes),
+        ]
+        .into_iter()
+        .flatten()
     }
 }
 
@@ -239,6 +301,22 @@ pub enum Shortfall {
     Offers(Offers),
     /// The store keeps no run records.
     RunRecords,
+    /// The store raises shorter TTLs to this one.
+    ShortestTtl(Duration),
+    /// The store keeps no TTL above this one.
+    LongestTtl(Duration),
+    /// The store keeps no minimum hold above this one.
+    LongestHold(Duration),
+    /// A minimum hold can last longer than asked.
+    StretchesHold,
+    /// A lease ends when its process exits.
+    EndsWithProcess,
+    /// Leases have no TTL of their own.
+    IndividualTtl,
+    /// An upgrade is refused while another claim waits.
+    UpgradeYields,
+    /// The times of a holder are not always reported.
+    HolderTimes,
 }
 
 impl fmt::Display for Shortfall {
@@ -251,13 +329,22 @@ impl fmt::Display for Shortfall {
             Shortfall::Waiting(waiting) => write!(f, "its waiters are not {waiting}"),
             Shortfall::Offers(offers) => write!(f, "it does not offer: {offers}"),
             Shortfall::RunRecords => f.write_str("it keeps no run records, which a job needs to run once per period"),
+            Shortfall::ShortestTtl(ttl) => write!(f, "its shortest TTL is {}", format_duration(*ttl)),
+            Shortfall::LongestTtl(ttl) => write!(f, "its longest TTL is {}", format_duration(*ttl)),
+            Shortfall::LongestHold(hold) => write!(f, "its longest minimum hold is {}", format_duration(*hold)),
+            Shortfall::StretchesHold => f.write_str("a minimum hold can last longer than asked"),
+            Shortfall::EndsWithProcess => f.write_str("its leases end when their process exits"),
+            Shortfall::IndividualTtl => f.write_str(
+                "its leases belong to a session or connection, so no other process can extend or resume one",
+            ),
+            Shortfall::UpgradeYields => f.write_str("it refuses an upgrade while a writer waits"),
+            Shortfall::HolderTimes => f.write_str("it does not always report a holder's age and remaining time"),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::offer::Offer;
     use super::*;
 
     const CRASH: Faults = Faults::of(&[Fault::Crash]);

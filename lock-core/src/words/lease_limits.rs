@@ -22,7 +22,8 @@ pub struct LeaseLimits {
     /// The limit on the TTL plus the lock delay.
     ///
     /// A fixed lease above it is refused. A renewed lease gets a shorter TTL and is renewed more often, unless
-    /// its lock delay would then take more than half of the limit, in which case it is refused too.
+    /// its lock delay would then take more than half of the limit, in which case it is refused too. A
+    /// [`Quorum`](crate::Quorum) refuses every lease above it, because its limit is a setting that all clients share.
     #[serde(rename = "longest_ttl_ms", with = "millis")]
     pub longest_ttl: Option<Duration>,
     /// The limit on [`hold_at_least`](crate::Lock::hold_at_least).

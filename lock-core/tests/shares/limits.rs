@@ -123,3 +123,30 @@ fn a_refusal_for_correctness_gives_the_cause_and_the_remedy() {
     assert!(refusal.contains("this user cannot see replicas; grant PROCESS"), "{refusal}");
     assert!(!refusal.contains("eviction") && !refusal.contains("suitable stores"), "{refusal}");
 }
+
+#[test]
+fn each_lease_requirement_refuses_only_the_stores_that_cannot_keep_it() {
+    let limits = LeaseLimits::NONE.shortest_ttl(8 * SECOND).longest_ttl(40 * SECOND).longest_hold(60 * SECOND);
+    let store = Guarantees::of_consensus(3).offers(Offers::ALL).limits(limits.stretches_hold().ends_with_process());
+    let unlimited = MemoryStore::new().guarantees();
+    let least = |text| Guarantees::from(toml::from_str::<Require>(&format!("leases = {{ {text} }}")).unwrap());
+    for (text, shortfall) in [
+        ("shortest-ttl = '7s'", Shortfall::ShortestTtl(8 * SECOND)),
+        ("longest-ttl = '41s'", Shortfall::LongestTtl(40 * SECOND)),
+        ("longest-hold = '61s'", Shortfall::LongestHold(60 * SECOND)),
+        ("exact-hold = true", Shortfall::StretchesHold),
+        ("outlives-process = true", Shortfall::EndsWithProcess),
+        ("individual-ttl = true", Shortfall::IndividualTtl),
+        ("upgrade-before-waiters = true", Shortfall::UpgradeYields),
+        ("holder-times = true", Shortfall::HolderTimes),
+    ] {
+        assert_eq!(store.shortfalls(&least(text)), [shortfall]);
+        assert_eq!(unlimited.shortfalls(&least(text)), []);
+        let json = serde_json::to_string(&least(text)).unwrap();
+        assert_eq!(serde_json::from_str::<Guarantees>(&json).unwrap(), least(text));
+    }
+    assert_eq!(store.shortfalls(&least("shortest-ttl = '8s', longest-ttl = '40s', longest-hold = '1m'")), []);
+    assert_eq!(Guarantees::NONE.shortfalls(&least("exact-hold = true")), [Shortfall::Offers(Offer::Linger.into())]);
+    // A store's own limits are not requirements.
+    assert_eq!(store.shortfalls(&Guarantees::NONE.limits(LeaseLimits::NONE.longest_ttl(99 * SECOND))), []);
+}

@@ -4,10 +4,14 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
 mod combinations;
+#[cfg(feature = "test-util")]
+mod detached;
 mod elections;
 mod holders;
 #[cfg(feature = "test-util")]
 mod jobs;
+#[cfg(feature = "test-util")]
+mod late_calls;
 mod limits;
 mod multi;
 mod rw_locks;

@@ -1,0 +1,144 @@
+//! Background work that only some leases need. It ends with the lease.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::time::Duration;
+
+use tokio::sync::{Mutex, Notify};
+use tracing::instrument::WithSubscriber as _;
+
+use super::validity::Validity;
+use crate::contract::{RenewalBatch, RenewalOutcome};
+use crate::engine::{Engine, catch_panic};
+use crate::observe::Verb;
+use crate::runtime;
+use crate::words::{FencingToken, LossReason, Result, Share};
+
+/// The longest time between two checks while a call is unanswered.
+const CHECK_INTERVAL_IN_DOUBT: Duration = Duration::from_secs(1);
+
+/// Undoes publications and upgrades that the store applies late or twice.
+///
+/// A store cannot tell a late value from a new one, nor a refused upgrade's late copy from a new attempt. So
+/// from the first such call on, the store's entry is compared with the guard's state.
+#[derive(Default)]
+pub(super) struct Corrections {
+    /// Held across each call that changes the entry, so that a correction cannot undo a newer change.
+    pub(super) turn: Mutex<Conversions>,
+    /// Number of calls that are in flight, or ended without an answer.
+    unanswered: AtomicU32,
+    failed: Notify,
+    is_watching: AtomicBool,
+}
+
+/// What earlier conversions mean for the next one.
+#[derive(Default)]
+pub(super) struct Conversions {
+    /// A call that makes the lease a reader's was cut off, and may still be applied.
+    pub(super) may_be_downgraded: bool,
+    /// The token number in the store, if an upgrade that was undone has changed it.
+    pub(super) stored_token: Option<u64>,
+}
+
+impl Corrections {
+    /// Makes a call that changes the entry, and notes whether it may still be applied afterwards.
+    pub(super) async fn track<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        self.unanswered.fetch_add(1, Ordering::Relaxed);
+        let answer = call.await;
+        if answer.as_ref().is_err_and(|error| error.may_have_taken_effect()) {
+            self.failed.notify_waiters();
+        } else {
+            self.unanswered.fetch_sub(1, Ordering::Relaxed);
+        }
+        answer
+    }
+
+    /// Checks the entry from now on, as often as a lease is renewed.
+    pub(super) fn watch(self: &Arc<Self>, engine: &Arc<Engine>, lease: &Validity) {
+        if self.is_watching.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let (this, engine, view) = (self.clone(), engine.clone(), lease.validity());
+        spawn_while_held(lease, async move {
+            loop {
+                let failed = this.failed.notified();
+                let mut pause = view.ttl() / 3;
+                if this.unanswered.load(Ordering::Relaxed) > 0 {
+                    pause = pause.min(CHECK_INTERVAL_IN_DOUBT);
+                }
+                let _ = tokio::time::timeout(pause, failed).await;
+                // The next round tries again.
+                let _ = catch_panic("a correction", this.correct(&engine, &view)).await;
+            }
+        });
+    }
+
+    async fn correct(&self, engine: &Engine, lease: &Validity) -> Result<()> {
+        let (claim, store) = (lease.claim(), &engine.store);
+        let holders = engine.bounded(Verb::Inspect, store.inspect(claim.name(), claim.share().space())).await?;
+        let Some(own) = holders.iter().find(|by| by.holder == Some(claim.holder()) && !by.vacant) else {
+            return Ok(());
+        };
+        let mut turn = self.turn.lock().await;
+        if let Some((publisher, value)) = store.publisher().zip(claim.value())
+            && own.value.as_deref().unwrap_or_default() != &*value
+        {
+            self.track(engine.bounded(Verb::Publish, publisher.publish(claim, &value))).await?;
+        }
+        if let Some(converter) = store.converter()
+            && own.share.is_exclusive()
+            && claim.share() == Share::Read
+        {
+            let token = own.token.as_ref().map(FencingToken::number).unwrap_or_default();
+            let before = std::mem::replace(&mut turn.may_be_downgraded, true);
+            if engine.bounded(Verb::Convert, converter.convert(claim, token, Share::Read)).await?.is_some() {
+                turn.stored_token = Some(token);
+            }
+            turn.may_be_downgraded = before;
+        }
+        Ok(())
+    }
+}
+
+/// Keeps a fixed lease in the store beyond its validity if a minimum hold outlasts it.
+///
+/// Only the release writes the hold. Without this, a release at the end of the validity would have just the
+/// margin in which to arrive.
+pub(super) fn leave_time_for_hold(engine: &Arc<Engine>, lease: &Validity) {
+    let (engine, view) = (engine.clone(), lease.validity());
+    spawn_while_held(lease, async move {
+        let (claim, clock) = (view.claim(), &engine.clock);
+        loop {
+            let renewed_by_caller = view.renewed();
+            clock.sleep_until(clock.now().after(view.remaining().saturating_sub(view.ttl() / 2))).await;
+            while claim.linger(clock) > view.remaining() {
+                // The batch has a separate session, so that its answer does not extend the guard.
+                let batch = RenewalBatch::new(clock, [claim.clone()]);
+                let renewal = engine.bounded(Verb::Renew, engine.store.renew(&batch));
+                let _ = tokio::time::timeout(view.ttl() / 6, catch_panic("a renewal", renewal)).await;
+                match batch.iter().find_map(|entry| entry.outcome()) {
+                    Some(RenewalOutcome::NotHeld) => return claim.lose(LossReason::NotHeld),
+                    Some(_) => break,
+                    None => tokio::time::sleep(view.ttl() / 20).await,
+                }
+            }
+            if renewed_by_caller.await.is_err() {
+                return;
+            }
+        }
+    });
+}
+
+fn spawn_while_held(lease: &Validity, work: impl Future<Output = ()> + Send + 'static) {
+    // A lease is granted only if this runtime exists.
+    let Ok(runtime) = runtime::for_engine() else { return };
+    let lease = lease.validity();
+    let task = async move {
+        tokio::select! {
+            biased;
+            _ = lease.lost() => {}
+            () = work => {}
+        }
+    };
+    runtime.spawn(task.with_current_subscriber());
+}
