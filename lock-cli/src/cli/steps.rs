@@ -36,3 +36,16 @@ pub(crate) struct Release {
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,
 }
+
+#[derive(Debug, Args)]
+pub(crate) struct Extend {
+    /// Holder ID printed by `acquire`
+    #[arg(long, value_name = "HEX")]
+    pub(crate) holder: Holder,
+    /// How long from now the lock is held at least, unless it is released
+    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    pub(crate) ttl: Duration,
+    /// Lock name
+    #[arg(value_name = "NAME")]
+    pub(crate) name: OsString,
+}

@@ -1,10 +1,10 @@
-//! `leasehold acquire` and `leasehold release`: a lock for the steps of a pipeline between them.
+//! `leasehold acquire`, `extend` and `release`: a lock for the steps of a pipeline between them.
 
-use leasehold::{BreakMode, Expiry, LockGuard, LockName, Locks};
+use leasehold::{ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockName, Locks};
 
 use super::acquire::{close, connect, wait, with_terms};
 use super::holders;
-use crate::cli::{Acquire, Release, StoreArgs, Terms};
+use crate::cli::{Acquire, Extend, Release, StoreArgs, Terms};
 use crate::failure::{Failure, status};
 use crate::supervise::Signals;
 use crate::waiting_line::WaitingLine;
@@ -33,8 +33,7 @@ async fn detach(
     json: bool,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
-    let guarantees = locks.guarantees();
-    if guarantees.expiry == Some(Expiry::Connection) || guarantees.limits.ends_with_process {
+    if locks.require(&Guarantees::NONE.leases(LeaseNeeds::NONE.outlives_process())).is_err() {
         return Err(Failure::config("this store releases locks when the process exits; use `leasehold run` instead"));
     }
     let mut line = WaitingLine::new(format!("\"{name}\""));
@@ -43,8 +42,7 @@ async fn detach(
     drop(line);
     let printed = print(locks, &guard, json).await;
     match printed {
-        // It outlives this process.
-        Ok(()) => std::mem::forget(guard),
+        Ok(()) => _ = guard.detach()?,
         // Nobody could give it back.
         Err(_) => guard.release().await?,
     }
@@ -64,18 +62,24 @@ async fn print(locks: &Locks, guard: &LockGuard, json: bool) -> Result<(), Failu
 pub(crate) async fn release(args: Release, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
-    let held = holders::inspect(&locks, &name).await?;
-    let own = held.iter().find(|by| by.holder == Some(args.holder) && !by.vacant);
-    let released = match own {
-        Some(own) => locks.break_lock(&name, own, BreakMode::Now).await?,
-        None => None,
-    };
-    match released {
-        Some(_) => Ok(()),
-        None => {
-            let now = holders::inspect(&locks, &name).await?;
+    explain_loss(&locks, &name, locks.release_holder(&name, args.holder).await).await
+}
+
+/// Extends the lease that this holder has.
+pub(crate) async fn extend(args: Extend, store_args: &StoreArgs) -> Result<(), Failure> {
+    let name = store::name(&args.name)?;
+    let locks = super::locks(store_args).await?;
+    explain_loss(&locks, &name, locks.extend_holder(&name, args.holder, args.ttl).await).await
+}
+
+/// Adds the current holder to the error for a lease that is gone.
+async fn explain_loss(locks: &Locks, name: &LockName, result: leasehold::Result<()>) -> Result<(), Failure> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::Lost => {
+            let now = holders::inspect(locks, name).await?;
             let text = format!("this holder no longer holds \"{name}\", which {}", output::held_by(&now));
             Err(Failure::new(status::LOST, text))
         }
+        result => Ok(result?),
     }
 }

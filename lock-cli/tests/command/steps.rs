@@ -25,6 +25,23 @@ fn a_lock_is_taken_in_one_step_and_given_back_in_another() {
 }
 
 #[test]
+fn only_the_holder_extends_a_lock_and_only_while_it_holds_it() {
+    let place = Place::new();
+    let holder = place.say(&["acquire", "deploy", "--ttl", "1h"]).out;
+    let extend = |holder: &str| place.say(&["extend", "deploy", "--holder", holder.trim(), "--ttl", "3h"]);
+    let status = || place.say(&["status", "deploy", "--json"]).json();
+    let before = status();
+    let stranger = extend("00000000000000000000000000000001");
+    assert!(stranger.code == Some(76) && stranger.err.contains("is held by"), "{stranger:?}");
+    assert_eq!(extend(&holder).code, Some(0));
+    let after = status();
+    assert!(after["remaining_ms"].as_u64() > Some(7_200_000) && after["token"] == before["token"], "{after}");
+    assert_eq!(place.say(&["release", "deploy", "--holder", holder.trim()]).code, Some(0));
+    assert_eq!(extend(&holder).code, Some(76));
+    assert_eq!(place.say(&["status", "deploy"]).out, "free\n");
+}
+
+#[test]
 fn who_waits_for_a_name_goes_on_when_it_is_free_and_does_not_take_it() {
     let place = Place::new();
     let holder = place.say(&["acquire", "deploy", "--ttl", "1h"]).out;
