@@ -26,7 +26,7 @@ pub(crate) use self::generate::Generate;
 pub(crate) use self::hold::{Elect, OnFailure, Run, Terms};
 pub(crate) use self::once::Clear;
 pub(crate) use self::operators::{Break, Doctor, Init, Leader, List, Prune, Realm, Status, Stores, Wait};
-pub(crate) use self::steps::{Acquire, Release};
+pub(crate) use self::steps::{Acquire, Extend, Release};
 use self::store_args::GLOBAL;
 pub(crate) use self::store_args::StoreArgs;
 #[cfg(feature = "torture")]
@@ -73,6 +73,8 @@ pub(crate) enum Command {
     Wait(Wait),
     /// Acquire a lock for a fixed time and exit; release it later with `release`
     Acquire(Acquire),
+    /// Extend a lock taken with `acquire`
+    Extend(Extend),
     /// Release a lock taken with `acquire`
     Release(Release),
     /// Evict the holder of a lock

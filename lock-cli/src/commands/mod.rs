@@ -64,6 +64,7 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::List(args) => list::run(args, store).await?,
         Command::Wait(args) => wait::run(args, store).await?,
         Command::Acquire(args) => steps::acquire(args, store).await?,
+        Command::Extend(args) => steps::extend(args, store).await?,
         Command::Release(args) => steps::release(args, store).await?,
         Command::Generate(args) => generate::run(&args)?,
         Command::Break(args) => return break_lock::run(args, store).await,
