@@ -63,7 +63,9 @@ impl<S: Subscriber> Layer<S> for Mistakes {
 }
 
 fn own_targets(level: LevelFilter) -> Targets {
-    Targets::new().with_targets(OWN_TARGETS.map(|target| (target, level)))
+    // `run` prints its own notice about a hold that can be stretched.
+    let own = Targets::new().with_targets(OWN_TARGETS.map(|target| (target, level)));
+    own.with_target("lock_core::stretched_hold", LevelFilter::OFF)
 }
 
 fn parse_filter(filter: &str) -> Result<Targets, impl std::fmt::Display> {

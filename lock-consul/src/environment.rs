@@ -2,13 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use lock_core::kit::MISTAKE_TARGET;
 use lock_core::kit::read_secret;
 use lock_core::{Error, ErrorKind, Result, Tls};
 
 use crate::config::ConsulConfig;
 
-/// The log target of likely mistakes, which the command prints even without `-v`.
-pub(crate) const MISTAKE_TARGET: &str = "leasehold::input";
 const SSL: &str = "CONSUL_HTTP_SSL";
 
 /// The process's variables, and those among them that were applied.

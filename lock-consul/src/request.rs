@@ -12,7 +12,6 @@ use lock_core::{
 use crate::backend::{Backend, Refusal};
 use crate::claim_state::{Carrier, ClaimState, HeldKey};
 use crate::client::with_effect;
-use crate::environment::MISTAKE_TARGET;
 use crate::holder_record::{encode_claim, hold_in, record_in};
 use crate::kv::{KvOp, LOCK_FLAGS, Pair};
 use crate::watches::SeenKey;
@@ -143,7 +142,7 @@ impl Backend {
             self.neighbour_checks.store(0, Relaxed);
             let (name, key) = (claim.name(), &pair.key);
             tracing::warn!(
-                target: MISTAKE_TARGET,
+                target: lock_core::kit::MISTAKE_TARGET,
                 "`consul lock` holds {key}, which does not exclude \"{name}\"; lock \"{name}/.lock\" instead"
             );
         }

@@ -34,7 +34,7 @@ impl Backend {
     /// Logs a warning if `etcdctl lock` holds or awaits this name. A failed read is ignored.
     pub(crate) async fn warn_of_etcdctl(&self, name: &LockName) {
         if let Ok(Some(warning)) = tokio::time::timeout(self.members.timeout(), self.etcdctl_warning(name)).await {
-            tracing::warn!("{warning}");
+            tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, "{warning}");
         }
     }
 

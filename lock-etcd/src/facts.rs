@@ -35,7 +35,11 @@ impl ClusterFacts {
 /// A minimum hold is a lease, whose countdown a new leader restarts. etcd exposes no clock by which a client
 /// could safely end it sooner.
 pub(crate) fn at_best(voters: usize) -> Guarantees {
-    Guarantees::of_consensus(voters).offers(Offers::ALL).run_records(true).limits(LeaseLimits::NONE.stretches_hold())
+    Guarantees::of_consensus(voters)
+        .offers(Offers::ALL)
+        .run_records(true)
+        .holder_times(true)
+        .limits(LeaseLimits::NONE.stretches_hold())
 }
 
 fn quorum(voters: &Result<usize>) -> Fact {

@@ -36,7 +36,8 @@ pub(crate) const AT_BEST: Guarantees = Guarantees::NONE
     .expiry(Expiry::Ttl(ClockKind::Wall))
     .waiting(WaitStyle::Polled)
     .offers(Offers::ALL)
-    .run_records(true);
+    .run_records(true)
+    .holder_times(true);
 
 const DURABILITY: [&str; 5] =
     ["innodb_flush_log_at_trx_commit", "innodb_flush_method", "innodb_doublewrite", "log_bin", "sync_binlog"];

@@ -37,7 +37,8 @@ pub(crate) struct ServerStatus {
 pub(crate) const AT_BEST: Guarantees =
     guarantees_with(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]), TOKENS_AT_BEST)
         .offers(Offers::ALL)
-        .run_records(true);
+        .run_records(true)
+        .holder_times(true);
 
 const TOKENS_AT_BEST: Faults =
     Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]);
@@ -110,6 +111,7 @@ impl ServerStatus {
                     .waiting(waiting)
                     .offers(offers)
                     .run_records(true)
+                    .holder_times(true)
             }
             // An advisory lock lives in the server's memory, as long as the connection that has it.
             Mode::Advisory(_) => guarantees_with(Faults::NONE, TOKENS_AT_BEST)

@@ -84,7 +84,7 @@ pub(crate) fn only_keys(url: &StoreUrl, own: &[&str]) -> Result<()> {
 
 /// Returns the URL with this store's scheme and parameters, and with the whole login before the hosts.
 pub(crate) fn translate(given: &StoreUrl) -> Result<StoreUrl> {
-    let given = &without_fragment(given.clone().with_standard_scheme());
+    let given = &given.clone().with_standard_scheme();
     let mut url = given.clone();
     for (key, value) in given.parameters() {
         let Some((_, meaning)) = known().find(|(known, _)| *known == key) else { continue };
@@ -143,24 +143,6 @@ fn timeout(url: &StoreUrl, key: &str, unit: Option<Duration>) -> Result<Option<D
         None => url.duration(key)?,
     };
     Ok(time.filter(|time| !time.is_zero()).map(|time| time.clamp(*TIMEOUT_RANGE.start(), *TIMEOUT_RANGE.end())))
-}
-
-/// Turns the `redis` crate's `#insecure` into a parameter. [`StoreUrl`] leaves it in the path or in a value.
-fn without_fragment(url: StoreUrl) -> StoreUrl {
-    const FRAGMENT: &str = "#insecure";
-    if url.scheme() != "rediss" {
-        return url;
-    }
-    // A prefix may contain anything, and must keep selecting the same locks.
-    let in_value = url
-        .parameters()
-        .filter(|(key, _)| *key != "prefix")
-        .find_map(|(key, value)| Some((key, value.strip_suffix(FRAGMENT)?)));
-    match (url.path().strip_suffix(FRAGMENT), in_value) {
-        (Some(path), _) => url.clone().with_path(path).with_key("insecure", "true"),
-        (None, Some((key, value))) => url.clone().with_key(key, value).with_key("insecure", "true"),
-        (None, None) => url.clone(),
-    }
 }
 
 /// Moves the parameters `user` and `password` before the hosts. As in `redis-cli`, a single word there is a

@@ -41,7 +41,7 @@ impl TlsSettings {
             (true, false) => "the server's certificate is verified against the CA, but its host name is not",
             (false, _) => "the server's certificate is not verified; name its CA with ca=FILE",
         };
-        tracing::warn!(target: "leasehold", store = "redis", "{unchecked}");
+        tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "redis", "{unchecked}");
     }
 
     pub(crate) fn address(&self, host: &str, port: u16) -> ConnectionAddr {

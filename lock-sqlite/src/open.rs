@@ -24,7 +24,8 @@ impl SqliteStore {
         .expiry(Expiry::Ttl(ClockKind::BootTime))
         .waiting(WaitStyle::Polled)
         .offers(Offers::ALL)
-        .run_records(true);
+        .run_records(true)
+        .holder_times(true);
 
     /// Opens the lock file, creating it if it does not exist.
     ///

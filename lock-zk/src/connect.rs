@@ -92,7 +92,8 @@ async fn probe_tick(opener: &SessionOpener, longest: Option<Duration>) -> Result
     }
     if is_tick_doubtful(shortest, longest) {
         tracing::warn!(
-            "cannot derive ZooKeeper's tickTime from its session timeouts, and assuming {tick:?} is unsafe if it is \
+            target: lock_core::kit::MISTAKE_TARGET,
+        "cannot derive ZooKeeper's tickTime from its session timeouts, and assuming {tick:?} is unsafe if it is \
              more than twice that; set tick= in the URL"
         );
     }

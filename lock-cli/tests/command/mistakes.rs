@@ -211,8 +211,8 @@ fn a_wrong_url() {
             ("redis://odd:1234/hunter2@h", "invalid redis: URL: …%2F"),
             ("postgres://app:5432?a=hunter2@h/db", "invalid postgres: URL: …%2F"),
             ("mysql://h", "no database is given; add it to the URL, as in mysql://host/database"),
-            ("redis://h?db=1", "unknown parameter \"db\" in a redis: URL; valid parameters: prefix"),
-            ("redis://h?timeout=3s", "unknown parameter \"timeout\" in a redis: URL; use response_timeout"),
+            ("redis://h/2?db=1", "…names the databases 2 and 1; remove one of them"),
+            ("redis://h?pasword=x", "unknown parameter \"pasword\" in a redis: URL; did you mean password?"),
             ("redis://h?connect_timeout=3", "connect_timeout=3 is invalid: expected a duration such as 500ms, 2s"),
             ("rediss://h?ca=ca.pem", "ca=ca.pem is invalid: cannot read the file: No such file"),
             ("rediss://h?certificate=c.pem", "certificate=c.pem requires key; set both or neither"),
@@ -350,7 +350,10 @@ mod at_a_server {
                     &format!("redis://{redis}"),
                     &format!("redis at {redis}: the server requires a password; use redis://:PASSWORD@HOST"),
                 ),
-                (&format!("redis://:hunter2@{redis}"), &format!("redis at {redis}: invalid user name or password")),
+                (
+                    &format!("redis://:hunter2@{redis}"),
+                    &format!("redis at {redis}: invalid user name or password; no user is named"),
+                ),
                 (
                     &format!("redis://hunter2@{redis}"),
                     "redis://***@…has a user but no password; use user:password@host",

@@ -72,7 +72,7 @@ async fn connect_to_server(endpoint: &Endpoint, files: &TlsFiles) -> sqlx::Resul
         b'N' if matches!(mode, PgSslMode::Prefer) => {
             if files.ca.is_some() {
                 let text = "offers no TLS, so the CA file is not used; set sslmode=verify-full to require it";
-                tracing::warn!(target: "leasehold", store = "postgres", "{host} {text}");
+                tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "{host} {text}");
             }
             return Ok(Box::new(stream));
         }

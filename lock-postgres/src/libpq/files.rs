@@ -28,7 +28,7 @@ pub(super) fn user_file(unix: &str, windows: &str) -> Option<PathBuf> {
 pub(crate) fn password_from_file(parameters: &Parameters, mut wanted: [&str; 4]) -> Option<String> {
     let path = parameters.get("passfile").map(PathBuf::from).or_else(|| user_file(".pgpass", "pgpass.conf"))?;
     let skip = |why: &dyn std::fmt::Display| {
-        tracing::warn!(target: "leasehold", store = "postgres", "ignoring the password file {}: {why}", path.display());
+        tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "ignoring the password file {}: {why}", path.display());
     };
     let text = read_text(&path, MAX_FILE_BYTES).map_err(|error| skip(&error)).ok()?;
     #[cfg(unix)]

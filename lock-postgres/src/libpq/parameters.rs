@@ -151,7 +151,7 @@ fn with_ssl_mode(mut url: StoreUrl) -> Result<StoreUrl> {
             ("sslfactory", "org.postgresql.ssl.NonValidatingFactory") => given.or(Some("require")),
             ("ssl", "true" | "1" | "require") => given.or_else(|| {
                 let text = "as in libpq, it encrypts without checking the server's name; set sslmode to choose";
-                tracing::warn!(target: "leasehold", store = "postgres", "ssl={value}: {text}");
+                tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "ssl={value}: {text}");
                 Some("require")
             }),
             ("ssl", "false" | "0") => given.or(Some("disable")),

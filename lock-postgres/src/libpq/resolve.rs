@@ -127,7 +127,9 @@ fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
             // Nobody named this certificate, and the server may need none.
             match Tls::default().identity(&certificate, &key).load() {
                 Ok(_) => (tls.certificate, tls.key) = (Some(certificate), Some(key)),
-                Err(error) => tracing::warn!(target: "leasehold", store = "postgres", "no client certificate: {error}"),
+                Err(error) => {
+                    tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "no client certificate: {error}")
+                }
             }
         }
     }
@@ -161,7 +163,7 @@ fn tls_mode(config: &PostgresConfig, given: &Parameters) -> Result<TlsMode> {
     if is("channel_binding", "require") && mode != TlsMode::VerifyFull {
         let text = "channel_binding=require is not supported, so the server's certificate and name are verified \
                     instead; set sslmode=verify-full to confirm this, and ca= for a private CA";
-        tracing::warn!(target: "leasehold", store = "postgres", "{text}");
+        tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "{text}");
     }
     Ok(TlsMode::VerifyFull)
 }

@@ -200,7 +200,7 @@ const VERIFICATION: &[(&str, &str, &str, Cli, &[&str])] = &[
     ("server", "?", "", Fails, &["ca=FILE"]),
     ("server", "?ssl_ca_certs=DIR/ca.pem&ssl_cert_reqs=required&", "--cacert DIR/ca.pem", Connects, &[]),
     ("server", "?ssl_cert_reqs=CERT_NONE&", "--insecure", Connects, &[]),
-    ("server", "/0#insecure?", "--insecure", Connects, &[]),
+    ("server", "?insecure=true&", "--insecure", Connects, &[]),
     ("server", "?ca=DIR/other.pem&ssl_cert_reqs=none&", "--cacert DIR/other.pem --insecure", Connects, &["other.pem"]),
     ("elsewhere", "?ca=DIR/ca.pem&", "--cacert DIR/ca.pem", Unspecified, &["elsewhere.test", "verify_hostname=false"]),
     ("elsewhere", "?ca=DIR/ca.pem&ssl_check_hostname=False&", "--cacert DIR/ca.pem", Unspecified, &[]),

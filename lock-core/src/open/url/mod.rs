@@ -56,10 +56,11 @@ const OTHER_SPELLINGS: [(&str, &str); 5] = [
 ];
 
 /// Schemes of other clients and ORMs, each with the scheme of the same store here.
-const SCHEME_ALIASES: [(&str, &str); 9] = [
+const SCHEME_ALIASES: [(&str, &str); 10] = [
     ("mysql2", "mysql"),
     ("postgis", "postgres"),
     ("redis+socket", "redis+unix"),
+    ("redis-socket", "redis+unix"),
     ("trilogy", "mysql"),
     ("unix", "redis+unix"),
     ("valkey", "redis"),

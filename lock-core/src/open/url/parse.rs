@@ -31,6 +31,9 @@ impl FromStr for StoreUrl {
                  mysql://USER:PASSWORD@HOST:PORT/DATABASE",
             ));
         }
+        if let Some(url) = without_insecure_fragment(text) {
+            return Ok(url.parse::<StoreUrl>()?.with_key("insecure", "true"));
+        }
         let is_sql = |url: &&str| ["postgresql:", "mysql:", "mariadb:", "sqlite:"].iter().any(|of| url.starts_with(of));
         let text = text.strip_prefix("jdbc:").filter(is_sql).unwrap_or(text);
         let (scheme, rest) = text.split_once(':').ok_or_else(|| Error::invalid_config(without_colon(text)))?;
@@ -109,6 +112,13 @@ impl StoreUrl {
         let alone = self.hosts.is_empty() && self.keys.is_empty() && is_port(&self.path);
         alone.then(|| without_scheme(&format!("{}:{}", self.scheme, self.path)))
     }
+}
+
+/// The URL without the `redis` crate's `#insecure`. At the end of a prefix, that text selects other locks and stays.
+fn without_insecure_fragment(text: &str) -> Option<&str> {
+    let url = text.strip_suffix("#insecure").filter(|url| url.starts_with("rediss:") || url.starts_with("valkeys:"))?;
+    let last = url.rsplit(['?', '&']).next()?;
+    (!last.starts_with("prefix=") && !url.ends_with("#insecure")).then_some(url)
 }
 
 /// The refusal of a URL, which may contain a password anywhere: it shows the scheme only.

@@ -34,6 +34,8 @@ fn the_forms_of_other_clients_are_read() {
         ("postgresql+psycopg://h/db", "postgresql://h/db"),
         ("mysql2://h/db", "mysql://h/db"),
         ("valkeys://h", "rediss://h"),
+        ("rediss://h:6379#insecure", "rediss://h:6379?insecure=true"),
+        ("rediss://h?prefix=a#insecure", "rediss://h?prefix=a%23insecure"),
         (
             r"host = h port=1 password='a \' b' port=2 user=a\ b",
             "postgres:?host=h&port=2&password=a%20'%20b&user=a%20b",
