@@ -23,7 +23,7 @@ const LINES: [&str; 22] = [
     "fence show --file URL",
     "fence run --file f --name URL --token URL true",
     "LEASEHOLD_STORE=URL list",
-    "LEASEHOLD_LOG=URL list",
+    "LEASEHOLD_LOG=URL list --json",
     "LEASEHOLD_SEQUENCER=URL fence run --file f true",
     "LEASEHOLD_LOCKS_A_URL=URL --config good.toml list",
 ];
