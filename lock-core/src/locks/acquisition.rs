@@ -9,7 +9,7 @@ use tracing::field::Empty;
 
 use super::guard::sealed::Held;
 use super::handle::EngineHandle;
-use super::held_lease::HeldLease;
+use super::held_lease::{HeldLease, check_value};
 use super::terms::Terms;
 use crate::engine::{AcquireRequest, Patience, acquire};
 use crate::words::{Error, Expiry, LockName, Offer, Offers, Result, Share};
@@ -85,6 +85,7 @@ impl Acquisition<'_> {
         if may_stretch && !engine.has_reported_hold.swap(true, Ordering::Relaxed) {
             observe::hold_may_stretch(&request.name);
         }
+        self.value.as_deref().map_or(Ok(()), check_value)?;
         request.value = self.value.clone();
         request.meter = engine.meter.class(self.terms.class);
         Ok(request)

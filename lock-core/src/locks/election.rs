@@ -22,7 +22,8 @@ use crate::words::{FencingToken, HeldBy, LockName, Offer, Result, Share};
 
 description! {
     /// A leader election. One candidate for a name becomes the leader and publishes a value, such as its
-    /// address. Creating an `Election` acquires nothing.
+    /// address. Creating an `Election` acquires nothing. A value may have up to 16 MiB, but etcd, ZooKeeper and
+    /// Consul by default refuse more than about 0.5 to 1.5 MiB.
     ///
     /// The leader holds the [`Lock`](crate::Lock) of the same name, so the two exclude each other and the
     /// usual lease limits apply. In particular, a paused leader can briefly act after it has been replaced,

@@ -198,6 +198,7 @@ impl HeldLease {
         let corrections = self.corrections.get_or_init(Arc::default);
         corrections.watch(&self.engine, &self.validity);
         let _turn = corrections.turn.lock().await;
+        check_value(value)?;
         self.claim().publishes(value);
         match corrections.track(self.engine.bounded(Verb::Publish, publisher.publish(self.claim(), value))).await? {
             true => Ok(()),
@@ -253,6 +254,15 @@ impl HeldLease {
             self.engine.withdraw(self.claim().clone(), None);
         }
     }
+}
+
+/// Refuses a published value that is too large to send. Most servers have a lower limit of their own.
+pub(super) fn check_value(value: &[u8]) -> Result<()> {
+    if value.len() <= 16 << 20 {
+        return Ok(());
+    }
+    let text = format!("a value of {} bytes exceeds the limit of 16 MiB; publish an address instead", value.len());
+    Err(Error::invalid_config(text))
 }
 
 impl Drop for HeldLease {

@@ -65,3 +65,12 @@ async fn work_as_the_leader_begins_again_after_a_loss_and_ends_once() {
         assert!(there.election("a").leader().await.unwrap().is_none(), "it resigned");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_oversized_value_is_refused_and_the_leader_stays() {
+    let (election, oversized) = (Locks::new(MemoryStore::new()).election("scheduler"), vec![0; (16 << 20) + 1]);
+    assert!(election.try_campaign(&oversized).await.unwrap_err().to_string().contains("limit of 16 MiB"));
+    let leader = election.campaign("one").await.unwrap();
+    assert_eq!(leader.proclaim(&oversized).await.unwrap_err().kind(), ErrorKind::InvalidConfig);
+    assert_eq!(shown(election.leader().await.unwrap().as_ref()).as_deref(), Some("one"));
+}

@@ -29,7 +29,6 @@ pub fn page(run: &Run) -> String {
         seconds(run.ended.saturating_sub(run.started)),
         run.plan.seed
     );
-    // What is replaced last has text of others in it.
     let parts = [
         ("{{style}}", STYLE.to_owned()),
         ("{{script}}", SCRIPT.to_owned()),
@@ -41,7 +40,13 @@ pub fn page(run: &Run) -> String {
         // Within a script only `<` could end it.
         ("{{data}}", data::of(run).to_string().replace('<', "\\u003c")),
     ];
-    parts.iter().fold(PAGE.to_owned(), |page, (mark, part)| page.replacen(mark, part, 1))
+    fill(PAGE, &parts)
+}
+
+/// Replaces each mark of the template with its part. A mark inside a part, such as in a store's path, stays text.
+fn fill(template: &str, parts: &[(&str, String)]) -> String {
+    let Some(((mark, part), others)) = parts.split_first() else { return template.to_owned() };
+    template.split(mark).map(|piece| fill(piece, others)).collect::<Vec<_>>().join(part)
 }
 
 /// The outcome of a run and its figures as text, some lines.
@@ -102,6 +107,11 @@ fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mark_inside_a_part_stays_text() {
+        assert_eq!(fill("{{a}} {{b}}", &[("{{a}}", "{{b}}".into()), ("{{b}}", "{{a}}".into())]), "{{b}} {{a}}");
+    }
 
     #[test]
     fn a_count_of_nothing_says_what_it_proves() {
