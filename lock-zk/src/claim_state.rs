@@ -16,6 +16,8 @@ pub(crate) struct ClaimState {
     entry: Mutex<Option<QueueEntry>>,
     /// Locked while the node is changed; most never are.
     changes: OnceLock<Arc<AsyncMutex<()>>>,
+    /// Locked during a request. A late copy beside a retry would otherwise create a second node.
+    pub(crate) request: AsyncMutex<()>,
 }
 
 impl ClaimState {

@@ -33,6 +33,7 @@ impl ZkStore {
     /// on a new one.
     pub(crate) async fn request_lock(&self, claim: &Claim) -> Result<Attempt> {
         let state = ClaimState::of(claim);
+        let _only_request = state.request.lock().await;
         match self.try_request(claim, state).await {
             Err(failed) if failed.session_is_gone => {
                 // The nodes of the old session go with it, and must not block their own holder

@@ -46,8 +46,9 @@ async fn a_diagnosis_tells_servers_versions_quorum_and_limits() {
     assert!(versions[0].text.starts_with("3."), "{findings:?}");
     let text = |code| with_code(&findings, code)[0].text.clone();
     assert_eq!(text("quorum"), "voting servers: 3, required: 2");
-    assert_eq!(text("tick"), format!("{:?}", ZooKeeper::TICK));
-    assert!(text("shortest-ttl").starts_with(&format!("{:?};", ZooKeeper::TICK * 4)), "{findings:?}");
+    // With this longest session, an ensemble's tick could be longer than its shortest session implies.
+    assert_eq!(text("tick"), "3s");
+    assert!(text("shortest-ttl").starts_with("12s;"), "{findings:?}");
     assert!(text("longest-ttl").starts_with("120s;"), "{findings:?}");
     assert_eq!(with_code(&findings, "access")[0].severity, Severity::Warning, "nobody has logged in");
 }

@@ -50,3 +50,12 @@ async fn two_hundred_that_wait_for_three_permits_are_all_served_and_never_four_a
     }
     assert!(most.load(Ordering::SeqCst) <= 3, "{} at once", most.load(Ordering::SeqCst));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_requests_of_one_claim_take_one_permit() {
+    let (name, client) = (unique_name("twice"), client(shared_server()).await);
+    let store = store(shared_server().endpoints()).await;
+    let claim = Claim::queueing(name.clone(), secs(60)).with_share(Share::Permit(NonZeroU32::new(3).unwrap()));
+    tokio::try_join!(store.request(&claim), store.request(&claim)).unwrap();
+    assert_eq!(nodes(&client, &format!("{name}/leases")).await.len(), 1);
+}
