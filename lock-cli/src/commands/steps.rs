@@ -1,6 +1,6 @@
 //! `leasehold acquire`, `extend` and `release`: a lock for the steps of a pipeline between them.
 
-use leasehold::{ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockName, Locks};
+use leasehold::{BreakMode, ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockName, Locks, LossReason};
 
 use super::acquire::{close, connect, wait, with_terms};
 use super::holders;
@@ -62,7 +62,13 @@ async fn print(locks: &Locks, guard: &LockGuard, json: bool) -> Result<(), Failu
 pub(crate) async fn release(args: Release, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
-    explain_loss(&locks, &name, locks.release_holder(&name, args.holder).await).await
+    // A break consumes a token, as this command always has; `release_holder` would change the numbers that scripts see.
+    let held = holders::inspect(&locks, &name).await?;
+    let released = match held.iter().find(|by| by.holder == Some(args.holder) && !by.vacant) {
+        Some(own) => locks.break_lock(&name, own, BreakMode::Now).await?,
+        None => None,
+    };
+    explain_loss(&locks, &name, released.map(drop).ok_or(LossReason::NotHeld.into())).await
 }
 
 /// Extends the lease that this holder has.
