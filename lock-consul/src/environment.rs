@@ -2,13 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
-use lock_core::kit::MISTAKE_TARGET;
-use lock_core::kit::read_secret;
+use lock_core::kit::{MISTAKE_TARGET, read_text};
 use lock_core::{Error, ErrorKind, Result, Tls};
 
 use crate::config::ConsulConfig;
 
 const SSL: &str = "CONSUL_HTTP_SSL";
+
+/// Reads a token file as Consul's clients do, without surrounding whitespace.
+fn read_token(file: &str) -> Result<String> {
+    let text = read_text(Path::new(file), 64 * 1024)
+        .map_err(|error| Error::invalid_config(format!("cannot read the token file {file}: {error}")))?;
+    Ok(text.trim().to_owned())
+}
 
 /// The process's variables, and those among them that were applied.
 pub(crate) struct Environment<F> {
@@ -52,8 +58,8 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
             config.tls_server_name = config.tls_server_name.or_else(|| self.take("CONSUL_TLS_SERVER_NAME"));
         }
         if config.token.is_none() && config.credentials.is_none() {
-            let in_file = self.take("CONSUL_HTTP_TOKEN_FILE").map(|file| read_secret(Path::new(&file))).transpose()?;
-            let in_file = in_file.map(|token| token.trim().to_owned()).filter(|token| !token.is_empty());
+            let in_file = self.take("CONSUL_HTTP_TOKEN_FILE").map(|file| read_token(&file)).transpose()?;
+            let in_file = in_file.filter(|token| !token.is_empty());
             config.token = in_file.or_else(|| self.take("CONSUL_HTTP_TOKEN"));
         }
         Ok(config)

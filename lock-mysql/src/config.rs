@@ -170,7 +170,7 @@ impl MySqlConfig {
         config.set_limits(url)?;
         config.check()?;
         if config.tls_mode == TlsMode::Disable && config.tls != Tls::default() {
-            tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "mysql", "TLS is disabled, so the TLS files are not used");
+            tracing::warn!(target: "leasehold", store = "mysql", "TLS is disabled, so the TLS files are not used");
         }
         Ok(config)
     }

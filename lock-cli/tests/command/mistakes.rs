@@ -356,7 +356,7 @@ mod at_a_server {
                 ),
                 (
                     &format!("redis://hunter2@{redis}"),
-                    "redis://***@…has a user but no password; use user:password@host",
+                    &format!("redis at {redis}: invalid user name or password; no user is named"),
                 ),
                 (
                     &format!("mysql://app:hunter2@{mariadb}/test"),

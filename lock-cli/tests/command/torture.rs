@@ -115,7 +115,9 @@ on_current_releases! {
 
 fn keeps_its_locks(release: Release, store: &str) {
     let place = Place::new();
-    let mut command = place.leasehold(&["torture", "--serve", store, "--for", "20s", "--seed", "7"]);
+    // On a busy machine MySQL takes most of 20 s to restart, which leaves too few leases for a verdict.
+    let length = if store == "mysql" { "45s" } else { "20s" };
+    let mut command = place.leasehold(&["torture", "--serve", store, "--for", length, "--seed", "7"]);
     let said = Said::of(command.env("LEASEHOLD_SERVER", release.name()).output().unwrap());
     assert!(said.code == Some(0) && said.out.starts_with("no lock violations found\n"), "{said:?}");
 }

@@ -121,7 +121,10 @@ async fn a_release_refuses_a_hold_that_no_session_can_keep() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn contended_permits_are_all_granted_and_all_keep_their_hold() -> Result<()> {
     const COUNT: u32 = 30;
-    let (ours, name) = (locks(shared_server().endpoints(), secs(120)).await, unique_name("contended"));
+    // A try that times out can occupy a permit until it is withdrawn, and the others are then rightly refused.
+    let ours =
+        lock_core::Locks::builder(store(shared_server().endpoints()).await).ttl(secs(120)).call_timeout(secs(120));
+    let (ours, name) = (ours.build(), unique_name("contended"));
     let take = async |_| loop {
         match ours.semaphore(&name, COUNT).hold_at_least(secs(600)).try_acquire().await {
             Ok(permit) => return permit.expect("a free permit was reported as held"),

@@ -10,7 +10,6 @@ mod model;
 mod spec;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use leasehold::store::LockStore;
 use leasehold::{Clock, MemoryStore, registry};
@@ -29,8 +28,7 @@ async fn compare_at(url: &str) {
     differences::check(url).await;
     let open = async || answered(async || registry().open(&url.parse()?, &Clock::system()).await).await;
     let stores = [open().await, open().await];
-    let (started, budget) = (Instant::now(), Duration::from_secs(if is_full_tier() { 6 } else { 2 }));
-    for seed in seeds(u64::MAX).take_while(|_| started.elapsed() < budget) {
+    for seed in seeds(if is_full_tier() { 12 } else { 3 }) {
         model::run(&stores, seed, Time::Real).await;
     }
 }
