@@ -8,6 +8,7 @@ use crate::case::cases;
 use crate::context::{Context, name};
 use crate::ensure::{CaseResult, ensure};
 use crate::factory::Failure;
+use crate::faults::{Call, Faulty};
 use crate::requirement::Requirement;
 
 cases! { "publish";
@@ -91,12 +92,14 @@ async fn keeps_every_byte_of_four_kilobytes(cx: Context) -> CaseResult {
 }
 
 async fn keeps_the_value_while_the_lease_is_renewed(cx: Context) -> CaseResult {
-    let (locks, b) = (cx.locks().await?, cx.open().await?);
-    let leader = locks.election("job").ttl(cx.ttl).campaign("first").await?;
+    let (counted, b) = (Faulty::new(cx.open().await?), cx.open().await?);
+    let leader = cx.locks_on(counted.clone()).election("job").ttl(cx.ttl).campaign("first").await?;
     leader.proclaim("second").await?;
     tokio::time::sleep(cx.ttl * 2).await;
     ensure!(leader.is_valid(), "a leader was not renewed: {:?}", leader.check());
     expect_value(&b, &name("job"), Some(b"second")).await?;
+    // A leader that finds another value publishes its own again, which would hide the fault.
+    ensure!(counted.calls(Call::Publish) == 1, "a renewal changed the value");
     leader.resign().await?;
     Ok(())
 }
