@@ -204,8 +204,9 @@ async fn outlives_the_lease_which_can_then_write_no_more(cx: Context) -> CaseRes
 }
 
 async fn survives_a_crash(cx: Context) -> CaseResult {
-    let job = name("job");
-    create(&cx, &cx.open().await?, &job, "started").await?;
+    // It stays open, so that a clean shutdown cannot save the text.
+    let (before, job) = (cx.open().await?, name("job"));
+    create(&cx, &before, &job, "started").await?;
     cx.deployment().inflict(Fault::Crash).await?;
     expect_text(&cx.open().await?, &job, Some("started")).await
 }

@@ -68,9 +68,9 @@ impl Factory for Shared {
         Ok(Arc::new(Prefix { url, open: self.open }))
     }
 
-    /// Long compared with a sync of a shared disk.
+    /// Long compared with a sync of a shared disk, on which the members of a Redlock wait for each other.
     fn ttl(&self) -> Duration {
-        Duration::from_millis(1_500)
+        Duration::from_millis(if self.url.starts_with("redlock:") { 3_000 } else { 1_500 })
     }
 
     fn finding_codes(&self) -> &'static [&'static str] {
