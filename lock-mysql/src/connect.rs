@@ -14,7 +14,7 @@ use crate::poller::Poller;
 use crate::pool::{Pools, PrimaryConnector};
 use crate::pruner::Pruner;
 use crate::row_decoder::RowDecoder;
-use crate::runs::RunReads;
+use crate::run_reads::RunReads;
 use crate::server_status::ServerStatus;
 use crate::statements::Statements;
 use crate::store::MySqlStore;

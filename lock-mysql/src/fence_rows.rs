@@ -7,7 +7,7 @@ use lock_core::Result;
 
 use crate::database::Database;
 use crate::reply::{bytes, number};
-use crate::runs::IS_NO_RECORD;
+use crate::run_reads::IS_NO_RECORD;
 use crate::statement::{Statement, Value};
 
 /// Each lease table with its fence table.

@@ -41,7 +41,7 @@
 //! | `columns`, `row`, `row_name`, `description`, `row_decoder` | what a row says |
 //! | `shares` | readers, permits, conversions and published values |
 //! | `request`, `release`, `renewal`, `operator`, `pruner` | requesting, releasing and renewing leases, breaking locks, removing old rows |
-//! | `runs` | run records of jobs |
+//! | `runs`, `run_reads` | run records of jobs |
 //! | `batcher` | requests and releases of the same time, as one change of many rows |
 //! | `poller` | waiting for a release |
 //! | `claim_state` | what the store keeps with a claim |
@@ -88,6 +88,7 @@ mod request;
 mod row;
 mod row_decoder;
 mod row_name;
+mod run_reads;
 mod runs;
 mod schema;
 mod server_status;

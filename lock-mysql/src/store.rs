@@ -18,7 +18,7 @@ use crate::poller::Poller;
 use crate::pruner::Pruner;
 use crate::row_decoder::RowDecoder;
 use crate::row_name::row_name_of;
-use crate::runs::RunReads;
+use crate::run_reads::RunReads;
 use crate::statement::Value;
 use crate::statements::Statements;
 

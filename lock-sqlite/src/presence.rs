@@ -219,7 +219,8 @@ fn unknown_users(file: &LockFile, failed: &io::Error) -> lock_core::Error {
     error::classify_path(file.path(), failed, "the file system cannot report whether other processes use the lock file")
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use rusqlite::Connection;
 

@@ -4,7 +4,8 @@ pub(crate) mod config;
 pub(crate) mod connect;
 pub(crate) mod credentials;
 pub(crate) mod likely_mistake;
-#[cfg(all(test, feature = "test-util"))]
+#[cfg(test)]
+#[cfg(feature = "test-util")]
 mod properties;
 pub(crate) mod redact;
 pub(crate) mod registry;
