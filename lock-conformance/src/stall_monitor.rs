@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 ///
 /// The scheduler favours a thread that sleeps, as this monitor does, and lets a server wait that
 /// needs the processor for longer. So the delay of a server is estimated, by the number of those
-/// that want to run.
+/// that want to run. A server also waits for its disk, so a time in which the disk is saturated counts too.
 pub(crate) struct StallMonitor {
     longest: Arc<AtomicU64>,
     stopped: Arc<AtomicBool>,
@@ -32,6 +32,7 @@ impl StallMonitor {
         let (longest, over) = (stall.longest.clone(), stall.stopped.clone());
         std::thread::spawn(move || {
             let note = |delay: Duration| longest.fetch_max(delay.as_nanos() as u64, Ordering::Relaxed);
+            let mut disk = DiskStall::default();
             for tick in 0_u32.. {
                 if over.load(Ordering::Relaxed) {
                     break;
@@ -41,6 +42,7 @@ impl StallMonitor {
                 note(before.elapsed().saturating_sub(TICK_INTERVAL));
                 if servers && tick % TICKS_PER_LOOK == 0 {
                     note(server_delay().unwrap_or_default());
+                    note(disk.sample().unwrap_or_default());
                 }
             }
         });
@@ -56,6 +58,26 @@ impl StallMonitor {
 impl Drop for StallMonitor {
     fn drop(&mut self) {
         self.stopped.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Measures for how long tasks have been waiting for I/O nearly all the time.
+#[derive(Default)]
+struct DiskStall {
+    /// When it was last sampled, and the system's total waiting time then.
+    last: Option<(Instant, Duration)>,
+    length: Duration,
+}
+
+impl DiskStall {
+    /// The length of the current stall; `None` where the system does not report I/O pressure.
+    fn sample(&mut self) -> Option<Duration> {
+        let pressure = std::fs::read_to_string("/proc/pressure/io").ok()?;
+        let total = Duration::from_micros(pressure.lines().next()?.split_once("total=")?.1.parse().ok()?);
+        let (then, before) = self.last.replace((Instant::now(), total))?;
+        let is_stalled = total.saturating_sub(before) >= then.elapsed() / 2;
+        self.length = if is_stalled { self.length + then.elapsed() } else { Duration::ZERO };
+        Some(self.length)
     }
 }
 

@@ -83,8 +83,9 @@ impl Factory for Cluster {
         Ok(Arc::new(Prefix { servers: self.start(), open: self.open, prefix: "case/".to_owned() }))
     }
 
+    /// A renewal waits for the entries that the other cases sync to the shared disk.
     fn ttl(&self) -> Duration {
-        Duration::from_secs(2)
+        Duration::from_secs(3)
     }
 
     fn finding_codes(&self) -> &'static [&'static str] {

@@ -174,8 +174,10 @@ fn every_mode_of_tls_of_mysql_works_beside_the_other_stores() {
         &place,
         &[
             ("disable", url(&right, "disable", &ours), Locked),
-            ("prefer", url(&right, "prefer", &theirs), Locked),
-            ("require", url(&right, "require", &theirs), Locked),
+            ("prefer", url(&right, "prefer", &ours), Locked),
+            ("prefer, another authority", url(&right, "prefer", &theirs), Refused),
+            ("require", url(&right, "require", &ours), Locked),
+            ("require, another authority", url(&right, "require", &theirs), Refused),
             ("verify-ca", url(&right, "verify-ca", &ours), Locked),
             ("verify-ca, another name", url(&elsewhere, "verify-ca", &ours), Locked),
             ("verify-ca, another authority", url(&right, "verify-ca", &theirs), Refused),
