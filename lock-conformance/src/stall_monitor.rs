@@ -43,6 +43,13 @@ impl StallMonitor {
                 if servers && tick % TICKS_PER_LOOK == 0 {
                     note(server_delay().unwrap_or_default());
                     note(disk.sample().unwrap_or_default());
+                    // All cases of a program renew on this one thread.
+                    if let Ok(background) = lock_core::runtime::background() {
+                        let (longest, sent) = (longest.clone(), Instant::now());
+                        background.spawn(async move {
+                            longest.fetch_max(sent.elapsed().as_nanos() as u64, Ordering::Relaxed)
+                        });
+                    }
                 }
             }
         });

@@ -148,6 +148,10 @@ impl Suite {
         capabilities: &Capabilities,
         stop: &AtomicBool,
     ) -> Option<Result<(), String>> {
+        // This case keeps the servers too busy to renew the short leases of the others.
+        static SERVERS: std::sync::RwLock<()> = std::sync::RwLock::new(());
+        let is_heavy = case.name == "renewal::of_a_thousand_entries_answers_all";
+        let _turn = if is_heavy { (Some(SERVERS.write()), None) } else { (None, Some(SERVERS.read())) };
         let mut ttl = self.factory.ttl();
         for repeat in 0.. {
             // Who wants to know only whether a case fails, as of a store that is broken on purpose, has no

@@ -105,7 +105,10 @@ impl Disk {
     /// If it was not filled.
     #[track_caller]
     pub fn make_room(&self) {
-        fs::remove_file(self.path().join(FILLER)).expect("the file that fills the disk");
+        // A child that another thread has just forked may still have it open, which would keep its blocks.
+        let filler = self.path().join(FILLER);
+        File::options().write(true).truncate(true).open(&filler).expect("the file that fills the disk");
+        fs::remove_file(filler).expect("the file that fills the disk");
     }
 
     fn image(&self) -> PathBuf {
