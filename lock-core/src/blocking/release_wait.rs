@@ -30,3 +30,7 @@ impl Drop for ReleaseWait {
         }
     }
 }
+
+// It only reads atomic flags of its claims, so a guard is as unwind safe as what it wraps.
+impl std::panic::UnwindSafe for ReleaseWait {}
+impl std::panic::RefUnwindSafe for ReleaseWait {}

@@ -66,11 +66,12 @@ impl<G: Guard> Election<G> {
     /// # Cancel safety
     ///
     /// Dropping the future withdraws the candidacy.
-    pub fn campaign<V: AsRef<[u8]>>(
+    pub fn campaign(
         &self,
-        value: V,
-    ) -> impl Future<Output = Result<Leader<G>>> + Send + 'static + use<G, V> {
-        self.candidacy(value.as_ref()).acquire()
+        value: impl AsRef<[u8]>,
+    ) -> std::pin::Pin<Box<dyn Future<Output = Result<Leader<G>>> + Send>> {
+        // Boxed, because an opaque type would capture the type of `value`, and so could not be spawned.
+        Box::pin(self.candidacy(value.as_ref()).acquire())
     }
 
     /// Like [`campaign`](Election::campaign), but returns `None` without waiting if there is a leader.
