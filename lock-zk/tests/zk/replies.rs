@@ -55,9 +55,11 @@ async fn a_create_whose_reply_was_lost_is_deleted_when_it_is_given_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_entry_whose_reply_was_lost_with_that_of_its_lock_node_is_deleted() {
     let zookeeper = ZooKeeper::start(1);
-    // The delayed round trips before the node is created take most of the default timeout.
-    let ours = lock_core::Locks::builder_of(crate::fixture::store(zookeeper.proxy_endpoints()).await);
-    let (ours, client) = (ours.ttl(secs(60)).call_timeout(secs(15)).build(), client(&zookeeper).await);
+    // The delayed round trips before the node is created take most of the default timeouts.
+    let mut config = crate::fixture::config(zookeeper.proxy_endpoints());
+    config.response_timeout = Some(secs(10));
+    let ours = lock_core::Locks::builder(lock_zk::ZkStore::connect(config, &lock_core::Clock::system()).await.unwrap());
+    let (ours, client) = (ours.ttl(secs(60)).call_timeout(secs(20)).build(), client(&zookeeper).await);
     let other = ours.lock("other").acquire().await.unwrap();
     // The replies are under way when the node is seen.
     zookeeper.server(0).proxy().delay(Duration::from_millis(1_200));
