@@ -45,6 +45,11 @@ fn steers_terminal(c: char) -> bool {
     c.is_control() || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// A duration for JSON, in whole milliseconds.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// A duration for people: whole seconds, or milliseconds below one second.
 pub(crate) fn format_duration(time: Duration) -> String {
     let whole = if time < Duration::from_secs(1) {
@@ -137,7 +142,6 @@ pub(crate) fn table(rows: &[Vec<String>]) -> String {
 
 /// The holder of a name as JSON. The fields are documented in `docs/reference/command.md`, and stay.
 pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let info = by.and_then(|by| by.info.as_ref());
     let text = |value: &Vec<u8>| String::from_utf8_lossy(value).into_owned();
     let (share, slots) = match by.map(|by| by.share) {

@@ -67,7 +67,7 @@ fn as_json(name: &LockName, broken: &Eviction, after: &[HeldBy]) -> String {
     value["held"] = json!(false);
     value["broken"] = json!(true);
     let endless = broken.free_in.is_zero() && after.iter().any(|by| by.vacant && by.remaining.is_none());
-    let free_in = u64::try_from(broken.free_in.as_millis()).unwrap_or(u64::MAX);
+    let free_in = output::millis(broken.free_in);
     value["free_in_ms"] = json!((!endless).then_some(free_in));
     value["used_up_token"] = json!(broken.token.as_ref().map(FencingToken::number));
     value["used_up_realm"] = json!(broken.token.as_ref().map(|token| token.realm().as_str()));

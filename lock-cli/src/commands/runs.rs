@@ -1,7 +1,6 @@
 //! Run records: how `run` and `status` show them, and `leasehold clear`.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use leasehold::{Error, ErrorKind, LockName, Locks, RunOutcome, RunRecord};
 use serde_json::{Value, json};
@@ -65,14 +64,13 @@ pub(super) fn table(runs: &[RunRecord]) -> String {
 
 /// One run, with the fields that `docs/reference/command.md` lists.
 pub(super) fn json(run: &RunRecord) -> Value {
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     json!({
         "period": run.period,
         "attempt": run.attempt,
         "outcome": run.outcome,
         "reason": (!run.reason.is_empty()).then_some(&run.reason),
         "started": started(run),
-        "duration_ms": run.duration().map(millis),
+        "duration_ms": run.duration().map(output::millis),
         "host": run.host,
         "pid": run.pid,
         "holder": run.holder,
