@@ -114,7 +114,8 @@ impl ServerStatus {
                     .holder_times(true)
             }
             // An advisory lock lives in the server's memory, as long as the connection that has it.
-            Mode::Advisory(_) => guarantees_with(Faults::NONE, TOKENS_AT_BEST)
+            Mode::Advisory(form) => guarantees_with(Faults::NONE, TOKENS_AT_BEST)
+                .numeric_names(form == crate::key::KeyForm::Raw)
                 .expiry(Expiry::Connection)
                 .waiting(WaitStyle::Polled)
                 .limits(LeaseLimits::NONE.ends_with_process()),

@@ -116,6 +116,9 @@ pub struct Guarantees {
     /// True if [`HeldBy`](crate::HeldBy) always has `held_for` and `remaining` for a holder of this library.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holder_times: bool,
+    /// True if only numbers are accepted as lock names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub numeric_names: bool,
     /// Requirements on leases. It is used only in a requirement; a store leaves it unset.
     #[serde(default, skip_serializing_if = "LeaseNeeds::is_none")]
     pub leases: LeaseNeeds,
@@ -133,6 +136,7 @@ impl Guarantees {
         limits: LeaseLimits::NONE,
         upgrade_yields: false,
         holder_times: false,
+        numeric_names: false,
         leases: LeaseNeeds::NONE,
     };
 
@@ -222,6 +226,13 @@ impl Guarantees {
         self
     }
 
+    /// Sets whether only numbers are accepted as lock names.
+    #[must_use]
+    pub const fn numeric_names(mut self, are_required: bool) -> Self {
+        self.numeric_names = are_required;
+        self
+    }
+
     /// Sets the requirements on leases.
     #[must_use]
     pub const fn leases(mut self, needs: LeaseNeeds) -> Self {
@@ -277,6 +288,7 @@ impl Guarantees {
             (needs.individual_ttl && !matches!(self.expiry, Some(Expiry::Ttl(_)))).then_some(Shortfall::IndividualTtl),
             (needs.upgrade_before_waiters && upgrade_yields).then_some(Shortfall::UpgradeYields),
             (needs.holder_times && !self.holder_times).then_some(Shortfall::HolderTimes),
+            (needs.any_name && self.numeric_names).then_some(Shortfall::NumericNames),
         ]
         .into_iter()
         .flatten()
@@ -317,6 +329,8 @@ pub enum Shortfall {
     UpgradeYields,
     /// The times of a holder are not always reported.
     HolderTimes,
+    /// Only numbers are accepted as lock names.
+    NumericNames,
 }
 
 impl fmt::Display for Shortfall {
@@ -339,6 +353,7 @@ impl fmt::Display for Shortfall {
             ),
             Shortfall::UpgradeYields => f.write_str("it refuses an upgrade while a writer waits"),
             Shortfall::HolderTimes => f.write_str("it does not always report a holder's age and remaining time"),
+            Shortfall::NumericNames => f.write_str("it accepts only numbers as lock names"),
         }
     }
 }

@@ -44,6 +44,8 @@ pub struct LeaseNeeds {
     pub upgrade_before_waiters: bool,
     /// [`HeldBy`](crate::HeldBy) must always have `held_for` and `remaining`.
     pub holder_times: bool,
+    /// Every valid [`LockName`](crate::LockName) must be accepted.
+    pub any_name: bool,
 }
 
 impl LeaseNeeds {
@@ -57,6 +59,7 @@ impl LeaseNeeds {
         individual_ttl: false,
         upgrade_before_waiters: false,
         holder_times: false,
+        any_name: false,
     };
 
     /// Requires that this TTL is not raised.
@@ -112,6 +115,13 @@ impl LeaseNeeds {
     #[must_use]
     pub const fn holder_times(mut self) -> Self {
         self.holder_times = true;
+        self
+    }
+
+    /// Requires that lock names need not be numbers.
+    #[must_use]
+    pub const fn any_name(mut self) -> Self {
+        self.any_name = true;
         self
     }
 

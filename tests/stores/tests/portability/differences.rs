@@ -19,9 +19,13 @@ struct Row<'a> {
     theirs: Locks,
 }
 
+/// For a store that may refuse the names that the other checks use.
+pub(crate) async fn check_names(url: &str) {
+    Row::open(url).await.names().await;
+}
+
 pub(crate) async fn check(url: &str) {
-    let open = async || answered(async || connect(url).call_timeout(30 * SECOND).wait(WAIT_TIMEOUT).await).await;
-    let row = Row { url, ours: open().await, theirs: open().await };
+    let row = Row::open(url).await;
     row.names().await;
     row.times().await;
     row.primitives().await;
@@ -42,6 +46,11 @@ fn leases(needs: LeaseNeeds) -> Guarantees {
 }
 
 impl Row<'_> {
+    async fn open(url: &str) -> Row<'_> {
+        let open = async || answered(async || connect(url).call_timeout(30 * SECOND).wait(WAIT_TIMEOUT).await).await;
+        Row { url, ours: open().await, theirs: open().await }
+    }
+
     /// Returns true if connecting with this requirement succeeds.
     async fn accepts(&self, least: Guarantees) -> bool {
         answered(async || match connect(self.url).call_timeout(30 * SECOND).require(least).await {
@@ -57,7 +66,9 @@ impl Row<'_> {
     }
 
     async fn names(&self) {
-        let guard = self.ours.lock("a/b c").acquire().await.unwrap();
+        let guard = unless_refused(self.ours.lock("a/b c").acquire().await);
+        self.declares(leases(LeaseNeeds::NONE.any_name()), guard.is_some()).await;
+        let Some(guard) = guard else { return };
         assert!(self.theirs.lock("a/b c").try_acquire().await.unwrap().is_none());
         let by = self.theirs.inspect("a/b c").await.unwrap().remove(0);
         if self.accepts(leases(LeaseNeeds::NONE.holder_times())).await {

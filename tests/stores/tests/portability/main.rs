@@ -38,7 +38,7 @@ async fn compare(store: &str) {
     let url = deployment.url().unwrap();
     compare_at(&url).await;
     if store == "postgres" {
-        // The default key form accepts only numbers as names.
+        differences::check_names(&format!("{url}&mode=advisory")).await;
         compare_at(&format!("{url}&mode=advisory&key_form=sqlx")).await;
     }
 }
