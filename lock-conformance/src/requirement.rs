@@ -15,6 +15,8 @@ pub(crate) enum Requirement {
     Sessions,
     /// The store has a queue.
     Queue,
+    /// Entries in its queue have short leases of their own.
+    LeasedEntries,
     /// The store has no queue.
     NoQueue,
     /// The order of tokens survives this fault, and the deployment can inflict it.
@@ -45,6 +47,7 @@ pub(crate) struct Capabilities {
     pub(crate) has_record_store: bool,
     pub(crate) has_hand_over: bool,
     pub(crate) has_run_store: bool,
+    pub(crate) has_leased_entries: bool,
 }
 
 impl Requirement {
@@ -65,6 +68,7 @@ impl Requirement {
             Requirement::TtlPerLease => lacks(matches!(promised.expiry, Some(Expiry::Ttl(_))), "no TTL per lease"),
             Requirement::Sessions => lacks(matches!(promised.expiry, Some(Expiry::Session(_))), "no sessions"),
             Requirement::Queue => lacks(promised.waiting == WaitStyle::Queued, "no queue"),
+            Requirement::LeasedEntries => lacks(capabilities.has_leased_entries, "no leased queue entries"),
             Requirement::NoQueue => lacks(promised.waiting != WaitStyle::Queued, "has a queue"),
             Requirement::TokensSurvive(fault) => match promised.tokens_survive {
                 None => Some("no tokens".to_owned()),

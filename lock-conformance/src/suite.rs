@@ -10,6 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::case::Case;
 use crate::cases;
+use crate::cases::queue::has_leased_entries;
 use crate::context::Context;
 use crate::ensure::CaseResult;
 use crate::factory::{Factory, Failure};
@@ -121,6 +122,7 @@ impl Suite {
                 has_record_store: store.token_raiser().and_then(TokenRaiser::record_store).is_some(),
                 has_hand_over: store.hand_over().is_some(),
                 has_run_store: store.run_store().is_some(),
+                has_leased_entries: has_leased_entries(&*store, self.deadline).await,
             })
         });
         runtime.shutdown_background();

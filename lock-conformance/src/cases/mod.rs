@@ -15,6 +15,7 @@ mod marks;
 mod names;
 mod permits;
 mod publish;
+pub(crate) mod queue;
 mod raising;
 mod release;
 mod renewal;
@@ -52,6 +53,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         renewal::CASES,
         expiry::CASES,
         waiting::CASES,
+        queue::CASES,
         unknown::CASES,
         cancellation::CASES,
         loss::CASES,

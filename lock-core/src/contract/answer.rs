@@ -86,12 +86,32 @@ pub struct Contention {
     /// The bounds of the [`PollInterval`], if the store's [`wait`](crate::LockStore::wait) polls. A process
     /// that has held the lock for a while yields it to others for this long instead of `retry_after`.
     pub poll_interval: Option<PollInterval>,
+    /// True if the claim has a queue entry that only its requests keep alive. See
+    /// [`with_leased_entry`](Contention::with_leased_entry).
+    pub has_leased_entry: bool,
 }
 
 impl Contention {
+    /// How long a [leased queue entry](Contention::with_leased_entry) lasts after a request. It bounds the delay
+    /// that a dead or paused waiter causes.
+    pub const ENTRY_TTL: Duration = Duration::from_secs(2);
+
     /// The lock is held by `by`; retry after `retry_after` at the latest.
     pub fn new(by: HeldBy, retry_after: Duration) -> Contention {
-        Contention { by, retry_after, version: 0, session: None, poll_interval: None }
+        Contention { by, retry_after, version: 0, session: None, poll_interval: None, has_leased_entry: false }
+    }
+
+    /// Reports that the claim has a queue entry that lapses [`ENTRY_TTL`](Contention::ENTRY_TTL) after this
+    /// request, whatever the claim's TTL.
+    ///
+    /// The core repeats the request after half that time at the latest, which must extend the entry and keep
+    /// its position. To bound these requests, a [`Locks`](crate::Locks) keeps at most 64 entries per name in the
+    /// store. Its other waiters queue behind them in the process.
+    #[must_use]
+    pub fn with_leased_entry(mut self) -> Contention {
+        self.retry_after = self.retry_after.min(Contention::ENTRY_TTL / 2);
+        self.has_leased_entry = true;
+        self
     }
 
     /// Sets the version of the observed state.

@@ -42,6 +42,7 @@ struct Inner {
     extras: OnceLock<Box<Extras>>,
     fixed: bool,
     queues: bool,
+    waits: bool,
     info: Arc<HolderInfo>,
     meter: LeaseMeter,
     /// Moment at which a request was last cut off, so that it may still be applied; zero if none
@@ -94,7 +95,8 @@ impl Claim {
         let queues = leave_mark && inner.queues;
         let (name, info) = (inner.name.clone(), inner.info.clone());
         let vote = Claim::of(inner.holder, name, inner.ttl, inner.fixed, queues, info, ClassMeter::none())
-            .with_share(self.share());
+            .with_share(self.share())
+            .described(|vote| vote.waits = inner.waits);
         vote.0.deadline.end(LossReason::Released);
         vote
     }
@@ -118,6 +120,7 @@ impl Claim {
             extras: OnceLock::new(),
             fixed,
             queues,
+            waits: queues,
             info,
             meter: LeaseMeter::new(class),
             in_doubt_since: AtomicU64::new(0),
@@ -250,6 +253,13 @@ impl Claim {
     /// a held lock must write nothing.
     pub fn queues(&self) -> bool {
         self.0.queues
+    }
+
+    /// Returns true if the claim may leave a writer's mark. That is every claim that [queues](Claim::queues),
+    /// and also a waiting claim at a member of a [`Quorum`](crate::Quorum), which must stay out of the queue
+    /// because the members would not agree on an order.
+    pub fn leaves_mark(&self) -> bool {
+        self.0.waits
     }
 
     /// A human-readable description of the holder.

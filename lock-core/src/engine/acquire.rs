@@ -74,12 +74,8 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
     }
     let started = engine.clock.now();
     let waits = wanted.patience != Patience::None;
-    let queued = waits && engine.store.guarantees().waiting == WaitStyle::Queued;
-    let ticket = if waits && !queued {
-        engine.queues.join_existing(&wanted.name, wanted.share, wanted.value.is_some())
-    } else {
-        None
-    };
+    let ticket =
+        if waits { engine.queues.join_existing(&wanted.name, wanted.share, wanted.value.is_some()) } else { None };
     let until = match wanted.patience {
         Patience::None => Some(started),
         Patience::For(limit) => Some(started.after(limit)),
@@ -108,6 +104,7 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
             Err(error) => return Err(error),
         }
     }
+    let queued = engine.store.guarantees().waiting == WaitStyle::Queued;
     let waiter = WaitingAcquire { _counted: wanted.meter.waiter(), engine, wanted, started, until, queued };
     // Boxed, so that the future of a lock that is free stays small.
     Box::pin(waiter.acquire(pending, ticket, first)).await.map(Some)
@@ -181,7 +178,7 @@ impl<'e> WaitingAcquire<'e> {
                     backoff = None;
                     pending.register_waiter();
                     if !self.wait(&pending.claim, &held, &mut ticket).await? {
-                        // The session of its queue entry has ended: a new claim takes a new entry.
+                        // Dropping the old claim withdraws its queue entry.
                         pending = self.fresh_request();
                     }
                 }
@@ -254,14 +251,15 @@ impl<'e> WaitingAcquire<'e> {
         }
     }
 
-    /// Waits for a hint, or until the current lease can have ended. Returns false if the waiter's
-    /// own session has ended.
+    /// Waits for a hint, or until the current lease can have ended. Returns false if the waiter needs a new
+    /// claim, because its session has ended or its entry exceeds this process's part of the store's queue.
     async fn wait(&self, claim: &Claim, held: &Contention, ticket: &mut Option<Ticket>) -> Result<bool> {
         observe::waiting(claim.observed(), &held.by);
         // The ticket is taken first: a waiter that starts after this one was reported is behind it.
-        let joins = ticket.is_none() && !self.queued;
+        let joins = ticket.is_none() && (!self.queued || held.has_leased_entry);
         if joins {
-            *ticket = Some(self.engine.queues.join(&self.wanted.name, self.wanted.share, self.wanted.value.is_some()));
+            let AcquireRequest { name, share, value, .. } = &self.wanted;
+            *ticket = Some(self.engine.queues.join(name, *share, value.is_some(), self.queued));
         }
         if let Some(ticket) = ticket {
             ticket.note_refusal(
@@ -280,7 +278,7 @@ impl<'e> WaitingAcquire<'e> {
             self.engine.track(session);
         }
         if joins && ticket.as_ref().is_some_and(|ticket| !ticket.is_head()) {
-            return Ok(true);
+            return Ok(!self.queued);
         }
         // A store that always answers "retry at once" must not keep a processor busy.
         let retry_after = held.retry_after.max(Duration::from_millis(1));

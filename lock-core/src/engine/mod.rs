@@ -7,7 +7,7 @@
 //! | `shared` | [`Engine`]: state that all locks of one `Locks` share |
 //! | `acquire` | the loop of requests and waits |
 //! | `pending` | one claim while it is requested |
-//! | `wait_queue` | waiters of this process, for stores without a queue |
+//! | `wait_queue` | waiters of this process that are not in the store's queue |
 //! | `baton`, `stint` | a lock goes from one of them to the next, and then to other processes |
 //! | `task` | the background task: renewals, losses, withdrawals |
 //! | `timers` | the order in which sessions are due |

@@ -1,4 +1,4 @@
-//! [`WaitQueues`]: the waiters of this process, one queue per name, for stores without a queue.
+//! [`WaitQueues`]: the waiters of this process, one queue per name.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,15 +13,22 @@ use crate::contract::{Claim, LockStore, PollInterval, ReleaseOutcome, Session, S
 use crate::sync::locked;
 use crate::words::{Clock, Error, HeldBy, LockName, Moment, Share, Space};
 
-/// The waiters of this process, for stores that have no queue of their own. Only the head of a
-/// queue sends requests to the store and waits there; the others wait here, so that sixteen waiters
-/// cost one remote waiter and are served in order.
+/// The number of waiters per name that may have a leased entry in the store's queue. Each costs a request per second.
+const MAX_LEASED_ENTRIES: usize = 64;
+
+/// The waiters of this process. Only the heads of a queue send requests and wait at the store; the others wait
+/// here, in order.
+///
+/// If the store has no queue, there is one head. If its queue has leased entries, there are
+/// [`MAX_LEASED_ENTRIES`]. Waiters in other store queues cost nothing while they wait, and take no ticket.
 #[derive(Default)]
 pub(crate) struct WaitQueues(Mutex<HashMap<(Space, LockName), WaitQueue>>);
 
 #[derive(Default)]
 struct WaitQueue {
     waiters: VecDeque<Arc<Waiter>>,
+    /// The store orders the heads, so this queue neither tracks holders nor passes leases on.
+    store_orders: bool,
     /// The waiters of this queue that were granted the name and still hold it: while one of them is
     /// in the way, no request is needed.
     holders: Vec<(Claim, Session)>,
@@ -52,16 +59,17 @@ pub(crate) struct Ticket {
 impl WaitQueues {
     /// A ticket at the end of the queue for this share of `name`, if there is a queue.
     pub(crate) fn join_existing(self: &Arc<Self>, name: &LockName, share: Share, has_value: bool) -> Option<Ticket> {
+        let mut queues = Some(locked(&self.0)).filter(|queues| !queues.is_empty())?;
         let key = (share.space(), name.clone());
-        let mut queues = locked(&self.0);
         let waiter = queues.get_mut(&key)?.join(share, has_value);
         Some(Ticket { queues: self.clone(), key, share, waiter })
     }
 
     /// A ticket at the end of the queue for this share of `name`.
-    pub(crate) fn join(self: &Arc<Self>, name: &LockName, share: Share, has_value: bool) -> Ticket {
+    pub(crate) fn join(self: &Arc<Self>, name: &LockName, share: Share, has_value: bool, store_orders: bool) -> Ticket {
         let key = (share.space(), name.clone());
-        let waiter = locked(&self.0).entry(key.clone()).or_default().join(share, has_value);
+        let new = || WaitQueue { store_orders, ..WaitQueue::default() };
+        let waiter = locked(&self.0).entry(key.clone()).or_insert_with(new).join(share, has_value);
         Ticket { queues: self.clone(), key, share, waiter }
     }
 
@@ -79,7 +87,8 @@ impl WaitQueues {
         if queues.is_empty() || !claim.deadline().is_over() {
             return None;
         }
-        let queue = queues.get_mut(&(claim.share().space(), claim.name().clone()))?;
+        let queue =
+            queues.get_mut(&(claim.share().space(), claim.name().clone())).filter(|queue| !queue.store_orders)?;
         let next = queue.waiters.front()?;
         // Also for a store that cannot do it: its waiters hold back too.
         let goes_on = queue.stint.goes_on(clock.now());
@@ -117,8 +126,12 @@ impl WaitQueues {
 }
 
 impl WaitQueue {
+    fn heads(&self) -> usize {
+        if self.store_orders { MAX_LEASED_ENTRIES } else { 1 }
+    }
+
     fn join(&mut self, share: Share, has_value: bool) -> Arc<Waiter> {
-        let is_head = AtomicBool::new(self.waiters.is_empty());
+        let is_head = AtomicBool::new(self.waiters.len() < self.heads());
         let waiter = Arc::new(Waiter { share, has_value, is_head, wakeup: Notify::new(), baton: BatonSlot::default() });
         self.waiters.push_back(waiter.clone());
         waiter
@@ -200,6 +213,9 @@ impl Ticket {
     pub(crate) fn grant_to(self, claim: &Claim, session: &Session) {
         if let Some(queue) = locked(&self.queues.0).get_mut(&self.key) {
             (queue.last_seen, queue.outage) = (None, None);
+            if queue.store_orders {
+                return;
+            }
             queue.stint.note_answer(true);
             queue.holders.retain(|(claim, _)| !claim.deadline().is_over());
             queue.holders.push((claim.clone(), session.clone()));
@@ -221,17 +237,15 @@ impl Drop for Ticket {
         self.waiter.baton.take().into_iter().for_each(Baton::decline);
         let mut queues = locked(&self.queues.0);
         let Some(queue) = queues.get_mut(&self.key) else { return };
-        match queue.waiters.front() {
-            // Most leave as the first, and the queue may be long.
-            Some(first) if Arc::ptr_eq(first, &self.waiter) => drop(queue.waiters.pop_front()),
-            _ => queue.waiters.retain(|waiter| !Arc::ptr_eq(waiter, &self.waiter)),
+        if let Some(at) = queue.waiters.iter().position(|waiter| Arc::ptr_eq(waiter, &self.waiter)) {
+            queue.waiters.remove(at);
         }
-        match queue.waiters.front() {
-            Some(head) if !head.is_head.swap(true, Ordering::AcqRel) => head.wakeup.notify_one(),
-            Some(_) => {}
-            None => {
-                queues.remove(&self.key);
-            }
+        if queue.waiters.is_empty() {
+            queues.remove(&self.key);
+        } else if let Some(head) = queue.waiters.get(queue.heads() - 1)
+            && !head.is_head.swap(true, Ordering::AcqRel)
+        {
+            head.wakeup.notify_one();
         }
     }
 }

@@ -91,7 +91,7 @@ impl Line {
         let (claim, is_free) = (ask.claim, self.mark.as_ref().is_none_or(|mark| mark.until <= ask.now));
         let is_shared = self.entries.iter().any(|entry| !entry.share.is_exclusive());
         let is_own = self.mark.as_ref().is_some_and(|mark| mark.holder == claim.holder());
-        if claim.queues() && claim.share().is_exclusive() && (is_own || is_free && is_shared) {
+        if claim.leaves_mark() && claim.share().is_exclusive() && (is_own || is_free && is_shared) {
             self.mark = Some(Box::new(Mark { holder: claim.holder(), until }));
         }
     }
