@@ -50,6 +50,11 @@ impl Fact {
         Fact::new(Evidence::Confirmed, code, reason.into(), String::new())
     }
 
+    /// Creates a fact that cannot be probed, and that the vendor of this server documents.
+    pub fn documented(code: &'static str, reason: impl Into<String>) -> Fact {
+        Fact::new(Evidence::Documented, code, format!("documented by the vendor: {}", reason.into()), String::new())
+    }
+
     /// Creates a fact that a probe showed not to hold.
     pub fn refuted(code: &'static str, reason: impl Into<String>, remedy: impl Into<String>) -> Fact {
         Fact::new(Evidence::Refuted, code, reason.into(), remedy.into())
@@ -109,15 +114,15 @@ impl Fact {
         }
     }
 
-    /// Returns true if the fact is confirmed or declared.
+    /// Returns true if the fact is confirmed, declared or documented.
     pub fn holds(&self) -> bool {
-        matches!(self.evidence, Evidence::Confirmed | Evidence::Declared)
+        matches!(self.evidence, Evidence::Confirmed | Evidence::Declared | Evidence::Documented)
     }
 
     /// Returns the finding for a diagnosis: a warning with the remedy, unless the fact holds.
     pub fn finding(&self) -> Finding {
         let mut finding = match self.evidence {
-            Evidence::Confirmed | Evidence::Declared => Finding::info(self.code, &self.reason),
+            Evidence::Confirmed | Evidence::Declared | Evidence::Documented => Finding::info(self.code, &self.reason),
             Evidence::Refuted => Finding::warning(self.code, format!("{}; {}", self.reason, self.remedy)),
             Evidence::Unknown => Finding::warning(self.code, format!("unknown: {}; {}", self.reason, self.remedy)),
         };

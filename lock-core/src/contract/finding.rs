@@ -77,6 +77,8 @@ pub enum Evidence {
     Refuted,
     /// The probe failed or was not permitted. This counts as refuted.
     Unknown,
+    /// The vendor documents that the fact holds, and it cannot be probed.
+    Documented,
 }
 
 impl Finding {
@@ -213,6 +215,7 @@ impl fmt::Display for Evidence {
             Evidence::Declared => "declared",
             Evidence::Refuted => "refuted",
             Evidence::Unknown => "unknown",
+            Evidence::Documented => "documented",
         })
     }
 }

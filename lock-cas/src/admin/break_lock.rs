@@ -1,0 +1,48 @@
+//! Ends another holder's lease.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::{BreakMode, Error, Eviction, HeldBy, LockName, Result};
+
+use crate::backend::Backend;
+use crate::layout::record::Kind;
+use crate::protocol::draft::{Draft, vacate};
+use crate::protocol::transaction::{Access, Records};
+
+pub(crate) async fn break_lock<B: Backend>(
+    records: &Arc<Records<B>>,
+    name: &LockName,
+    seen: &HeldBy,
+    how: BreakMode,
+) -> Result<Option<Eviction>> {
+    let (holder, token) = (seen.holder, seen.token.as_ref().map(|token| token.number()));
+    let step = move |draft: &mut Draft<'_>| {
+        let Some(holder) = holder else {
+            return match draft.holders().any(|entry| entry.kind == Kind::Rival) {
+                true => Err(Error::invalid_config(format!(
+                    "\"{}\" is held by another program; stop that program instead",
+                    draft.record.name
+                ))),
+                false => Ok(None),
+            };
+        };
+        let entries = &draft.record.entries;
+        let at = entries.iter().position(|entry| entry.kind != Kind::Mark && entry.holder == holder);
+        let Some(at) = at.filter(|at| token.is_none() || entries[*at].token == token) else { return Ok(None) };
+        let evicted = draft.held_by(&entries[at]);
+        let token = draft.next_token()?;
+        let free_in = match how {
+            BreakMode::Revoke => {
+                vacate(&mut draft.record.entries[at]);
+                draft.times.until_proof(&draft.record.entries[at].term)
+            }
+            BreakMode::Now => {
+                draft.record.entries.remove(at);
+                Duration::ZERO
+            }
+        };
+        Ok(Some(Eviction::new(evicted, Some(draft.token(token)), free_in)))
+    };
+    Ok(records.run(name, seen.share.space(), Access::Fresh, step).await?.0)
+}

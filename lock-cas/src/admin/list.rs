@@ -1,0 +1,78 @@
+//! Scans the records in name order.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, future, stream};
+use lock_core::{HeldBy, LockName, Result, Space};
+
+use super::inspect::holders;
+use crate::backend::Backend;
+use crate::layout::keys;
+use crate::layout::record::{Record, decode};
+use crate::protocol::claim::Seen;
+use crate::protocol::draft::Draft;
+use crate::protocol::transaction::{Access, Records};
+
+const CONCURRENT_READS: usize = 16;
+
+/// Which names to scan.
+pub(super) struct Range<'a> {
+    pub(super) space: Space,
+    pub(super) after: Option<&'a LockName>,
+    pub(super) limit: usize,
+}
+
+impl Range<'_> {
+    pub(super) const ALL: [Range<'static>; 2] = [
+        Range { space: Space::Locks, after: None, limit: usize::MAX },
+        Range { space: Space::Permits, after: None, limit: usize::MAX },
+    ];
+}
+
+pub(crate) async fn list<B: Backend>(
+    records: &Arc<Records<B>>,
+    space: Space,
+    after: Option<&LockName>,
+    limit: usize,
+) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+    let step = |draft: &mut Draft<'_>| Some(holders(draft)).filter(|holders| !holders.is_empty());
+    let found = scan(records, Range { space, after, limit }, step).await?;
+    Ok(found.into_iter().map(|(name, holders, _)| (name, holders)).collect())
+}
+
+pub(crate) async fn list_runs<B: Backend>(
+    records: &Arc<Records<B>>,
+    after: Option<&LockName>,
+    limit: usize,
+) -> Result<Vec<LockName>> {
+    let range = Range { space: Space::Locks, after, limit };
+    let found = scan(records, range, |draft| draft.record.runs.as_ref().map(drop)).await?;
+    Ok(found.into_iter().map(|(name, ..)| name).collect())
+}
+
+/// Runs a step on each name of the range, until it has returned `range.limit` results.
+pub(super) async fn scan<B: Backend, T: Send + Sync + 'static>(
+    records: &Arc<Records<B>>,
+    range: Range<'_>,
+    step: impl Fn(&mut Draft<'_>) -> Option<T> + Copy + Send + Sync + 'static,
+) -> Result<Vec<(LockName, T, Seen<B::Version>)>> {
+    let Range { space, after, limit } = range;
+    let names = stream::iter(records.client.keys().await?).map(|key| name_of(records, space, key));
+    let mut names: Vec<_> = names.buffered(CONCURRENT_READS).try_filter_map(future::ok).try_collect().await?;
+    names.retain(|name| Some(name) > after);
+    names.sort();
+    let visit = |name: LockName| async move {
+        let (found, seen) = records.run(&name, space, Access::Fresh, move |draft| Ok(step(draft))).await?;
+        Ok(found.map(|found| (name, found, seen)))
+    };
+    stream::iter(names).map(visit).buffered(CONCURRENT_READS).try_filter_map(future::ok).take(limit).try_collect().await
+}
+
+/// Returns the name that a key stands for, if it is in this space.
+async fn name_of<B: Backend>(records: &Records<B>, space: Space, key: String) -> Result<Option<LockName>> {
+    if !key.starts_with(keys::hashed_prefix(space)) {
+        return Ok(LockName::new(&key).ok().filter(|_| space == Space::Locks && keys::is_plain(&key)));
+    }
+    let body = records.client.read(&key).await?.stored.and_then(|stored| stored.body);
+    body.map(|body| Ok(decode::<Record>(&key, &body)?.name)).transpose()
+}

@@ -1,0 +1,25 @@
+//! Starts a new realm.
+
+use std::sync::Arc;
+
+use lock_core::{Realm, Result};
+
+use super::list::{Range, scan};
+use crate::backend::Backend;
+use crate::protocol::draft::Draft;
+use crate::protocol::realm;
+use crate::protocol::transaction::Records;
+
+pub(crate) async fn new_realm<B: Backend>(records: &Arc<Records<B>>) -> Result<Realm> {
+    realm::replace(&records.client, records.config.kind).await?;
+    let realm = records.reload_realm().await?;
+    // Other handles reload the realm when they meet a different one in a record.
+    let rewrite = |draft: &mut Draft<'_>| {
+        draft.must_write |= !draft.record.writes.is_empty();
+        None::<()>
+    };
+    for range in Range::ALL {
+        scan(records, range, rewrite).await?;
+    }
+    Ok(realm)
+}

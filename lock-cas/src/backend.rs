@@ -1,0 +1,158 @@
+//! [`Backend`]: what a server must provide.
+
+use std::fmt::Debug;
+use std::time::{Duration, SystemTime};
+
+use lock_core::{Finding, Holder, Result, async_trait};
+
+/// The most tokens that one write issues. See [`Stamp::token_floor`].
+pub const MAX_TOKENS_PER_WRITE: u64 = 256;
+
+/// Versioned text records with conditional writes.
+///
+/// A key is a DNS subdomain: at most 253 lowercase letters, digits, `-` and `.`. A record has at most 256 KiB.
+///
+/// All methods run on leasehold's background runtime, with a timeout. They must not block, and should not retry.
+#[async_trait]
+pub trait Backend: Debug + Send + Sync + 'static {
+    /// Identifies one state of a record. It may be a hash of the body, because no body is written twice.
+    type Version: Clone + Send + Sync + 'static;
+
+    /// Reads a record. The result must reflect every write that has completed.
+    ///
+    /// # Errors
+    ///
+    /// Any failure. A missing record is not an error.
+    async fn read(&self, key: &str) -> Result<Read<Self::Version>>;
+
+    /// Replaces the record if it still has the version `before`, or creates it if `before` is `None` and it does
+    /// not exist. The check and the write must be atomic. Returns `None` if the condition failed.
+    ///
+    /// # Errors
+    ///
+    /// Any other failure, with [`Effect::Unknown`](lock_core::Effect::Unknown) if the write may have been
+    /// applied or still may be.
+    async fn write(
+        &self,
+        key: &str,
+        before: Option<&Self::Version>,
+        update: &Update,
+    ) -> Result<Option<(Self::Version, Stamp)>>;
+
+    /// Returns the keys of all records, in any order.
+    ///
+    /// # Errors
+    ///
+    /// Any failure.
+    async fn keys(&self) -> Result<Vec<String>>;
+
+    /// Deletes the record if it still has this version, and returns true if it did. Implement this only if the check
+    /// is atomic and [`Stamp::token_floor`] keeps tokens rising. The default deletes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Any failure other than a changed or missing record.
+    async fn delete(&self, _key: &str, _version: &Self::Version) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Waits until the record may have changed since this version. It has no timeout, and is called only if
+    /// [`CasConfig::is_notified`](crate::CasConfig::is_notified) is set.
+    ///
+    /// # Errors
+    ///
+    /// Any failure. The waiter then reads again after a delay.
+    async fn changed(&self, _key: &str, _version: &Self::Version) -> Result<()> {
+        std::future::pending().await
+    }
+
+    /// Returns the backend's own findings for `leasehold doctor`.
+    async fn diagnose(&self) -> Vec<Finding> {
+        Vec::new()
+    }
+}
+
+/// The result of [`Backend::read`].
+#[derive(Clone, Debug)]
+pub struct Read<V> {
+    /// The record, if it exists.
+    pub stored: Option<Stored<V>>,
+    /// The server's state at the reply.
+    pub stamp: Stamp,
+}
+
+/// An existing record.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Stored<V> {
+    /// Its version.
+    pub version: V,
+    /// The last [`Update::body`]. It is `None` if another lock client created the record.
+    pub body: Option<String>,
+    /// A server-assigned identity that a copy of the record would not have. It becomes part of the realm.
+    pub id: Option<String>,
+    /// True if another lock client has taken the record since the body was written. The leases in the body are
+    /// then void.
+    pub is_superseded: bool,
+    /// The other lock client that holds the record now.
+    pub rival: Option<Rival>,
+}
+
+impl<V> Stored<V> {
+    /// Creates a record that no other lock client uses.
+    pub fn new(version: V, body: Option<String>) -> Stored<V> {
+        Stored { version, body, id: None, is_superseded: false, rival: None }
+    }
+}
+
+/// An exclusive lease of another lock client that uses the same records.
+#[derive(Clone, Debug)]
+pub struct Rival {
+    /// Its name, for display.
+    pub name: String,
+    /// A value that changes with each of its renewals.
+    pub beat: u64,
+    /// The lease has ended once `beat` has been unchanged for this long.
+    pub ttl: Duration,
+    /// The latest time at which the lease ends, on the server's clock, if that is known.
+    pub ends: Option<SystemTime>,
+}
+
+/// What a reply says about the server.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Stamp {
+    /// The server's clock, read at some time before the reply and rounded down to
+    /// [`CasConfig::clock_resolution`](crate::CasConfig::clock_resolution). Never use the client's clock.
+    ///
+    /// Without it, a dead holder's lease ends only for a process that watches it for a whole TTL.
+    pub date: Option<SystemTime>,
+    /// New tokens are greater than this, so that they keep rising after a record is deleted. Use a number that the
+    /// server increases by at least [`MAX_TOKENS_PER_WRITE`] with each write, or zero if records are never deleted.
+    pub token_floor: u64,
+}
+
+/// The new contents of a record.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Update {
+    /// The text to store.
+    pub body: String,
+    /// A summary of the body, for a backend that shows it to other lock clients.
+    pub occupancy: Occupancy,
+}
+
+/// Who has a name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Occupancy {
+    /// Nobody.
+    Free,
+    /// Other lock clients must stay out.
+    Held {
+        /// The first of the holders.
+        holder: Holder,
+        /// An upper bound on the time until the last lease ends.
+        remaining: Duration,
+    },
+    /// The [`Rival`] still has it, and its lease must be left as it is.
+    Rival,
+}

@@ -1,0 +1,4 @@
+//! Keys and records.
+
+pub(crate) mod keys;
+pub(crate) mod record;

@@ -1,0 +1,122 @@
+//! [`Draft`]: a record while steps change it.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use lock_core::{Claim, Error, ErrorKind, Fault, FencingToken, HeldBy, Holder, Lease, Result, Retention};
+
+use super::expiry::Times;
+use crate::backend::Occupancy;
+use crate::layout::record::{Entry, Kind, Record};
+
+/// The room for entries. With escaped run records, a record then stays below 256 KiB.
+const MAX_ENTRY_BYTES: usize = 120 * 1024;
+/// The size of an entry's fixed fields in JSON, rounded up.
+const ENTRY_OVERHEAD: usize = 320;
+
+/// A record without the entries that have ended.
+pub(crate) struct Draft<'a> {
+    pub(crate) record: Record,
+    pub(crate) times: Times<'a>,
+    pub(crate) token_floor: u64,
+    /// Makes the transaction write an existing record even if nothing has changed.
+    pub(crate) must_write: bool,
+}
+
+impl Draft<'_> {
+    /// The entries that count against the limits of shares.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = &Entry> {
+        self.record.entries.iter().filter(|entry| entry.kind != Kind::Mark)
+    }
+
+    pub(crate) fn lease_of(&mut self, holder: Holder) -> Option<&mut Entry> {
+        self.record.entries.iter_mut().find(|entry| entry.kind == Kind::Lease && entry.holder == holder)
+    }
+
+    /// Returns the claim's lease, unless its holder has acquired the name again since.
+    pub(crate) fn own_lease(&mut self, claim: &Claim) -> Option<&mut Entry> {
+        self.lease_of(claim.holder()).filter(|entry| claim.token().is_none() || entry.token <= claim.token())
+    }
+
+    /// Returns a new entry for the claim, without a token.
+    pub(crate) fn entry(&self, kind: Kind, claim: &Claim, ttl: Duration) -> Entry {
+        let (holder, info, share) = (claim.holder(), claim.info().clone(), claim.share());
+        Entry {
+            kind,
+            holder,
+            info,
+            share,
+            token: None,
+            granted_at: self.times.date,
+            term: self.times.term(ttl),
+            value: None,
+        }
+    }
+
+    pub(crate) fn remove(&mut self, kind: Kind, holder: Holder) {
+        self.record.entries.retain(|entry| (entry.kind, entry.holder) != (kind, holder));
+    }
+
+    pub(crate) fn next_token(&mut self) -> Result<u64> {
+        let exhausted = || Error::refused(ErrorKind::Protocol, "the fencing token counter is exhausted");
+        self.record.counter = self.record.counter.max(self.token_floor).checked_add(1).ok_or_else(exhausted)?;
+        Ok(self.record.counter)
+    }
+
+    /// Checks that the record has room for one more entry with this encoded value.
+    pub(crate) fn check_room(&self, value: Option<&str>) -> Result<()> {
+        let size = |entry: &Entry| {
+            ENTRY_OVERHEAD + entry.info.host.len() + entry.info.text.len() + entry.value.as_ref().map_or(0, String::len)
+        };
+        if self.record.entries.iter().map(size).sum::<usize>() + value.map_or(0, str::len) <= MAX_ENTRY_BYTES {
+            return Ok(());
+        }
+        Err(Error::invalid_config(format!(
+            "the holders and values of \"{}\" exceed this store's limit of 120 KiB; use fewer holders or smaller values",
+            self.record.name
+        )))
+    }
+
+    pub(crate) fn token(&self, number: u64) -> FencingToken {
+        FencingToken::new(self.record.realm.clone(), number)
+    }
+
+    pub(crate) fn lease(&self, claim: &Claim, token: Option<u64>) -> Lease {
+        let is_durable = self.times.config.survived_faults().contains(Fault::PowerLoss.into());
+        let retention = if is_durable { Retention::Complete } else { Retention::Since(Duration::ZERO) };
+        Lease::new(claim.ttl(), token.map(|number| self.token(number)), retention)
+    }
+
+    pub(crate) fn held_by(&self, entry: &Entry) -> HeldBy {
+        let mut by = HeldBy::default();
+        by.holder = Some(entry.holder).filter(|_| entry.kind != Kind::Rival);
+        by.info = Some(entry.info.clone());
+        by.share = entry.share;
+        by.value = entry.value.as_ref().and_then(|value| BASE64_STANDARD.decode(value).ok());
+        by.token = entry.token.map(|number| self.token(number));
+        by.held_for =
+            entry.granted_at.zip(self.times.date).map(|(at, now)| Duration::from_millis(now.saturating_sub(at)));
+        by.remaining = entry.term.ends_at.map(|_| self.times.remaining(&entry.term));
+        by.vacant = entry.kind == Kind::Vacant;
+        by
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        let remaining = self.holders().map(|entry| self.times.until_proof(&entry.term)).max().unwrap_or_default();
+        match self.holders().next() {
+            None => Occupancy::Free,
+            Some(entry) if entry.kind == Kind::Rival => Occupancy::Rival,
+            Some(entry) => Occupancy::Held { holder: entry.holder, remaining },
+        }
+    }
+}
+
+pub(crate) fn encode_value(value: &[u8]) -> String {
+    BASE64_STANDARD.encode(value)
+}
+
+/// Turns a lease into an entry that only blocks the name.
+pub(crate) fn vacate(entry: &mut Entry) {
+    (entry.kind, entry.holder, entry.value) = (Kind::Vacant, Holder::fresh(), None);
+}

@@ -1,0 +1,16 @@
+//! The steps of the lock protocol. Each is a function of a [`Draft`](draft::Draft), which `transaction` commits.
+
+pub(crate) mod acquire;
+pub(crate) mod claim;
+pub(crate) mod convert;
+pub(crate) mod draft;
+pub(crate) mod expiry;
+pub(crate) mod hand_over;
+pub(crate) mod publish;
+pub(crate) mod realm;
+pub(crate) mod release;
+pub(crate) mod renew;
+pub(crate) mod runs;
+mod snapshot;
+pub(crate) mod transaction;
+pub(crate) mod wait;

@@ -1,0 +1,43 @@
+//! Ends a claim's lease, and removes its mark.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use lock_core::{Claim, ReleaseOutcome, Result};
+
+use super::claim::ClaimState;
+use super::draft::{Draft, vacate};
+use super::transaction::{Access, Records};
+use crate::backend::Backend;
+use crate::layout::record::Kind;
+
+pub(crate) async fn release<B: Backend>(
+    records: &Arc<Records<B>>,
+    claim: &Claim,
+    linger: Duration,
+) -> Result<ReleaseOutcome> {
+    let is_in_doubt = claim.is_in_doubt();
+    if is_in_doubt {
+        ClaimState::<B::Version>::of(claim).is_withdrawn.store(true, Ordering::Release);
+    }
+    let step = move |draft: &mut Draft<'_>, claim: &Claim| {
+        // A new version makes a grant that is still on its way fail.
+        draft.must_write |= is_in_doubt;
+        draft.remove(Kind::Mark, claim.holder());
+        let term = draft.times.term(linger);
+        let Some(lease) = draft.own_lease(claim) else { return Ok(ReleaseOutcome::NotHeld) };
+        if linger.is_zero() {
+            draft.remove(Kind::Lease, claim.holder());
+        } else {
+            lease.term = term;
+            vacate(lease);
+        }
+        Ok(ReleaseOutcome::Held)
+    };
+    let (outcome, _) = records.run_for(claim, Access::Holder, step).await?;
+    if is_in_doubt {
+        claim.clear_doubt();
+    }
+    Ok(outcome)
+}

@@ -1,0 +1,24 @@
+//! Extends leases.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use lock_core::{Claim, RenewalBatch, RenewalOutcome, Result};
+
+use super::draft::Draft;
+use super::transaction::{Access, Records};
+use crate::backend::Backend;
+
+pub(crate) async fn renew<B: Backend>(records: &Arc<Records<B>>, batch: &RenewalBatch) -> Result<()> {
+    let renewals = batch.leases().map(|(renewal, claim)| async move {
+        records.run_for(claim, Access::Renewal, extend).await.map(|(outcome, _)| renewal.answer(outcome))
+    });
+    join_all(renewals).await.into_iter().collect()
+}
+
+fn extend(draft: &mut Draft<'_>, claim: &Claim) -> Result<RenewalOutcome> {
+    let term = draft.times.term(claim.ttl());
+    let Some(lease) = draft.lease_of(claim.holder()) else { return Ok(RenewalOutcome::NotHeld) };
+    lease.term = term;
+    Ok(RenewalOutcome::HeldFor(claim.ttl()))
+}

@@ -1,0 +1,51 @@
+//! The conformance suite, on a backend with every optional feature and on one with none.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
+
+#[allow(dead_code, reason = "the suite makes its own lost and late calls")]
+mod memory;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_conformance::{Deployment, Factory, Failure, Random, async_trait};
+use lock_core::LockStore;
+
+use self::memory::{Memory, Mishap};
+
+struct Backends {
+    is_rich: bool,
+}
+
+#[async_trait]
+impl Factory for Backends {
+    async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
+        let memory = Memory::new(self.is_rich);
+        memory.state().drawn = self.is_rich.then(|| (Random::new(1), &[Mishap::Duplicated][..]));
+        Ok(Arc::new(memory))
+    }
+
+    fn ttl(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+
+    fn finding_codes(&self) -> &'static [&'static str] {
+        &["conditional-writes", "clock", "realm"]
+    }
+}
+
+#[async_trait]
+impl Deployment for Memory {
+    async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
+        Ok(Arc::new(Memory::open(self).await?))
+    }
+}
+
+fn main() -> ExitCode {
+    let minimal = lock_testkit::is_full_tier().then_some(("minimal", false));
+    let backends = [("duplicating", true)].into_iter().chain(minimal);
+    lock_conformance::run_each(
+        backends.map(|(name, is_rich)| (name, Arc::new(Backends { is_rich }) as Arc<dyn Factory>)),
+    )
+}
