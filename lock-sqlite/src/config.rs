@@ -7,7 +7,7 @@ use lock_core::kit::{TIMEOUT_RANGE, check_duration};
 use lock_core::{Error, PollInterval, Result, StoreUrl};
 
 /// The poll interval of a waiter just after a change; it grows up to the configured one.
-pub(crate) const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Settings for the SQLite store, equivalent to a URL such as
 /// `sqlite:PATH?busy_timeout=3s&poll_interval=20ms`.

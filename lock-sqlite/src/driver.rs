@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
+use crate::admin::guarantees::AT_BEST;
 use crate::config::SqliteConfig;
 use crate::store::SqliteStore;
 
@@ -17,7 +18,7 @@ impl Driver for SqliteDriver {
         StoreKind {
             schemes: &["sqlite"],
             example: "sqlite:/var/lib/app/locks.db",
-            at_best: SqliteStore::AT_BEST,
+            at_best: AT_BEST,
             provided: "in a file on a disk",
         }
     }

@@ -1,12 +1,14 @@
 //! Errors: how those of SQLite and of the system are classified.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use lock_core::{Effect, Error, ErrorKind};
 use rusqlite::ErrorCode;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
+
+pub(crate) type OpResult<T> = Result<T, OpError>;
 
 /// The error of an operation.
 pub(crate) enum OpError {
@@ -39,7 +41,19 @@ impl From<Error> for OpError {
 }
 
 impl OpError {
-    /// The error of opening, or of an operation before its commit.
+    pub(crate) fn is_busy(&self) -> bool {
+        matches!(self, OpError::Sqlite(error) if is_busy(error))
+    }
+
+    /// Classifies a failure to open or migrate the file.
+    pub(crate) fn into_open_error(self, path: &Path) -> Error {
+        match self {
+            OpError::Sqlite(error) => classify_open(path, error),
+            OpError::Refused(error) => error,
+        }
+    }
+
+    /// Classifies a failure before the commit.
     pub(crate) fn into_error(self, path: &Path) -> Error {
         match self {
             OpError::Sqlite(error) => classify(path, error),
@@ -58,13 +72,18 @@ impl OpenError {
     pub(crate) fn into_error(self, path: &Path) -> Error {
         match self {
             OpenError::Refused(error) | OpenError::Gone(error) => error,
-            OpenError::OtherLog => other_log(path),
+            OpenError::OtherLog => invalid_file(
+                path,
+                "is in use with a different -wal or -shm file: another process opened it by a different path, or one \
+                 of the three files was moved or removed; nothing was changed; stop those processes and use the same \
+                 path everywhere",
+            ),
         }
     }
 }
 
 /// True if another process blocks access for now.
-pub(crate) fn is_busy(error: &rusqlite::Error) -> bool {
+fn is_busy(error: &rusqlite::Error) -> bool {
     matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked))
 }
 
@@ -125,16 +144,21 @@ pub(crate) fn classify_open(path: &Path, error: rusqlite::Error) -> Error {
         }
         _ => return classify(path, error),
     };
-    Error::invalid_config(format!("{} {what}", path.display())).with_source(error)
+    invalid_file(path, what).with_source(error)
 }
 
 /// The error for the first of a lock file and its log files that this user cannot write to.
 pub(crate) fn denied_file(real: &Path) -> Option<Error> {
-    ["", "-wal", "-shm"].iter().find_map(|suffix| {
-        let mut file = real.as_os_str().to_owned();
-        file.push(suffix);
-        denied(file.as_ref(), Access::READ_OK | Access::WRITE_OK)
-    })
+    ["", "-wal", "-shm"]
+        .iter()
+        .find_map(|suffix| denied(&with_suffix(real, suffix), Access::READ_OK | Access::WRITE_OK))
+}
+
+/// The path of one of SQLite's files beside the lock file.
+pub(crate) fn with_suffix(real: &Path, suffix: &str) -> PathBuf {
+    let mut path = real.as_os_str().to_owned();
+    path.push(suffix);
+    path.into()
 }
 
 fn denied(path: &Path, access: Access) -> Option<Error> {
@@ -158,16 +182,6 @@ pub(crate) fn classify_path(path: &Path, error: &io::Error, what: &str) -> Error
         _ => ErrorKind::InvalidConfig,
     };
     Error::refused(kind, format!("{}: {what}: {error}", path.display()))
-}
-
-fn other_log(path: &Path) -> Error {
-    let text = format!(
-        "{} is in use with a different -wal or -shm file: another process opened it by a different path, or one of \
-         the three files was moved or removed; nothing was changed; stop those processes and use the same path \
-         everywhere",
-        path.display()
-    );
-    Error::invalid_config(text)
 }
 
 /// The error for corrupt contents: no program of ours wrote them.

@@ -1,29 +1,18 @@
-//! [`SqliteStore`].
+//! [`SqliteStore`] and its trait implementations.
 
 use std::fmt;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use lock_core::kit::has_news;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Effect, Error, ErrorKind, Eviction, Fact, Finding, Guarantees,
-    HandOver, HeldBy, Lease, LockName, LockStore, PollInterval, Publisher, RaiseOutcome, Realm, ReleaseOutcome,
-    RenewalBatch, Result, RunStore, Share, Space, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, Lease,
+    LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result, RunStore,
+    Share, Space, StoredRuns, TokenRaiser, async_trait,
 };
-use tokio::sync::oneshot;
 
-use crate::error::worker_ended;
-use crate::facts::Facts;
-use crate::key::Key;
-use crate::lease_ops::{Convert, Publish, RaiseToken, Release, Renew, Renewal};
-use crate::message::Message;
-use crate::op::Op;
-use crate::operator::{BreakLock, Inspect, List, NewRealm};
-use crate::pending_op::PendingOp;
-use crate::request::Request;
-use crate::shared::Shared;
+use crate::admin::{break_lock, diagnose, guarantees, inspect, list};
+use crate::client::{Client, OpKind};
+use crate::config::SqliteConfig;
+use crate::protocol::{acquire, convert, hand_over, publish, raise, realm, release, renew, runs};
 
 /// The SQLite store, which locks across the processes of one machine.
 ///
@@ -35,27 +24,47 @@ use crate::shared::Shared;
 /// An operation whose future is dropped before it starts is skipped; one that has started is completed.
 /// Operations run in call order, so a later release sees their effect, except that renewals go first.
 pub struct SqliteStore {
-    pub(crate) path: PathBuf,
-    pub(crate) facts: Facts,
-    /// The file had the previous layout when it was opened.
-    pub(crate) was_old: bool,
-    pub(crate) guarantees: Guarantees,
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) worker: mpsc::Sender<Message>,
-    pub(crate) poll_interval: PollInterval,
+    client: Client,
+    facts: [Fact; 2],
+    guarantees: Guarantees,
+    /// The file had layout 1 when it was opened.
+    was_old: bool,
 }
 
 impl SqliteStore {
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    pub const FINDING_CODES: &'static [&'static str] =
+        &["file", "log", "filesystem", "space", "journal-mode", "synchronous", "users", "locks", "realm", "writable"];
+
+    /// Opens the lock file, creating it if it does not exist.
+    ///
+    /// A file with layout 1 is migrated by the first write. Opening and reading leave it unchanged.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if the path cannot be used as a lock file, the
+    /// file is from a newer version or another machine, or the file system or time namespace is
+    /// unsupported. [`Denied`](lock_core::ErrorKind::Denied) without write permission.
+    /// [`Unavailable`](lock_core::ErrorKind::Unavailable) if the disk is full or the file stays busy for
+    /// `busy_timeout`.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the file is still opened in the background and then closed.
+    pub async fn open(config: SqliteConfig) -> Result<SqliteStore> {
+        config.check()?;
+        let durable = config.durable;
+        let (client, (facts, was_old)) = Client::open(config, move |open| {
+            (guarantees::probe(&open.file.path, &open.connection, durable), open.was_old)
+        })
+        .await?;
+        Ok(SqliteStore { client, guarantees: guarantees::AT_BEST.given(&facts), facts, was_old })
+    }
+
     /// Returns the number of transactions that this store has committed, for benchmarks. Concurrent
     /// operations share one.
     pub fn commits(&self) -> u64 {
-        self.shared.commits()
-    }
-
-    pub(crate) async fn submit<O: Op>(&self, op: O) -> Result<O::Outcome> {
-        let (pending_op, outcome) = PendingOp::new(op);
-        self.worker.send(Message::Op(Box::new(pending_op))).map_err(|_| worker_ended(&self.path, Effect::None))?;
-        outcome.recv(|effect| worker_ended(&self.path, effect)).await
+        *self.client.shared.commits.borrow()
     }
 }
 
@@ -66,7 +75,7 @@ impl LockStore for SqliteStore {
     }
 
     fn facts(&self) -> Vec<Fact> {
-        self.facts.all().into_iter().cloned().collect()
+        self.facts.to_vec()
     }
 
     fn migrates_on_write(&self) -> bool {
@@ -74,48 +83,23 @@ impl LockStore for SqliteStore {
     }
 
     fn realm(&self) -> Realm {
-        self.shared.realm()
+        self.client.shared.realm()
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        let held_before = claim.store_state(|| AtomicBool::new(false));
-        let was_held = held_before.load(Ordering::Relaxed);
-        let attempt = self.submit(Request::new(claim, was_held)).await?;
-        held_before.store(matches!(attempt, Attempt::Held(_)), Ordering::Relaxed);
-        Ok(match attempt {
-            Attempt::Held(held) => Attempt::Held(held.polled_every(self.poll_interval)),
-            granted => granted,
-        })
+        acquire::request(&self.client, claim).await
     }
 
     async fn wait(&self, _claim: &Claim, held: &Contention) -> Result<()> {
-        let subscription = self.shared.changes.subscribe();
-        self.worker.send(Message::Waiting).map_err(|_| worker_ended(&self.path, Effect::None))?;
-        subscription.changed_since(held.version).await;
-        Ok(())
+        self.client.changed_since(held.version).await
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
-        let (entries, leases): (Vec<_>, Vec<_>) =
-            batch.leases().map(|(entry, claim)| (entry, Renewal::of(claim))).unzip();
-        if leases.is_empty() {
-            return Ok(());
-        }
-        match self.submit(Renew(leases)).await {
-            Ok(answers) => entries.iter().zip(answers).for_each(|(entry, outcome)| entry.answer(outcome)),
-            Err(error) => {
-                // Other processes find another file at the path, in which this holder has no lock.
-                if self.shared.is_gone() {
-                    entries.iter().for_each(|entry| entry.lost(error.clone()));
-                }
-                return Err(error);
-            }
-        }
-        Ok(())
+        renew::renew(&self.client, batch).await
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        self.submit(Release { key: Key::of(claim), holder: claim.holder(), token: claim.token(), linger }).await
+        release::release(&self.client, claim, linger).await
     }
 
     fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
@@ -139,7 +123,7 @@ impl LockStore for SqliteStore {
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.submit(Inspect(Key { space, name: name.clone() })).await
+        inspect::inspect(&self.client, name, space).await
     }
 
     async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
@@ -147,45 +131,35 @@ impl LockStore for SqliteStore {
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        self.submit(List { space, after: after.cloned(), limit }).await
+        list::list(&self.client, space, after, limit).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        let Some(holder) = seen.holder else { return Ok(None) };
-        let key = Key { space: seen.share.space(), name: name.clone() };
-        self.submit(BreakLock { key, holder, how }).await
+        break_lock::break_lock(&self.client, name, seen, how).await
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        self.submit(NewRealm).await
+        self.client.run(OpKind::Write, realm::start).await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
-        self.findings().await
+        diagnose::diagnose(&self.client, &self.facts).await
     }
 
     /// Closes the file. The last process to close it merges the log into it, and removes the `-wal`
     /// and `-shm` files. A later operation opens it again. While there are waiters it stays open.
     async fn close(&self) {
-        let (closed, closing) = oneshot::channel();
-        if self.worker.send(Message::Close(closed)).is_ok() {
-            // A thread that has ended has closed the file too.
-            let _ = closing.await;
-        }
+        self.client.close().await;
     }
 }
 
 #[async_trait]
 impl TokenRaiser for SqliteStore {
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
-        let number = i64::try_from(number).ok().filter(|number| *number < i64::MAX).ok_or_else(|| {
-            let text = format!("{}: token {number} is too large for a lock file", self.path.display());
-            Error::refused(ErrorKind::Protocol, text)
-        })?;
-        self.submit(RaiseToken { key: Key::of(claim), holder: claim.holder(), number }).await
+        raise::raise(&self.client, claim, number).await
     }
 
-    fn record_store(&self) -> Option<&dyn lock_core::RecordStore> {
+    fn record_store(&self) -> Option<&dyn RecordStore> {
         None
     }
 }
@@ -193,38 +167,51 @@ impl TokenRaiser for SqliteStore {
 #[async_trait]
 impl Converter for SqliteStore {
     async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
-        // A greater one was never given.
-        let token = i64::try_from(token).unwrap_or(i64::MAX);
-        self.submit(Convert { key: Key::of(claim), holder: claim.holder(), token, ttl: claim.ttl(), to }).await
+        convert::convert(&self.client, claim, token, to).await
     }
 }
 
 #[async_trait]
 impl Publisher for SqliteStore {
     async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
-        self.submit(Publish { key: Key::of(claim), holder: claim.holder(), value: value.into() }).await
+        publish::publish(&self.client, claim, value).await
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-        let changes = &self.shared.changes;
-        loop {
-            // All three come before the look, so that no change after it is missed.
-            let (subscription, mut commits, version) = (changes.subscribe(), changes.commits(), changes.version());
-            if has_news(&self.inspect(name, Space::Locks).await?, seen) {
-                return Ok(());
-            }
-            self.worker.send(Message::Waiting).map_err(|_| worker_ended(&self.path, Effect::None))?;
-            tokio::select! {
-                () = subscription.changed_since(version) => {}
-                // It cannot fail: the sender lives as long as the store.
-                _ = commits.changed() => {}
-            }
-        }
+        inspect::changed(&self.client, name, seen).await
+    }
+}
+
+#[async_trait]
+impl HandOver for SqliteStore {
+    async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
+        hand_over::pass(&self.client, from, to).await
+    }
+}
+
+#[async_trait]
+impl RunStore for SqliteStore {
+    async fn read_runs(&self, name: &LockName) -> Result<Option<StoredRuns>> {
+        runs::read(&self.client, name).await
+    }
+
+    async fn replace_runs(
+        &self,
+        name: &LockName,
+        holder: Option<&Claim>,
+        before: Option<&StoredRuns>,
+        text: Option<&str>,
+    ) -> Result<bool> {
+        runs::replace(&self.client, name, holder, before, text).await
+    }
+
+    async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        runs::list(&self.client, after, limit).await
     }
 }
 
 impl fmt::Debug for SqliteStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SqliteStore").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("SqliteStore").field("path", &self.client.path).finish_non_exhaustive()
     }
 }

@@ -1,0 +1,38 @@
+//! Ends the lease of a holder that an operator has seen.
+
+use std::time::Duration;
+
+use lock_core::{BreakMode, Eviction, HeldBy, LockName, Result};
+use rusqlite::params;
+
+use crate::client::{Client, OpKind};
+use crate::layout::keys::Key;
+use crate::layout::record::elapsed;
+use crate::layout::statements::Sql;
+use crate::protocol::leases;
+
+pub(crate) async fn break_lock(
+    client: &Client,
+    name: &LockName,
+    seen: &HeldBy,
+    how: BreakMode,
+) -> Result<Option<Eviction>> {
+    let Some(holder) = seen.holder else { return Ok(None) };
+    let key = Key { space: seen.share.space(), name: name.clone() };
+    let eviction = client.run(OpKind::Write, move |tx| {
+        let Some((row, lease)) = leases::find_held(tx, &key, holder)? else { return Ok(None) };
+        // Both modes use up a token, so that a fence raised to it rejects the evicted holder.
+        let token = row.next_token()?;
+        if lease.is_sharer {
+            tx.execute(Sql::Raise, &key, params![token])?;
+        }
+        let until = match how {
+            BreakMode::Revoke => Some(lease.expires_at),
+            BreakMode::Now => None,
+        };
+        leases::end(tx, &key, &lease, token, until)?;
+        let free_in = until.map_or(Duration::ZERO, |until| elapsed(tx.now(), until));
+        Ok(Some(Eviction::new(lease.held_by(&tx.realm, tx.now()), Some(leases::fencing_token(tx, token)), free_in)))
+    });
+    eviction.await
+}

@@ -1,0 +1,52 @@
+//! The guarantees of a lock file, and the facts on which they depend.
+
+use std::path::Path;
+
+use lock_core::{ClockKind, Expiry, Fact, Fault, Faults, Filesystem, Guarantees, Offers, WaitStyle};
+use rusqlite::Connection;
+
+/// The guarantees of a file on a disk.
+///
+/// Every commit is synced, and the machine's boot-time clock is not affected when the wall
+/// clock is set. A pause is survived too: if a process or the whole machine is stopped, the one
+/// clock that ends leases goes on for all alike, and nobody else can end a lease meanwhile. No
+/// other server could take over, so that tokens trivially survive a fail-over.
+pub(crate) const AT_BEST: Guarantees = Guarantees::NONE
+    .records_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::ClockStep, Fault::Pause]))
+    .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
+    .expiry(Expiry::Ttl(ClockKind::BootTime))
+    .waiting(WaitStyle::Polled)
+    .offers(Offers::ALL)
+    .run_records(true)
+    .holder_times(true);
+
+/// `PRAGMA synchronous` from which a grant is on the disk before it is answered: `full`.
+const SYNCHRONOUS_FULL: i64 = 2;
+
+/// The facts about the file system and the connection's sync level, in that order.
+pub(crate) fn probe(path: &Path, db: &Connection, durable: Option<bool>) -> [Fact; 2] {
+    let level = db.query_row("pragma synchronous", [], |row| row.get(0));
+    [Filesystem::durability(path).declared_durable(durable), synchronous(level)]
+}
+
+fn synchronous(level: rusqlite::Result<i64>) -> Fact {
+    const CODE: &str = "synchronous";
+    const REMEDY: &str = "use the SQLite that leasehold bundles";
+    let fact = match level {
+        Ok(SYNCHRONOUS_FULL..) => Fact::confirmed(CODE, "each grant is synced"),
+        Ok(level) => Fact::refuted(CODE, format!("grants are not synced: the level is {level}, not 2 (full)"), REMEDY),
+        Err(error) => Fact::unknown(CODE, format!("cannot read the level: {error}"), REMEDY),
+    };
+    fact.protects(Fault::PowerLoss)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_level_that_syncs_each_commit_holds() {
+        let holds = [Ok(0), Ok(1), Ok(2), Ok(3), Err(rusqlite::Error::InvalidQuery)].map(|l| synchronous(l).holds());
+        assert_eq!(holds, [false, false, true, true, false]);
+    }
+}

@@ -1,0 +1,269 @@
+//! Runs queued operations in batches, and polls the file for waiters.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use lock_core::kit::{OpQueue, Priority};
+use lock_core::{Error, ErrorKind, Result};
+use tokio::sync::oneshot;
+
+use super::file::OpenFile;
+use super::op::{Op, OpKind};
+use super::setup::retry_while_busy;
+use super::shared::Shared;
+use super::transaction::Transaction;
+use crate::config::SqliteConfig;
+use crate::error::{self, OpResult, OpenError};
+
+/// The most operations in one transaction: enough to share the cost of a sync, few enough to keep it short.
+const MAX_BATCH: usize = 256;
+/// The first backoff while another process writes; it doubles.
+const MIN_BUSY_PAUSE: Duration = Duration::from_micros(100);
+/// How long retries stay frequent. While many processes write, only a frequent retry gets a turn.
+const EAGER_RETRY_TIME: Duration = Duration::from_millis(250);
+
+pub(super) enum Message {
+    Op(Op),
+    /// A waiter has subscribed to changes.
+    Waiting,
+    /// Close the file, and then drop the sender.
+    Close(oneshot::Sender<()>),
+}
+
+/// The parts of the thread that outlive an open file.
+pub(super) struct Context {
+    pub(super) config: SqliteConfig,
+    pub(super) shared: Arc<Shared>,
+    pub(super) inbox: Receiver<Message>,
+}
+
+/// Runs operations while the file is open. They share a transaction, because its sync is most of the cost.
+pub(super) struct Worker<'c> {
+    context: &'c Context,
+    open: &'c OpenFile,
+    tx: Transaction<'c>,
+    queue: OpQueue<Op>,
+    /// The operations that run now, or were postponed while another process writes.
+    batch: Vec<Op>,
+    /// Since when another process has blocked writing, and the current backoff.
+    busy: Option<(Instant, Duration)>,
+    /// When the file last changed, or the last waiter arrived.
+    last_change: Instant,
+    next_poll: Instant,
+    closing: Option<oneshot::Sender<()>>,
+}
+
+/// Why a transaction was not committed.
+enum TransactionError {
+    /// Another process is writing.
+    Busy,
+    /// No transaction is possible.
+    Refused(Error),
+    /// One of the operations, or the commit, failed.
+    Failed(Error),
+}
+
+impl<'c> Worker<'c> {
+    /// Prepares the statements, and reads the realm and the version that waiters compare with.
+    pub(super) fn start(context: &'c Context, open: &'c OpenFile) -> Result<Worker<'c>> {
+        let path = &open.file.path;
+        let mut tx = Transaction::new(open, &context.shared).map_err(|failed| error::classify_open(path, failed))?;
+        retry_while_busy(path, Instant::now() + context.config.busy_timeout, || {
+            tx.begin_read()?;
+            tx.poll_changes()?;
+            Ok(tx.commit()?)
+        })?;
+        let (queue, batch, now) = (OpQueue::new(), Vec::new(), Instant::now());
+        Ok(Worker { context, open, tx, queue, batch, busy: None, last_change: now, next_poll: now, closing: None })
+    }
+
+    /// Serves messages, starting with `first`, until the client is dropped, the file is gone, or it is to be closed.
+    /// In the last case, returns the sender of [`Message::Close`].
+    pub(super) fn run(mut self, mut first: Option<Message>) -> Option<oneshot::Sender<()>> {
+        loop {
+            match first.take() {
+                Some(message) => self.handle(message),
+                None if !self.receive() => return None,
+                None => {}
+            }
+            // A full batch of postponed operations gets one more, so that reads and renewals still get through.
+            self.batch.retain(|op| op.call.is_wanted());
+            let room = MAX_BATCH.saturating_sub(self.batch.len()).max(1);
+            self.batch.extend(self.queue.take_batch(room, |op| op.call.is_wanted()).batch);
+            self.read();
+            self.write();
+            self.poll_for_waiters();
+            if self.batch.is_empty() && self.queue.is_empty() && self.is_stopping() {
+                return self.closing;
+            }
+        }
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.closing.is_some() || self.context.shared.gone().is_some()
+    }
+
+    /// Receives all available messages. If there is nothing to run, it first waits for one, or for the next poll or
+    /// retry. Returns false when the client is dropped.
+    fn receive(&mut self) -> bool {
+        if self.queue.is_empty() || self.busy.is_some() {
+            let poll = self.context.shared.has_waiters().then(|| self.next_poll.duration_since(Instant::now()));
+            let first = match poll.into_iter().chain(self.busy.map(|(_, pause)| pause)).min() {
+                None => self.context.inbox.recv().map_err(RecvTimeoutError::from),
+                Some(pause) => self.context.inbox.recv_timeout(pause),
+            };
+            match first {
+                Ok(message) => self.handle(message),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return false,
+            }
+        }
+        while !self.is_stopping() {
+            let Ok(message) = self.context.inbox.try_recv() else { break };
+            self.handle(message);
+        }
+        true
+    }
+
+    fn handle(&mut self, message: Message) {
+        match message {
+            Message::Op(op) if op.kind == OpKind::UrgentWrite => self.queue.push(op, Priority::Urgent),
+            Message::Op(op) => self.queue.push(op, Priority::Normal),
+            Message::Waiting => self.poll_soon(),
+            // Waiters need the open file.
+            Message::Close(_) if self.is_stopping() || self.context.shared.has_waiters() => {}
+            Message::Close(closed) => self.closing = Some(closed),
+        }
+    }
+
+    /// Checks that the files are where other processes look for them. If they are gone, the worker stops.
+    fn check_in_place(&self) -> Result<()> {
+        self.open.check_in_place().map_err(|failure| {
+            if let OpenError::Gone(error) = &failure {
+                self.context.shared.set_gone(error);
+            }
+            failure.into_error(&self.open.file.path)
+        })
+    }
+
+    /// Runs the operations that may not need to write. Only recovery of the log can block this.
+    fn read(&mut self) {
+        let is_busy = self.busy.is_some();
+        let is_due = |op: &Op| is_busy || matches!(op.kind, OpKind::Read | OpKind::LikelyRead);
+        if self.batch.iter().any(is_due)
+            && let Err(failure) = self.try_read(is_due)
+        {
+            self.tx.roll_back();
+            if !failure.is_busy() {
+                self.fail(is_due, &failure.into_error(&self.open.file.path));
+            }
+        }
+    }
+
+    fn try_read(&mut self, is_due: impl Fn(&Op) -> bool) -> OpResult<()> {
+        self.check_in_place()?;
+        self.tx.begin_read()?;
+        let mut at = 0;
+        while let Some(op) = self.batch.get_mut(at) {
+            let can_read = matches!(op.kind, OpKind::Read | OpKind::LikelyRead | OpKind::LikelyWrite);
+            if can_read && is_due(op) && op.call.run(&mut self.tx)? {
+                self.batch.remove(at).call.finish();
+            } else {
+                at += 1;
+            }
+        }
+        Ok(self.tx.commit()?)
+    }
+
+    /// Runs the rest of the batch in a write transaction.
+    fn write(&mut self) {
+        if !self.batch.is_empty() {
+            let ops = std::mem::take(&mut self.batch);
+            self.write_together(ops);
+        }
+        if !self.batch.is_empty() {
+            self.back_off();
+        }
+        self.busy = self.busy.filter(|_| !self.batch.is_empty());
+    }
+
+    /// Answers `ops`, or returns them to the batch if another process is writing.
+    fn write_together(&mut self, mut ops: Vec<Op>) {
+        let result = self.transact(&mut ops);
+        self.tx.roll_back();
+        match result {
+            Ok(()) => ops.into_iter().for_each(|op| op.call.finish()),
+            Err(TransactionError::Busy) => self.batch.append(&mut ops),
+            // One of them may be the cause, such as a name that needs a new page on a full disk, so each runs alone.
+            Err(TransactionError::Failed(error)) if ops.len() > 1 && !error.may_have_taken_effect() => {
+                self.busy = None;
+                ops.into_iter().for_each(|op| self.write_together(vec![op]));
+            }
+            Err(TransactionError::Refused(error) | TransactionError::Failed(error)) => {
+                ops.into_iter().for_each(|op| op.call.fail(&error));
+            }
+        }
+    }
+
+    /// Runs `ops` in one transaction and commits it. After an error, the caller rolls back.
+    fn transact(&mut self, ops: &mut [Op]) -> Result<(), TransactionError> {
+        self.check_in_place().map_err(TransactionError::Refused)?;
+        let (tx, path) = (&mut self.tx, &self.open.file.path);
+        let rows_written = tx.db.total_changes();
+        let is_synced = ops.iter().any(|op| op.kind != OpKind::UnsyncedWrite);
+        let may_write = ops.iter().any(|op| !matches!(op.kind, OpKind::Read | OpKind::EmptyWrite));
+        let migrated = if may_write { tx.migrate() } else { Ok(()) };
+        migrated.and_then(|()| tx.begin_write(is_synced)).map_err(|failure| match failure.is_busy() {
+            true => TransactionError::Busy,
+            false => TransactionError::Refused(failure.into_error(path)),
+        })?;
+        for op in ops {
+            op.call.run(tx).map_err(|failed| TransactionError::Failed(error::classify(path, failed)))?;
+        }
+        tx.commit().map_err(|failed| TransactionError::Failed(error::classify_commit(path, failed)))?;
+        if tx.db.total_changes() != rows_written {
+            self.context.shared.commits.send_modify(|commits| *commits += 1);
+        }
+        Ok(())
+    }
+
+    /// Backs off while another process writes, and fails the operations that have waited for `busy_timeout`.
+    fn back_off(&mut self) {
+        self.busy = Some(self.busy.map_or((Instant::now(), MIN_BUSY_PAUSE), |(since, pause)| {
+            let max_millis = if since.elapsed() < EAGER_RETRY_TIME { 1 } else { 5 };
+            (since, (pause * 2).min(Duration::from_millis(max_millis)))
+        }));
+        let (path, limit) = (self.open.file.path.display(), self.context.config.busy_timeout);
+        let text = format!("{path}: another process kept the database locked for {limit:?}; nothing was changed");
+        self.fail(|op| op.submitted.elapsed() >= limit, &Error::refused(ErrorKind::Unavailable, text));
+    }
+
+    fn fail(&mut self, which: impl Fn(&Op) -> bool, error: &Error) {
+        self.batch.extract_if(.., |op| which(op)).for_each(|op| op.call.fail(error));
+    }
+
+    /// Polls for commits by other processes while there are waiters, more often just after a change.
+    fn poll_for_waiters(&mut self) {
+        let now = Instant::now();
+        if now < self.next_poll || !self.context.shared.has_waiters() {
+            return;
+        }
+        // If the files are gone, the waiters have been woken.
+        if self.check_in_place().is_err() && self.is_stopping() {
+            return;
+        }
+        match self.tx.poll_changes() {
+            Ok(true) => self.poll_soon(),
+            // Waiters retry by themselves when the lease can have ended.
+            Ok(false) | Err(_) => {
+                self.next_poll = now + self.context.config.poll_interval().after(now - self.last_change)
+            }
+        }
+    }
+
+    fn poll_soon(&mut self) {
+        self.last_change = Instant::now();
+        self.next_poll = self.last_change + self.context.config.poll_interval().after(Duration::ZERO);
+    }
+}

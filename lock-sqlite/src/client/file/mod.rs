@@ -1,0 +1,102 @@
+//! [`OpenFile`]: an open lock file.
+
+mod byte_lock;
+pub(crate) mod identity;
+mod path;
+pub(crate) mod presence;
+
+use std::time::{Duration, Instant};
+
+use lock_core::Result;
+use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+
+use self::byte_lock::Owner;
+use self::identity::{Inode, WalFiles};
+use self::path::{LockFile, gone};
+use self::presence::{Presence, SharedLock};
+use super::machine::Machine;
+use super::setup;
+use crate::config::SqliteConfig;
+use crate::error::{self, OpenError};
+
+/// An open lock file. It is closed on drop; the last process to close it merges the log into it,
+/// and removes the `-wal` and `-shm` files.
+pub(crate) struct OpenFile {
+    // Fields are dropped in this order: the shared lock would keep the connection from merging, and
+    // while it merges, the file must count as in use.
+    shared_lock: SharedLock,
+    pub(crate) connection: Connection,
+    wal_files: WalFiles,
+    presence: Presence,
+    pub(crate) file: LockFile,
+    pub(crate) machine: Machine,
+    /// The file had the previous layout when it was opened.
+    pub(crate) was_old: bool,
+}
+
+impl OpenFile {
+    /// Opens the file; with `known`, only that one.
+    pub(crate) fn open(config: &SqliteConfig, known: Option<Inode>) -> Result<OpenFile, OpenError> {
+        let deadline = Instant::now() + config.busy_timeout;
+        loop {
+            match OpenFile::try_open(config, known, deadline) {
+                Err(OpenError::OtherLog) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(5)),
+                opened => return opened,
+            }
+        }
+    }
+
+    fn try_open(config: &SqliteConfig, known: Option<Inode>, deadline: Instant) -> Result<OpenFile, OpenError> {
+        let file = LockFile::find(config)?;
+        if known.is_some_and(|known| known != file.inode) {
+            return Err(OpenError::Gone(gone(&file.path)));
+        }
+        let machine = Machine::current(&file.place)?;
+        let mut presence = Presence::open(&file, Owner::BEST)?;
+        let before = WalFiles::find(&file.real)?;
+        if presence.is_used_with_other_log(&file, before.as_ref())? {
+            return Err(OpenError::OtherLog);
+        }
+        // SQLite would open a log that it cannot write to, and fail only at the first grant.
+        if let Some(denied) = before.and_then(|_| error::denied_file(&file.real)) {
+            return Err(denied.into());
+        }
+        let connection = file.connect()?;
+        setup::open_log(&file.path, &connection, deadline)?;
+        // From here on SQLite removes neither file while this connection is open. Before anything
+        // is written to the log, it is known that all processes use the same one.
+        let wal_files = WalFiles::find(&file.real)?.ok_or(OpenError::OtherLog)?;
+        if before.is_some_and(|before| before != wal_files) || !presence.announce(&file, &wal_files)? {
+            return Err(OpenError::OtherLog);
+        }
+        let shared_lock = presence.lock_shared(&file)?;
+        wal_files.share_with_group(&file.real);
+        let was_old = setup::initialize(&file.path, &connection, &machine, config.adopt, deadline)?;
+        file.check_in_place(&wal_files)?;
+        Ok(OpenFile { shared_lock, connection, wal_files, presence, file, machine, was_old })
+    }
+
+    /// Checks that the three files are where other processes look for them.
+    pub(crate) fn check_in_place(&self) -> Result<(), OpenError> {
+        self.file.check_in_place(&self.wal_files)
+    }
+
+    /// Closes the file. If it `is_gone` from its path, the log is merged into it wherever it is now, and nothing is
+    /// removed, because the files at that path may belong to another lock file.
+    pub(crate) fn close(self, is_gone: bool) {
+        if !is_gone {
+            return;
+        }
+        let OpenFile { shared_lock, connection, presence, .. } = self;
+        drop(shared_lock);
+        let left = connection
+            .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
+            .and_then(|_| connection.execute_batch("pragma wal_checkpoint(full)"));
+        if let Err(error) = left {
+            tracing::warn!(%error, "could not checkpoint the latest writes into the moved lock file");
+        }
+        drop(connection);
+        drop(presence);
+    }
+}

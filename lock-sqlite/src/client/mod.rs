@@ -1,0 +1,96 @@
+//! The connection to the file. A dedicated thread owns it and runs closures in batched transactions.
+
+mod batch;
+pub(crate) mod file;
+mod machine;
+mod op;
+mod setup;
+mod shared;
+mod thread;
+mod transaction;
+
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
+
+use lock_core::{Effect, Error, ErrorKind, PollInterval, Result};
+use tokio::sync::oneshot;
+
+use self::batch::{Context, Message};
+use self::file::OpenFile;
+use self::op::Op;
+pub(crate) use self::op::OpKind;
+use self::shared::Shared;
+pub(crate) use self::transaction::Transaction;
+use crate::config::SqliteConfig;
+use crate::error::{OpResult, worker_ended};
+
+/// A handle to the thread, which stops when this is dropped.
+pub(crate) struct Client {
+    pub(crate) path: PathBuf,
+    pub(crate) poll_interval: PollInterval,
+    pub(crate) shared: Arc<Shared>,
+    worker: mpsc::Sender<Message>,
+}
+
+impl Client {
+    /// Starts the thread, which opens the file and calls `probe` on it.
+    pub(crate) async fn open<T: Send + 'static>(
+        config: SqliteConfig,
+        probe: impl FnOnce(&OpenFile) -> T + Send + 'static,
+    ) -> Result<(Client, T)> {
+        let (path, poll_interval, shared) = (config.path.clone(), config.poll_interval(), Arc::new(Shared::new()));
+        let (worker, inbox) = mpsc::channel();
+        let (opened, opening) = oneshot::channel();
+        let context = Context { config, shared: shared.clone(), inbox };
+        // The thread is not joined: dropping a store never blocks, and an open transaction ends with its connection.
+        let builder = std::thread::Builder::new().name("lock-sqlite".to_owned());
+        builder.spawn(move || thread::run(context, |open| drop(opened.send(open.map(probe))))).map_err(|error| {
+            let text = format!("cannot start the worker thread for {}; check the thread limit", path.display());
+            Error::refused(ErrorKind::Unavailable, text).with_source(error)
+        })?;
+        let probed = opening.await.map_err(|_| worker_ended(&path, Effect::None))??;
+        Ok((Client { path, poll_interval, shared, worker }, probed))
+    }
+
+    /// Runs `step` in a transaction. It may run again after a rollback, and it must refuse before it writes.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        kind: OpKind,
+        step: impl Fn(&mut Transaction<'_>) -> OpResult<T> + Send + 'static,
+    ) -> Result<T> {
+        self.try_run(kind, move |tx| step(tx).map(Some)).await
+    }
+
+    /// Like [`run`](Client::run), but in a read transaction `step` may return `None` to ask for a write transaction.
+    pub(crate) async fn try_run<T: Send + 'static>(
+        &self,
+        kind: OpKind,
+        step: impl Fn(&mut Transaction<'_>) -> OpResult<Option<T>> + Send + 'static,
+    ) -> Result<T> {
+        let (op, outcome) = Op::new(kind, step);
+        self.send(Message::Op(op))?;
+        outcome.recv(|effect| worker_ended(&self.path, effect)).await
+    }
+
+    /// Waits until [`Shared::version`] differs from `version`. The thread polls the file meanwhile.
+    pub(crate) async fn changed_since(&self, version: u64) -> Result<()> {
+        // Subscribe first, because the thread polls only while there are receivers.
+        let mut versions = self.shared.version.subscribe();
+        self.send(Message::Waiting)?;
+        // This cannot fail, because `self` owns the sender.
+        let _ = versions.wait_for(|current| *current != version).await;
+        Ok(())
+    }
+
+    /// Closes the file unless there are waiters. A later operation opens it again.
+    pub(crate) async fn close(&self) {
+        let (closed, closing) = oneshot::channel();
+        // A thread that has ended has closed the file too.
+        let _ = self.send(Message::Close(closed));
+        let _ = closing.await;
+    }
+
+    fn send(&self, message: Message) -> Result<()> {
+        self.worker.send(message).map_err(|_| worker_ended(&self.path, Effect::None))
+    }
+}

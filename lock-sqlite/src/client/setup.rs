@@ -1,0 +1,132 @@
+//! Prepares a new connection: enables the write-ahead log, creates the tables and records the machine.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use lock_core::{Error, ErrorKind, Filesystem, Realm, Result};
+use rusqlite::{Connection, Transaction, TransactionBehavior};
+
+use super::machine::Machine;
+use crate::error::OpResult;
+use crate::layout::schema::{self, FileKind};
+
+/// Checks that the file is a lock file or empty, and opens its write-ahead log. With that log, readers and the
+/// writer do not block each other, and a commit is one write and one sync.
+pub(super) fn open_log(path: &Path, db: &Connection, deadline: Instant) -> Result<()> {
+    // Two connections that enable the log at the same time fail with "busy" immediately.
+    retry_while_busy(path, deadline, || {
+        read_kind(path, db)?;
+        let mode: String = db.query_row("pragma journal_mode = wal", [], |row| row.get(0))?;
+        if mode != "wal" {
+            let path = path.display();
+            let text = format!(
+                "cannot enable the write-ahead log for {path} (journal mode is {mode}); move it to a local disk"
+            );
+            return Err(Error::invalid_config(text).into());
+        }
+        db.execute_batch("pragma synchronous = full")?;
+        // The first read creates the `-wal` and `-shm` files.
+        read_kind(path, db).map(drop)
+    })
+}
+
+/// Creates the tables if the file is empty, and records this machine, boot and place.
+///
+/// Returns true for a file with layout 1. It stays unchanged and is read through a view, because migrating
+/// locks out the programs that still use it.
+pub(super) fn initialize(path: &Path, db: &Connection, here: &Machine, adopt: bool, deadline: Instant) -> Result<bool> {
+    let is_recorded = |last: Machine| last.boot == here.boot && last.place == here.place;
+    retry_while_busy(path, deadline, || {
+        match read_kind(path, db)? {
+            FileKind::Ours if is_recorded(last_used(db)?) => return Ok(false),
+            // Otherwise it is refused below, or adopted on request.
+            FileKind::Old if here.shares_clock_with(&last_used(db)?) => {
+                schema::create_old_view(db, &here.boot)?;
+                return Ok(true);
+            }
+            // Before the tables exist, so that the next process repeats it after a failure.
+            FileKind::Empty => sync_directories(path)?,
+            _ => {}
+        }
+        let transaction = Transaction::new_unchecked(db, TransactionBehavior::Immediate)?;
+        record(path, db, here, adopt)?;
+        transaction.commit()?;
+        Ok(false)
+    })
+}
+
+/// SQLite syncs only the file's own directory, which may be as new as the file.
+fn sync_directories(path: &Path) -> Result<()> {
+    path.canonicalize().and_then(|real| Filesystem::sync_directories(&real)).map_err(|failed| {
+        let text = format!("{}: cannot sync its directories: {failed}; check the disk", path.display());
+        Error::refused(ErrorKind::Unavailable, text)
+    })
+}
+
+/// Uses a transaction, because another process may be creating the tables.
+fn read_kind(path: &Path, db: &Connection) -> OpResult<FileKind> {
+    let transaction = db.unchecked_transaction()?;
+    let kind = schema::kind(path, db)?;
+    transaction.rollback()?;
+    Ok(kind)
+}
+
+fn last_used(db: &Connection) -> rusqlite::Result<Machine> {
+    let place = if schema::has_place_column(db)? { "place" } else { "null" };
+    let select = format!("select machine, boot, {place} from meta where id = 1");
+    db.query_row(&select, [], |row| Ok(Machine { id: row.get(0)?, boot: row.get(1)?, place: row.get(2)? }))
+}
+
+/// Creates or migrates the tables, and records this machine, boot and place. Needs a write transaction.
+pub(super) fn record(path: &Path, db: &Connection, here: &Machine, adopt: bool) -> OpResult<()> {
+    let start_realm = |sql| -> OpResult<()> {
+        db.execute(sql, (Realm::fresh("sqlite").as_str(), &here.id, &here.boot, &here.place))?;
+        Ok(())
+    };
+    match schema::kind(path, db)? {
+        FileKind::Empty => {
+            schema::create(db)?;
+            return start_realm("insert into meta(id, realm, machine, boot, place) values (1, ?1, ?2, ?3, ?4)");
+        }
+        FileKind::Old => schema::migrate(db)?,
+        FileKind::Ours => {}
+    }
+    let last = last_used(db)?;
+    if last.boot != here.boot {
+        // This includes the leases of another machine, if the file is adopted.
+        db.execute_batch(schema::END_LEASES)?;
+    }
+    if here.shares_clock_with(&last) {
+        // The machine ID stays as recorded: containers on one kernel may have different IDs, or none.
+        db.execute("update meta set boot = ?1, place = ?2", (&here.boot, &here.place))?;
+        return Ok(());
+    }
+    if !adopt {
+        return Err(foreign_machine(path, here, &last).into());
+    }
+    tracing::warn!(path = %path.display(), "adopting a lock file from another machine: ending all its leases and starting a new realm");
+    start_realm("update meta set realm = ?1, machine = ?2, boot = ?3, place = ?4")
+}
+
+fn foreign_machine(path: &Path, here: &Machine, last: &Machine) -> Error {
+    let copied = if here.id.is_some() && last.id.is_some() { "" } else { ", or is a copy from before a reboot" };
+    let [here, last] = [here, last].map(|machine| machine.id.as_deref().unwrap_or("none"));
+    Error::invalid_config(format!(
+        "{} was last used on another machine (machine id {last}, here {here}){copied}, so its lease times are not valid \
+         here; stop all processes that use it there, then open it once with ?machine=adopt to end its leases and start \
+         a new realm",
+        path.display()
+    ))
+}
+
+/// Repeats a step of opening while another process blocks it, until `deadline`.
+pub(super) fn retry_while_busy<T>(path: &Path, deadline: Instant, mut step: impl FnMut() -> OpResult<T>) -> Result<T> {
+    let mut pause = Duration::from_micros(200);
+    loop {
+        match step() {
+            Err(error) if error.is_busy() && Instant::now() < deadline => std::thread::sleep(pause),
+            result => return result.map_err(|error| error.into_open_error(path)),
+        }
+        pause = (pause * 2).min(Duration::from_millis(5));
+    }
+}

@@ -1,0 +1,185 @@
+//! The current transaction of a connection, and its prepared statements.
+
+use std::time::Duration;
+
+use lock_core::kit::locked;
+use lock_core::{Error, Realm};
+use rusqlite::{Connection, Row, Statement, ToSql, params_from_iter};
+
+use super::file::OpenFile;
+use super::machine::boot_time;
+use super::setup;
+use super::shared::Shared;
+use crate::error::OpResult;
+use crate::layout::keys::{Key, space_number};
+use crate::layout::record::deadline_after;
+use crate::layout::schema;
+use crate::layout::statements::{self, Sql};
+
+/// The current transaction. One value serves all the transactions of a connection in turn.
+pub(crate) struct Transaction<'c> {
+    pub(crate) db: &'c Connection,
+    pub(crate) open: &'c OpenFile,
+    shared: &'c Shared,
+    statements: Vec<Statement<'c>>,
+    /// The file has layout 1, and is read through a view.
+    is_old: bool,
+    is_synced: bool,
+    now: i64,
+    /// This is a write transaction.
+    pub(crate) writes: bool,
+    /// Read at the start of each transaction, so a rollback restores it too.
+    pub(crate) realm: Realm,
+    /// Set by a step after which a waiter may be granted, immediately or earlier than it was told.
+    pub(crate) wakes_waiters: bool,
+    /// The last `PRAGMA data_version`, which changes when another connection commits.
+    pub(crate) data_version: i64,
+    /// The `data_version` and time of the last row count that found nothing missing.
+    pub(crate) counted: Option<(i64, i64)>,
+}
+
+impl<'c> Transaction<'c> {
+    pub(super) fn new(open: &'c OpenFile, shared: &'c Shared) -> rusqlite::Result<Transaction<'c>> {
+        Ok(Transaction {
+            db: &open.connection,
+            open,
+            shared,
+            statements: statements::prepare(&open.connection)?,
+            is_old: open.was_old,
+            is_synced: true,
+            now: 0,
+            writes: false,
+            realm: Realm::new(""),
+            wakes_waiters: false,
+            data_version: 0,
+            counted: None,
+        })
+    }
+
+    /// Begins a transaction that reads a snapshot.
+    pub(super) fn begin_read(&mut self) -> OpResult<()> {
+        self.roll_back();
+        self.begin(false)
+    }
+
+    /// Begins a transaction that excludes other writers. Unless it `is_synced`, its commit is durable only once a
+    /// later one is. The log keeps commits in order, so a power loss can undo only the last ones.
+    pub(super) fn begin_write(&mut self, is_synced: bool) -> OpResult<()> {
+        self.roll_back();
+        if self.is_synced != is_synced {
+            self.db.execute_batch(if is_synced {
+                "pragma synchronous = full"
+            } else {
+                "pragma synchronous = normal"
+            })?;
+            self.is_synced = is_synced;
+        }
+        self.begin(true)
+    }
+
+    fn begin(&mut self, writes: bool) -> OpResult<()> {
+        self.statement(if writes { Sql::BeginWrite } else { Sql::BeginRead }).execute([])?;
+        if self.is_old && !schema::is_old(self.db)? {
+            // Another process has migrated the file.
+            self.db.execute_batch(schema::DROP_OLD_VIEW)?;
+            self.statement(Sql::Commit).execute([])?;
+            self.is_old = false;
+            return self.begin(writes);
+        }
+        let (realm, is_this_boot) = self.statements[Sql::Meta as usize].query_row([], |row| {
+            let (realm, boot) = (row.get_ref(0)?.as_str()?, row.get_ref(1)?.as_str()?);
+            Ok(((realm != self.realm.as_str()).then(|| Realm::new(realm)), boot == self.open.machine.boot))
+        })?;
+        // Layout 1 has a boot ID in each row.
+        if !is_this_boot && !self.is_old {
+            let text = "the lock file was taken over by another machine; nothing was changed; reconnect";
+            return Err(Error::invalid_config(text).into());
+        }
+        if let Some(realm) = realm {
+            self.realm = realm;
+        }
+        (self.now, self.writes, self.wakes_waiters) = (boot_time(), writes, false);
+        Ok(())
+    }
+
+    /// Migrates a file with layout 1, in a separate transaction.
+    pub(super) fn migrate(&mut self) -> OpResult<()> {
+        if self.is_old {
+            self.begin_write(true)?;
+            if self.is_old {
+                let path = &self.open.file.path;
+                self.db.execute_batch(schema::DROP_OLD_VIEW)?;
+                setup::record(path, self.db, &self.open.machine, false).map_err(|error| error.into_open_error(path))?;
+            }
+            self.statement(Sql::Commit).execute([])?;
+            self.is_old = false;
+        }
+        Ok(())
+    }
+
+    /// Commits. It wakes this store's waiters directly, because `data_version` ignores a connection's own commits.
+    pub(super) fn commit(&mut self) -> rusqlite::Result<()> {
+        self.statement(Sql::Commit).execute([])?;
+        locked(&self.shared.realm).clone_from(&self.realm);
+        if self.wakes_waiters {
+            self.shared.wake_waiters();
+        }
+        Ok(())
+    }
+
+    /// Rolls back, if a transaction is open.
+    pub(super) fn roll_back(&mut self) {
+        if !self.db.is_autocommit()
+            && let Err(error) = self.statement(Sql::Rollback).execute([])
+        {
+            tracing::warn!(%error, "rollback failed; it will be retried before the next transaction");
+        }
+    }
+
+    /// Wakes the waiters and returns true if another connection has committed. It reads only shared memory.
+    pub(crate) fn poll_changes(&mut self) -> rusqlite::Result<bool> {
+        let version = self.statement(Sql::DataVersion).query_row([], |row| row.get(0))?;
+        let changed = std::mem::replace(&mut self.data_version, version) != version;
+        if changed {
+            self.shared.wake_waiters();
+        }
+        Ok(changed)
+    }
+
+    /// The version that this transaction sees. Waiting for a different one misses no later change.
+    pub(crate) fn version(&mut self) -> rusqlite::Result<u64> {
+        self.poll_changes()?;
+        Ok(*self.shared.version.borrow())
+    }
+
+    /// The start of this transaction, on the boot-time clock.
+    pub(crate) fn now(&self) -> i64 {
+        self.now
+    }
+
+    pub(crate) fn after(&self, time: Duration) -> i64 {
+        deadline_after(self.now, time)
+    }
+
+    pub(crate) fn statement(&mut self, sql: Sql) -> &mut Statement<'c> {
+        &mut self.statements[sql as usize]
+    }
+
+    /// Runs a statement on `key`, with `rest` as the parameters from `?3` on. Returns true if it changed a row.
+    pub(crate) fn execute(&mut self, sql: Sql, key: &Key, rest: &[&dyn ToSql]) -> OpResult<bool> {
+        let key: [&dyn ToSql; 2] = [&key.name.as_str(), &space_number(key.space)];
+        Ok(self.statement(sql).execute(params_from_iter(key.iter().chain(rest)))? > 0)
+    }
+
+    /// Runs a query on `key` like [`execute`](Transaction::execute), and decodes its rows.
+    pub(crate) fn query<T>(
+        &mut self,
+        sql: Sql,
+        key: &Key,
+        rest: &[&dyn ToSql],
+        read: impl FnMut(&Row<'_>) -> OpResult<T>,
+    ) -> OpResult<Vec<T>> {
+        let key: [&dyn ToSql; 2] = [&key.name.as_str(), &space_number(key.space)];
+        self.statement(sql).query_and_then(params_from_iter(key.iter().chain(rest)), read)?.collect()
+    }
+}

@@ -1,0 +1,6 @@
+//! The stored format: tables, statements, keys and rows.
+
+pub(crate) mod keys;
+pub(crate) mod record;
+pub(crate) mod schema;
+pub(crate) mod statements;

@@ -1,0 +1,182 @@
+//! The tables, the layout version and the migration from layout 1.
+
+use std::path::Path;
+
+use rusqlite::{Connection, OptionalExtension};
+
+use crate::error::{OpResult, invalid_file};
+
+/// The `application_id` of our files: "leas".
+const APPLICATION_ID: i64 = 0x6c65_6173;
+/// The layout version of this program.
+const SCHEMA_VERSION: i64 = 2;
+/// The version before: it had no sharers, and one space of names.
+const MIGRATED_VERSION: i64 = 1;
+
+/// The tables beside those of [`LEASES`].
+const SCHEMA: &str = "
+    create table meta (
+        id integer primary key check (id = 1),
+        realm text not null,
+        machine text,
+        boot text not null,
+        place text
+    ) strict;
+    create table lease_floor (
+        id integer primary key check (id = 1),
+        floor integer not null,
+        rows integer not null,
+        swept text not null
+    ) strict;
+    insert into lease_floor values (1, 0, 0, '');
+";
+
+/// The tables of the leases: `lease` has a row for each name, with its lease if there is one
+/// holder, and `share` one for each holder of a name that has several. Free rows stay, so that their
+/// tokens go on rising; the sweep in `protocol/acquire/new_row.rs` removes them when there are many.
+///
+/// The columns of `lease` are few, since SQLite writes a whole row at each change: the flags are one
+/// number (see `record.rs`), and rare things have tables of their own. Only rows that were migrated have
+/// a `boot`.
+const LEASES: &str = "
+    create table lease (
+        name text not null,
+        space integer not null,
+        token integer not null,
+        holder blob,
+        expires_at integer,
+        since integer,
+        info text,
+        flags integer not null default 0,
+        value blob,
+        boot text,
+        primary key (name, space)
+    ) strict, without rowid;
+    create table mark (
+        name text not null,
+        space integer not null,
+        holder blob not null,
+        until integer not null,
+        primary key (name, space)
+    ) strict, without rowid;
+    create table share (
+        name text not null,
+        space integer not null,
+        holder blob not null,
+        token integer not null,
+        most integer not null,
+        expires_at integer not null,
+        since integer not null,
+        info text,
+        flags integer not null default 0,
+        value blob,
+        primary key (name, space, holder)
+    ) strict, without rowid;
+    create index share_by_end on share(name, space, expires_at);
+";
+
+/// Takes over the leases and tokens of the version before, which ended those of an earlier boot when
+/// it read them. A program of that version which still runs does not know of sharers. It finds no
+/// column `revoked`, so that it can go on renewing its leases, and can do nothing else.
+const MIGRATE_LEASES: &str = "
+    insert into lease(name, space, token, holder, boot, expires_at, since, info, flags)
+        select name, 0, token, iif(boot = (select boot from meta), holder, null), boot, expires_at, since, info, revoked
+        from old_lease;
+    drop table old_lease;
+";
+
+/// Presents the version before in today's layout, to this connection only: temporary objects shadow
+/// those of the file. The triggers let statements that write be prepared; they run only after
+/// the migration.
+const OLD_VIEW: &str = "
+    pragma temp_store = memory;
+    create temp view lease as
+        select name, 0 as space, token, iif(boot = '{boot}', holder, null) as holder, expires_at, since, info,
+            revoked as flags, null as value
+        from main.lease;
+    create temp trigger no_insert instead of insert on lease begin select raise(abort, 'not migrated'); end;
+    create temp trigger no_update instead of update on lease begin select raise(abort, 'not migrated'); end;
+    create temp trigger no_delete instead of delete on lease begin select raise(abort, 'not migrated'); end;
+    create temp table mark (name, space, holder, until);
+    create temp table share (name, space, holder, token, most, expires_at, since, info, flags, value);
+";
+pub(crate) const DROP_OLD_VIEW: &str = "drop view temp.lease; drop table temp.mark; drop table temp.share";
+
+/// Ends all leases. Those of an earlier boot ended with it, and their times are of another clock.
+pub(crate) const END_LEASES: &str = "
+    delete from share;
+    delete from mark;
+    update lease set holder = null, value = null, flags = 0 where holder is not null or flags <> 0;
+";
+
+const MISSING_TABLE: &str = "values ('lease'), ('lease_floor'), ('mark'), ('meta'), ('share')
+    except select name from sqlite_schema where type = 'table'";
+
+/// The usable kinds of file.
+pub(crate) enum FileKind {
+    Empty,
+    /// Layout 1.
+    Old,
+    Ours,
+}
+
+/// Identifies the file, inside a transaction. It only reads, because the file may belong to another program.
+pub(crate) fn kind(path: &Path, db: &Connection) -> OpResult<FileKind> {
+    let number = |select: &str| db.query_row(select, [], |row| row.get::<_, i64>(0));
+    let (application, version) = (number("pragma application_id")?, number("pragma user_version")?);
+    let mismatch = if application == APPLICATION_ID && version == SCHEMA_VERSION {
+        let Some(table) = db.query_row(MISSING_TABLE, [], |row| row.get::<_, String>(0)).optional()? else {
+            return Ok(FileKind::Ours);
+        };
+        format!(
+            "has no table {table}; stop its users and delete it with its -wal and -shm files, which starts a new realm"
+        )
+    } else if application == APPLICATION_ID && version == MIGRATED_VERSION {
+        if number("select count(*) from sqlite_schema where name = 'share'")? == 0 {
+            return Ok(FileKind::Old);
+        }
+        format!(
+            "was changed by another program; set user_version back to {SCHEMA_VERSION}, and keep application data in another file"
+        )
+    } else if application == APPLICATION_ID && version > SCHEMA_VERSION {
+        format!(
+            "has the newer layout {version}, but this version supports layout {SCHEMA_VERSION}; upgrade leasehold, or use another file"
+        )
+    } else if application == APPLICATION_ID {
+        format!("has the unknown layout {version} (expected {SCHEMA_VERSION}); use another file")
+    } else if application == 0 && version == 0 && number("select count(*) from sqlite_schema")? == 0 {
+        return Ok(FileKind::Empty);
+    } else {
+        "is a database of another program; give the path of a lock file or of a new file".to_owned()
+    };
+    Err(invalid_file(path, mismatch).into())
+}
+
+/// Returns true if the file still has layout 1.
+pub(crate) fn is_old(db: &Connection) -> rusqlite::Result<bool> {
+    db.query_row("pragma user_version", [], |row| Ok(row.get::<_, i64>(0)? == MIGRATED_VERSION))
+}
+
+/// The earliest files have no `meta.place`.
+pub(crate) fn has_place_column(db: &Connection) -> rusqlite::Result<bool> {
+    db.query_row("select count(*) > 0 from pragma_table_info('meta') where name = 'place'", [], |row| row.get(0))
+}
+
+pub(crate) fn create_old_view(db: &Connection, boot: &str) -> rusqlite::Result<()> {
+    db.execute_batch(&OLD_VIEW.replace("{boot}", &boot.replace('\'', "''")))
+}
+
+/// Creates the tables in an empty file.
+pub(crate) fn create(db: &Connection) -> rusqlite::Result<()> {
+    install(db, &format!("{SCHEMA} {LEASES}"))
+}
+
+/// Migrates the tables of layout 1.
+pub(crate) fn migrate(db: &Connection) -> rusqlite::Result<()> {
+    let add_place = if has_place_column(db)? { "" } else { "alter table meta add column place text;" };
+    install(db, &format!("{add_place} alter table lease rename to old_lease; {LEASES} {MIGRATE_LEASES}"))
+}
+
+fn install(db: &Connection, sql: &str) -> rusqlite::Result<()> {
+    db.execute_batch(&format!("{sql} pragma application_id = {APPLICATION_ID}; pragma user_version = {SCHEMA_VERSION}"))
+}

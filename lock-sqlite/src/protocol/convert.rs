@@ -1,0 +1,44 @@
+//! Downgrades a writer, which keeps its token, or upgrades the only reader, which gets a new one.
+
+use lock_core::{Claim, Lease, Result, Share};
+use rusqlite::params;
+
+use super::leases;
+use crate::client::{Client, OpKind};
+use crate::layout::keys::Key;
+use crate::layout::record::{Row, bytes_of};
+use crate::layout::statements::Sql;
+
+pub(crate) async fn convert(client: &Client, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
+    // A greater token was never granted.
+    let token = i64::try_from(token).unwrap_or(i64::MAX);
+    let (key, holder, ttl) = (Key::of(claim), claim.holder(), claim.ttl());
+    let conversion = client.run(OpKind::Write, move |tx| {
+        let held = leases::find_held(tx, &key, holder)?.filter(|_| to.space() == key.space);
+        let Some((row, lease)) = held else { return Ok(None) };
+        let token = if lease.is_sharer != to.is_exclusive() {
+            // The lease already has the requested mode.
+            leases::extend(tx, &key, holder, ttl, lease.is_sharer)?;
+            lease.token
+        } else if lease.token != token {
+            // The request arrived late, after another conversion.
+            return Ok(None);
+        } else if !lease.is_sharer {
+            tx.execute(Sql::DeleteEndedSharers, &key, params![tx.now()])?;
+            tx.execute(Sql::Downgrade, &key, params![tx.after(ttl), Share::Read.limit()])?;
+            tx.execute(Sql::ShareName, &key, params![token])?;
+            tx.wakes_waiters = true;
+            token
+        } else if leases::sharer(tx, Sql::FirstOtherSharer, &key, holder)?.is_some() {
+            return Ok(None);
+        } else {
+            let (token, flags) = (row.next_token()?, Row::exclusive_flags(Some(&row), holder, Share::Write));
+            tx.execute(Sql::Upgrade, &key, params![bytes_of(holder), token, tx.after(ttl), flags])?;
+            tx.execute(Sql::DeleteSharer, &key, params![bytes_of(holder)])?;
+            leases::clear_sharers(tx, &key, &row, holder)?;
+            token
+        };
+        Ok(Some(leases::granted(tx, ttl, token)))
+    });
+    conversion.await
+}

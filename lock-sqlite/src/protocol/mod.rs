@@ -1,0 +1,12 @@
+//! The steps of the lock protocol. Each one checks and acts in a single transaction.
+
+pub(crate) mod acquire;
+pub(crate) mod convert;
+pub(crate) mod hand_over;
+pub(crate) mod leases;
+pub(crate) mod publish;
+pub(crate) mod raise;
+pub(crate) mod realm;
+pub(crate) mod release;
+pub(crate) mod renew;
+pub(crate) mod runs;
