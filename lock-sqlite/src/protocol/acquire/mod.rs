@@ -22,7 +22,7 @@ enum Standing {
 }
 
 pub(crate) async fn request(client: &Client, claim: &Claim) -> Result<Attempt> {
-    // A name that was held at the last request probably still is, and then the write lock is not needed.
+    // A waiter reads first, so that its retries do not compete with the holder's renewals for the write lock.
     let was_held = claim.store_state(|| AtomicBool::new(false));
     let kind = if was_held.load(Ordering::Relaxed) { OpKind::LikelyRead } else { OpKind::LikelyWrite };
     let (key, claim) = (Key::of(claim), claim.clone());
