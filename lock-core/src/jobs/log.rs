@@ -7,12 +7,10 @@ use super::record::{self, RunOutcome, RunRecord};
 use crate::contract::{RunStore, StoredRuns};
 use crate::engine::Engine;
 use crate::locks::Validity;
+use crate::locks::retry::Retry;
 use crate::observe::Verb;
 use crate::runtime;
 use crate::words::{Error, ErrorKind, LockName, Result, Space};
-
-/// The first and the longest pause between attempts to write.
-const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
 /// The run records of one job.
 pub(super) struct RunLog {
@@ -64,8 +62,7 @@ impl RunLog {
         patience: Duration,
         mut change: impl FnMut(&mut Vec<RunRecord>) -> T,
     ) -> Result<T> {
-        let clock = &self.engine.clock;
-        let (deadline, mut delay) = (clock.now().after(patience), RETRY_DELAYS.0);
+        let mut retry = Retry::new(&self.engine.clock, lease).timeout(patience);
         loop {
             let error = match self.try_update(lease, &mut change).await {
                 Ok(Some(output)) => return Ok(output),
@@ -80,12 +77,7 @@ impl RunLog {
                 Err(error) if error.is_retryable() => error,
                 Err(error) => return Err(error),
             };
-            lease.map_or(Ok(()), Validity::check)?;
-            if clock.now() >= deadline {
-                return Err(error);
-            }
-            runtime::on_any_runtime(clock.sleep_until(clock.now().after(delay))).await;
-            delay = (delay * 2).min(RETRY_DELAYS.1);
+            retry.back_off(error).await?;
         }
     }
 

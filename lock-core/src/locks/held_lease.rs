@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tracing::field::Empty;
 
+use super::retry::Retry;
 use super::upkeep::{Corrections, leave_time_for_hold};
 use super::validity::Validity;
 use crate::contract::{Claim, ReleaseOutcome, refusal};
@@ -27,9 +28,6 @@ pub struct HeldLease {
     corrections: OnceLock<Arc<Corrections>>,
     given_back: AtomicBool,
 }
-
-/// First and last delay before a conversion is asked for again.
-const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
 impl HeldLease {
     pub(crate) fn granted(engine: &Arc<Engine>, grant: Grant) -> HeldLease {
@@ -158,14 +156,13 @@ impl HeldLease {
             // An upgrade takes a new number, even if its response is lost.
             claim.set_token(None);
         }
-        let mut delay = RETRY_DELAYS.0;
+        let mut retry = Retry::new(&engine.clock, Some(&self.validity));
         let converted = loop {
             self.validity.check()?;
             match corrections.track(engine.bounded(Verb::Convert, converter.convert(&claim, token, to))).await {
                 Err(error) if error.is_retryable() => {
                     turn.may_be_downgraded |= !to.is_exclusive() && error.may_have_taken_effect();
-                    engine.clock.sleep_until(engine.clock.now().after(delay)).await;
-                    delay = (delay * 2).min(RETRY_DELAYS.1);
+                    retry.back_off(error).await?;
                 }
                 answer => break answer?,
             }

@@ -8,6 +8,7 @@
 //! | `acquisition` | from a description to a guard |
 //! | `guard`, `fenced`, `held_lease` | guards, and the lease that each has |
 //! | `detached` | leases without a guard |
+//! | `retry` | backoff between attempts of an idempotent call |
 //! | `upkeep` | background work that only some leases need |
 //! | `validity`, `sequencer` | what a holder may believe, and can prove |
 //! | `scoped` | a lock around some work |
@@ -28,6 +29,7 @@ pub(crate) mod lock;
 pub(crate) mod locks;
 pub(crate) mod multi;
 mod observer;
+pub(crate) mod retry;
 pub(crate) mod rw_lock;
 pub(crate) mod scoped;
 pub(crate) mod semaphore;

@@ -1,0 +1,63 @@
+//! [`Retry`]: exponential backoff between attempts of an idempotent call.
+
+use std::time::Duration;
+
+use super::validity::Validity;
+use crate::runtime;
+use crate::words::{Clock, Error, Moment, Result};
+
+const FIRST_DELAY: Duration = Duration::from_millis(10);
+const MAX_DELAY: Duration = Duration::from_secs(1);
+
+/// Decides whether a call is tried again, and when.
+pub(crate) struct Retry<'a> {
+    clock: &'a Clock,
+    lease: Option<&'a Validity>,
+    deadline: Option<Moment>,
+    delay: Duration,
+}
+
+impl<'a> Retry<'a> {
+    /// Retries until `lease`, if there is one, is lost.
+    pub(crate) fn new(clock: &'a Clock, lease: Option<&'a Validity>) -> Retry<'a> {
+        Retry { clock, lease, deadline: None, delay: FIRST_DELAY }
+    }
+
+    /// Also stops once `timeout` has passed.
+    pub(crate) fn timeout(self, timeout: Duration) -> Retry<'a> {
+        Retry { deadline: Some(self.clock.now().after(timeout)), ..self }
+    }
+
+    /// Sleeps until the next attempt is due. Fails with the loss of the lease, or with `error` after the timeout.
+    pub(crate) async fn back_off(&mut self, error: Error) -> Result<()> {
+        self.lease.map_or(Ok(()), Validity::check)?;
+        let now = self.clock.now();
+        if self.deadline.is_some_and(|deadline| now >= deadline) {
+            return Err(error);
+        }
+        runtime::on_any_runtime(self.clock.sleep_until(now.after(self.delay))).await;
+        self.delay = (self.delay * 2).min(MAX_DELAY);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::words::ErrorKind;
+
+    #[tokio::test(start_paused = true)]
+    async fn delays_double_up_to_a_second_and_the_timeout_returns_the_error() {
+        let (clock, _) = Clock::for_tests();
+        let (mut retry, mut delays) = (Retry::new(&clock, None).timeout(Duration::from_secs(3)), Vec::new());
+        let error = loop {
+            let started = clock.now();
+            match retry.back_off(Error::refused(ErrorKind::Unavailable, "down")).await {
+                Ok(()) => delays.push(clock.now().since(started).as_millis()),
+                Err(error) => break error,
+            }
+        };
+        assert_eq!(delays, [10, 20, 40, 80, 160, 320, 640, 1_000, 1_000]);
+        assert_eq!(error.kind(), ErrorKind::Unavailable);
+    }
+}
