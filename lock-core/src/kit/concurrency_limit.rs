@@ -1,4 +1,7 @@
 //! [`ConcurrencyLimit`]: a limit on the calls in flight, whose callers may no longer be polled.
+//!
+//! Tokio's `Semaphore` assigns permits to waiters that are no longer polled, even after their timeout, and
+//! never takes a permit back. Callers on an idle runtime would then block every other runtime.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +18,7 @@ use crate::sync::locked;
 ///
 /// Permits are held and awaited by callers' futures, which may no longer be polled. So a permit
 /// that is held for longer than any call lasts is reclaimed, and a waiter whose time is over is
-/// skipped. A semaphore does neither.
+/// skipped.
 #[derive(Debug)]
 pub struct ConcurrencyLimit(Arc<Mutex<State>>);
 

@@ -1,4 +1,7 @@
 //! [`ConnectionPool`]: a few connections, each used by one call at a time.
+//!
+//! The queues are tokio semaphores. The pool of `sqlx` has a single queue, in which a renewal would wait behind
+//! every pending acquire and its lease could expire.
 
 use std::fmt;
 use std::future::Future;

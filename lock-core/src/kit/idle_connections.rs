@@ -1,4 +1,7 @@
 //! [`IdleConnections`]: connections that no call uses, and that are closed after a while.
+//!
+//! The most recently used connection is reused first, so that the surplus expires under light load. The pool of
+//! `sqlx` rotates through its idle connections, which keeps them all open, and cannot hold HTTP connections.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};

@@ -1,4 +1,7 @@
 //! [`SingleFlight`]: one call for all who need its result at the same time.
+//!
+//! This is a background task and a tokio `watch` channel. Tokio's `OnceCell` would cancel the call when its
+//! first caller is dropped, and would keep the result for later callers.
 
 use std::future::Future;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,7 @@
 //! Parsing of a [`StoreUrl`].
+//!
+//! Only percent-decoding uses a library. The `url` crate rejects host lists such as `a:2379,b:2379` and an
+//! unencoded `#` in a password, and store URLs accept both.
 
 use std::str::FromStr;
 
