@@ -3,19 +3,12 @@
 use std::time::Duration;
 
 use leasehold::{BreakMode, ErrorKind, Fence, Guarantees, LockGuard, Locks, WaitStyle};
-use lock_testkit::{Cluster, Consul, Etcd, WAIT_TIMEOUT, ZooKeeper};
+use lock_testkit::{Cluster, WAIT_TIMEOUT};
+use store_tests::fixture::answered;
+
+use crate::servers::Servers;
 
 const TTL: Duration = Duration::from_secs(100);
-
-/// A cluster of this number of servers.
-fn start(scheme: &str, servers: usize) -> Box<dyn Cluster> {
-    match scheme {
-        "consul" => Box::new(Consul::start(servers)),
-        "etcd" => Box::new(Etcd::start(servers)),
-        "zk" => Box::new(ZooKeeper::start(servers)),
-        _ => unreachable!("{scheme} has no cluster"),
-    }
-}
 
 fn url(scheme: &str, servers: &dyn Cluster) -> String {
     format!("{scheme}://{}/app", servers.endpoints().join(","))
@@ -25,20 +18,6 @@ async fn locks(url: &str) -> Locks {
     leasehold::connect(url).ttl(TTL).await.unwrap()
 }
 
-/// Repeats `call` while it fails as it may during an election.
-async fn retry<T>(mut call: impl AsyncFnMut() -> leasehold::Result<T>) -> T {
-    let retried = async {
-        loop {
-            match call().await {
-                Ok(answer) => return answer,
-                Err(error) => assert!(error.is_retryable(), "{error:?}"),
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(WAIT_TIMEOUT, retried).await.expect("the store answers again")
-}
-
 /// Releases. During an election the answer may be missing: then the lock must be given back in the
 /// background, well before its TTL would end it.
 async fn release(locks: &Locks, guard: LockGuard) {
@@ -46,7 +25,7 @@ async fn release(locks: &Locks, guard: LockGuard) {
     let Err(error) = guard.release().await else { return };
     assert!(error.is_retryable(), "{error:?}");
     let given_back = async {
-        while retry(async || locks.inspect(&name).await).await.iter().any(|by| by.holder == holder) {
+        while answered(async || locks.inspect(&name).await).await.iter().any(|by| by.holder == holder) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -56,7 +35,7 @@ async fn release(locks: &Locks, guard: LockGuard) {
 per_store!(a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares: consul, etcd, zk);
 
 async fn a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares(scheme: &str) {
-    let cluster = start(scheme, 1);
+    let cluster = Servers::start(scheme, 1);
     let waiting = if scheme == "consul" { WaitStyle::Notified } else { WaitStyle::Queued };
     let least = Guarantees::NONE.waiting(waiting);
     let locks = leasehold::connect(url(scheme, &*cluster)).require(least).for_correctness().await.unwrap();
@@ -83,7 +62,7 @@ per_store!(
 
 async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall(scheme: &str) {
     for servers in [1, 3] {
-        let mut cluster = start(scheme, servers);
+        let mut cluster = Servers::start(scheme, servers);
         let url = url(scheme, &*cluster);
         let (ours, theirs) = (locks(&url).await, locks(&url).await);
         let mut guards = Vec::new();
@@ -93,8 +72,8 @@ async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall(scheme: &str) 
         cluster.restart();
         for guard in guards {
             let name = guard.name().clone();
-            retry(async || guard.renew().await).await;
-            let held = retry(async || theirs.lock(&name).try_acquire().await).await;
+            answered(async || guard.renew().await).await;
+            let held = answered(async || theirs.lock(&name).try_acquire().await).await;
             assert!(held.is_none(), "{scheme}, {servers}: a held lock was lost");
             let token = guard.token_if_any().cloned().unwrap();
             release(&ours, guard).await;
@@ -108,16 +87,16 @@ async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall(scheme: &str) 
 per_store!(a_leader_that_is_killed_costs_no_lock_and_the_next_holder_gets_in: consul, etcd, zk);
 
 async fn a_leader_that_is_killed_costs_no_lock_and_the_next_holder_gets_in(scheme: &str) {
-    let mut cluster = start(scheme, 3);
+    let mut cluster = Servers::start(scheme, 3);
     let url = url(scheme, &*cluster);
     let (ours, theirs) = (locks(&url).await, locks(&url).await);
     let held = ours.lock("job").acquire().await.unwrap();
     let killed = cluster.leader();
     cluster.kill(killed);
-    retry(async || held.renew().await).await;
+    answered(async || held.renew().await).await;
     assert_ne!(cluster.leader(), killed, "{scheme}");
     let waiting = tokio::spawn(theirs.lock("job").wait(WAIT_TIMEOUT).acquire());
-    retry(async || held.renew().await).await;
+    answered(async || held.renew().await).await;
     release(&ours, held).await;
     let next = waiting.await.unwrap().unwrap_or_else(|error| panic!("{scheme}: {error:?}"));
     cluster.start_all();

@@ -3,19 +3,21 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
 /// Makes one test per store from a function that takes the store's name, so that a name filter
-/// selects a store. Attributes, such as `#[ignore]`, apply to each of them.
+/// selects a store. Attributes, such as `#[ignore]`, apply to all stores before the function's name,
+/// and to one store before that store's name.
 macro_rules! per_store {
-    ($(#[$attribute:meta])* $function:ident: $($store:ident),+) => {
+    ($(#[$attribute:meta])* $function:ident: $($stores:tt)+) => {
         mod $function {
-            per_store!(@tests [$(#[$attribute])*] $function: $($store),+);
+            per_store!(@tests [$(#[$attribute])*] $function: $($stores)+);
         }
     };
-    (@tests $attributes:tt $function:ident: $($store:ident),+) => {
-        $(per_store!(@test $attributes $function $store);)+
+    (@tests $attributes:tt $function:ident: $($(#[$own:meta])* $store:ident),+) => {
+        $(per_store!(@test $attributes $function $(#[$own])* $store);)+
     };
-    (@test [$($attribute:tt)*] $function:ident $store:ident) => {
+    (@test [$($attribute:tt)*] $function:ident $(#[$own:meta])* $store:ident) => {
         #[tokio::test(flavor = "multi_thread")]
         $($attribute)*
+        $(#[$own])*
         async fn $store() {
             super::$function(stringify!($store)).await;
         }
@@ -23,8 +25,15 @@ macro_rules! per_store {
 }
 
 mod blocking;
+mod callers;
 mod clusters;
+mod crowds;
+mod diagnosis;
+mod faults;
+mod fence_condition;
 mod fencing;
 mod holders;
 mod redlock;
+mod servers;
 mod turns;
+mod wait;
