@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
+use crate::admin::guarantees::BEST_GUARANTEES;
 use crate::config::RedisConfig;
-use crate::guarantees::BEST_GUARANTEES;
 use crate::store::RedisStore;
 
 /// Opens `redis://`, `rediss://`, `redis+unix:`, `redis-sentinel://` and `redis-cluster://`.

@@ -1,11 +1,12 @@
 //! Classification of the client crate's errors: their kind, and whether anything was done.
 
 use std::error::Error as _;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
-use redis::{RedisError, ServerErrorKind};
+use redis::RedisError;
 
 /// The failure of a call.
 pub(crate) enum CallError {
@@ -15,21 +16,26 @@ pub(crate) enum CallError {
     Converted(Error),
 }
 
+impl From<Error> for CallError {
+    fn from(error: Error) -> CallError {
+        CallError::Converted(error)
+    }
+}
+
 impl CallError {
-    /// The node that a cluster redirects to, if it does.
-    pub(crate) fn redirection(&self) -> Option<Redirection> {
+    /// The server's error code; empty for any other failure.
+    pub(crate) fn code(&self) -> &str {
         match self {
-            CallError::Redis(error) => redirection(error),
-            CallError::Converted(_) => None,
+            CallError::Redis(error) => code(error),
+            CallError::Converted(_) => "",
         }
     }
 
-    /// The error of the contract, for a call to `server`.
-    pub(crate) fn into_error(self, server: &str, action: &str) -> Error {
-        match self {
-            CallError::Converted(error) => error,
-            CallError::Redis(error) => classify(server, action, error),
-        }
+    /// The host and port in a `MOVED` or `ASK` reply.
+    pub(crate) fn redirection(&self) -> Option<(&str, u16)> {
+        let CallError::Redis(error) = self else { return None };
+        let (host, port) = error.redirect_node()?.0.rsplit_once(':')?;
+        Some((host, port.parse().ok()?))
     }
 }
 
@@ -46,11 +52,6 @@ fn own_words(error: &RedisError) -> &str {
 /// The report of a script's failure on a server before 7.0, which has the cause inside it.
 fn old_script_failure(error: &RedisError) -> Option<&str> {
     own_words(error).strip_prefix("Error running script")
-}
-
-/// `NOSCRIPT`: the server does not have the script, and nothing was run.
-pub(crate) fn is_noscript(error: &RedisError) -> bool {
-    error.kind() == redis::ErrorKind::Server(ServerErrorKind::NoScript)
 }
 
 /// Error codes of a server that did nothing and may do it later.
@@ -94,43 +95,9 @@ pub(crate) fn is_read_only(error: &RedisError) -> bool {
     retryable_code(error) == Some("READONLY")
 }
 
-/// True if only a cluster node answers so: it was given as a single server.
-pub(crate) fn is_cluster_reply(error: &RedisError) -> bool {
-    matches!(code(error), "MOVED" | "ASK" | "CROSSSLOT" | "CLUSTERDOWN")
-}
-
 /// True if the server is no cluster node.
 pub(crate) fn is_cluster_disabled(error: &RedisError) -> bool {
     own_words(error).contains("cluster support disabled")
-}
-
-/// `TRYAGAIN`: the slot migrates and its keys are on two nodes. The script did not run.
-pub(crate) fn is_tryagain(error: &RedisError) -> bool {
-    code(error) == "TRYAGAIN"
-}
-
-/// True if a cluster did nothing and may do it soon: the slot migrates or has no owner, or nodes
-/// redirect to each other.
-pub(crate) fn is_cluster_retry(error: &RedisError) -> bool {
-    matches!(code(error), "TRYAGAIN" | "CLUSTERDOWN" | "MOVED" | "ASK")
-}
-
-/// The node that a cluster redirects to.
-pub(crate) enum Redirection {
-    /// `MOVED`: the slot has another owner.
-    Moved(String, u16),
-    /// `ASK`: the slot migrates, and this one call goes to the target.
-    Ask(String, u16),
-}
-
-fn redirection(error: &RedisError) -> Option<Redirection> {
-    let (host, port) = error.redirect_node().and_then(|(node, _)| node.rsplit_once(':'))?;
-    let (host, port) = (host.to_owned(), port.parse().ok()?);
-    match error.kind() {
-        redis::ErrorKind::Server(ServerErrorKind::Moved) => Some(Redirection::Moved(host, port)),
-        redis::ErrorKind::Server(ServerErrorKind::Ask) => Some(Redirection::Ask(host, port)),
-        _ => None,
-    }
 }
 
 const NOT_NOW: &str = "the server is temporarily unavailable";
@@ -222,11 +189,6 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
 
 const TOO_OLD: &str = "Redis 6 or later is required";
 
-/// True if the server refused a connection because it has no password.
-pub(crate) fn needs_password(error: &RedisError) -> bool {
-    code(error) == "NOAUTH"
-}
-
 /// True if the server refused the user name or password.
 pub(crate) fn is_wrong_password(error: &RedisError) -> bool {
     code(error) == "WRONGPASS" || error.kind() == redis::ErrorKind::AuthenticationFailed
@@ -256,7 +218,7 @@ fn tls_failure(error: &RedisError) -> Option<String> {
 }
 
 /// The error for a reply that no script gives.
-pub(crate) fn unexpected_reply(server: &str, action: &str) -> Error {
+pub(crate) fn unexpected_reply(server: impl Display, action: &str) -> Error {
     Error::unexpected_reply(format!("{server}: {action}: unexpected response"))
 }
 

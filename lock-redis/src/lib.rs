@@ -25,105 +25,31 @@
 //!   rely on them; if it jumps back, they end late.
 //! - Processes are not served in order: the first request after a release gets the lock.
 //!
-//! # Map of the files
+//! # Source layout
 //!
-//! In the order in which they are best read:
-//!
-//! | file | what is in it |
-//! |---|---|
-//! | `store` | [`RedisStore`] and the contract; each method leads to one of the next modules |
-//! | `request`, `renewal`, `release` | the life of a lease |
-//! | `hand_over` | a lock goes to the next holder in one step |
-//! | `share`, `conversion`, `publication` | readers and permits, a lease that gets another share, the values of holders |
-//! | `listing`, `operator` | inspecting, listing and breaking locks |
-//! | `runs` | the run records of jobs |
-//! | `realm` | the realm of the data, and scripts that depend on it |
-//! | `quorum_member` | raising tokens and keeping a record, for a quorum |
-//! | `replication`, `acknowledgement` | waiting for replicas, and sharing one `WAIT` |
-//! | `connect` | opening a store |
-//! | `config`, `topology`, `dialects`, `login`, `tls`, `driver` | settings, URLs, passwords, certificates |
-//! | `keys`, `value`, `tokens` | the layout in Redis, and the tokens known here |
-//! | `claim_state` | the store's part of a claim |
-//! | `script`, `script_call`, `reply` | the Lua scripts of `scripts/`, their calls and replies |
-//! | `slot_batcher` | batching of concurrent requests and releases |
-//! | `router`, `routed`, `cluster`, `slot_map` | from a slot to the node that owns it |
-//! | `connections` | router, batcher and acknowledgement of one runtime |
-//! | `node`, `connection`, `handle` | one server and its connection |
-//! | `own_connection` | a store on the application's connection |
-//! | `connector`, `endpoint` | opening a connection, by sentinels too |
-//! | `primary`, `sentinel_watch` | moving all connections to a new master |
-//! | `subscribing`, `subscriptions` | channels on which releases are published |
-//! | `detached` | work that outlives its caller |
-//! | `server_info`, `facts`, `guarantees` | a server's report, and what follows from it |
-//! | `diagnose`, `sentinels` | the findings for operators |
-//! | `error` | classification of the client crate's errors |
+//! `store` calls `admin` (inspection and diagnosis) and `protocol` (the life of a lease), which use `client`
+//! (connections and routing) and `layout` (keys, values and Lua scripts).
 
-mod acknowledgement;
-mod claim_state;
-mod cluster;
+mod admin;
+mod client;
 mod compat;
 mod config;
-mod connect;
-mod connection;
-mod connections;
-mod connector;
-mod conversion;
-mod detached;
-mod diagnose;
-mod dialects;
 mod driver;
-mod endpoint;
 mod error;
-mod facts;
-mod guarantees;
-mod hand_over;
-mod handle;
-mod keys;
-mod listing;
-mod login;
-mod node;
-mod operator;
-#[cfg(feature = "redis-connection")]
-mod own_connection;
-mod primary;
-mod publication;
-mod quorum_member;
-mod realm;
-mod release;
-mod renewal;
-mod replication;
-mod reply;
-mod request;
-mod routed;
-mod router;
-mod runs;
-mod script;
-mod script_call;
-mod sentinel_watch;
-mod sentinels;
-mod server_info;
-mod share;
-mod slot_batcher;
-mod slot_map;
+mod layout;
+mod protocol;
 mod store;
-mod subscribing;
-mod subscriptions;
-mod tls;
-mod tokens;
-mod topology;
-mod value;
 
 pub use lock_core::kit::sql::FailOver;
 
+#[cfg(feature = "redis-connection")]
+pub use self::client::own_connection::OwnConnection;
 #[doc(hidden)]
 #[allow(deprecated, reason = "the warning is for the programs that use them")]
 pub use self::compat::{Finding, Place, Tls};
-pub use self::config::RedisConfig;
+pub use self::config::{RedisConfig, Topology};
 pub use self::driver::RedisDriver;
-#[cfg(feature = "redis-connection")]
-pub use self::own_connection::OwnConnection;
 pub use self::store::RedisStore;
-pub use self::topology::Topology;
 
 /// A Lua script that runs a command on a key unless a later holder has written. It fences data in Redis,
 /// whichever store holds the locks.
@@ -146,4 +72,5 @@ pub use self::topology::Topology;
 ///
 /// The check and write are atomic, and are replicated together. The fence is only as durable as the data, so
 /// after data loss it may admit a holder that it had rejected. The fence key must not expire or be evicted.
-pub const FENCE_SCRIPT: &str = concat!(include_str!("scripts/compare.lua"), include_str!("scripts/fence.lua"));
+pub const FENCE_SCRIPT: &str =
+    concat!(include_str!("layout/scripts/compare.lua"), include_str!("layout/scripts/fence.lua"));

@@ -1,24 +1,24 @@
-//! [`RedisStore`]: the contract. Its steps stand in the modules that are named for them.
+//! [`RedisStore`] and its trait implementations.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use lock_core::runtime::PerRuntime;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, LockName,
-    LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space, TokenRaiser, WaitStyle,
-    async_trait,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, Lease,
+    LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result, RunStore,
+    Share, Space, StoredRecord, StoredRuns, TokenRaiser, async_trait,
 };
+use tokio::task::JoinSet;
 
-use crate::claim_state::ClaimState;
+use crate::admin::{break_lock, diagnose, guarantees, inspect, list, observe};
+use crate::client::connect::Connector;
+use crate::client::failover::watch_sentinels;
+#[cfg(feature = "redis-connection")]
+use crate::client::own_connection::OwnConnection;
 use crate::config::RedisConfig;
-use crate::connections::Connections;
-use crate::keys::Keys;
-use crate::sentinel_watch::SentinelWatch;
-use crate::tokens::Tokens;
-use crate::value::InfoSuffixCache;
+use crate::protocol::{Context, acquire, convert, hand_over, publish, quorum, realm, release, renew, runs, wait};
 
 /// The Redis store.
 ///
@@ -32,32 +32,104 @@ use crate::value::InfoSuffixCache;
 /// The server may still execute a call whose future was dropped. If the outcome of a request is unknown,
 /// [`release`](LockStore::release) leaves a tombstone that rejects the request should it arrive late.
 pub struct RedisStore {
-    pub(crate) config: RedisConfig,
-    pub(crate) keys: Keys,
-    pub(crate) tokens: Arc<Tokens>,
-    pub(crate) connections: Arc<PerRuntime<Connections>>,
-    pub(crate) guarantees: Guarantees,
-    pub(crate) facts: Vec<Fact>,
-    pub(crate) sentinel_watch: SentinelWatch,
-    pub(crate) info_suffixes: InfoSuffixCache,
-    /// A warning was given of a lock with a token that its counter cannot have given.
-    pub(crate) has_warned_of_token: AtomicBool,
-    /// The background runtime, which renews, connects or is connected.
-    pub(crate) is_background_warm: AtomicBool,
+    pub(crate) cx: Context,
+    guarantees: Guarantees,
+    facts: Vec<Fact>,
+    _sentinel_watch: JoinSet<()>,
 }
 
-/// Pause before a waiter asks again that cannot be notified.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
 impl RedisStore {
-    /// The connections of the current runtime.
-    pub(crate) fn connections(&self) -> Result<Arc<Connections>> {
-        self.connections.get()
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    pub const FINDING_CODES: &'static [&'static str] = &[
+        "server",
+        "version",
+        "role",
+        "maxmemory-policy",
+        "persistence",
+        "replicas",
+        "clock",
+        "guarantees",
+        "realm",
+        "shares",
+        "sentinels",
+    ];
+
+    /// Connects, reads the server's state, settings and realm, and logs warnings for anything that endangers
+    /// locks.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, or a server that is too
+    /// old or is a replica; [`Denied`](lock_core::ErrorKind::Denied) for wrong credentials or missing
+    /// privileges; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
+    /// [`TimedOut`](lock_core::ErrorKind::TimedOut) within the connect timeout.
+    ///
+    /// # Cancel safety
+    ///
+    /// At most, the realm key is created. The next call reuses it.
+    pub async fn connect(config: RedisConfig) -> Result<RedisStore> {
+        config.check()?;
+        RedisStore::open(Connector::new(Arc::new(config))?).await
     }
 
-    /// True if the messages of the server come to this store.
-    pub(crate) fn notifies(&self) -> bool {
-        self.guarantees.waiting == WaitStyle::Notified
+    /// Creates a store that uses only your application's connection: a [`ConnectionManager`](redis::aio::ConnectionManager),
+    /// which reconnects automatically, or a [`MultiplexedConnection`](redis::aio::MultiplexedConnection), which
+    /// does not. Clusters are not supported.
+    ///
+    /// Start `config` from [`RedisConfig::default`]. Only the prefix, the response timeout, `durable` and
+    /// `failover` apply; the other settings come from the connection, and setting them is an error. Requires
+    /// the `redis-connection` feature, which makes the `redis` crate's version part of this crate's public API.
+    ///
+    /// ```no_run
+    /// # async fn connect(connection: redis::aio::ConnectionManager) -> lock_core::Result<()> {
+    /// use lock_redis::{RedisConfig, RedisStore};
+    ///
+    /// let store = RedisStore::from_connection(connection, RedisConfig::default()).await?;
+    /// let locks = lock_core::Locks::new(store);
+    /// # drop(locks); Ok(()) }
+    /// ```
+    ///
+    /// # What the store cannot promise here
+    ///
+    /// - Renewals share the connection with the application's traffic, and stop when the runtime that
+    ///   created it shuts down. A blocking command such as `BLPOP`, or a reply of many megabytes, delays
+    ///   renewals and can lose a lock.
+    /// - The connection's own timeouts also apply, and can end a call sooner.
+    /// - Push messages go to the application, so waiters are not notified of releases and poll every 100 ms.
+    /// - Server restarts are not detected, so the store cannot vote in a quorum unless the server syncs
+    ///   every write.
+    ///
+    /// # Errors
+    ///
+    /// As for [`connect`](RedisStore::connect).
+    ///
+    /// # Cancel safety
+    ///
+    /// As for [`connect`](RedisStore::connect).
+    #[cfg(feature = "redis-connection")]
+    pub async fn from_connection(connection: impl Into<OwnConnection>, config: RedisConfig) -> Result<RedisStore> {
+        RedisStore::open(connection.into().into_connector(config)?).await
+    }
+
+    async fn open(connector: Connector) -> Result<RedisStore> {
+        if let Some(tls) = &connector.tls {
+            tls.warn();
+        }
+        let cx = Context::new(&connector)?;
+        let servers = guarantees::probe(&cx).await?;
+        let _sentinel_watch = watch_sentinels(&connector)?;
+        let (facts, guarantees) = guarantees::assess(&servers, &cx.config);
+        for finding in servers.iter().flat_map(|server| server.warnings(&cx.config)) {
+            tracing::warn!(target: "leasehold", store = "redis", "{finding}");
+        }
+        cx.tokens.adopt(&realm::read(&cx).await?);
+        Ok(RedisStore { cx, guarantees, facts, _sentinel_watch })
+    }
+
+    // From the first release. Calls of `LockStore::diagnose` resolve to it too, so it is not deprecated.
+    #[doc(hidden)]
+    pub fn diagnose(&self) -> Pin<Box<dyn Future<Output = Result<Vec<Finding>>> + Send + '_>> {
+        LockStore::diagnose(self)
     }
 }
 
@@ -72,40 +144,23 @@ impl LockStore for RedisStore {
     }
 
     fn realm(&self) -> Realm {
-        self.tokens.realm()
+        self.cx.tokens.realm()
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        let mut attempt = self.request_lock(claim).await?;
-        if let Attempt::Held(held) = &mut attempt
-            && !self.notifies()
-        {
-            held.retry_after = held.retry_after.min(POLL_INTERVAL);
-        }
-        Ok(attempt)
+        acquire::request(&self.cx, claim).await
     }
 
     async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
-        if !self.notifies() {
-            return std::future::pending().await;
-        }
-        let key = self.keys.of_claim(claim);
-        let node = self.connections()?.router.node(self.keys.slot(&key)).await?;
-        let (channel, was_subscribed) = node.subscribe(&key).await?;
-        ClaimState::keep_channel(claim, &channel);
-        // A new subscription returns at once: a release may have come between the request and it.
-        if was_subscribed {
-            channel.changed_since(held.version).await;
-        }
-        Ok(())
+        wait::wait(&self.cx, claim, held).await
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
-        self.renew_batch(batch).await
+        renew::renew(&self.cx, batch).await
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        self.release_claim(claim, linger, claim.is_in_doubt()).await
+        release::release(&self.cx, claim, linger, claim.is_in_doubt()).await
     }
 
     fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
@@ -129,7 +184,7 @@ impl LockStore for RedisStore {
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.inspect_name(space, name).await
+        inspect::inspect(&self.cx, space, name).await
     }
 
     async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
@@ -137,7 +192,7 @@ impl LockStore for RedisStore {
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        self.list_after(space, after, limit).await
+        list::list(&self.cx, space, after, limit).await
     }
 
     fn bounds_scans(&self) -> bool {
@@ -145,20 +200,91 @@ impl LockStore for RedisStore {
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        self.evict(name, seen, how).await
+        break_lock::break_lock(&self.cx, name, seen, how).await
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        self.begin_realm().await
+        realm::start_new(&self.cx).await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
-        self.findings().await
+        diagnose::diagnose(&self.cx, &self.guarantees).await
+    }
+}
+
+#[async_trait]
+impl Converter for RedisStore {
+    async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
+        convert::convert(&self.cx, claim, token, to).await
+    }
+}
+
+#[async_trait]
+impl HandOver for RedisStore {
+    async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
+        hand_over::pass(&self.cx, from, to).await
+    }
+}
+
+#[async_trait]
+impl Publisher for RedisStore {
+    async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
+        publish::publish(&self.cx, claim, value).await
+    }
+
+    async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
+        observe::changed(&self.cx, name, seen).await
+    }
+}
+
+#[async_trait]
+impl RunStore for RedisStore {
+    async fn read_runs(&self, name: &LockName) -> Result<Option<StoredRuns>> {
+        runs::read(&self.cx, name).await
+    }
+
+    async fn replace_runs(
+        &self,
+        name: &LockName,
+        holder: Option<&Claim>,
+        before: Option<&StoredRuns>,
+        text: Option<&str>,
+    ) -> Result<bool> {
+        runs::replace(&self.cx, name, holder, before, text).await
+    }
+
+    async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        list::names(&self.cx, &self.cx.keys.all_runs(), |key| self.cx.keys.job(key), after, limit).await
+    }
+}
+
+#[async_trait]
+impl TokenRaiser for RedisStore {
+    async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
+        quorum::raise(&self.cx, claim, number).await
+    }
+
+    fn record_store(&self) -> Option<&dyn RecordStore> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl RecordStore for RedisStore {
+    async fn read_record(&self) -> Result<StoredRecord> {
+        quorum::record(&self.cx, None).await
+    }
+
+    async fn replace_record(&self, before: &StoredRecord, text: &str) -> Result<bool> {
+        quorum::replace_record(&self.cx, before, text).await
     }
 }
 
 impl fmt::Debug for RedisStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RedisStore").field("config", &self.config).field("realm", &self.realm()).finish_non_exhaustive()
+        f.debug_struct("RedisStore")
+            .field("config", &self.cx.config)
+            .field("realm", &self.realm())
+            .finish_non_exhaustive()
     }
 }

@@ -1,0 +1,171 @@
+//! The diagnosis: the current state and settings of the servers.
+
+use futures_util::future::{join_all, join3};
+use lock_core::{Fact, Finding, Guarantees, Result, Severity};
+
+use super::guarantees::{REPLICAS, assess};
+use super::sentinels::sentinels_finding;
+use crate::client::server_info::{ServerInfo, is_older_than};
+use crate::config::RedisConfig;
+use crate::layout::script::{self, Call, NO_ARGUMENTS};
+use crate::protocol::tokens::realm_from_id;
+use crate::protocol::{Context, realm};
+
+/// Returns the findings, or the first server's error if none answers. `declared` is what the store promises.
+pub(crate) async fn diagnose(cx: &Context, declared: &Guarantees) -> Result<Vec<Finding>> {
+    let nodes = cx.client()?.masters().await?;
+    let answers = join_all(nodes.iter().map(|node| node.server_info()));
+    // The check of privileges needs the realm key, which reading the realm creates.
+    let of_data = async { (realm_finding(cx).await, shares_finding(cx).await) };
+    let (answers, (realm, shares), sentinels) = join3(answers, of_data, sentinels_finding(&cx.config)).await;
+    let (mut servers, mut findings) = (Vec::new(), Vec::new());
+    let is_any_up = answers.iter().any(Result::is_ok);
+    for (node, answer) in nodes.iter().zip(answers) {
+        match answer {
+            Ok(server) => servers.push(server),
+            Err(error) if !is_any_up => return Err(error),
+            Err(error) => {
+                let text = format!("unreachable, so locks in its slots cannot be acquired: {error}");
+                findings.push(Finding::error("server", text).about(&node.name));
+            }
+        }
+    }
+    findings.extend(servers.iter().flat_map(|server| server.findings(&cx.config)));
+    findings.extend([Finding::guarantees(declared, &assess(&servers, &cx.config).1), realm, shares, sentinels]);
+    Ok(findings)
+}
+
+async fn realm_finding(cx: &Context) -> Finding {
+    let known = cx.tokens.realm();
+    match realm::read(cx).await.map(|id| realm_from_id(&id)) {
+        Ok(now) if now == known => Finding::info("realm", known.to_string()),
+        Ok(now) => {
+            let text = format!(
+                "the store has realm {now}, but this process expects {known}: the data was lost or replaced, or \
+                 a new realm was started; new tokens are not comparable with earlier ones"
+            );
+            Finding::error("realm", text)
+        }
+        Err(error) => Finding::error("realm", format!("cannot read the realm: {error}")),
+    }
+}
+
+/// Whether this user has the extra privileges that shared locks need.
+async fn shares_finding(cx: &Context) -> Finding {
+    const CODE: &str = "shares";
+    let key = cx.keys.realm();
+    let call = Call::new(&script::MISSING_RIGHTS, cx.keys.slot(&key), &[&key], NO_ARGUMENTS);
+    let reply = async { cx.client()?.run(call).await }.await;
+    match reply.map(|reply| reply.parse::<Vec<String>>().map(|missing| missing.join(" "))) {
+        Ok(Ok(missing)) if missing.is_empty() => {
+            Finding::info(CODE, "this user may use read locks, semaphores and lease conversion")
+        }
+        Ok(Ok(missing)) => {
+            let text = format!("this user may use exclusive locks only; read locks and semaphores need {missing}");
+            Finding::info(CODE, text)
+        }
+        Ok(Err(_)) => Finding::warning(CODE, "unexpected response when checking this user's privileges"),
+        Err(error) => Finding::warning(CODE, format!("cannot check this user's privileges: {error}")),
+    }
+}
+
+impl ServerInfo {
+    /// The findings about this server.
+    pub(crate) fn findings(&self, config: &RedisConfig) -> Vec<Finding> {
+        let about = |finding: Finding| finding.about(&self.name);
+        let state = [self.server_finding(), self.version_finding(), self.role_finding()].map(about);
+        let facts = self.facts(config).map(|fact| self.fact_finding(&fact, config.wait));
+        state.into_iter().chain(facts).chain([about(self.clock_finding())]).collect()
+    }
+
+    /// The findings to warn of.
+    pub(crate) fn warnings(&self, config: &RedisConfig) -> impl Iterator<Item = Finding> + use<> {
+        self.findings(config).into_iter().filter(|finding| finding.severity > Severity::Info)
+    }
+
+    fn server_finding(&self) -> Finding {
+        let uptime = self.uptime.map_or_else(String::new, |uptime| format!(", up for {uptime:?}"));
+        let mode = self.mode.as_deref().map_or_else(String::new, |mode| format!(", in {mode} mode"));
+        Finding::info("server", format!("reachable{uptime}{mode}"))
+    }
+
+    fn version_finding(&self) -> Finding {
+        if let Some(version) = &self.valkey_version {
+            return Finding::info("version", format!("Valkey {version}"));
+        }
+        match self.version.as_deref() {
+            None => Finding::info("version", "unknown: this user may not run INFO"),
+            Some(version) if is_older_than(version, 7, 0) => {
+                Finding::warning("version", format!("{version} is older than 7.0, the oldest tested version"))
+            }
+            Some(version) => Finding::info("version", version),
+        }
+    }
+
+    fn role_finding(&self) -> Finding {
+        match self.replicas {
+            None => Finding::warning("role", "unknown: this user may not run INFO"),
+            Some(_) if self.is_replica => {
+                Finding::error("role", "the server is now a read-only replica; use the address of its master")
+            }
+            Some(_) => Finding::info("role", "master"),
+        }
+    }
+
+    fn clock_finding(&self) -> Finding {
+        match self.clock {
+            Some(clock) => clock.finding(),
+            None => Finding::info("clock", "unknown: this user may not run TIME"),
+        }
+    }
+
+    /// The finding of a fact. That about replicas also depends on the number that `wait` asks for.
+    fn fact_finding(&self, fact: &Fact, wait: u32) -> Finding {
+        let mut finding = fact.finding();
+        match self.replicas.filter(|_| fact.code == REPLICAS && wait > 0) {
+            Some(replicas) if replicas < wait => {
+                finding.severity = Severity::Error;
+                finding.text =
+                    format!("{replicas} connected, but wait={wait} must acknowledge, so locks cannot be acquired");
+            }
+            // No other setting would help.
+            Some(_) => finding.severity = Severity::Info,
+            None => {}
+        }
+        finding
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::RedisStore;
+    use crate::client::server_info::tests::server;
+
+    #[test]
+    fn every_fact_is_found_whatever_is_known_of_it() {
+        let silent = ServerInfo { name: "s".to_owned(), ..ServerInfo::default() };
+        for server in [server("always", Some(0), "noeviction"), server("", Some(2), "allkeys-lru"), silent] {
+            let codes: Vec<_> = server.findings(&RedisConfig::default()).iter().map(|finding| finding.code).collect();
+            assert_eq!(codes, RedisStore::FINDING_CODES[..codes.len()], "{server:?}");
+        }
+    }
+
+    #[test]
+    fn replicas_that_wait_asks_for_and_that_are_missing_are_an_error() {
+        let server = server("always", Some(1), "noeviction");
+        let severity = |wait| {
+            let findings = server.findings(&RedisConfig { wait, ..RedisConfig::default() });
+            findings.iter().find(|finding| finding.code == REPLICAS).unwrap().severity
+        };
+        assert_eq!([severity(0), severity(1), severity(2)], [Severity::Warning, Severity::Info, Severity::Error]);
+    }
+
+    #[test]
+    fn a_master_that_was_demoted_is_an_error() {
+        let demoted = ServerInfo { is_replica: true, ..server("always", Some(0), "noeviction") };
+        let warnings: Vec<_> =
+            demoted.warnings(&RedisConfig::default()).map(|finding| (finding.severity, finding.code)).collect();
+        assert_eq!(warnings, [(Severity::Error, "role"), (Severity::Warning, "replicas")]);
+    }
+}

@@ -1,0 +1,223 @@
+//! The facts about the servers, and the guarantees that follow from them.
+
+use futures_util::future::join_all;
+use lock_core::kit::sql::FailOver;
+use lock_core::{ClockKind, Error, Expiry, Fact, Fault, Faults, Guarantees, Offers, Result, WaitStyle};
+
+use crate::client::server_info::{CRASH_AND_POWER_LOSS, ServerInfo};
+use crate::config::{RedisConfig, Topology};
+use crate::protocol::Context;
+
+/// The guarantees of one server that syncs every write before it answers and has no replica that
+/// could take over. An expiry is a moment of its wall clock, so that a step of that clock ends or
+/// prolongs a lease; a counter is not affected.
+pub(crate) const BEST_GUARANTEES: Guarantees = Guarantees::NONE
+    .records_survive(CRASH_AND_POWER_LOSS)
+    .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
+    .expiry(Expiry::Ttl(ClockKind::Wall))
+    .waiting(WaitStyle::Notified)
+    .offers(Offers::ALL)
+    .run_records(true);
+
+/// The facts about all these servers, and the guarantees that follow from them.
+pub(crate) fn assess(servers: &[ServerInfo], config: &RedisConfig) -> (Vec<Fact>, Guarantees) {
+    let facts: Vec<_> = match servers {
+        [] => ServerInfo::default().facts(config).into(),
+        _ => servers.iter().flat_map(|server| server.facts(config)).collect(),
+    };
+    let guarantees = BEST_GUARANTEES.given(&facts);
+    match config.topology {
+        // The application receives the messages to its connection.
+        Topology::OwnConnection => (facts, guarantees.waiting(WaitStyle::Polled)),
+        _ => (facts, guarantees),
+    }
+}
+
+/// Queries all masters. One that is down costs a cluster only the locks of its slots, and promises nothing.
+pub(crate) async fn probe(cx: &Context) -> Result<Vec<ServerInfo>> {
+    let nodes = cx.client()?.masters().await?;
+    let answers = join_all(nodes.iter().map(|node| async move {
+        node.connection().await?;
+        Ok::<_, Error>(node.server_info().await.ok())
+    }))
+    .await;
+    let is_any_up = answers.iter().any(Result::is_ok);
+    let servers = nodes.iter().zip(answers).map(|(node, answer)| match answer {
+        Ok(Some(server)) => Ok(server),
+        Err(error) if !is_any_up || !error.is_retryable() => Err(error),
+        _ => Ok(ServerInfo::parse(&node.name, Vec::new())),
+    });
+    let servers = servers.collect::<Result<Vec<_>>>()?;
+    if let Some(replica) = servers.iter().find(|server| server.is_replica) {
+        let text = format!("{} is a read-only replica; use the address of its master", replica.name);
+        return Err(Error::invalid_config(text));
+    }
+    Ok(servers)
+}
+
+/// The code of the fact that no server can take over without the last writes.
+pub(crate) const REPLICAS: &str = "replicas";
+
+const NO_INFO: &str = "the server did not respond, or this user may not run INFO";
+
+impl ServerInfo {
+    /// The facts about this server, with the operator's declarations.
+    pub(crate) fn facts(&self, config: &RedisConfig) -> [Fact; 3] {
+        let replicas = self.replicas_fact(config).protects(Fault::FailOver);
+        let replicas = FailOver::declare(config.failover, replicas);
+        [self.eviction_fact(), self.persistence_fact(config.durable), replicas].map(|fact| fact.about(&self.name))
+    }
+
+    fn eviction_fact(&self) -> Fact {
+        const CODE: &str = "maxmemory-policy";
+        let Some(policy) = self.setting(CODE) else {
+            return Fact::unknown(CODE, NO_INFO, "grant +info").protects(Faults::ALL);
+        };
+        let evicts = Fact::refuted(CODE, format!("{policy} may evict held locks"), "set it to noeviction");
+        match policy {
+            "noeviction" => Fact::confirmed(CODE, policy).protects(Faults::ALL),
+            // Locks have an expiry, and counters have none.
+            _ if policy.starts_with("volatile") => evicts.protects_records(Faults::ALL),
+            _ => evicts.protects(Faults::ALL),
+        }
+    }
+
+    fn persistence_fact(&self, durable: Option<bool>) -> Fact {
+        const CODE: &str = "persistence";
+        const DECLARE: &str = "or declare durable=true if the service makes every write durable";
+        let names = ["appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
+        let known: Vec<_> = names.iter().filter_map(|name| Some(format!("{name} {}", self.setting(name)?))).collect();
+        let (seen, lost) = (known.join(", "), CRASH_AND_POWER_LOSS - self.durability());
+        let fact = if lost.is_empty() {
+            Fact::confirmed(CODE, seen)
+        } else if known.len() < names.len() && self.setting("appendonly") != Some("no") {
+            let reason = "the server did not respond, or this user may not run CONFIG GET";
+            Fact::unknown(CODE, reason, format!("grant +config|get, {DECLARE}"))
+        } else {
+            let faults = if lost == CRASH_AND_POWER_LOSS { "a crash or a power loss" } else { "a power loss" };
+            let remedy = format!("set appendonly yes, appendfsync always and no-appendfsync-on-rewrite no, {DECLARE}");
+            Fact::refuted(CODE, format!("{seen}: locks and tokens may not survive {faults}"), remedy)
+        };
+        let at_stake = if durable.is_some() || lost.is_empty() { CRASH_AND_POWER_LOSS } else { lost };
+        fact.protects(at_stake).declared_durable(durable)
+    }
+
+    fn replicas_fact(&self, config: &RedisConfig) -> Fact {
+        const LOSS: &str = "a failover can lose the last locks and tokens, even without lag";
+        const NARROW: &str = "wait=1 in the URL, or min-replicas-to-write 1 on the servers, makes that less likely";
+        let remedy = match config.topology {
+            Topology::Sentinels { .. } => NARROW.to_owned(),
+            _ => format!("{NARROW}; declare failover=none or failover=synchronous if that is how the service works"),
+        };
+        match self.replicas {
+            None => Fact::unknown(REPLICAS, NO_INFO, "grant +info, or declare failover="),
+            Some(replicas @ 1..) if config.wait > 0 => {
+                let reason = format!("{replicas} connected, {} must acknowledge", config.wait);
+                Fact::refuted(REPLICAS, reason, "a failover can still lose locks, so use them for efficiency only")
+            }
+            Some(replicas @ 1..) => Fact::refuted(REPLICAS, format!("{replicas} connected: {LOSS}"), remedy),
+            Some(0) if self.is_replica || config.topology.may_fail_over() => {
+                Fact::refuted(REPLICAS, format!("none connected, but this deployment can fail over: {LOSS}"), remedy)
+            }
+            Some(0) if self.has_had_replicas => Fact::refuted(
+                REPLICAS,
+                format!("replicas were connected earlier: {LOSS}"),
+                "if they are gone for good, restart the server or declare failover=none",
+            ),
+            Some(0) => Fact::confirmed(REPLICAS, "none, so no failover is possible"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use redis::Value;
+
+    use super::*;
+    use crate::client::server_info::tests::server;
+
+    fn guarantees(servers: &[ServerInfo], may_fail_over: bool) -> Guarantees {
+        let topology = if may_fail_over { Topology::Cluster(Vec::new()) } else { Topology::Socket("s".into()) };
+        assess(servers, &RedisConfig::new(topology)).1
+    }
+
+    fn tokens(servers: &[ServerInfo]) -> Faults {
+        guarantees(servers, false).tokens_survive.unwrap()
+    }
+
+    /// The codes of what an operator should look at.
+    fn codes(server: &ServerInfo) -> Vec<&'static str> {
+        server.warnings(&RedisConfig::default()).map(|finding| finding.code).collect()
+    }
+
+    fn is_for_correctness(servers: &[ServerInfo]) -> bool {
+        guarantees(servers, false).shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty()
+    }
+
+    #[test]
+    fn only_one_server_that_syncs_every_write_is_for_correctness() {
+        let best = server("always", Some(0), "noeviction");
+        assert_eq!(guarantees(std::slice::from_ref(&best), false), BEST_GUARANTEES);
+        assert!(is_for_correctness(std::slice::from_ref(&best)) && codes(&best).is_empty());
+        for weaker in [
+            server("everysec", Some(0), "noeviction"),
+            server("no", Some(0), "noeviction"),
+            server("", Some(0), "noeviction"),
+            server("always", Some(1), "noeviction"),
+            server("always", None, "noeviction"),
+            server("always", Some(0), "allkeys-lru"),
+        ] {
+            assert!(!is_for_correctness(std::slice::from_ref(&weaker)), "{weaker:?}");
+            assert!(!codes(&weaker).is_empty(), "{weaker:?}");
+            assert!(!is_for_correctness(&[best.clone(), weaker]));
+        }
+        assert!(guarantees(std::slice::from_ref(&best), true).shortfalls(&Guarantees::FOR_CORRECTNESS).len() == 1);
+    }
+
+    #[test]
+    fn what_a_server_does_not_say_it_does_not_promise() {
+        let silent = ServerInfo { name: "s".to_owned(), ..ServerInfo::default() };
+        assert_eq!(guarantees(&[], false).records_survive, Faults::NONE);
+        assert_eq!(guarantees(std::slice::from_ref(&silent), false).records_survive, Faults::NONE);
+        assert_eq!(tokens(std::slice::from_ref(&silent)), Faults::NONE);
+        assert_eq!(codes(&silent), ["role", "maxmemory-policy", "persistence", "replicas"]);
+    }
+
+    #[test]
+    fn what_replicas_leave_behind_is_known() {
+        let none = "role:master\r\nconnected_slaves:0\r\nmaster_replid2:0000000000000000000000000000000000000000\r\nmaster_repl_offset:0\r\nsecond_repl_offset:-1\r\nrepl_backlog_active:0\r\n";
+        let server = |version: &str, replication: &str| {
+            let said = format!("redis_version:{version}\r\n{replication}");
+            let said = ServerInfo::parse("s", vec![Value::BulkString(said.into_bytes())]);
+            ServerInfo {
+                settings: crate::client::server_info::tests::server("always", Some(0), "noeviction").settings,
+                ..said
+            }
+        };
+        assert!(is_for_correctness(&[server("7.0.15", none)]));
+        // From 7.2 on it counts what was never sent, too.
+        assert!(is_for_correctness(&[server("7.2.4", &none.replace("repl_offset:0", "repl_offset:9"))]));
+        for left in [
+            none.replace("active:0", "active:1"),
+            none.replace("replid2:0", "replid2:a"),
+            none.replace("repl_offset:0", "repl_offset:9"),
+        ] {
+            let server = server("7.0.15", &left);
+            assert!(!is_for_correctness(std::slice::from_ref(&server)), "{left}");
+            assert_eq!(codes(&server), ["replicas"]);
+        }
+    }
+
+    #[test]
+    fn a_sync_every_second_survives_no_crash_and_none_at_all_does() {
+        assert_eq!(guarantees(&[server("everysec", Some(0), "noeviction")], false).records_survive, Faults::NONE);
+        assert_eq!(guarantees(&[server("no", Some(0), "noeviction")], false).records_survive, Fault::Crash.into());
+    }
+
+    #[test]
+    fn eviction_of_keys_with_an_expiry_spares_the_counters() {
+        let evicting = guarantees(&[server("always", Some(0), "volatile-lru")], false);
+        assert_eq!(evicting.records_survive, Faults::NONE);
+        assert_eq!(evicting.tokens_survive, BEST_GUARANTEES.tokens_survive);
+    }
+}

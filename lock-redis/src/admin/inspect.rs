@@ -1,0 +1,93 @@
+//! Reading the holders of names.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use lock_core::{Error, ErrorKind, HeldBy, LockName, Result, Share, Space};
+use redis::Value;
+
+use crate::layout::record::{LockValue, share_with_limit};
+use crate::layout::reply::{parsed, remaining_from_pttl};
+use crate::layout::script::{self, Call, NO_ARGUMENTS};
+use crate::protocol::Context;
+
+/// Limit of keys that one call reads.
+const MAX_BATCH: usize = 256;
+
+/// A name, the value at its key, and its remaining time.
+type Found<'a> = (&'a LockName, LockValue, Option<Duration>);
+
+pub(crate) async fn inspect(cx: &Context, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
+    Ok(holders_of(cx, space, std::slice::from_ref(name)).await?.pop().map(|(_, holders)| holders).unwrap_or_default())
+}
+
+/// The held names among `names` with their holders, sorted by name.
+pub(super) async fn holders_of(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+    let mut by_slot: BTreeMap<u16, Vec<&LockName>> = BTreeMap::new();
+    for name in names {
+        by_slot.entry(cx.keys.lock_slot(name)).or_default().push(name);
+    }
+    let mut reads = Vec::new();
+    for (slot, names) in &by_slot {
+        reads.extend(names.chunks(MAX_BATCH).map(|batch| values(cx, *slot, space, batch)));
+    }
+    let mut holders = Vec::new();
+    for (name, value, remaining) in try_join_all(reads).await?.into_iter().flatten() {
+        holders.push(async move {
+            let holders = match value.is_text {
+                true => vec![value.into_held_by(&cx.tokens.realm(), share_with_limit(space, 1), remaining)],
+                false => sharers(cx, space, name, remaining).await?,
+            };
+            Ok::<_, Error>((name.clone(), holders))
+        });
+    }
+    let mut holders = try_join_all(holders).await?;
+    holders.retain(|(_, holders)| !holders.is_empty());
+    holders.sort_by(|(a, _), (b, _)| a.cmp(b));
+    Ok(holders)
+}
+
+/// Reads the keys of names that share a slot.
+async fn values<'a>(cx: &Context, slot: u16, space: Space, names: &[&'a LockName]) -> Result<Vec<Found<'a>>> {
+    let keys: Vec<String> = names.iter().map(|name| cx.keys.of_name(space, name)).collect();
+    let mut found = Vec::with_capacity(names.len());
+    let Some(reply) = cx.client()?.run_splittable(Call::new(&script::INSPECT, slot, &keys, NO_ARGUMENTS)).await? else {
+        for name in names.chunks(1) {
+            found.extend(Box::pin(values(cx, slot, space, name)).await?);
+        }
+        return Ok(found);
+    };
+    for (name, answer) in names.iter().zip(reply.elements(2 * names.len())?.chunks(2)) {
+        match answer {
+            [Value::Nil, _] => {}
+            [Value::BulkString(value), Value::Int(pttl)] => {
+                found.push((*name, LockValue::parse(value), remaining_from_pttl(*pttl)));
+            }
+            _ => return Err(reply.unexpected()),
+        }
+    }
+    Ok(found)
+}
+
+/// The sharers of a name whose key is not a string, sorted by token. The holder is unknown if the key belongs to
+/// another program, or if this user may not look at sharers.
+async fn sharers(cx: &Context, space: Space, name: &LockName, remaining: Option<Duration>) -> Result<Vec<HeldBy>> {
+    let keys = [cx.keys.of_name(space, name), cx.keys.shares(space, name)];
+    let call = Call::new(&script::INSPECT_SHARES, cx.keys.lock_slot(name), &keys, NO_ARGUMENTS);
+    let reply = match cx.client()?.run(call).await {
+        Err(error) if error.kind() == ErrorKind::Denied => {
+            return Ok(vec![LockValue::default().into_held_by(&cx.tokens.realm(), Share::Lock, remaining)]);
+        }
+        reply => reply?,
+    };
+    let holder = |sharer: &[Value]| {
+        let [Value::BulkString(value), Value::Int(pttl), limit] = sharer else { return None };
+        let share = share_with_limit(space, parsed(limit)?);
+        Some(LockValue::parse(value).into_held_by(&cx.tokens.realm(), share, remaining_from_pttl(*pttl)))
+    };
+    let holders = reply.value.as_sequence().and_then(|parts| parts.chunks(3).map(holder).collect());
+    let mut holders: Vec<_> = holders.ok_or_else(|| reply.unexpected())?;
+    holders.sort_by_key(|by| (by.token.as_ref().map(|token| token.number()), by.holder));
+    Ok(holders)
+}

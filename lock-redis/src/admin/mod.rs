@@ -1,0 +1,9 @@
+//! Looking at locks and servers, and breaking locks.
+
+pub(crate) mod break_lock;
+pub(crate) mod diagnose;
+pub(crate) mod guarantees;
+pub(crate) mod inspect;
+pub(crate) mod list;
+pub(crate) mod observe;
+mod sentinels;

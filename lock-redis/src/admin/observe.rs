@@ -1,0 +1,63 @@
+//! Waiting until a lock has other holders or published values.
+
+use lock_core::{HeldBy, LockName, Result, Space};
+
+use super::inspect::inspect;
+use crate::protocol::Context;
+use crate::protocol::wait::POLL_INTERVAL;
+
+pub(crate) async fn changed(cx: &Context, name: &LockName, seen: &[HeldBy]) -> Result<()> {
+    if !cx.is_notified() {
+        while !differs(&inspect(cx, Space::Locks, name).await?, seen) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        return Ok(());
+    }
+    // Releases are announced on the channel of the lock, and new values on that of its shares.
+    let [releases, values] = [cx.keys.lock(name), cx.keys.shares(Space::Locks, name)];
+    let node = cx.client()?.node(cx.keys.lock_slot(name)).await?;
+    let (releases, values) = (node.subscribe(&releases).await?.0, node.subscribe(&values).await?.0);
+    // Read before inspecting, so that no later change is missed.
+    let (released, published) = (releases.version(), values.version());
+    if !differs(&inspect(cx, Space::Locks, name).await?, seen) {
+        tokio::select! {
+            () = releases.changed_since(released) => {}
+            () = values.changed_since(published) => {}
+        }
+    }
+    Ok(())
+}
+
+/// True if the holders are others than those that were `seen`, or show other values. An observer that
+/// has seen only the first of several is told of that one. A name that is only blocked has none.
+fn differs(now: &[HeldBy], seen: &[HeldBy]) -> bool {
+    let identity = |by: &HeldBy| (by.holder, by.token.as_ref().map(|token| token.number()), by.value.clone());
+    let holders = |all: &[HeldBy]| {
+        let held = all.iter().filter(|by| !by.vacant).take(seen.len().max(1));
+        held.map(identity).collect::<Vec<_>>()
+    };
+    holders(now) != holders(seen)
+}
+
+#[cfg(test)]
+mod tests {
+    use lock_core::Holder;
+
+    use super::*;
+
+    #[test]
+    fn an_observer_is_told_of_other_holders_and_other_values_and_of_nothing_else() {
+        let by = |holder: u128, value: &str| {
+            let mut by = HeldBy::holder(Holder::from_u128(holder));
+            by.value = Some(value.into());
+            by
+        };
+        let [mut vacant, one, changed] = [by(9, "x"), by(1, "x"), by(1, "y")].map(|by| [by]);
+        vacant[0].vacant = true;
+        let two = [one[0].clone(), by(2, "x")];
+        assert!(differs(&one, &[]) && differs(&[], &one) && differs(&changed, &one));
+        assert!(!differs(&vacant, &[]) && differs(&vacant, &one));
+        assert!(!differs(&two, &one), "the first is the same");
+        assert!(differs(&one, &two));
+    }
+}

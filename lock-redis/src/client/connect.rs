@@ -1,0 +1,283 @@
+//! Opening connections: address, login, TLS, and finding the master through sentinels.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use lock_core::{Effect, Error, ErrorKind, Result};
+use redis::aio::MultiplexedConnection;
+use redis::io::tcp::{TcpSettings, socket2::TcpKeepalive};
+use redis::{
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, FromRedisValue, IntoConnectionInfo, ProtocolVersion,
+    RedisConnectionInfo, RedisError, RedisResult,
+};
+
+use super::connection::Handle;
+use super::endpoint::Endpoint;
+use super::primary::Primary;
+use super::tls::TlsSettings;
+use super::watch::Subscriptions;
+use crate::config::{EnvPassword, RedisConfig, Topology};
+use crate::error;
+
+/// Opens connections to one endpoint.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    pub(crate) config: Arc<RedisConfig>,
+    pub(super) endpoint: Endpoint,
+    pub(crate) tls: Option<TlsSettings>,
+    /// Shared by all connectors of a store; `None` on a cluster.
+    pub(super) primary: Option<Arc<Primary>>,
+    /// The application's connection, which is used instead of new ones.
+    pub(super) own: Option<Handle>,
+}
+
+impl Connector {
+    /// Loads the certificates. On a cluster, the endpoint is the first seed.
+    pub(crate) fn new(config: Arc<RedisConfig>) -> Result<Connector> {
+        let endpoint = match &config.topology {
+            Topology::Server(host, port) => Endpoint::Address(host.clone(), *port),
+            Topology::Socket(path) => Endpoint::Socket(path.clone()),
+            Topology::Sentinels { hosts, service } => {
+                Endpoint::Master { sentinels: hosts.clone(), service: service.clone() }
+            }
+            Topology::Cluster(hosts) => {
+                let Some((host, port)) = hosts.first() else {
+                    return Err(Error::invalid_config("a cluster needs at least one host"));
+                };
+                Endpoint::Address(host.clone(), *port)
+            }
+            Topology::OwnConnection => Endpoint::Own,
+        };
+        let (tls, primary) = (TlsSettings::load(&config)?, (!config.is_cluster()).then(Arc::default));
+        Ok(Connector { config, endpoint, tls, primary, own: None })
+    }
+
+    /// The same settings for another server.
+    pub(crate) fn for_address(&self, host: &str, port: u16) -> Connector {
+        Connector { endpoint: Endpoint::Address(host.to_owned(), port), ..self.clone() }
+    }
+
+    /// Connects, and returns the endpoint that was reached, which with sentinels is the master's address. The
+    /// connect timeout covers all servers that are asked on the way.
+    pub(super) async fn connect(&self, subscriptions: Arc<Subscriptions>) -> Result<(Handle, Endpoint)> {
+        if let Some(own) = &self.own {
+            return Ok((own.clone(), self.endpoint.clone()));
+        }
+        let connecting = async {
+            let login = &self.login().await?;
+            let address = match &self.endpoint {
+                Endpoint::Address(host, port) => self.address(host, *port),
+                Endpoint::Socket(path) => ConnectionAddr::Unix(path.clone()),
+                Endpoint::Master { sentinels, service } => {
+                    return self.connect_to_master(sentinels, service, login, subscriptions).await;
+                }
+                Endpoint::Own => {
+                    return Err(Error::invalid_config("no connection was provided; use RedisStore::from_connection"));
+                }
+            };
+            Ok((self.open(address, login, subscriptions).await?, self.endpoint.clone()))
+        };
+        let limit = self.config.connect_timeout;
+        let timed_out = |_| Error::no_answer(format_args!("{}: connecting", self.endpoint), limit, Effect::None);
+        let (connection, endpoint) = tokio::time::timeout(limit, connecting).await.map_err(timed_out)??;
+        Ok((Handle::Multiplexed(connection), endpoint))
+    }
+
+    /// The current login. A credentials provider is asked for each new connection.
+    async fn login(&self) -> Result<RedisConnectionInfo> {
+        let RedisConfig { user, password, credentials, database, connect_timeout, .. } = &*self.config;
+        let login = match credentials {
+            Some(provider) => {
+                let current = provider.credentials(*connect_timeout).await?;
+                login_as(current.user().or(user.as_deref()), Some(current.password()))
+            }
+            None => login_as(user.as_deref(), password.as_deref()),
+        };
+        Ok(login.set_db(i64::from(*database)))
+    }
+
+    fn address(&self, host: &str, port: u16) -> ConnectionAddr {
+        match &self.tls {
+            None => ConnectionAddr::Tcp(host.to_owned(), port),
+            Some(tls) => tls.address(host, port),
+        }
+    }
+
+    /// Connects and logs in. A password from the environment may be meant for another server, so it is sent only
+    /// if this server asks for one, or the login names a user.
+    async fn open(
+        &self,
+        address: ConnectionAddr,
+        login: &RedisConnectionInfo,
+        subscriptions: Arc<Subscriptions>,
+    ) -> Result<MultiplexedConnection> {
+        let mut passwords = self.config.env_passwords.iter().filter(|_| login.password().is_none());
+        let mut from_env = login.username().and_then(|_| passwords.next());
+        loop {
+            let login = from_env.map_or_else(|| login.clone(), |env| login.clone().set_password(&env.password));
+            // Boxed, because the nested futures would exceed the compiler's recursion limit.
+            let error = match self.open_as(address.clone(), &login, subscriptions.clone()).boxed().await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => error,
+            };
+            match passwords.next() {
+                Some(next) if error.code() == Some("NOAUTH") || error::is_wrong_password(&error) => {
+                    from_env = Some(next)
+                }
+                _ => return Err(self.explain(&error, &login, from_env)),
+            }
+            subscriptions.reopen();
+        }
+    }
+
+    /// The error of connecting, with what the settings tell about its cause.
+    fn explain(&self, error: &RedisError, login: &RedisConnectionInfo, from_env: Option<&EnvPassword>) -> Error {
+        let failure = error::classify_connect(&self.endpoint.to_string(), error);
+        let hint = match (error::tls_cause(error), from_env) {
+            (Some(rustls::Error::InvalidCertificate(why)), _) => self.tls.as_ref().and_then(|tls| tls.remedy(why)),
+            _ if !error::is_wrong_password(error) => None,
+            (_, Some(env)) => Some(format!("the password is from {}", env.variable)),
+            (_, None) => likely_mistake(login).map(str::to_owned),
+        };
+        match hint {
+            Some(hint) => Error::refused(failure.kind(), format!("{failure}; {hint}")),
+            None => failure,
+        }
+    }
+
+    async fn open_as(
+        &self,
+        address: ConnectionAddr,
+        login: &RedisConnectionInfo,
+        subscriptions: Arc<Subscriptions>,
+    ) -> RedisResult<MultiplexedConnection> {
+        // No Nagle delay for small messages; keepalive notices a host that vanished.
+        let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
+        let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive);
+        let is_tls = matches!(address, ConnectionAddr::TcpTls { .. });
+        let info = address.into_connection_info()?;
+        let info = info.set_redis_settings(login.clone()).set_tcp_settings(tcp);
+        let client = match &self.tls {
+            Some(tls) if is_tls => tls.client(info),
+            _ => Client::open(info),
+        };
+        // Each call sets its own deadline.
+        let settings = AsyncConnectionConfig::new()
+            .set_connection_timeout(None)
+            .set_response_timeout(None)
+            .set_push_sender(move |push| {
+                subscriptions.on_push(&push);
+                Ok::<(), ()>(())
+            });
+        client?.get_multiplexed_async_connection_with_config(&settings).await
+    }
+
+    /// Asks all sentinels at once for the master, and connects to the one that most of them name
+    /// and that reports the role of a master itself. A sentinel can be behind, and a former
+    /// master that comes back still takes itself for one.
+    async fn connect_to_master(
+        &self,
+        sentinels: &[(String, u16)],
+        service: &str,
+        login: &RedisConnectionInfo,
+        subscriptions: Arc<Subscriptions>,
+    ) -> Result<(MultiplexedConnection, Endpoint)> {
+        let (host, port) = self.nominated_master(sentinels, service).await?;
+        let mut connection = self.open(self.address(&host, port), login, subscriptions).await?;
+        let master = Endpoint::Address(host, port);
+        if query_role(&mut connection).await.is_some_and(|role| role != "master") {
+            let text = format!("{}: {master} is no longer the master", self.endpoint);
+            return Err(Error::refused(ErrorKind::Unavailable, text));
+        }
+        Ok((connection, master))
+    }
+
+    /// The master that a majority of the responding sentinels names. Polling stops when more than half of all
+    /// sentinels agree, or after half of the connect time-out, since one may be gone.
+    async fn nominated_master(&self, sentinels: &[(String, u16)], service: &str) -> Result<(String, u16)> {
+        let unavailable = |why: &str| Error::refused(ErrorKind::Unavailable, format!("{}: {why}", self.endpoint));
+        let mut last = unavailable("no sentinel knows this service");
+        let mut queries = tokio::task::JoinSet::new();
+        for (host, port) in sentinels {
+            let (sentinel, service) = (self.for_address(host, *port), service.to_owned());
+            queries.spawn(async move { sentinel.ask_sentinel::<Option<(String, u16)>>(&master_query(&service)).await });
+        }
+        let mut votes: Vec<((String, u16), usize)> = Vec::new();
+        let polling = async {
+            while let Some(answer) = queries.join_next().await {
+                match answer {
+                    Ok(Ok(Some(master))) => match votes.iter_mut().find(|(other, _)| *other == master) {
+                        Some((_, count)) => *count += 1,
+                        None => votes.push((master, 1)),
+                    },
+                    Ok(Err(error)) => last = error,
+                    Ok(Ok(None)) | Err(_) => {}
+                }
+                if votes.iter().any(|(_, count)| *count > sentinels.len() / 2) {
+                    break;
+                }
+            }
+        };
+        // On a time-out the votes that have arrived count.
+        let _ = tokio::time::timeout(self.config.connect_timeout / 2, polling).await;
+        let total: usize = votes.iter().map(|(_, count)| count).sum();
+        match votes.into_iter().find(|(_, count)| *count > total / 2) {
+            Some((master, _)) => Ok(master),
+            None if total > 0 => Err(unavailable("the sentinels disagree about the master")),
+            None => Err(last),
+        }
+    }
+
+    /// The answer of the sentinel at this address, over a connection of its own.
+    pub(crate) async fn ask_sentinel<T: FromRedisValue>(&self, query: &Cmd) -> Result<T> {
+        let answer = query.query_async(&mut self.open_sentinel(Arc::default()).await?).await;
+        answer.map_err(|error| error::classify_connect(&self.endpoint.to_string(), &error))
+    }
+
+    /// Connects to the sentinel at this address.
+    pub(super) async fn open_sentinel(&self, subscriptions: Arc<Subscriptions>) -> Result<MultiplexedConnection> {
+        let Endpoint::Address(host, port) = &self.endpoint else {
+            return Err(Error::invalid_config(format!("{} is not a sentinel address", self.endpoint)));
+        };
+        // A user name without a password is not sent to sentinels.
+        let password = self.config.sentinel_password.as_deref();
+        let login = login_as(password.and(self.config.sentinel_user.as_deref()), password);
+        self.open(self.address(host, *port), &login, subscriptions).await
+    }
+}
+
+/// Asks a sentinel for the address of a service's master.
+pub(crate) fn master_query(service: &str) -> Cmd {
+    let mut query = redis::cmd("SENTINEL");
+    query.arg("get-master-addr-by-name").arg(service);
+    query
+}
+
+/// The role that a server reports; `None` if this user may not ask. The first write then fails on
+/// a replica.
+async fn query_role(connection: &mut MultiplexedConnection) -> Option<String> {
+    let role: Vec<redis::Value> = redis::cmd("ROLE").query_async(connection).await.ok()?;
+    redis::from_redis_value(role.into_iter().next()?).ok()
+}
+
+fn login_as(user: Option<&str>, password: Option<&str>) -> RedisConnectionInfo {
+    let mut login = RedisConnectionInfo::default().set_protocol(ProtocolVersion::RESP3).set_skip_set_lib_name();
+    if let Some(user) = user {
+        login = login.set_username(user);
+    }
+    if let Some(password) = password {
+        login = login.set_password(password);
+    }
+    login
+}
+
+/// The likely mistake in a login that the server has refused.
+fn likely_mistake(login: &RedisConnectionInfo) -> Option<&'static str> {
+    match login.password()? {
+        "" => Some("the password is empty"),
+        password if password.trim() != password => Some("the password starts or ends with whitespace or a line end"),
+        _ if login.username().is_none() => Some("no user is named; for an ACL user, write redis://USER:PASSWORD@HOST"),
+        _ => None,
+    }
+}

@@ -1,0 +1,149 @@
+//! Connections, TLS, login, failover and cluster routing.
+//!
+//! The `redis` crate's cluster client and connection manager are not used for routing or reconnecting. A call that
+//! may have run must never be resent, and each reply must be traceable to the connection that carried it.
+
+mod cluster;
+pub(crate) mod connect;
+pub(crate) mod connection;
+mod detached;
+mod endpoint;
+pub(crate) mod failover;
+mod node;
+#[cfg(feature = "redis-connection")]
+pub(crate) mod own_connection;
+mod primary;
+mod replicas;
+pub(crate) mod server_info;
+mod slot_map;
+mod subscribe;
+mod tls;
+pub(crate) mod watch;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Instant;
+
+use lock_core::{Error, ErrorKind, Result};
+
+use self::cluster::Cluster;
+use self::connect::Connector;
+use self::connection::Reply;
+use self::detached::run_detached;
+use self::node::Node;
+use self::replicas::Replicas;
+use crate::config::Topology;
+use crate::error::{self, CallError};
+use crate::layout::script::Call;
+
+/// Keys that one `SCAN` visits, matching or not. The server is blocked for these few milliseconds.
+const SCAN_STEP: usize = 4_000;
+
+/// The connections of one runtime, whose tasks drive them. Each is opened on first use.
+pub(crate) struct Client {
+    servers: Servers,
+    pub(crate) replicas: Replicas,
+}
+
+#[derive(Clone)]
+enum Servers {
+    Single(Arc<Node>),
+    Cluster(Arc<Cluster>),
+}
+
+impl Client {
+    pub(crate) fn new(connector: &Connector) -> Client {
+        let servers = match &connector.config.topology {
+            Topology::Cluster(seeds) => Servers::Cluster(Arc::new(Cluster::new(connector.clone(), seeds.clone()))),
+            _ => Servers::Single(Arc::new(Node::new(connector.clone()))),
+        };
+        Client { servers, replicas: Replicas::new(connector.clone()) }
+    }
+
+    /// The last known owner of a slot.
+    pub(crate) async fn node(&self, slot: u16) -> Result<Arc<Node>> {
+        match &self.servers {
+            Servers::Single(node) => Ok(node.clone()),
+            Servers::Cluster(cluster) => cluster.node(slot).await,
+        }
+    }
+
+    /// All nodes that own slots.
+    pub(crate) async fn masters(&self) -> Result<Vec<Arc<Node>>> {
+        match &self.servers {
+            Servers::Single(node) => Ok(vec![node.clone()]),
+            Servers::Cluster(cluster) => cluster.masters().await,
+        }
+    }
+
+    /// The version of a channel; 0 if it is not subscribed to.
+    pub(crate) fn channel_version(&self, slot: u16, channel: &str) -> u64 {
+        match &self.servers {
+            Servers::Single(node) => node.channel_version(channel),
+            Servers::Cluster(cluster) => cluster.owner(slot).map_or(0, |node| node.channel_version(channel)),
+        }
+    }
+
+    /// Runs a call once the server's limit of calls in flight allows it. While its slot is migrating or has no
+    /// owner, the call is retried within the response timeout.
+    pub(crate) async fn run(&self, call: Call) -> Result<Reply> {
+        self.dispatch(call, false).await?.ok_or_else(|| {
+            Error::refused(ErrorKind::Unavailable, "the keys of a lock are split between two cluster nodes")
+        })
+    }
+
+    /// Like [`run`](Client::run), but returns `None` instead of retrying if a migration has split the call's keys
+    /// between two nodes. The call has then not run.
+    pub(crate) async fn run_splittable(&self, call: Call) -> Result<Option<Reply>> {
+        let may_split = call.key_count > 1;
+        self.dispatch(call, may_split).await
+    }
+
+    /// Like [`run_splittable`](Client::run_splittable), for a caller that limits the calls in flight per slot. On a
+    /// single server that is enough, so the call needs no permit and no task. `queued_at` is set for a queued call.
+    pub(crate) async fn run_limited(&self, call: Call, queued_at: Option<Instant>) -> Result<Option<Reply>> {
+        match &self.servers {
+            Servers::Single(node) => single_outcome(node, &call, node.run(&call, false, queued_at).await),
+            Servers::Cluster(_) => Box::pin(self.run_splittable(call)).await,
+        }
+    }
+
+    /// Runs a call in its own task, so that a caller that is not polled holds no permit.
+    async fn dispatch(&self, call: Call, may_split: bool) -> Result<Option<Reply>> {
+        let (servers, started) = (self.servers.clone(), Arc::new(AtomicBool::new(false)));
+        run_detached(call.script.action, Some(started.clone()), async move {
+            match servers {
+                Servers::Single(node) => single_outcome(&node, &call, node.run_bounded(&call, false, &started).await),
+                Servers::Cluster(cluster) => cluster.run(&call, may_split, &started).await,
+            }
+        })
+        .await
+    }
+
+    /// Visits the keys that match `pattern`, on all masters.
+    pub(crate) async fn scan(&self, pattern: &str, mut visit: impl FnMut(&[u8])) -> Result<()> {
+        const ACTION: &str = "listing locks";
+        for node in self.masters().await? {
+            let mut cursor = Some(0);
+            while let Some(at) = cursor {
+                let mut scan = redis::cmd("SCAN");
+                scan.arg(at).arg("MATCH").arg(pattern).arg("COUNT").arg(SCAN_STEP);
+                let connection = node.connection().await?;
+                let page = node.within(ACTION, &connection, connection.send(&scan, false)).await;
+                let page = redis::from_redis_value(page.map_err(|failure| node.error(ACTION, failure))?);
+                let (next, keys): (u64, Vec<Vec<u8>>) =
+                    page.map_err(|_| error::unexpected_reply(&node.name, ACTION))?;
+                keys.iter().for_each(|key| visit(key));
+                cursor = (next != 0).then_some(next);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn single_outcome(node: &Node, call: &Call, outcome: Result<Reply, CallError>) -> Result<Option<Reply>> {
+    outcome.map(Some).map_err(|failure| match failure.code() {
+        "MOVED" | "ASK" | "CROSSSLOT" | "CLUSTERDOWN" => Error::invalid_config(node.connector.endpoint.cluster_hint()),
+        _ => node.error(call.script.action, failure),
+    })
+}

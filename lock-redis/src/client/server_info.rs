@@ -1,0 +1,207 @@
+//! [`ServerInfo`]: a server's own report of its state and settings.
+
+use std::collections::HashMap;
+use std::time::{Duration, SystemTime};
+
+use lock_core::kit::ClockOffset;
+use lock_core::{Fault, Faults, Retention};
+use redis::{Pipeline, Value};
+
+/// A server's own report of its state and settings, as far as this user may ask. An unknown part
+/// promises nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ServerInfo {
+    pub(crate) name: String,
+    /// The version of Redis, or the one with which Valkey is compatible.
+    pub(crate) version: Option<String>,
+    pub(crate) valkey_version: Option<String>,
+    /// Identifies the server's process.
+    pub(crate) run_id: Option<String>,
+    pub(crate) uptime: Option<Duration>,
+    pub(crate) replicas: Option<u32>,
+    /// It has had replicas that may come back.
+    pub(crate) has_had_replicas: bool,
+    pub(crate) is_replica: bool,
+    /// `standalone`, `cluster` or `sentinel`.
+    pub(crate) mode: Option<String>,
+    pub(crate) clock: Option<ClockOffset>,
+    /// The answers to `CONFIG GET`, and what `INFO` shows of them.
+    pub(crate) settings: HashMap<String, String>,
+}
+
+pub(crate) const CRASH_AND_POWER_LOSS: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss]);
+
+/// The sections of `INFO` that are read.
+const INFO_SECTIONS: [&str; 5] = ["server", "replication", "memory", "persistence", "commandstats"];
+/// The settings that are read with `CONFIG GET`.
+const CONFIG_SETTINGS: [&str; 4] = ["maxmemory-policy", "appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
+
+impl ServerInfo {
+    /// The queries, one pipeline; [`read`](ServerInfo::read) reads the answers.
+    pub(crate) fn queries() -> Pipeline {
+        let mut queries = redis::pipe();
+        for section in INFO_SECTIONS {
+            queries.cmd("INFO").arg(section);
+        }
+        for setting in CONFIG_SETTINGS {
+            queries.cmd("CONFIG").arg("GET").arg(setting);
+        }
+        queries.cmd("TIME");
+        queries
+    }
+
+    /// The state and settings in the answers of the server `name`, which was `asked` at this time.
+    pub(crate) fn read(name: &str, asked: SystemTime, mut answers: Vec<Value>) -> ServerInfo {
+        let time = answers.pop().and_then(|time| redis::from_redis_value::<(u64, u64)>(time).ok());
+        let shown = time.map(|(seconds, micros)| Duration::from_secs(seconds) + Duration::from_micros(micros));
+        let clock = shown.map(|shown| ClockOffset::of(shown, asked));
+        ServerInfo { clock, ..ServerInfo::parse(name, answers) }
+    }
+
+    /// The state and settings in the answers of the server `name`. An error counts as no answer.
+    pub(crate) fn parse(name: &str, answers: Vec<Value>) -> ServerInfo {
+        let mut server = ServerInfo { name: name.to_owned(), ..ServerInfo::default() };
+        let mut info = String::new();
+        for answer in answers {
+            match answer {
+                Value::Map(_) | Value::Array(_) => {
+                    server
+                        .settings
+                        .extend(redis::from_redis_value::<HashMap<String, String>>(answer).unwrap_or_default());
+                }
+                answer => info.push_str(&redis::from_redis_value::<String>(answer).unwrap_or_default()),
+            }
+        }
+        let field =
+            |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim);
+        server.version = field("redis_version").map(str::to_owned);
+        server.valkey_version = field("valkey_version").map(str::to_owned);
+        server.run_id = field("run_id").map(str::to_owned);
+        server.uptime = field("uptime_in_seconds").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
+        // Backups use SYNC and announce no port; replicas use PSYNC. A reset of the statistics would hide one.
+        let has_run = |command: &str| field(&format!("cmdstat_{command}")).is_some();
+        let has_only_backups = has_run("sync") && !["psync", "config|resetstat", "config"].into_iter().any(has_run);
+        let is_backup = |line: &&str| has_only_backups && line.starts_with("slave") && line.contains(",port=0,");
+        let backups = u32::try_from(info.lines().filter(is_backup).count()).unwrap_or(0);
+        let connected = field("connected_slaves").and_then(|count| count.parse::<u32>().ok());
+        server.replicas = connected.map(|connected| connected.saturating_sub(backups));
+        server.is_replica = field("role").is_some_and(|role| role != "master");
+        server.mode = field("redis_mode").or_else(|| field("server_mode")).map(str::to_owned);
+        // Managed services block CONFIG.
+        let appendonly = field("aof_enabled").map(|enabled| if enabled == "1" { "yes" } else { "no" });
+        for (name, value) in [("maxmemory-policy", field("maxmemory_policy")), ("appendonly", appendonly)] {
+            if let Some(value) = value {
+                server.settings.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+            }
+        }
+        // Traces that replicas leave: the backlog, for an hour unless it is set otherwise; the
+        // history of a replica that became this master; and the offset of what was sent, in
+        // versions that count nothing else there.
+        let is_set =
+            |name: &str| field(name).is_some_and(|value| value.bytes().any(|byte| !matches!(byte, b'0' | b'-')));
+        let sent = is_set("master_repl_offset")
+            && server.version.as_deref().is_none_or(|version| is_older_than(version, 7, 2));
+        server.has_had_replicas =
+            is_set("master_replid2") || !has_only_backups && (is_set("repl_backlog_active") || sent);
+        server
+    }
+
+    /// Retention that was certain when the server was asked; `None` if it says nothing of itself, or
+    /// may evict locks at any time: then it has none later either. `durable` is the operator's declaration.
+    pub(crate) fn retention(&self, durable: Option<bool>) -> Option<Retention> {
+        if self.setting("maxmemory-policy") != Some("noeviction") {
+            return None;
+        }
+        if durable.unwrap_or(self.durability() == CRASH_AND_POWER_LOSS) {
+            return Some(Retention::Complete);
+        }
+        // The uptime is in whole seconds, of which the first and the last may be partial.
+        Some(Retention::Since(self.uptime.unwrap_or_default().saturating_sub(Duration::from_secs(2))))
+    }
+
+    /// A setting, if it is known.
+    pub(crate) fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.get(name).map(String::as_str)
+    }
+
+    /// The faults that a write survives once it is answered.
+    ///
+    /// With `everysec` the server may answer before it has written at all, while an earlier sync is
+    /// slow: then even a crash of the process loses what was answered. With `no` it always writes
+    /// first, and never syncs.
+    pub(crate) fn durability(&self) -> Faults {
+        match (self.setting("appendonly"), self.setting("appendfsync"), self.setting("no-appendfsync-on-rewrite")) {
+            (Some("yes"), Some("always"), Some("no")) => CRASH_AND_POWER_LOSS,
+            (Some("yes"), Some("always" | "no"), _) => Fault::Crash.into(),
+            _ => Faults::NONE,
+        }
+    }
+}
+
+/// True if a version is before `major.minor`.
+pub(crate) fn is_older_than(version: &str, major: u32, minor: u32) -> bool {
+    let mut numbers = version.split('.').map(|number| number.trim().parse::<u32>().ok());
+    let is = (numbers.next().flatten(), numbers.next().flatten().unwrap_or(0));
+    is.0.is_some_and(|first| (first, is.1) < (major, minor))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// A server with these settings, as it reports itself.
+    pub(crate) fn server(fsync: &str, replicas: Option<u32>, policy: &str) -> ServerInfo {
+        let settings = [
+            ("appendonly", if fsync.is_empty() { "no" } else { "yes" }),
+            ("appendfsync", fsync),
+            ("no-appendfsync-on-rewrite", "no"),
+            ("maxmemory-policy", policy),
+        ];
+        let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        ServerInfo {
+            name: "s".to_owned(),
+            version: Some("7.0.15".to_owned()),
+            uptime: Some(Duration::from_secs(100)),
+            replicas,
+            settings,
+            ..ServerInfo::default()
+        }
+    }
+
+    #[test]
+    fn a_server_remembers_everything_if_it_keeps_every_write_and_else_for_as_long_as_it_has_run() {
+        assert_eq!(server("always", Some(0), "noeviction").retention(None), Some(Retention::Complete));
+        for weaker in ["everysec", "no", ""] {
+            let since = Retention::Since(Duration::from_secs(98));
+            assert_eq!(server(weaker, Some(0), "noeviction").retention(None), Some(since), "{weaker}");
+        }
+        let since_now = Some(Retention::Since(Duration::ZERO));
+        assert_eq!(ServerInfo { uptime: None, ..server("", Some(0), "noeviction") }.retention(None), since_now);
+        assert_eq!(server("always", Some(0), "volatile-lru").retention(None), None);
+        assert_eq!(ServerInfo::default().retention(None), None);
+        assert_eq!(server("", Some(0), "noeviction").retention(Some(true)), Some(Retention::Complete));
+        assert_ne!(server("always", Some(0), "noeviction").retention(Some(false)), Some(Retention::Complete));
+    }
+
+    #[test]
+    fn a_running_backup_is_no_replica() {
+        let replicas = |port: u16, command: &str| {
+            let said =
+                format!("connected_slaves:1\r\nslave0:ip=h,port={port},state=x\r\ncmdstat_{command}:calls=1\r\n");
+            ServerInfo::parse("s", vec![Value::BulkString(said.into_bytes())]).replicas
+        };
+        assert_eq!([replicas(0, "sync"), replicas(6379, "sync"), replicas(0, "psync")], [Some(0), Some(1), Some(1)]);
+    }
+
+    #[test]
+    fn what_a_server_says_is_read() {
+        let text = |text: &str| Value::BulkString(text.as_bytes().to_vec());
+        let setting = Value::Map(vec![(text("appendonly"), text("yes"))]);
+        let said = "# Server\r\nredis_version:7.0.15\r\nuptime_in_seconds:7\r\n";
+        let server =
+            ServerInfo::parse("s", vec![text(said), text("role:slave\r\nconnected_slaves:2\r\n"), setting, Value::Nil]);
+        assert!(server.is_replica);
+        assert_eq!((server.uptime, server.replicas), (Some(Duration::from_secs(7)), Some(2)));
+        assert_eq!((server.version.as_deref(), server.setting("appendonly")), (Some("7.0.15"), Some("yes")));
+    }
+}

@@ -1,0 +1,84 @@
+//! Subscribing to the channels of a node.
+
+use std::sync::Arc;
+
+use futures_util::future::join;
+use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority};
+use lock_core::{ErrorKind, Result};
+
+use super::connection::Connection;
+use super::node::Node;
+use super::watch::Channel;
+
+impl Node {
+    /// The version of a channel on the current connection; 0 without one. Makes no connection.
+    pub(crate) fn channel_version(&self, channel: &str) -> u64 {
+        self.live_connection().map_or(0, |connection| connection.subscriptions.version(channel))
+    }
+
+    /// The channel, and true if it was subscribed to before this call. Channels that are asked for
+    /// while a `SUBSCRIBE` is in flight share the next one.
+    ///
+    /// # Cancel safety
+    ///
+    /// A channel whose subscription is not confirmed is forgotten, and its waiters ask the store
+    /// again.
+    pub(crate) async fn subscribe(self: &Arc<Self>, channel: &str) -> Result<(Arc<Channel>, bool)> {
+        let subscribed = self.live_connection().and_then(|connection| connection.subscriptions.find(channel));
+        if let Some(subscribed) = subscribed {
+            return Ok((subscribed, true));
+        }
+        Ok((Batcher::run(self, channel.to_owned(), Priority::Normal).await?, false))
+    }
+
+    /// Subscribes to these channels, and unsubscribes from the idle ones.
+    async fn subscribe_batch(self: &Arc<Self>, channels: &[String]) -> Result<Vec<Result<Arc<Channel>>>> {
+        let connection = self.connection().await?;
+        match self.subscribe_to(&connection, &connection.subscriptions.remove_idle(), channels).await {
+            // One forbidden channel makes the server refuse the whole command.
+            Err(error) if error.kind() == ErrorKind::Denied && channels.len() > 1 => {
+                let mut answers = Vec::with_capacity(channels.len());
+                for channel in channels.chunks(1) {
+                    answers.push(self.subscribe_to(&connection, &[], channel).await.map(|one| one[0].clone()));
+                }
+                Ok(answers)
+            }
+            subscribed => Ok(subscribed?.into_iter().map(Ok).collect()),
+        }
+    }
+
+    async fn subscribe_to(
+        &self,
+        connection: &Arc<Connection>,
+        idle: &[String],
+        channels: &[String],
+    ) -> Result<Vec<Arc<Channel>>> {
+        const ACTION: &str = "subscribing";
+        let subscribed: Vec<_> = channels.iter().map(|channel| connection.subscriptions.add(channel)).collect();
+        // In this order, so that an idle channel that is wanted again ends up subscribed.
+        let both = async { join(connection.unsubscribe(idle), connection.subscribe(channels)).await.1 };
+        if let Err(failure) = self.within(ACTION, connection, both).await {
+            channels.iter().for_each(|channel| connection.subscriptions.remove(channel));
+            return Err(self.error(ACTION, failure));
+        }
+        // A release may have been published before the subscription: earlier waiters ask again.
+        subscribed.iter().for_each(|channel| channel.notify());
+        Ok(subscribed)
+    }
+}
+
+impl BatchExecutor for Node {
+    type Op = String;
+    type Reply = Arc<Channel>;
+
+    fn batcher(&self) -> &Batcher<String, Arc<Channel>> {
+        &self.subscribing
+    }
+
+    async fn execute(self: Arc<Self>, batch: Vec<PendingOp<String, Arc<Channel>>>) {
+        let (channels, replies): (Vec<_>, Vec<_>) =
+            batch.into_iter().map(|pending| (pending.op, pending.reply)).unzip();
+        let answers = self.subscribe_batch(&channels).await.unwrap_or_else(|error| vec![Err(error); channels.len()]);
+        replies.into_iter().zip(answers).for_each(|(reply, answer)| reply.send(answer));
+    }
+}

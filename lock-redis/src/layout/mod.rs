@@ -1,0 +1,8 @@
+//! Keys, values, scripts and their replies. Nothing here does I/O.
+//!
+//! The layout has no stored version number, so every change must be one that released versions can ignore.
+
+pub(crate) mod keys;
+pub(crate) mod record;
+pub(crate) mod reply;
+pub(crate) mod script;

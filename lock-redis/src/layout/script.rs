@@ -1,0 +1,122 @@
+//! The Lua scripts, and calls of them.
+//!
+//! Each protocol step is one script, which makes its check and its write atomic. Names are passed as keys and
+//! everything else as arguments, so user input is never part of a script.
+
+use std::sync::OnceLock;
+
+use redis::{Arg, Cmd, ToRedisArgs};
+
+pub(crate) struct Script {
+    /// What the script does, for error messages.
+    pub(crate) action: &'static str,
+    pub(crate) text: &'static str,
+    hash: OnceLock<String>,
+}
+
+/// A piece of Lua: a literal, or the name of a file in `scripts/`.
+macro_rules! lua {
+    (request_function) => {
+        concat!(
+            "local function request(lock, counter, tombstone, holder, ttl, ending, known, new)\n",
+            lua!(request),
+            lua!(request_slow),
+            "end\n"
+        )
+    };
+    ($text:literal) => {
+        concat!($text, "\n")
+    };
+    ($file:ident) => {
+        include_str!(concat!("scripts/", stringify!($file), ".lua"))
+    };
+}
+
+macro_rules! scripts {
+    ($($name:ident, $action:literal: [$($piece:tt)+])+) => {
+        $(pub(crate) static $name: Script =
+            Script { action: $action, text: concat!($(lua!($piece)),+), hash: OnceLock::new() };)+
+    };
+}
+
+// `lease` needs `read`; `next_token` and `owns` need `compare`.
+scripts! {
+    REQUEST, "acquiring a lock": [
+        "local lock, counter, tombstone = KEYS[1], KEYS[2], KEYS[3]"
+        "local holder, ttl, ending, known, new = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]"
+        request read compare next_token request_slow
+    ]
+    REQUEST_ALL, "acquiring a lock": [read lease compare next_token request_function request_all]
+    SHARE, "acquiring a shared lock": [read lease compare next_token share]
+    RENEW, "renewing": [read renew]
+    RENEW_SHARES, "renewing": [read lease renew_shares]
+    RELEASE, "releasing a lock": [
+        "local lock, owner, tombstone, ms = KEYS[1], ARGV[1], KEYS[2], ARGV[2]" compare owns release
+    ]
+    RELEASE_SHARE, "releasing a shared lock": [read lease compare owns release_share]
+    BATCH, "acquiring and releasing locks": [
+        read compare next_token owns request_function
+        "local function release(lock, owner, tombstone, ms)" release "end" batch
+    ]
+    CONVERT, "converting a lease": [read lease compare next_token convert]
+    HAND_OVER, "handing over a lock": [read compare next_token owns hand_over]
+    PUBLISH, "publishing a value": [read lease publish]
+    RAISE, "raising a token": [read lease compare raise]
+    RECORD, "accessing the quorum record": [record]
+    REALM, "reading the realm": [realm]
+    REGISTER_SLOT, "reading the realm": [register_slot]
+    MOVE_COUNTER, "migrating a token counter": [compare move_counter]
+    READ_RUNS, "reading run records": [read_runs]
+    REPLACE_RUNS, "writing a run record": [read compare owns replace_runs]
+    INSPECT, "inspecting locks": [read inspect]
+    INSPECT_SHARES, "inspecting locks": [read lease inspect_shares]
+    BREAK, "breaking a lock": [read lease compare next_token break]
+    MISSING_RIGHTS, "checking this user's privileges": [missing_rights]
+}
+
+/// The scripts that are loaded on connecting. The others are sent when a server replies `NOSCRIPT`.
+pub(crate) static AT_CONNECT: [&Script; 9] =
+    [&REQUEST, &RENEW, &RELEASE, &BATCH, &INSPECT, &RAISE, &REALM, &MOVE_COUNTER, &RECORD];
+
+/// For a script that takes only keys.
+pub(crate) const NO_ARGUMENTS: Option<&str> = None;
+
+/// One call of a script, whose keys are all in one slot.
+pub(crate) struct Call {
+    pub(crate) script: &'static Script,
+    pub(crate) slot: u16,
+    pub(crate) key_count: usize,
+    pub(crate) command: Cmd,
+}
+
+impl Call {
+    /// `arguments` is usually a tuple. A `bool` is sent as 1 or 0.
+    pub(crate) fn new(
+        script: &'static Script,
+        slot: u16,
+        keys: &[impl ToRedisArgs],
+        arguments: impl ToRedisArgs,
+    ) -> Call {
+        let hash = script.hash.get_or_init(|| sha1_smol::Sha1::from(script.text).digest().to_string());
+        // Large enough that a typical request does not reallocate.
+        let mut command = Cmd::with_capacity(16, 512);
+        command.arg("EVALSHA").arg(hash).arg(keys.len()).arg(keys).arg(arguments);
+        Call { script, slot, key_count: keys.len(), command }
+    }
+
+    pub(crate) fn is_renewal(&self) -> bool {
+        std::ptr::eq(self.script, &RENEW) || std::ptr::eq(self.script, &RENEW_SHARES)
+    }
+
+    /// The same call with the script's text instead of its hash, which also loads the script.
+    pub(crate) fn to_eval(&self) -> Cmd {
+        let mut command = redis::cmd("EVAL");
+        command.arg(self.script.text);
+        for argument in self.command.args_iter().skip(2) {
+            if let Arg::Simple(word) = argument {
+                command.arg(word);
+            }
+        }
+        command
+    }
+}

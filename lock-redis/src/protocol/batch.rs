@@ -1,0 +1,128 @@
+//! Sends concurrent requests and releases of one slot in a single call.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission, locked};
+use lock_core::{Claim, ErrorKind, Result};
+
+use super::claim::tombstone_id;
+use super::tokens::{Counter, TokenReply, Tokens};
+use crate::client::Client;
+use crate::client::connection::Reply;
+use crate::layout::keys::Keys;
+use crate::layout::record::{holder_prefix, info_suffix, millis, owner, tombstone_ttl_ms};
+use crate::layout::reply::status;
+use crate::layout::script::{self, Call};
+
+/// With this many calls of a slot in flight, operations are batched. It keeps both the server and this process busy,
+/// and on a slow network an operation waits for only part of a round trip.
+const TARGET_IN_FLIGHT: usize = 4;
+/// Limit of a slot's calls in flight, so that one process cannot queue ahead of all others at a slow server.
+const MAX_IN_FLIGHT: usize = 8;
+/// Limit of operations in one call, during which the server is blocked.
+const MAX_BATCH: usize = 128;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Op {
+    Request,
+    /// A release that leaves a tombstone, since a request of the same holder may arrive late.
+    Withdraw,
+    Release,
+}
+
+/// One runtime's client, and a batcher for each slot that it has used.
+pub(super) struct Batchers {
+    pub(super) client: Arc<Client>,
+    keys: Keys,
+    tokens: Arc<Tokens>,
+    by_slot: Mutex<BTreeMap<u16, Arc<SlotBatcher>>>,
+}
+
+pub(super) struct SlotBatcher {
+    slot: u16,
+    client: Arc<Client>,
+    keys: Keys,
+    tokens: Arc<Tokens>,
+    /// The reply is `None` if nothing was done, and the caller has to send its operation alone.
+    batcher: Batcher<(Op, Claim), Option<TokenReply>>,
+}
+
+type Pending = PendingOp<(Op, Claim), Option<TokenReply>>;
+
+impl Batchers {
+    pub(super) fn new(client: Client, keys: Keys, tokens: Arc<Tokens>) -> Batchers {
+        Batchers { client: Arc::new(client), keys, tokens, by_slot: Mutex::default() }
+    }
+
+    /// Lets the caller send an operation alone, or sends it with others.
+    pub(super) async fn submit(&self, slot: u16, op: Op, claim: &Claim) -> Result<Submission<SlotBatcher>> {
+        let new = || {
+            let batcher = Batcher::new("redis", MAX_BATCH).with_in_flight(TARGET_IN_FLIGHT, MAX_IN_FLIGHT);
+            let (client, keys, tokens) = (self.client.clone(), self.keys.clone(), self.tokens.clone());
+            Arc::new(SlotBatcher { slot, client, keys, tokens, batcher })
+        };
+        let batcher = locked(&self.by_slot).entry(slot).or_insert_with(new).clone();
+        Batcher::submit(&batcher, || (op, claim.clone())).await
+    }
+}
+
+impl BatchExecutor for SlotBatcher {
+    type Op = (Op, Claim);
+    type Reply = Option<TokenReply>;
+
+    fn batcher(&self) -> &Batcher<Self::Op, Self::Reply> {
+        &self.batcher
+    }
+
+    async fn execute(self: Arc<Self>, mut batch: Vec<Pending>) {
+        batch.sort_by_key(|pending| pending.op.0);
+        match self.send(&batch).await {
+            Ok(replies) => batch.into_iter().zip(replies).for_each(|(pending, reply)| pending.reply.send(Ok(reply))),
+            Err(error) => batch.into_iter().for_each(|pending| pending.reply.send(Err(error.clone()))),
+        }
+    }
+}
+
+impl SlotBatcher {
+    /// Sends a batch that is sorted by operation.
+    async fn send(&self, batch: &[Pending]) -> Result<Vec<Option<TokenReply>>> {
+        let counter = self.tokens.counter(&self.keys, self.slot);
+        let queued_at = batch.iter().map(|pending| pending.submitted_at).max();
+        let reply = match self.client.run_limited(self.call(&counter, batch), queued_at).await {
+            Ok(Some(reply)) => reply,
+            Err(error) if error.kind() != ErrorKind::Denied => return Err(error),
+            // Nothing was done. One key may be on another node, or forbidden to this user.
+            _ => return Ok(batch.iter().map(|_| None).collect()),
+        };
+        let replies = reply.elements(batch.len())?.iter().map(|value| {
+            let own = || Reply { value: value.clone(), connection: reply.connection.clone(), ..reply };
+            (!matches!(status(value), Some("alone" | "new"))).then(|| (own(), counter.realm_id.clone()))
+        });
+        Ok(replies.collect())
+    }
+
+    /// Builds the keys and arguments that `batch.lua` describes.
+    fn call(&self, counter: &Counter, batch: &[Pending]) -> Call {
+        let of = |op| batch.iter().filter(move |pending| pending.op.0 == op).map(|pending| &pending.op.1);
+        let released = || of(Op::Withdraw).chain(of(Op::Release));
+        let lock = |claim| self.keys.of_claim(claim);
+        let tombstone = |claim| self.keys.tombstone(self.slot, tombstone_id(claim));
+        let mut keys = vec![counter.key.clone()];
+        keys.extend(of(Op::Request).map(lock).chain(of(Op::Request).map(tombstone)));
+        keys.extend(released().map(lock).chain(of(Op::Withdraw).map(tombstone)));
+        let header = (counter.known, of(Op::Request).count(), of(Op::Withdraw).count());
+        let mut call = Call::new(&script::BATCH, self.slot, &keys, header);
+        let mut previous = None;
+        for claim in of(Op::Request) {
+            call.command.arg(holder_prefix(claim.holder())).arg(millis(claim.ttl()));
+            match previous.replace(claim.info()) {
+                Some(previous) if previous == claim.info() => call.command.arg("="),
+                _ => call.command.arg(info_suffix(claim.info())),
+            };
+        }
+        call.command.arg(released().map(owner).collect::<Vec<_>>());
+        call.command.arg(of(Op::Withdraw).map(tombstone_ttl_ms).collect::<Vec<_>>());
+        call
+    }
+}

@@ -1,0 +1,85 @@
+//! The steps in the life of a lease, and the state that they share.
+
+pub(crate) mod acquire;
+mod batch;
+mod claim;
+pub(crate) mod convert;
+pub(crate) mod hand_over;
+pub(crate) mod publish;
+pub(crate) mod quorum;
+pub(crate) mod realm;
+pub(crate) mod release;
+pub(crate) mod renew;
+pub(crate) mod runs;
+pub(crate) mod tokens;
+pub(crate) mod wait;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use lock_core::runtime::PerRuntime;
+use lock_core::{Effect, Error, ErrorKind, Result};
+
+use self::batch::Batchers;
+use self::tokens::Tokens;
+use crate::client::Client;
+use crate::client::connect::Connector;
+use crate::client::connection::Reply;
+use crate::config::{RedisConfig, Topology};
+use crate::layout::keys::Keys;
+use crate::layout::record::InfoSuffixCache;
+
+pub(crate) struct Context {
+    pub(crate) config: Arc<RedisConfig>,
+    pub(crate) keys: Keys,
+    pub(crate) tokens: Arc<Tokens>,
+    /// The batchers of each runtime, with its client.
+    batchers: Arc<PerRuntime<Batchers>>,
+    info_suffixes: InfoSuffixCache,
+    has_warned_of_token: AtomicBool,
+    /// Whether the background runtime, which renews leases, has been told to connect.
+    is_background_warm: AtomicBool,
+}
+
+impl Context {
+    pub(crate) fn new(connector: &Connector) -> Result<Context> {
+        let config = connector.config.clone();
+        let (keys, tokens) = (Keys::new(&config.prefix, config.is_cluster())?, Arc::new(Tokens::default()));
+        let batchers = {
+            let (connector, keys, tokens) = (connector.clone(), keys.clone(), tokens.clone());
+            Arc::new(PerRuntime::new(move || Batchers::new(Client::new(&connector), keys.clone(), tokens.clone())))
+        };
+        let (info_suffixes, has_warned_of_token, is_background_warm) = Default::default();
+        Ok(Context { config, keys, tokens, batchers, info_suffixes, has_warned_of_token, is_background_warm })
+    }
+
+    /// The client of the current runtime.
+    pub(crate) fn client(&self) -> Result<Arc<Client>> {
+        Ok(self.batchers.get()?.client.clone())
+    }
+
+    /// False on the application's connection, whose push messages go to the application.
+    pub(crate) fn is_notified(&self) -> bool {
+        self.config.topology != Topology::OwnConnection
+    }
+
+    /// Counts the replicas that have the write behind `reply`; 0 without `wait`.
+    async fn count_replicas(&self, reply: &Reply) -> Result<u32> {
+        match self.config.wait {
+            0 => Ok(0),
+            _ => self.client()?.replicas.count(&reply.connection, self.keys.ack_marker(reply.slot)).await,
+        }
+    }
+
+    /// Waits for the replicas after a change. If too few acknowledge it, it may or may not persist.
+    async fn acknowledge(&self, what: &str, reply: &Reply) -> Result<()> {
+        let RedisConfig { wait, wait_timeout, .. } = *self.config;
+        let replicas = self.count_replicas(reply).await?;
+        if replicas >= wait {
+            return Ok(());
+        }
+        let server = &reply.connection.endpoint;
+        let text = format!("{server}: {replicas} of {wait} replicas acknowledged {what} within {wait_timeout:?}");
+        Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+    }
+}

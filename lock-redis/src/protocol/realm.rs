@@ -1,0 +1,125 @@
+//! The realm of the data: reading it, starting a new one, and running scripts that depend on it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::try_join_all;
+use lock_core::{Effect, Error, ErrorKind, Realm, Result, random};
+
+use super::Context;
+use super::tokens::{Counter, TokenReply, is_realm_id, realm_from_id};
+use crate::layout::reply::status;
+use crate::layout::script::{self, Call, NO_ARGUMENTS};
+
+/// Limit of attempts while the realm keeps changing.
+const MAX_REALM_CHANGES: usize = 4;
+
+/// The id of the realm, which is created if there is none.
+pub(crate) async fn read(cx: &Context) -> Result<String> {
+    read_id(cx, &cx.keys.realm(), false).await
+}
+
+/// The random id at a key. A new one is written if there is none, or with `replace`.
+async fn read_id(cx: &Context, key: &str, replace: bool) -> Result<String> {
+    let call = Call::new(&script::REALM, cx.keys.slot(key), &[key], (random::hex128(), replace));
+    let reply = cx.client()?.run(call).await?;
+    reply.parse::<String>().ok().filter(|id| is_realm_id(id)).ok_or_else(|| {
+        let text = format!("{}: the key {key:?} does not contain a valid realm", reply.connection.endpoint);
+        Error::refused(ErrorKind::Protocol, text)
+    })
+}
+
+/// Registers a cluster slot's origin with the realm. Returns the realm, and the one that it has replaced if the
+/// slot's data turns out to be lost.
+async fn register_slot(cx: &Context, slot: u16) -> Result<(String, Option<String>)> {
+    let origin = read_id(cx, &cx.keys.origin(slot), false).await?;
+    let keys = [cx.keys.realm(), cx.keys.registration(slot)];
+    let call = Call::new(&script::REGISTER_SLOT, cx.keys.slot(&keys[0]), &keys, (random::hex128(), origin));
+    let reply = cx.client()?.run(call).await?;
+    match reply.parse::<(String, String)>()? {
+        (realm, replaced) if is_realm_id(&realm) => Ok((realm, Some(replaced).filter(|id| is_realm_id(id)))),
+        _ => Err(reply.unexpected()),
+    }
+}
+
+/// Reads the realm again after a slot's counter was found missing. Returns true if it is still `id`.
+async fn is_unchanged(cx: &Context, slot: u16, id: &str) -> Result<bool> {
+    let (now, replaced) = if cx.config.is_cluster() { register_slot(cx, slot).await? } else { (read(cx).await?, None) };
+    if let Some(old) = replaced
+        && let Err(error) = move_counters(cx, &old, &now).await
+    {
+        tracing::warn!(target: "leasehold", store = "redis", "{error}");
+    }
+    if cx.tokens.adopt(&now) {
+        tracing::warn!(
+            target: "leasehold",
+            store = "redis",
+            before = %realm_from_id(id),
+            now = %realm_from_id(&now),
+            "the realm changed because the data was lost or a new realm was started; new tokens are not \
+             comparable with earlier ones"
+        );
+    }
+    Ok(now == id)
+}
+
+/// Runs a script that takes a token, and checks the realm whenever the script finds no counter. `new_in` is the realm
+/// in which an earlier call found none.
+pub(crate) async fn run_with_realm(
+    cx: &Context,
+    slot: u16,
+    call: impl Fn(&Counter) -> Call,
+    mut new_in: Option<Arc<str>>,
+) -> Result<TokenReply> {
+    for _ in 0..MAX_REALM_CHANGES {
+        let may_be_new = match new_in {
+            Some(id) => is_unchanged(cx, slot, &id).boxed().await?,
+            None => false,
+        };
+        let counter = Counter { may_be_new, ..cx.tokens.counter(&cx.keys, slot) };
+        let reply = cx.client()?.run(call(&counter)).await?;
+        if status(&reply.value) != Some("new") {
+            return Ok((reply, counter.realm_id));
+        }
+        new_in = Some(counter.realm_id);
+    }
+    Err(Error::refused(ErrorKind::Unavailable, "the realm changed repeatedly while acquiring a lock"))
+}
+
+/// Starts a new realm, in which the counters continue.
+pub(crate) async fn start_new(cx: &Context) -> Result<Realm> {
+    let old = read(cx).await?;
+    // The realm first: a process that finds the counters gone reads it again.
+    let new = read_id(cx, &cx.keys.realm(), true).await?;
+    move_counters(cx, &old, &new).await?;
+    cx.tokens.adopt(&new);
+    Ok(cx.tokens.realm())
+}
+
+/// Renames the counters of the old realm, so that they continue in the new one and running processes notice.
+async fn move_counters(cx: &Context, old: &str, new: &str) -> Result<()> {
+    let (client, mut slots) = (&cx.client()?, BTreeSet::new());
+    let scanned = if cx.config.is_cluster() {
+        let visit = |key: &[u8]| slots.extend(std::str::from_utf8(key).map(|key| cx.keys.slot(key)));
+        client.scan(&cx.keys.counters(old), visit).await
+    } else {
+        slots.insert(0);
+        Ok(())
+    };
+    // Even after a failed scan, the counters that were found are moved.
+    let moves = slots.into_iter().map(|slot| async move {
+        if cx.config.is_cluster() {
+            register_slot(cx, slot).await?;
+        }
+        let keys = [cx.keys.counter(slot, old), cx.keys.counter(slot, new)];
+        client.run(Call::new(&script::MOVE_COUNTER, slot, &keys, NO_ARGUMENTS)).await.map(drop)
+    });
+    try_join_all(moves).await.and(scanned).map_err(|error| {
+        let text = format!(
+            "the realm {} has started, but running processes may keep the old one until they restart: {error}",
+            realm_from_id(new)
+        );
+        Error::new(error.kind(), Effect::Unknown, text)
+    })
+}
