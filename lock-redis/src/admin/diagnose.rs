@@ -5,9 +5,9 @@ use lock_core::{Fact, Finding, Guarantees, Result, Severity};
 
 use super::guarantees::{REPLICAS, assess};
 use super::sentinels::sentinels_finding;
-use crate::client::server_info::{ServerInfo, is_older_than};
 use crate::config::RedisConfig;
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
+use crate::layout::server_info::{ServerInfo, is_older_than};
 use crate::protocol::tokens::realm_from_id;
 use crate::protocol::{Context, realm};
 
@@ -75,7 +75,9 @@ impl ServerInfo {
         let about = |finding: Finding| finding.about(&self.name);
         let state = [self.server_finding(), self.version_finding(), self.role_finding()].map(about);
         let facts = self.facts(config).map(|fact| self.fact_finding(&fact, config.wait));
-        state.into_iter().chain(facts).chain([about(self.clock_finding())]).collect()
+        let unknown_clock = || Finding::info("clock", "unknown: this user may not run TIME");
+        let clock = self.clock.map_or_else(unknown_clock, |clock| clock.finding());
+        state.into_iter().chain(facts).chain([about(clock)]).collect()
     }
 
     /// The findings to warn of.
@@ -112,13 +114,6 @@ impl ServerInfo {
         }
     }
 
-    fn clock_finding(&self) -> Finding {
-        match self.clock {
-            Some(clock) => clock.finding(),
-            None => Finding::info("clock", "unknown: this user may not run TIME"),
-        }
-    }
-
     /// The finding of a fact. That about replicas also depends on the number that `wait` asks for.
     fn fact_finding(&self, fact: &Fact, wait: u32) -> Finding {
         let mut finding = fact.finding();
@@ -140,7 +135,7 @@ impl ServerInfo {
 mod tests {
     use super::*;
     use crate::RedisStore;
-    use crate::client::server_info::tests::server;
+    use crate::layout::server_info::tests::server;
 
     #[test]
     fn every_fact_is_found_whatever_is_known_of_it() {

@@ -4,8 +4,8 @@ use futures_util::future::join_all;
 use lock_core::kit::sql::FailOver;
 use lock_core::{ClockKind, Error, Expiry, Fact, Fault, Faults, Guarantees, Offers, Result, WaitStyle};
 
-use crate::client::server_info::{CRASH_AND_POWER_LOSS, ServerInfo};
 use crate::config::{RedisConfig, Topology};
+use crate::layout::server_info::{CRASH_AND_POWER_LOSS, ServerInfo};
 use crate::protocol::Context;
 
 /// The guarantees of one server that syncs every write before it answers and has no replica that
@@ -134,7 +134,7 @@ mod tests {
     use redis::Value;
 
     use super::*;
-    use crate::client::server_info::tests::server;
+    use crate::layout::server_info::tests::server;
 
     fn guarantees(servers: &[ServerInfo], may_fail_over: bool) -> Guarantees {
         let topology = if may_fail_over { Topology::Cluster(Vec::new()) } else { Topology::Socket("s".into()) };
@@ -190,7 +190,7 @@ mod tests {
             let said = format!("redis_version:{version}\r\n{replication}");
             let said = ServerInfo::parse("s", vec![Value::BulkString(said.into_bytes())]);
             ServerInfo {
-                settings: crate::client::server_info::tests::server("always", Some(0), "noeviction").settings,
+                settings: crate::layout::server_info::tests::server("always", Some(0), "noeviction").settings,
                 ..said
             }
         };

@@ -1,5 +1,6 @@
 //! Opening connections: address, login, TLS, and finding the master through sentinels.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -203,25 +204,22 @@ impl Connector {
             let (sentinel, service) = (self.for_address(host, *port), service.to_owned());
             queries.spawn(async move { sentinel.ask_sentinel::<Option<(String, u16)>>(&master_query(&service)).await });
         }
-        let mut votes: Vec<((String, u16), usize)> = Vec::new();
+        let mut votes: HashMap<(String, u16), usize> = HashMap::new();
         let polling = async {
             while let Some(answer) = queries.join_next().await {
                 match answer {
-                    Ok(Ok(Some(master))) => match votes.iter_mut().find(|(other, _)| *other == master) {
-                        Some((_, count)) => *count += 1,
-                        None => votes.push((master, 1)),
-                    },
+                    Ok(Ok(Some(master))) => *votes.entry(master).or_default() += 1,
                     Ok(Err(error)) => last = error,
                     Ok(Ok(None)) | Err(_) => {}
                 }
-                if votes.iter().any(|(_, count)| *count > sentinels.len() / 2) {
+                if votes.values().any(|count| *count > sentinels.len() / 2) {
                     break;
                 }
             }
         };
         // On a time-out the votes that have arrived count.
         let _ = tokio::time::timeout(self.config.connect_timeout / 2, polling).await;
-        let total: usize = votes.iter().map(|(_, count)| count).sum();
+        let total: usize = votes.values().sum();
         match votes.into_iter().find(|(_, count)| *count > total / 2) {
             Some((master, _)) => Ok(master),
             None if total > 0 => Err(unavailable("the sentinels disagree about the master")),

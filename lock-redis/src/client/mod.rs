@@ -14,7 +14,6 @@ mod node;
 pub(crate) mod own_connection;
 mod primary;
 mod replicas;
-pub(crate) mod server_info;
 mod slot_map;
 mod subscribe;
 mod tls;

@@ -13,10 +13,10 @@ use tokio::sync::Semaphore;
 use super::connect::Connector;
 use super::connection::{Connection, Reply};
 use super::detached::run_detached;
-use super::server_info::ServerInfo;
 use super::watch::{Channel, Subscriptions};
 use crate::error::{self, CallError};
 use crate::layout::script::{AT_CONNECT, Call};
+use crate::layout::server_info::ServerInfo;
 
 /// Limit of script calls in flight at one server, besides the batcher's: a few milliseconds of work.
 const MAX_IN_FLIGHT: usize = 256;

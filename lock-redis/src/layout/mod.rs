@@ -1,4 +1,4 @@
-//! Keys, values, scripts and their replies. Nothing here does I/O.
+//! Keys, values, scripts, and the parsing of replies. Nothing here does I/O.
 //!
 //! The layout has no stored version number, so every change must be one that released versions can ignore.
 
@@ -6,3 +6,4 @@ pub(crate) mod keys;
 pub(crate) mod record;
 pub(crate) mod reply;
 pub(crate) mod script;
+pub(crate) mod server_info;

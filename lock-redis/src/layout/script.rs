@@ -20,7 +20,6 @@ macro_rules! lua {
         concat!(
             "local function request(lock, counter, tombstone, holder, ttl, ending, known, new)\n",
             lua!(request),
-            lua!(request_slow),
             "end\n"
         )
     };
@@ -44,14 +43,14 @@ scripts! {
     REQUEST, "acquiring a lock": [
         "local lock, counter, tombstone = KEYS[1], KEYS[2], KEYS[3]"
         "local holder, ttl, ending, known, new = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]"
-        request read compare next_token request_slow
+        read compare next_token request
     ]
     REQUEST_ALL, "acquiring a lock": [read lease compare next_token request_function request_all]
     SHARE, "acquiring a shared lock": [read lease compare next_token share]
     RENEW, "renewing": [read renew]
     RENEW_SHARES, "renewing": [read lease renew_shares]
     RELEASE, "releasing a lock": [
-        "local lock, owner, tombstone, ms = KEYS[1], ARGV[1], KEYS[2], ARGV[2]" compare owns release
+        "local lock, owner, tombstone, ms = KEYS[1], ARGV[1], KEYS[2], ARGV[2]" read compare owns release
     ]
     RELEASE_SHARE, "releasing a shared lock": [read lease compare owns release_share]
     BATCH, "acquiring and releasing locks": [

@@ -9,7 +9,7 @@ use lock_core::{Attempt, Claim, Contention, Effect, Error, ErrorKind, HeldBy, Le
 
 use super::Context;
 use super::batch::{Batchers, Op};
-use super::claim::{ClaimState, is_plain, tombstone_id};
+use super::claim::{avoid_tombstone, is_plain, state, tombstone_id};
 use super::realm::run_with_realm;
 use super::release::release;
 use super::tokens::{Counter, TokenReply, warn_if_raised};
@@ -76,9 +76,9 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
             }
             if is_plain && !by.is_text {
                 // Sharers may hold the name. A user who may not look at them waits as for another program.
-                ClaimState::set_met_sharers(claim, true);
+                state(claim).has_met_sharers = true;
                 match Box::pin(request(cx, claim)).await {
-                    Err(error) if error.kind() == ErrorKind::Denied => ClaimState::set_met_sharers(claim, false),
+                    Err(error) if error.kind() == ErrorKind::Denied => state(claim).has_met_sharers = false,
                     attempt => return attempt,
                 }
             }
@@ -90,7 +90,7 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
             by.remaining = remaining;
             Ok(held(by, remaining.unwrap_or(FOREIGN_POLL_INTERVAL)))
         }
-        Some(Outcome::Withdrawn) if ClaimState::avoid_tombstone(claim) => Box::pin(request(cx, claim)).await,
+        Some(Outcome::Withdrawn) if avoid_tombstone(claim) => Box::pin(request(cx, claim)).await,
         Some(Outcome::Withdrawn) => {
             let text = format!("\"{name}\": the request was withdrawn before the server processed it");
             Err(Error::refused(ErrorKind::Closed, text))

@@ -8,7 +8,7 @@ use redis::Value;
 
 use super::Context;
 use super::batch::Op;
-use super::claim::{ClaimState, is_plain, tombstone_id};
+use super::claim::{is_plain, state, tombstone_id};
 use crate::layout::record::{millis, owner, tombstone_ttl_ms};
 use crate::layout::script::{self, Call};
 
@@ -21,7 +21,7 @@ pub(crate) async fn release(
     may_arrive_late: bool,
 ) -> Result<ReleaseOutcome> {
     if may_arrive_late {
-        ClaimState::set_withdrawn(claim);
+        state(claim).is_withdrawn = true;
     }
     let (slot, batchers) = (cx.keys.lock_slot(claim.name()), cx.batchers.get()?);
     let reply = if linger.is_zero() && is_plain(claim) {

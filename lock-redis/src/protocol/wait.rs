@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Claim, Contention, Result};
 
 use super::Context;
-use super::claim::ClaimState;
+use super::claim::state;
 
 /// The retry interval of a waiter that cannot be notified.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -17,7 +17,7 @@ pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Resu
     let key = cx.keys.of_claim(claim);
     let node = cx.client()?.node(cx.keys.slot(&key)).await?;
     let (channel, was_subscribed) = node.subscribe(&key).await?;
-    ClaimState::keep_channel(claim, &channel);
+    state(claim).channel = Some(channel.clone());
     // A new subscription returns at once, because it may have missed a release since the request.
     if was_subscribed {
         channel.changed_since(held.version).await;

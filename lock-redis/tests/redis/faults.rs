@@ -86,11 +86,10 @@ async fn a_late_request_of_a_withdrawn_claim_meets_its_mark() {
     // The late request, sent by hand.
     let script = "local lock, counter, tombstone, holder, ttl, ending, known, new = ".to_owned()
         + "KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]\n"
-        + include_str!("../../src/layout/scripts/request.lua")
         + include_str!("../../src/layout/scripts/read.lua")
         + include_str!("../../src/layout/scripts/compare.lua")
         + include_str!("../../src/layout/scripts/next_token.lua")
-        + include_str!("../../src/layout/scripts/request_slow.lua");
+        + include_str!("../../src/layout/scripts/request.lua");
     let late = server.cli(&["EVAL", &script, "3", "lock:job", &counter, &key, &holder, "600000", "", "0", "1"]);
     assert_eq!(late, "withdrawn");
     assert!(!is_held(&other, "job").await);

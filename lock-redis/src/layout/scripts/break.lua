@@ -15,7 +15,7 @@ local reached = math.max(tonumber(ARGV[3]), tonumber(counter or '0'))
 if tonumber(known) < tonumber(ARGV[3]) or tonumber(known) > reached + tonumber(ARGV[5]) then
   known = ARGV[3]
 end
-local token, raised = next_token(redis.call('INCR', KEYS[2]), redis.call('GET', KEYS[2]), KEYS[2], known, ARGV[4])
+local token, raised = next_token(KEYS[2], known, ARGV[4])
 if not token then
   return {'new'}
 end

@@ -18,7 +18,7 @@ if limit == '1' and before ~= '1' then
   if count_sharers(lock, shares) ~= 1 then
     return {'refused'}
   end
-  token, raised = next_token(redis.call('INCR', counter), redis.call('GET', counter), counter, known, new)
+  token, raised = next_token(counter, known, new)
   if not token then
     return {'new'}
   end

@@ -10,7 +10,7 @@ end
 if not owns(owner, value) or redis.call('EXISTS', tombstone) == 1 then
   return {'refused'}
 end
-local token, raised = next_token(redis.call('INCR', counter), redis.call('GET', counter), counter, known, new)
+local token, raised = next_token(counter, known, new)
 if not token then
   return {'new'}
 end

@@ -1,13 +1,9 @@
 -- Releases the holder's lease, and notifies the waiters. Where a request of the same holder may
 -- arrive late, it leaves a tombstone for `ms` milliseconds, which refuses that request.
 -- Given: lock, owner, tombstone, ms.
-local value = redis.pcall('GET', lock)
--- A value of another type is held by another program.
-if type(value) == 'table' then
-  if not string.find(value.err, '^WRONGTYPE') then
-    return value
-  end
-  value = ''
+local value, failed = read(lock)
+if failed then
+  return failed
 end
 local held = owns(owner, value)
 -- First the command that may be denied: then nothing was done.

@@ -1,19 +1,29 @@
--- Takes a free lock; sets the expiry again if it is the holder's own; otherwise returns its holder.
--- `ending` is the info suffix after the token, `known` the highest token known, and `new` is '1' if
--- the counter may be new.
--- Given: lock, counter, tombstone, holder, ttl, ending, known, new.
---
--- In the common case the lock is free, and its counter is neither new nor too low, and exact as a
--- number of a script: then nothing of `request_slow` runs.
-local token, text
+-- Takes a free lock, renews the holder's own, or returns the current holder.
+-- Given: lock, counter, tombstone, holder, ttl, ending (the info suffix after the token), known (the
+-- highest token seen), new ('1' if the counter may be new).
 if redis.call('EXISTS', lock, tombstone) == 0 then
-  token = redis.call('INCR', counter)
-  -- Read as text, since converting a number to text, or `known` to a number, is slower.
-  text = redis.call('GET', counter)
-  -- As `is_less`, which the common case need not even define.
-  local is_greater = #text > #known or #text == #known and text > known
-  if is_greater and token > 1 and token < 9007199254740992 then
-    redis.call('SET', lock, holder .. text .. ending, 'PX', ttl)
-    return token
+  local text, raised, number = next_token(counter, known, new)
+  if not text then
+    return {'new'}
   end
+  redis.call('SET', lock, holder .. text .. ending, 'PX', ttl)
+  return number or {'granted', text, raised}
 end
+local value, failed = read(lock)
+if failed then
+  return failed
+end
+if not value then
+  return {'withdrawn'}
+end
+if string.sub(value, 1, 33) == holder then
+  -- A late request must not change the expiry of a newer lease of its holder.
+  if redis.call('EXISTS', tombstone) == 1 then
+    return {'withdrawn'}
+  end
+  redis.call('PEXPIRE', lock, ttl)
+  return {'granted', string.match(value, '^%x+%.(%d+)'), 0}
+end
+-- The counter is returned because it shows whether it can have given this token.
+local reached = redis.pcall('GET', counter)
+return {'held', value, redis.call('PTTL', lock), type(reached) == 'string' and reached}

@@ -40,7 +40,7 @@ local waiting = redis.call('GET', mark)
 if waiting then
   return {'marked', waiting, redis.call('PTTL', mark)}
 end
-local text, raised = next_token(redis.call('INCR', counter), redis.call('GET', counter), counter, known, new)
+local text, raised = next_token(counter, known, new)
 if not text then
   return {'new'}
 end
