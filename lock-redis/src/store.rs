@@ -72,9 +72,9 @@ impl RedisStore {
         RedisStore::open(Connector::new(Arc::new(config))?).await
     }
 
-    /// Creates a store that uses only your application's connection: a [`ConnectionManager`](redis::aio::ConnectionManager),
-    /// which reconnects automatically, or a [`MultiplexedConnection`](redis::aio::MultiplexedConnection), which
-    /// does not. Clusters are not supported.
+    /// Creates a store that uses only your application's connection: a
+    /// [`ConnectionManager`](redis::aio::ConnectionManager), which reconnects automatically, or a
+    /// [`MultiplexedConnection`](redis::aio::MultiplexedConnection), which does not. Clusters are not supported.
     ///
     /// Start `config` from [`RedisConfig::default`]. Only the prefix, the response timeout, `durable` and
     /// `failover` apply; the other settings come from the connection, and setting them is an error. Requires
