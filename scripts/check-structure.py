@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Holds the structure of every crate: no import cycle between its files.
+"""Holds the structure of every crate: no import cycle between its files, and the layers of a store.
 
     scripts/check-structure.py            every crate of the workspace
     scripts/check-structure.py CRATE ...  only these folders
@@ -12,6 +12,14 @@ import collections
 import os
 import re
 import sys
+
+# What each folder of a store must not import; ARCHITECTURE.md describes the layers.
+FORBIDDEN = {
+    "layout": {"client", "protocol", "admin", "store"},
+    "client": {"protocol", "admin", "store"},
+    "protocol": {"admin", "store"},
+    "admin": {"store"},
+}
 
 
 def expand(tree):
@@ -130,12 +138,24 @@ class Crate:
             arrows = [f"{shown(a)} -> {shown(b)}" for a in sorted(component) for b in sorted(edges[a]) if b in component]
             yield f"{self.source}: a circle: {', '.join(arrows)}"
 
+        if ("protocol",) not in self.files:
+            return
+        for module, imported in sorted(self.dependencies().items()):
+            for other in sorted(imported):
+                if module and other and other[0] in FORBIDDEN.get(module[0], ()):
+                    yield f"{self.source}: {shown(module)} must not import {shown(other)}"
+        # An `impl` in another file would hide its imports from the checks above.
+        for module, text in sorted(self.text.items()):
+            for store in re.findall(r"^impl\b[^{]*?\b(\w+Store)(?:<\w+>)? \{", text, re.M):
+                if store not in self.items[module] and module != ("compat",):
+                    yield f"{self.source}: {shown(module)} has an impl of {store}, which belongs beside the type"
+
 
 def main():
     os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
     folders = sys.argv[1:] or sorted(name for name in os.listdir(".") if os.path.exists(f"{name}/src/lib.rs") or os.path.exists(f"{name}/src/main.rs"))
     problems = [problem for folder in folders for problem in Crate(folder).problems()]
-    print("\n".join(problems) or f"{len(folders)} crates: no import cycles")
+    print("\n".join(problems) or f"{len(folders)} crates: no import cycles, and no import against the layers")
     sys.exit(1 if problems else 0)
 
 
