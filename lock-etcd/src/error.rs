@@ -3,9 +3,9 @@
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
-/// The failure of one attempt at one member.
-#[derive(Debug)]
-pub(crate) struct AttemptError {
+/// The failure of one attempt at one member, or of a whole call.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
     pub(crate) error: Error,
     /// Another member may succeed, or this one a moment later.
     pub(crate) fail_over: bool,
@@ -15,6 +15,29 @@ pub(crate) struct AttemptError {
     pub(crate) lease_is_gone: bool,
     /// The login of the call has expired: the call may be repeated with a new one.
     pub(crate) login_expired: bool,
+}
+
+impl Failure {
+    /// Makes the effect unknown if an earlier attempt may have been applied, or may still be.
+    pub(crate) fn in_doubt_if(mut self, in_doubt: bool) -> Failure {
+        if in_doubt && !self.error.may_have_taken_effect() {
+            self.error = Error::new(self.error.kind(), Effect::Unknown, self.error.to_string());
+        }
+        self
+    }
+}
+
+impl From<Error> for Failure {
+    /// A failure that no other member can avoid.
+    fn from(error: Error) -> Failure {
+        Failure { error, fail_over: false, reached: true, lease_is_gone: false, login_expired: false }
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Error {
+        failure.error
+    }
 }
 
 /// The errors of etcd, as far as they make a difference here.
@@ -89,7 +112,7 @@ const UNAVAILABLE: i32 = 14;
 const UNAUTHENTICATED: i32 = 16;
 
 /// Classifies a failure of `action` at `member`.
-pub(crate) fn classify(action: &str, member: &str, failure: &etcd_client::Error) -> AttemptError {
+pub(crate) fn classify(action: &str, member: &str, failure: &etcd_client::Error) -> Failure {
     let (code, causes) = match failure {
         etcd_client::Error::GRpcStatus(status) => (status.code() as i32, causes(status.message(), status)),
         etcd_client::Error::TransportError(error) => (UNAVAILABLE, causes("", error)),
@@ -101,7 +124,7 @@ pub(crate) fn classify(action: &str, member: &str, failure: &etcd_client::Error)
     classify_text(action, member, code, &causes)
 }
 
-fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> AttemptError {
+fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Failure {
     let all = causes.join(": ");
     let contains = |sign: &str| all.contains(sign);
     let server_error = SERVER_ERRORS.iter().find(|(sign, _)| contains(sign)).map(|(_, server_error)| *server_error);
@@ -135,7 +158,7 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> At
         _ => "",
     };
     let text = format!("{action} failed at etcd member {member}: {}{hint}", refusal.unwrap_or_else(|| message(causes)));
-    AttemptError {
+    Failure {
         error: Error::new(kind, effect, text),
         fail_over,
         reached,
@@ -146,14 +169,13 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> At
 }
 
 /// No reply within the time-out `limit`.
-pub(crate) fn no_answer(action: &str, member: &str, limit: std::time::Duration) -> AttemptError {
+pub(crate) fn no_answer(action: &str, member: &str, limit: std::time::Duration) -> Failure {
     let error = Error::no_answer(format_args!("etcd member {member}: {action}"), limit, Effect::Unknown);
-    AttemptError { error, fail_over: true, reached: true, lease_is_gone: false, login_expired: false }
+    Failure { fail_over: true, ..error.into() }
 }
 
-/// A failure that no other member can avoid.
-pub(crate) fn permanent(error: Error) -> AttemptError {
-    AttemptError { error, fail_over: false, reached: true, lease_is_gone: false, login_expired: false }
+pub(crate) fn unexpected_results() -> Error {
+    Error::unexpected_reply("an etcd transaction returned unexpected results")
 }
 
 fn never_sent(text: &str) -> bool {
@@ -195,7 +217,7 @@ mod tests {
 
     const UNKNOWN: i32 = 2;
 
-    fn classified(code: i32, text: &str) -> AttemptError {
+    fn classified(code: i32, text: &str) -> Failure {
         classify_text("asking", "m", code, &[text.to_owned()])
     }
 

@@ -5,26 +5,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use lock_core::kit::suggest_certificate;
+use lock_core::kit::{locked, suggest_certificate};
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Holder,
     Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Share, Space,
-    TokenRaiser, async_trait,
+    StoredRuns, TokenRaiser, async_trait,
 };
 
-use crate::backend::Backend;
+use crate::admin::guarantees::{self, ClusterFacts};
+use crate::admin::{break_lock, diagnose, inspect, list};
+use crate::client::Client;
 use crate::config::EtcdConfig;
-use crate::diagnose;
-use crate::fence_condition::FenceCondition;
-use crate::lock_key::LockKey;
-use crate::members::Members;
+use crate::fence::FenceCondition;
+use crate::layout::keys::Keys;
+use crate::protocol::{Context, acquire, convert, publish, realm, release, runs};
 
 /// The etcd store. See the crate documentation for the key layout.
 ///
 /// Each handle is independent, like a separate process. All locks of one handle share its sessions and
 /// watches.
 pub struct EtcdStore {
-    pub(crate) backend: Arc<Backend>,
+    pub(crate) cx: Arc<Context>,
+    /// The facts at the time of connecting, and the guarantees that follow from them.
+    facts: Vec<Fact>,
+    guarantees: Guarantees,
+    durable: Option<bool>,
 }
 
 impl EtcdStore {
@@ -48,9 +53,61 @@ impl EtcdStore {
     /// [`Denied`]: lock_core::ErrorKind::Denied
     /// [`Protocol`]: lock_core::ErrorKind::Protocol
     pub async fn connect(config: EtcdConfig, clock: &Clock) -> Result<EtcdStore> {
-        let members = Members::new(&config)?;
         let explain = |error| if config.tls.is_some() { suggest_certificate(error) } else { error };
-        Ok(EtcdStore { backend: Arc::new(Backend::connect(members, &config, clock).await.map_err(explain)?) })
+        EtcdStore::open(Client::new(&config, None)?, &config, clock).await.map_err(explain)
+    }
+
+    /// Creates a store that uses only your application's etcd client.
+    ///
+    /// Start `config` from [`EtcdConfig::default`]. Only the prefix, response timeout and `durable` apply;
+    /// endpoints, credentials, TLS and the connect timeout come from the client, and setting them is an error.
+    /// Requires the `etcd-client` feature, which makes that crate's version part of this crate's public API.
+    ///
+    /// ```no_run
+    /// # async fn connect(client: etcd_client::Client) -> lock_core::Result<()> {
+    /// use lock_core::{Clock, Locks};
+    /// use lock_etcd::{EtcdConfig, EtcdStore};
+    ///
+    /// let store = EtcdStore::from_client(client, EtcdConfig::default().prefix("app/"), &Clock::system()).await?;
+    /// let locks = Locks::new(store);
+    /// # drop(locks); Ok(()) }
+    /// ```
+    ///
+    /// # What the store cannot promise here
+    ///
+    /// - The client picks the member for each call. Unless it was built with `with_keep_alive`, it keeps
+    ///   using an unresponsive member, so a lock can be lost even though the other members are healthy.
+    /// - Renewals share connections with the application's traffic, and stop when the runtime that created
+    ///   the client shuts down.
+    ///
+    /// # Errors
+    ///
+    /// As for [`connect`](EtcdStore::connect).
+    ///
+    /// # Cancel safety
+    ///
+    /// As for [`connect`](EtcdStore::connect).
+    #[cfg(feature = "etcd-client")]
+    pub async fn from_client(client: etcd_client::Client, config: EtcdConfig, clock: &Clock) -> Result<EtcdStore> {
+        let default = EtcdConfig::default();
+        let set = [
+            ("endpoints", !config.endpoints.is_empty()),
+            ("login", config.login.is_some()),
+            ("credentials", config.credentials.is_some()),
+            ("tls", config.tls.is_some()),
+            ("connect_timeout", config.connect_timeout != default.connect_timeout),
+        ];
+        lock_core::kit::refuse_beside("your own client", &set)?;
+        EtcdStore::open(Client::new(&config, Some(client))?, &config, clock).await
+    }
+
+    async fn open(client: Client, config: &EtcdConfig, clock: &Clock) -> Result<EtcdStore> {
+        let keys = Keys::new(&config.prefix);
+        let (mark, voters) = join(realm::load_or_create(&client, &keys), client.count_voters()).await;
+        let cx = Arc::new(Context::new(client, keys, mark?, clock));
+        cx.client.check_one_cluster().await?;
+        let facts = ClusterFacts::new(voters, [guarantees::sync(None, config.durable)]);
+        Ok(EtcdStore { cx, guarantees: facts.guarantees(), facts: facts.facts, durable: config.durable })
     }
 
     /// Returns the condition that fences this holder's writes inside etcd, or `None` if it does not hold the
@@ -64,49 +121,38 @@ impl EtcdStore {
     ///
     /// This method is read-only and cancel safe.
     pub async fn fence_condition(&self, name: &LockName, holder: Holder) -> Result<Option<FenceCondition>> {
-        let (_, keys) = self.backend.read_holder_keys(Space::Locks, name).await?;
-        let is_holder = |key: &LockKey| self.backend.held_by(key).holder == Some(holder);
-        Ok(keys.into_iter().find(is_holder).map(|key| FenceCondition {
-            key: key.key,
-            create_revision: key.create_revision,
-            mod_revision: key.mod_revision,
-        }))
+        inspect::fence_condition(&self.cx, name, holder).await
     }
 }
 
 #[async_trait]
 impl LockStore for EtcdStore {
     fn guarantees(&self) -> Guarantees {
-        self.backend.guarantees
+        self.guarantees
     }
 
     fn facts(&self) -> Vec<Fact> {
-        self.backend.facts.clone()
+        self.facts.clone()
     }
 
     fn realm(&self) -> Realm {
-        self.backend.realm()
+        self.cx.realm()
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        let backend = &self.backend;
-        if backend.is_etcdctl_check_due(claim) {
-            // Boxed, so that the future of other requests stays small.
-            return Box::pin(join(backend.request(claim), backend.warn_of_etcdctl(claim.name()))).await.0;
-        }
-        backend.request(claim).await
+        acquire::request(&self.cx, claim).await
     }
 
     async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
-        self.backend.wait(claim, held).await
+        self.cx.watches.wait(claim, held).await
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
-        self.backend.sessions.renew_batch(&*self.backend, batch).await
+        self.cx.sessions.renew_batch(&*self.cx.renewer, batch).await
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        self.backend.release(claim, linger).await
+        release::release(&self.cx, claim, linger).await
     }
 
     fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
@@ -126,53 +172,75 @@ impl LockStore for EtcdStore {
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.backend.read_holders(space, name).await
+        inspect::inspect(&self.cx, space, name).await
     }
 
     async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.backend.read_waiters(space, name).await
+        inspect::waiters(&self.cx, space, name).await
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        self.backend.list_held(space, after, limit).await
+        list::list(&self.cx, space, after, limit).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
-        self.backend.evict(name, seen, mode).await
+        break_lock::break_lock(&self.cx, name, seen, mode).await
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        self.backend.begin_realm().await
+        *locked(&self.cx.mark) = Arc::new(realm::begin(&self.cx.client, &self.cx.keys, &self.cx.mark()).await?);
+        Ok(self.realm())
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
-        self.backend.findings().await
+        diagnose::findings(&self.cx, &self.guarantees, self.durable).await
     }
 }
 
 #[async_trait]
 impl Converter for EtcdStore {
     async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
-        self.backend.convert(claim, token, to).await
+        convert::convert(&self.cx, claim, token, to).await
     }
 }
 
 #[async_trait]
 impl Publisher for EtcdStore {
     async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
-        self.backend.publish(claim, value).await
+        publish::publish(&self.cx, claim, value).await
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-        self.backend.wait_for_news(name, seen).await
+        publish::wait_for_news(&self.cx, name, seen).await
+    }
+}
+
+#[async_trait]
+impl RunStore for EtcdStore {
+    async fn read_runs(&self, name: &LockName) -> Result<Option<StoredRuns>> {
+        runs::read(&self.cx, name).await
+    }
+
+    async fn replace_runs(
+        &self,
+        name: &LockName,
+        holder: Option<&Claim>,
+        before: Option<&StoredRuns>,
+        text: Option<&str>,
+    ) -> Result<bool> {
+        runs::replace(&self.cx, name, holder, before, text).await
+    }
+
+    async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        runs::list(&self.cx, after, limit).await
     }
 }
 
 impl fmt::Debug for EtcdStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EtcdStore")
-            .field("members", &self.backend.members)
-            .field("prefix", &self.backend.layout.prefix())
+            .field("members", &self.cx.client)
+            .field("prefix", &self.cx.keys.prefix())
             .field("realm", &self.realm())
             .finish_non_exhaustive()
     }

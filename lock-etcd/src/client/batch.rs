@@ -1,0 +1,126 @@
+//! [`TxnSender`]: requests and releases of the same time travel in one proposal.
+
+use std::sync::Arc;
+
+use etcd_client::{Txn, TxnOp};
+use futures_util::future::join_all;
+use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission};
+
+use super::Client;
+use super::connect::CallKind;
+use super::identity::RealmMark;
+use super::txn::{TxnReply, txn};
+use crate::error::Failure;
+
+/// Sends the requests and releases of one runtime.
+///
+/// Etcd's work for a proposal is many times that for a transaction in it. So while calls are in
+/// flight the next transactions gather, and travel as nested ones in one proposal. A lone caller
+/// sends its own, as it is.
+///
+/// All members of a proposal are compared with the same state, and what they write has the same
+/// revision. So two transactions on one name are never in one proposal: both claims would find the
+/// name free, and neither key would be older.
+pub(crate) struct TxnSender {
+    client: Arc<Client>,
+    batcher: Batcher<NameTxn, Outcome>,
+}
+
+/// A transaction on the keys of one name.
+pub(crate) struct NameTxn {
+    /// The common prefix of the keys.
+    range: Vec<u8>,
+    /// The realm in which alone it may run. A proposal compares its mark once, for all.
+    mark: Option<Arc<RealmMark>>,
+    txn: Txn,
+}
+
+type Outcome = Result<TxnReply, Failure>;
+type PendingTxn = PendingOp<NameTxn, Outcome>;
+
+/// Maximum number of transactions in one proposal. Etcd takes 128 operations, minus those of the
+/// longest path into a nested transaction, which has up to 12 here.
+const MAX_BATCH_TXNS: usize = 64;
+
+/// Number of calls in flight before transactions gather, and the limit where these do not end
+/// or a proposal is full.
+const TARGET_IN_FLIGHT: usize = 2;
+const MAX_IN_FLIGHT: usize = 4;
+
+impl TxnSender {
+    pub(crate) fn new(client: Arc<Client>) -> TxnSender {
+        let batcher = Batcher::new("etcd", MAX_BATCH_TXNS).with_in_flight(TARGET_IN_FLIGHT, MAX_IN_FLIGHT);
+        TxnSender { client, batcher }
+    }
+
+    /// Sends a transaction that is safe to repeat. All keys that it writes belong to the name with
+    /// this range. With a `mark` it runs only in that realm.
+    pub(crate) async fn send(
+        self: &Arc<Self>,
+        action: &str,
+        range: &[u8],
+        mut mark: Option<Arc<RealmMark>>,
+        mut txn: Txn,
+    ) -> Outcome {
+        let batched = || NameTxn { range: range.to_vec(), mark: mark.take(), txn: std::mem::take(&mut txn) };
+        match Batcher::submit(self, batched).await? {
+            Submission::Alone(_permit) => self.send_alone(action, mark.as_deref(), &txn).await,
+            Submission::Batched(outcome) => outcome,
+        }
+    }
+
+    async fn send_alone(&self, action: &str, mark: Option<&RealmMark>, txn: &Txn) -> Outcome {
+        // The batcher limits the calls in flight.
+        let permit = self.client.unlimited_permit(CallKind::Request)?;
+        let Some(mark) = mark else { return self.client.transact(&permit, action, || txn.clone()).await };
+        Ok(self.client.transact_in_realm(&permit, action, mark, || vec![TxnOp::txn(txn.clone())]).await?.nested(0)?)
+    }
+
+    /// Sends transactions on different names in one proposal, and answers each.
+    async fn send_together(&self, batch: Vec<PendingTxn>) {
+        let nested = |pending: &PendingTxn| TxnOp::txn(pending.op.txn.clone());
+        let mut marks: Vec<_> = batch.iter().filter_map(|pending| pending.op.mark.as_ref()).collect();
+        marks.dedup_by_key(|mark| Arc::as_ptr(mark));
+        let conditions = || marks.iter().map(|mark| mark.is_unchanged.clone()).collect::<Vec<_>>();
+        let txn = || txn(conditions(), batch.iter().map(nested).collect::<Vec<_>>(), []);
+        let outcome = match self.client.unlimited_permit(CallKind::Request) {
+            Ok(permit) => self.client.transact(&permit, "acquiring and releasing locks", txn).await,
+            Err(error) => Err(error.into()),
+        };
+        // One member fails all: its realm is another, its lease is gone, or its key may not be written.
+        // Sent by themselves, only such members fail.
+        let in_doubt = match outcome {
+            Ok(reply) if reply.succeeded => {
+                let nested = |index| reply.nested(index).map_err(Failure::from);
+                return batch.into_iter().zip(0..).for_each(|(pending, index)| pending.reply.send(Ok(nested(index))));
+            }
+            Ok(reply) => reply.in_doubt,
+            Err(failed) if batch.len() == 1 || failed.error.is_retryable() => {
+                return batch.into_iter().for_each(|pending| pending.reply.send(Ok(Err(failed.clone()))));
+            }
+            Err(failed) => failed.error.may_have_taken_effect(),
+        };
+        let send_alone = async |PendingTxn { op, reply, .. }| {
+            let outcome = self.send_alone("acquiring or releasing a lock", op.mark.as_deref(), &op.txn).await;
+            reply.send(Ok(match outcome {
+                Ok(reply) => Ok(TxnReply { in_doubt: reply.in_doubt || in_doubt, ..reply }),
+                Err(failed) => Err(failed.in_doubt_if(in_doubt)),
+            }));
+        };
+        join_all(batch.into_iter().map(send_alone)).await;
+    }
+}
+
+impl BatchExecutor for TxnSender {
+    type Op = NameTxn;
+    type Reply = Outcome;
+
+    fn batcher(&self) -> &Batcher<NameTxn, Outcome> {
+        &self.batcher
+    }
+
+    async fn execute(self: Arc<Self>, batch: Vec<PendingTxn>) {
+        let batches = PendingOp::split_by_key(batch, |of| Some(of.range.clone()));
+        join_all(batches.into_iter().map(|batch| self.send_together(batch))).await;
+    }
+}

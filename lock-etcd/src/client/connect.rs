@@ -1,0 +1,124 @@
+//! The connections of one runtime to each member, with TLS and logins.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use etcd_client::{Client as Etcd, ConnectOptions};
+use lock_core::kit::ConcurrencyLimit;
+use lock_core::{Result, Tls};
+use tokio::sync::{Mutex, OnceCell};
+
+use crate::config::EtcdConfig;
+
+/// Maximum number of calls of one kind in flight: enough to keep a server busy that is 40 ms away
+/// (3,200 calls a second). More would not be faster. Etcd applies calls one after the other, and
+/// beyond 5,000 from all clients it rejects every further one, renewals too. On a busy machine
+/// twice as many cost a holder its lock.
+pub(crate) const MAX_IN_FLIGHT: usize = 128;
+
+/// Keepalive interval. Etcd refuses clients that ping more often than every five seconds.
+const PING_INTERVAL: Duration = Duration::from_secs(6);
+
+/// The purpose of a call. Each kind has its own permits and queue, so that none waits behind
+/// another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallKind {
+    /// Requests for locks, waiting for them, and whatever operators ask.
+    Request,
+    /// Releases.
+    Release,
+    /// Renewals. They have connections of their own.
+    Heartbeat,
+}
+
+/// The connections and concurrency limits of one runtime. A connection works only while its runtime is driven.
+pub(super) struct Connections {
+    for_calls: Vec<Connection>,
+    for_heartbeats: Vec<Connection>,
+    limits: [ConcurrencyLimit; 3],
+}
+
+/// The connection to one member.
+#[derive(Default)]
+pub(super) struct Connection {
+    pub(super) etcd: OnceCell<Arc<Etcd>>,
+    /// The number of renewed logins.
+    login_generation: AtomicU64,
+    login_mutex: Mutex<()>,
+}
+
+impl Connections {
+    /// Connections are opened on first use, unless the application supplies its `own` client.
+    pub(super) fn new(members: usize, own: Option<&Arc<Etcd>>) -> Connections {
+        let connection = |_| Connection { etcd: OnceCell::new_with(own.cloned()), ..Connection::default() };
+        let all = || (0..members).map(connection).collect();
+        let limits = std::array::from_fn(|_| ConcurrencyLimit::new(MAX_IN_FLIGHT));
+        Connections { for_calls: all(), for_heartbeats: all(), limits }
+    }
+
+    pub(super) fn member(&self, kind: CallKind, index: usize) -> &Connection {
+        if kind == CallKind::Heartbeat { &self.for_heartbeats[index] } else { &self.for_calls[index] }
+    }
+
+    pub(super) fn limit(&self, kind: CallKind) -> &ConcurrencyLimit {
+        &self.limits[kind as usize]
+    }
+}
+
+impl Connection {
+    /// The generation of the login that calls use now.
+    pub(super) fn login_generation(&self) -> u64 {
+        self.login_generation.load(Ordering::Acquire)
+    }
+
+    /// Logs in again, unless another call has done so since `generation` was found to have expired. With
+    /// `login` that is the user and the password from now on.
+    pub(super) async fn log_in_again(
+        &self,
+        etcd: &Etcd,
+        generation: u64,
+        login: Option<(String, String)>,
+    ) -> Result<(), etcd_client::Error> {
+        let _alone = self.login_mutex.lock().await;
+        if self.login_generation() == generation {
+            match login {
+                None => etcd.refresh_token().await?,
+                // A clone has the same login.
+                login => etcd.clone().update_user(login).await?,
+            }
+            self.login_generation.fetch_add(1, Ordering::AcqRel);
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn options(config: &EtcdConfig) -> Result<ConnectOptions> {
+    // Not set: the client's time-out of calls, since each call has ours, and the client's
+    // renewal of expired logins, since it knows only one of their signs.
+    let mut options = ConnectOptions::new()
+        .with_connect_timeout(config.connect_timeout)
+        .with_keep_alive(PING_INTERVAL, config.response_timeout)
+        .with_keep_alive_while_idle(false)
+        .with_tcp_keepalive(PING_INTERVAL)
+        .with_require_leader(true);
+    if let Some((user, password)) = &config.login {
+        options = options.with_user(user, password);
+    }
+    if let Some(tls) = &config.tls {
+        options = options.with_tls(load_tls(tls)?);
+    }
+    Ok(options)
+}
+
+fn load_tls(tls: &Tls) -> Result<etcd_client::TlsOptions> {
+    let files = tls.load()?;
+    let mut options = match &files.ca {
+        Some(ca) => etcd_client::TlsOptions::new().ca_certificate(etcd_client::Certificate::from_pem(ca.bytes())),
+        None => etcd_client::TlsOptions::new().with_native_roots(),
+    };
+    if let Some((certificate, key)) = &files.identity {
+        options = options.identity(etcd_client::Identity::from_pem(certificate.bytes(), key.bytes()));
+    }
+    Ok(options)
+}

@@ -1,0 +1,130 @@
+//! The attempts of one call at several members.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use lock_core::ErrorKind;
+use tokio::time::{Instant, sleep_until};
+
+use crate::error::Failure;
+
+/// Number of member time-outs in one call, for each member. An election takes up to two election
+/// time-outs, and no member answers during it.
+pub(super) const TIMEOUTS_PER_MEMBER: usize = 2;
+
+/// The next member is tried after this fraction of the time-out.
+pub(super) const RETRY_INTERVAL_DIVISOR: u32 = 4;
+
+/// Backoff after every member has failed, as a fraction of the time-out.
+const BACKOFF_DIVISOR: u32 = 16;
+
+/// One attempt of a call. It returns the member's index with the result.
+pub(super) type AttemptFuture<'a, T> = BoxFuture<'a, (usize, Result<T, Failure>)>;
+
+/// The reply to a call.
+pub(crate) struct Answer<T> {
+    pub(crate) value: T,
+    /// Another attempt of this call brought no reply: it may have been applied, or may still be.
+    pub(crate) in_doubt: bool,
+    /// The index of the member that replied.
+    pub(crate) member: usize,
+}
+
+/// The limits of one call.
+pub(super) struct Limits {
+    pub(super) members: usize,
+    pub(super) member_timeout: Duration,
+    pub(super) deadline: Instant,
+    /// The failure to report at the deadline.
+    pub(super) timed_out: Failure,
+}
+
+/// Continues a call that failed at the member `first`, or is still in flight there.
+///
+/// The other members are tried at short intervals while earlier attempts may still succeed: during an election, a
+/// member may forward the call to the dead leader, where it is lost. A member is not tried again while it still has
+/// the call, since a duplicate would only slow it down.
+pub(super) async fn fail_over<'a, T>(
+    Limits { members, member_timeout, deadline, timed_out }: Limits,
+    first: usize,
+    mut failure: Failure,
+    in_flight: Option<AttemptFuture<'a, T>>,
+    attempt: impl Fn(usize) -> AttemptFuture<'a, T>,
+) -> Result<Answer<T>, Failure> {
+    // The only member gets its whole timeout before it is tried again.
+    let interval = if members == 1 { member_timeout } else { member_timeout / RETRY_INTERVAL_DIVISOR };
+    let (mut busy, mut denied) = (vec![false; members], vec![false; members]);
+    (busy[first], denied[first]) = (in_flight.is_some(), failure.error.kind() == ErrorKind::Denied);
+    let mut attempts: FuturesUnordered<_> = in_flight.into_iter().collect();
+    let (mut in_doubt, mut reached) = (failure.error.may_have_taken_effect(), failure.reached);
+    let (mut started, mut next, mut next_at) = (1, first + 1, Instant::now());
+    loop {
+        // Until a member is reached, there is no election to wait for.
+        let may_start = if reached { Instant::now() < deadline } else { started < members * TIMEOUTS_PER_MEMBER };
+        // A refused certificate often shows only as a broken connection, so a later attempt would hide the reason.
+        if !failure.fail_over || !denied.contains(&false) || (!may_start && attempts.is_empty()) {
+            return Err(failure.in_doubt_if(in_doubt || !attempts.is_empty()));
+        }
+        if !may_start && reached {
+            return Err(timed_out);
+        }
+        let idle = (next..next + members).map(|index| index % members).find(|index| !busy[*index]);
+        let (member, result) = tokio::select! {
+            Some(ended) = attempts.next(), if !attempts.is_empty() => ended,
+            () = sleep_until(next_at), if may_start && idle.is_some() => {
+                let index = idle.unwrap_or(first);
+                busy[index] = true;
+                attempts.push(attempt(index));
+                (started, next, next_at) = (started + 1, index + 1, Instant::now() + interval);
+                continue;
+            }
+            () = sleep_until(deadline), if reached => continue,
+        };
+        failure = match result {
+            Ok(value) => return Ok(Answer { value, in_doubt: in_doubt || !attempts.is_empty(), member }),
+            Err(failure) => failure,
+        };
+        tracing::debug!(error = %failure.error, "trying the next etcd member");
+        busy[member] = false;
+        in_doubt |= failure.error.may_have_taken_effect();
+        reached |= failure.reached;
+        denied[member] |= failure.error.kind() == ErrorKind::Denied;
+        let backoff = if started.is_multiple_of(members) { member_timeout / BACKOFF_DIVISOR } else { Duration::ZERO };
+        next_at = next_at.min(Instant::now() + backoff);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::{classify, no_answer};
+
+    const BROKEN: &str = "connection closed";
+    const REFUSED: &str = "received fatal alert: BadCertificate";
+
+    /// A call at two members whose attempts fail with these texts; any further attempt succeeds.
+    async fn call(failures: &[&str]) -> Result<(), ErrorKind> {
+        let failed = |text: &&str| classify("asking", "m", &etcd_client::Error::Internal((*text).to_owned()));
+        let (member_timeout, call_timeout) = (Duration::from_secs(1), Duration::from_secs(600));
+        let deadline = Instant::now() + call_timeout;
+        let limits = Limits { members: 2, member_timeout, deadline, timed_out: no_answer("asking", "m", call_timeout) };
+        let later = std::cell::RefCell::new(failures[1..].iter().map(failed));
+        let attempt = |index| {
+            let result = later.borrow_mut().next().map_or(Ok(()), Err);
+            Box::pin(async move { (index, result) }) as AttemptFuture<'_, ()>
+        };
+        let reply = fail_over(limits, 0, failed(&failures[0]), None, attempt).await;
+        reply.map(drop).map_err(|failed| failed.error.kind())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_is_denied_when_every_member_has_refused_the_certificate_once() {
+        assert_eq!(call(&[REFUSED, BROKEN, BROKEN, REFUSED]).await, Err(ErrorKind::Denied));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_member_that_refuses_the_certificate_fails_no_call() {
+        assert_eq!(call(&[REFUSED, BROKEN, REFUSED]).await, Ok(()));
+    }
+}

@@ -1,0 +1,345 @@
+//! [`Client`]: calls to a cluster, which fail over between its members.
+
+pub(crate) mod batch;
+pub(crate) mod connect;
+mod failover;
+pub(crate) mod identity;
+pub(crate) mod metrics;
+pub(crate) mod session;
+pub(crate) mod txn;
+pub(crate) mod watch;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use etcd_client::{Client as Etcd, ConnectOptions, GetOptions, GetResponse, MemberListResponse, Txn, TxnOp};
+use futures_util::future::try_join_all;
+use lock_core::kit::ConcurrencyPermit;
+use lock_core::runtime::PerRuntime;
+use lock_core::{CredentialsProvider, Error, ErrorKind, Result};
+use tokio::time::{Instant, timeout};
+
+use self::connect::{CallKind, Connections, MAX_IN_FLIGHT};
+use self::failover::{Answer, AttemptFuture, Limits, RETRY_INTERVAL_DIVISOR, TIMEOUTS_PER_MEMBER, fail_over};
+use self::identity::{ClusterIdentity, RealmMark, Reply};
+use self::txn::TxnReply;
+use crate::config::EtcdConfig;
+use crate::error::{Failure, classify, no_answer, unexpected_results};
+use crate::layout::keys::LockKey;
+
+/// Minimum of a call's time-out, in member time-outs. The wait for a permit counts too.
+const MIN_CALL_TIMEOUTS: u32 = 4;
+
+/// Maximum number of logins in one attempt. A member that finds each of them expired counts as
+/// failed.
+const MAX_LOGINS: usize = 8;
+
+/// Maximum number of keys in one read: by default, etcd takes transactions of up to 128 operations.
+const MAX_KEYS_PER_READ: usize = 64;
+
+/// The number of keys in one read if etcd takes fewer. The two keys of an upgrade must be read together.
+const MIN_KEYS_PER_READ: usize = 2;
+
+/// The client of a cluster.
+///
+/// A call goes to the preferred member, the one that replied last, and [fails over](fail_over) to the others, so
+/// every call must be safe to repeat. The balancing in `etcd-client` would keep sending to a dead member.
+pub(crate) struct Client {
+    pub(crate) endpoints: Vec<String>,
+    /// The timeout of one attempt.
+    pub(crate) timeout: Duration,
+    pub(crate) identity: ClusterIdentity,
+    options: ConnectOptions,
+    /// Asked for each login.
+    credentials: Option<CredentialsProvider>,
+    has_login: bool,
+    connections: PerRuntime<Connections>,
+    /// The index of the preferred member.
+    preferred: tokio::sync::watch::Sender<usize>,
+    is_proxied: AtomicBool,
+}
+
+/// Permission for one call in flight, or for several consecutive ones.
+pub(crate) struct Permit {
+    connections: Arc<Connections>,
+    kind: CallKind,
+    /// When the caller began to wait.
+    since: Instant,
+    _slot: Option<ConcurrencyPermit>,
+}
+
+/// A remote procedure call in flight.
+pub(crate) trait Rpc<T>: Future<Output = Result<T, etcd_client::Error>> + Send {}
+
+impl<T, F: Future<Output = Result<T, etcd_client::Error>> + Send> Rpc<T> for F {}
+
+impl Client {
+    /// Creates a client without connecting. The application's `own` client counts as the only member.
+    pub(crate) fn new(config: &EtcdConfig, own: Option<Etcd>) -> Result<Client> {
+        let scheme = if config.tls.is_some() { "https" } else { "http" };
+        let endpoints = match own {
+            Some(_) => vec!["the application's client".to_owned()],
+            None => config.endpoints.iter().map(|endpoint| format!("{scheme}://{endpoint}")).collect(),
+        };
+        if endpoints.is_empty() {
+            return Err(Error::invalid_config("etcd needs at least one endpoint"));
+        }
+        let (count, own) = (endpoints.len(), own.map(Arc::new));
+        Ok(Client {
+            endpoints,
+            timeout: config.response_timeout,
+            identity: ClusterIdentity::default(),
+            options: connect::options(config)?,
+            credentials: config.credentials.clone(),
+            // The application's client may have a login. If it has none, logging in again changes nothing.
+            has_login: config.login.is_some() || config.credentials.is_some() || own.is_some(),
+            connections: PerRuntime::new(move || Connections::new(count, own.as_ref())),
+            preferred: tokio::sync::watch::Sender::new(0),
+            is_proxied: AtomicBool::new(false),
+        })
+    }
+
+    pub(crate) async fn get(&self, action: &str, key: &[u8], options: Option<GetOptions>) -> Result<GetResponse> {
+        let read = |etcd: Arc<Etcd>| {
+            let options = options.clone();
+            async move { etcd.kv_client().get(key, options).await }
+        };
+        Ok(self.call(CallKind::Request, action, read).await?.value)
+    }
+
+    /// Reads these keys. The results are in the same order.
+    pub(crate) async fn read_keys(&self, kind: CallKind, keys: &[&[u8]]) -> Result<Vec<Option<LockKey>>> {
+        let read = |keys: &[&[u8]]| {
+            let reads = Txn::new().and_then(keys.iter().map(|key| txn::get(key)).collect::<Vec<_>>());
+            async move {
+                let reply = self.execute(kind, "reading keys", reads).await?;
+                Ok::<Vec<_>, Error>((0..reply.ops.len()).map(|index| reply.key(index)).collect())
+            }
+        };
+        let found = match try_join_all(keys.chunks(MAX_KEYS_PER_READ).map(read)).await {
+            Err(error) if !error.is_retryable() && keys.len() > MIN_KEYS_PER_READ => {
+                try_join_all(keys.chunks(MIN_KEYS_PER_READ).map(read)).await?
+            }
+            found => found?,
+        };
+        Some(found.concat()).filter(|found| found.len() == keys.len()).ok_or_else(unexpected_results)
+    }
+
+    /// Waits for a permit, and runs a transaction.
+    pub(crate) async fn execute(&self, kind: CallKind, action: &str, txn: Txn) -> Result<TxnReply, Failure> {
+        self.transact(&self.permit(kind, action).await?, action, || txn.clone()).await
+    }
+
+    /// Runs a transaction, which `txn` builds for each attempt.
+    pub(crate) async fn transact(
+        &self,
+        permit: &Permit,
+        action: &str,
+        txn: impl Fn() -> Txn + Sync,
+    ) -> Result<TxnReply, Failure> {
+        let call = |etcd: Arc<Etcd>| {
+            let txn = txn();
+            // The reply to many nested transactions can exceed the default limit.
+            async move { etcd.kv_client().max_decoding_message_size(usize::MAX).txn(txn).await }
+        };
+        let Answer { value, in_doubt, .. } = self.call_with(permit, action, call).await?;
+        Ok(TxnReply::new(&value, value.header().map_or(0, |header| header.revision()), in_doubt))
+    }
+
+    /// Runs operations in the realm of `mark`. In another realm nothing runs, and every later call is refused.
+    pub(crate) async fn transact_in_realm(
+        &self,
+        permit: &Permit,
+        action: &str,
+        mark: &RealmMark,
+        ops: impl Fn() -> Vec<TxnOp> + Sync,
+    ) -> Result<TxnReply, Failure> {
+        let reply = self.transact(permit, action, || txn::txn([mark.is_unchanged.clone()], ops(), [])).await?;
+        if !reply.succeeded {
+            return Err(self.identity.refuse(&format!("etcd no longer has the data of {}", mark.realm)).into());
+        }
+        Ok(reply)
+    }
+
+    /// True if an endpoint has turned out to be a `grpc-proxy`.
+    pub(crate) fn is_proxied(&self) -> bool {
+        self.is_proxied.load(Ordering::Relaxed)
+    }
+
+    pub(crate) async fn count_voters(&self) -> Result<usize> {
+        let listed = self.call(CallKind::Request, "listing the members", |etcd| self.list(etcd)).await?.value;
+        if listed.header().is_none() {
+            return Err(Error::invalid_config("the endpoint is a grpc-proxy, which lists only proxies"));
+        }
+        Ok(listed.members().iter().filter(|member| !member.is_learner()).count())
+    }
+
+    async fn list(&self, etcd: Arc<Etcd>) -> Result<MemberListResponse, etcd_client::Error> {
+        let listed = etcd.cluster_client().member_list().await?;
+        // A proxy answers this call itself, without a header.
+        self.is_proxied.fetch_or(listed.header().is_none(), Ordering::Relaxed);
+        Ok(listed)
+    }
+
+    /// Checks that all members belong to one cluster. A slow member is checked when it first replies.
+    pub(crate) async fn check_one_cluster(&self) -> Result<()> {
+        let first = self.preferred();
+        let check = |index: usize| async move {
+            let reply = self.call_member(index, "connecting", |etcd| self.list(etcd));
+            drop(timeout(self.timeout / RETRY_INTERVAL_DIVISOR, reply).await);
+            self.identity.check_not_refused().map_err(|_| {
+                let (first, other) = (&self.endpoints[first], &self.endpoints[index]);
+                Error::invalid_config(format!(
+                    "{first} and {other} belong to different etcd clusters; list members of one cluster only"
+                ))
+            })
+        };
+        try_join_all((0..self.endpoints.len()).filter(|index| *index != first).map(check)).await.map(drop)
+    }
+
+    /// Waits for a permit, first come, first served.
+    pub(crate) async fn permit(&self, kind: CallKind, action: &str) -> Result<Permit> {
+        let permit = self.unlimited_permit(kind)?;
+        let (limit, patience) = (permit.connections.limit(kind), self.timeout * MIN_CALL_TIMEOUTS);
+        let slot = match limit.try_acquire() {
+            // A permit may be held for consecutive calls. Boxed, to keep the future small.
+            None => Box::pin(limit.acquire(patience, self.call_timeout() * 2)).await,
+            slot => slot,
+        };
+        if slot.is_none() {
+            let text = format!(
+                "{action} was not sent to etcd within {patience:?}: this process has {MAX_IN_FLIGHT} \
+                 calls in flight and others queued"
+            );
+            return Err(Error::refused(ErrorKind::Unavailable, text));
+        }
+        Ok(Permit { _slot: slot, ..permit })
+    }
+
+    /// A permit for a caller that limits its calls itself.
+    fn unlimited_permit(&self, kind: CallKind) -> Result<Permit> {
+        self.identity.check_not_refused()?;
+        Ok(Permit { connections: self.connections.get()?, kind, since: Instant::now(), _slot: None })
+    }
+
+    fn preferred(&self) -> usize {
+        *self.preferred.borrow()
+    }
+
+    /// The timeout of a call at all members.
+    fn call_timeout(&self) -> Duration {
+        self.timeout * ((self.endpoints.len() * TIMEOUTS_PER_MEMBER) as u32).max(MIN_CALL_TIMEOUTS)
+    }
+
+    /// Waits for a permit, and makes a call.
+    pub(crate) async fn call<T: Reply, F: Rpc<T>>(
+        &self,
+        kind: CallKind,
+        action: &str,
+        call: impl Fn(Arc<Etcd>) -> F + Sync,
+    ) -> Result<Answer<T>, Failure> {
+        self.call_with(&self.permit(kind, action).await?, action, call).await
+    }
+
+    async fn call_with<T: Reply, F: Rpc<T>>(
+        &self,
+        permit: &Permit,
+        action: &str,
+        call: impl Fn(Arc<Etcd>) -> F + Sync,
+    ) -> Result<Answer<T>, Failure> {
+        let (first, call) = (self.preferred(), &call);
+        let attempt = |index| async move { (index, self.attempt(permit, index, action, call).await) };
+        let mut pending = std::pin::pin!(attempt(first));
+        let (failure, is_in_flight) = match timeout(self.timeout, &mut pending).await {
+            Ok((member, Ok(value))) => return Ok(Answer { value, in_doubt: false, member }),
+            Ok((_, Err(failure))) if !failure.fail_over => return Err(failure),
+            Ok((_, Err(failure))) => (failure, false),
+            Err(_) => (no_answer(action, &self.endpoints[first], self.timeout), true),
+        };
+        let limits = Limits {
+            members: self.endpoints.len(),
+            member_timeout: self.timeout,
+            deadline: permit.since + self.call_timeout(),
+            timed_out: no_answer(action, &self.endpoints[first], self.call_timeout()),
+        };
+        // Boxed, so that the future of a call that succeeds at once stays small.
+        let in_flight = is_in_flight.then(|| Box::pin(pending) as AttemptFuture<'_, T>);
+        let answer = Box::pin(fail_over(limits, first, failure, in_flight, |index| Box::pin(attempt(index)))).await?;
+        self.preferred.send_replace(answer.member);
+        Ok(answer)
+    }
+
+    /// Makes a call at one member, without failover.
+    pub(crate) async fn call_member<T: Reply, F: Rpc<T>>(
+        &self,
+        index: usize,
+        action: &str,
+        call: impl Fn(Arc<Etcd>) -> F + Sync,
+    ) -> Result<T, Failure> {
+        // Not refused after a change of identity, so that a diagnosis still reaches every member.
+        let (connections, since) = (self.connections.get()?, Instant::now());
+        let permit = Permit { connections, kind: CallKind::Request, since, _slot: None };
+        let reply = timeout(self.timeout, self.attempt(&permit, index, action, &call)).await;
+        reply.unwrap_or_else(|_| Err(no_answer(action, &self.endpoints[index], self.timeout)))
+    }
+
+    /// Makes a call at one member. If the login has expired, it logs in again and repeats the call.
+    async fn attempt<T: Reply, F: Rpc<T>>(
+        &self,
+        permit: &Permit,
+        index: usize,
+        action: &str,
+        call: &(impl Fn(Arc<Etcd>) -> F + Sync),
+    ) -> Result<T, Failure> {
+        let (member, endpoint) = (permit.connections.member(permit.kind, index), &self.endpoints[index]);
+        let classify = |failure| classify(action, endpoint, &failure);
+        let connect = || async move {
+            let options = match self.login().await? {
+                Some((user, password)) => self.options.clone().with_user(user, password),
+                None => self.options.clone(),
+            };
+            let connect = || async { Etcd::connect([endpoint], Some(options)).await.map(Arc::new) };
+            member.etcd.get_or_try_init(connect).await.map_err(classify)
+        };
+        let etcd = match member.etcd.get() {
+            Some(etcd) => etcd,
+            None => Box::pin(connect()).await?,
+        };
+        let mut logins = 0;
+        loop {
+            let (generation, revision) = (member.login_generation(), self.identity.revision());
+            let failure = match call(etcd.clone()).await {
+                Ok(reply) => return Ok(self.identity.check(endpoint, &reply, revision).map(|()| reply)?),
+                Err(failure) => classify(failure),
+            };
+            let may_be_expired = T::DENIES_EXPIRED_LOGINS && logins == 0 && failure.error.kind() == ErrorKind::Denied;
+            if !self.has_login || !(failure.login_expired || may_be_expired) {
+                return Err(failure);
+            }
+            if logins == MAX_LOGINS {
+                let text = format!("{action} failed at etcd member {endpoint}: each new login was rejected as expired");
+                let error = Error::refused(ErrorKind::Unavailable, text);
+                return Err(Failure { error, fail_over: true, ..failure });
+            }
+            logins += 1;
+            let login = Box::pin(self.login()).await?;
+            Box::pin(member.log_in_again(etcd, generation, login)).await.map_err(classify)?;
+        }
+    }
+
+    /// The user and password from the credentials provider, if there is one.
+    async fn login(&self) -> Result<Option<(String, String)>> {
+        let Some(provider) = &self.credentials else { return Ok(None) };
+        let credentials = provider.credentials(self.timeout).await?;
+        let missing = || Error::invalid_config("the credentials provider returned no user name, which etcd requires");
+        Ok(Some((credentials.user().ok_or_else(missing)?.to_owned(), credentials.password().to_owned())))
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Members").field("endpoints", &self.endpoints).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,256 @@
+//! etcd leases: grants, revocations, and renewals that no stale leader can confirm.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use etcd_client::{
+    Client as Etcd, LeaseKeepAliveResponse, LeaseKeepAliveStream, LeaseKeeper, LeaseTimeToLiveOptions,
+    LeaseTimeToLiveResponse, ResponseHeader,
+};
+use lock_core::kit::locked;
+use lock_core::{Clock, Effect, Error, ErrorKind, Moment, Result};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::Client;
+use super::connect::{CallKind, Connections};
+use super::identity::Reply;
+
+/// Grants an etcd lease; gives its id and its TTL. Etcd counts whole seconds, and has a shortest
+/// TTL.
+///
+/// A grant whose reply was lost leaves an etcd lease without keys, which ends by itself.
+pub(crate) async fn grant(client: &Client, ttl: Duration) -> Result<(i64, Duration)> {
+    let wanted = i64::try_from(whole_seconds(ttl)).unwrap_or(i64::MAX);
+    let grant = |etcd: Arc<Etcd>| async move { etcd.lease_client().grant(wanted, None).await };
+    let granted = client.call(CallKind::Request, "opening a session", grant).await?.value;
+    Ok((granted.id(), Duration::from_secs(u64::try_from(granted.ttl()).unwrap_or(0))))
+}
+
+/// Behind a proxy, a renewal is confirmed by the lease's remaining time, which etcd rounds down to whole seconds.
+/// A TTL below this one cannot spare that second.
+const MIN_PROXIED_TTL: Duration = Duration::from_secs(5);
+
+/// Grants a lease for a claim. Behind a proxy, a short one gets an extra second that the returned TTL omits.
+pub(crate) async fn grant_renewable(client: &Client, ttl: Duration) -> Result<(i64, Duration)> {
+    let margin = Duration::from_secs(u64::from(client.is_proxied() && ttl < MIN_PROXIED_TTL));
+    let (lease_id, granted) = grant(client, ttl + margin).await?;
+    Ok((lease_id, granted.saturating_sub(margin)))
+}
+
+/// A TTL in whole seconds, rounded up.
+pub(crate) fn whole_seconds(ttl: Duration) -> u64 {
+    ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0)
+}
+
+/// Revokes a lease that is no longer used. If this fails, the lease expires.
+pub(crate) async fn revoke(client: &Client, lease_id: i64) {
+    let revoke = |etcd: Arc<Etcd>| async move { etcd.lease_client().revoke(lease_id).await };
+    // Boxed, to keep the futures of requests and releases small.
+    if let Err(failed) = Box::pin(client.call(CallKind::Release, "revoking a lease", revoke)).await {
+        tracing::debug!(error = %failed.error, "could not revoke an unused lease; it will expire");
+    }
+}
+
+/// Reads a lease. etcd rounds the remaining time down, and reports -1 for a missing lease.
+pub(crate) async fn time_to_live(
+    client: &Client,
+    kind: CallKind,
+    action: &str,
+    lease_id: i64,
+    with_keys: bool,
+) -> Result<LeaseTimeToLiveResponse> {
+    let options = || with_keys.then(|| LeaseTimeToLiveOptions::new().with_keys());
+    let read = |etcd: Arc<Etcd>| async move { etcd.lease_client().time_to_live(lease_id, options()).await };
+    Ok(client.call(kind, action, read).await?.value)
+}
+
+/// Renewals of etcd leases.
+///
+/// A leader that was paused while another was elected goes on answering keepalives, and its replies
+/// mean nothing. So each heartbeat is a linearizable read, which such a leader cannot answer, and
+/// then a keepalive. It counts only if the keepalive's raft term is not older than the read's. Then
+/// the member that replied was the leader when the read was sent, or became it later, and keeps the
+/// lease for a full TTL from that moment at least.
+///
+/// A `grpc-proxy` does not forward keepalives. It starts renewing the lease itself when a stream opens, and
+/// answers with the replies to those renewals, which are rare and may be older than the request. So behind a
+/// proxy each heartbeat opens a stream, closes it, and then asks how long the lease lasts.
+pub(crate) struct Heartbeat {
+    client: Arc<Client>,
+    /// The key that is read; it need not exist.
+    key: Vec<u8>,
+    idle_streams: Arc<Semaphore>,
+}
+
+/// Maximum number of streams that stay open between heartbeats. Servers limit the streams of a connection.
+const MAX_IDLE_STREAMS: usize = 16;
+
+/// A stream of keepalives at one member, with none in flight. A stream whose keepalive was cut off
+/// is dropped, so that a late reply is never taken for that of the next one.
+pub(crate) struct KeepAliveStream {
+    /// The connections that it belongs to: another runtime has its own.
+    connections: Weak<Connections>,
+    member: usize,
+    keeper: LeaseKeeper,
+    replies: LeaseKeepAliveStream,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+/// The outcome of opening a stream, which sends one keepalive whose reply the client does not return.
+enum Opened {
+    /// There is no such lease.
+    Gone,
+    /// No reply to a second keepalive is known.
+    Unconfirmed,
+    /// The stream, with the reply to a second keepalive.
+    Confirmed(Box<KeepAliveStream>, LeaseKeepAliveResponse),
+}
+
+impl Reply for Opened {
+    fn header(&self) -> Option<&ResponseHeader> {
+        match self {
+            Opened::Confirmed(_, reply) => reply.header(),
+            Opened::Gone | Opened::Unconfirmed => None,
+        }
+    }
+}
+
+impl Heartbeat {
+    pub(crate) fn new(client: Arc<Client>, key: Vec<u8>) -> Heartbeat {
+        Heartbeat { client, key, idle_streams: Arc::new(Semaphore::new(MAX_IDLE_STREAMS)) }
+    }
+
+    /// Sends one heartbeat for this lease, on the stream in `slot`, or on a new one that is put
+    /// there. Returns from when and for how long the lease is kept, or `None` if it is gone.
+    pub(crate) async fn send(
+        &self,
+        clock: &Clock,
+        lease_id: i64,
+        slot: &Mutex<Option<KeepAliveStream>>,
+    ) -> Result<Option<(Moment, Duration)>> {
+        let since = clock.now();
+        let read = self.read().await?;
+        let ttl = match self.keep_alive(lease_id, slot).await? {
+            Opened::Gone => None,
+            Opened::Unconfirmed => self.lasts(clock, since, lease_id, &read).await?,
+            Opened::Confirmed(_, reply) if reply.ttl() <= 0 => None,
+            Opened::Confirmed(mut stream, reply) => {
+                check_term(reply.header(), &read)?;
+                stream.permit = stream.permit.take().or_else(|| self.idle_streams.clone().try_acquire_owned().ok());
+                *locked(slot) = stream.permit.is_some().then_some(*stream);
+                Some(Duration::from_secs(reply.ttl().unsigned_abs()))
+            }
+        };
+        Ok(ttl.map(|ttl| (since, ttl)))
+    }
+
+    /// The header of a linearizable read.
+    async fn read(&self) -> Result<ResponseHeader> {
+        let read = |etcd: Arc<Etcd>| async move { etcd.kv_client().get(&self.key[..], None).await };
+        let mut reply = self.client.call(CallKind::Heartbeat, "reading before a renewal", read).await?.value;
+        reply.take_header().ok_or_else(|| Error::unexpected_reply("an etcd read response has no header"))
+    }
+
+    /// How long the lease lasts at least, counted from `since`; `None` if there is no such lease.
+    ///
+    /// A member fills this reply's header after it has looked, and may have learnt of a new term in between. So
+    /// only the answer of a member that has shown the term before counts. A proxy may choose another member for
+    /// each call; this ends when one is chosen again.
+    async fn lasts(
+        &self,
+        clock: &Clock,
+        since: Moment,
+        lease_id: i64,
+        read: &ResponseHeader,
+    ) -> Result<Option<Duration>> {
+        let mut current_members = HashSet::from([read.member_id()]);
+        loop {
+            let elapsed = clock.now().since(since);
+            let reply =
+                time_to_live(&self.client, CallKind::Heartbeat, "confirming a renewal", lease_id, false).await?;
+            check_term(reply.header(), read)?;
+            if !current_members.insert(reply.header().map_or(0, ResponseHeader::member_id)) {
+                // A later leader restarts the countdown, so no more than the granted TTL is certain.
+                let granted = Duration::from_secs(reply.granted_ttl().unsigned_abs());
+                let lasts = |left| Duration::from_secs(left).saturating_add(elapsed).min(granted);
+                return Ok(u64::try_from(reply.ttl()).ok().map(lasts));
+            }
+        }
+    }
+
+    async fn keep_alive(&self, lease_id: i64, slot: &Mutex<Option<KeepAliveStream>>) -> Result<Opened> {
+        let connections = self.client.connections.get()?;
+        let stream = locked(slot).take();
+        let is_usable = |stream: &KeepAliveStream| {
+            std::ptr::eq(stream.connections.as_ptr(), Arc::as_ptr(&connections))
+                && stream.member == self.client.preferred()
+        };
+        if let Some(mut stream) = stream.filter(is_usable) {
+            let reply = tokio::time::timeout(self.client.timeout, stream.keep_alive()).await;
+            if let Ok(Ok(reply)) = reply {
+                self.client.identity.check(&self.client.endpoints[stream.member], &reply, 0)?;
+                return Ok(Opened::Confirmed(Box::new(stream), reply));
+            }
+        }
+        let open = |etcd| self.open_stream(etcd, Arc::downgrade(&connections), lease_id);
+        let mut opened = self.client.call(CallKind::Heartbeat, "renewing", open).await?;
+        if let Opened::Confirmed(stream, _) = &mut opened.value {
+            stream.member = opened.member;
+        }
+        Ok(opened.value)
+    }
+
+    async fn open_stream(
+        &self,
+        etcd: Arc<Etcd>,
+        connections: Weak<Connections>,
+        lease_id: i64,
+    ) -> Result<Opened, etcd_client::Error> {
+        let (keeper, replies) = match etcd.lease_client().keep_alive(lease_id).await {
+            // The client reports a TTL of 0 so. A proxy may send it for a lease with less than a second left.
+            Err(etcd_client::Error::LeaseKeepAliveError(_)) if !self.client.is_proxied() => return Ok(Opened::Gone),
+            Err(etcd_client::Error::LeaseKeepAliveError(_)) => return Ok(Opened::Unconfirmed),
+            opened => opened?,
+        };
+        if self.client.is_proxied() {
+            return Ok(Opened::Unconfirmed);
+        }
+        let mut stream = KeepAliveStream { connections, member: usize::MAX, keeper, replies, permit: None };
+        // A proxy that passes on the real member list shows only by not answering.
+        match tokio::time::timeout(self.client.timeout / 2, stream.keep_alive()).await {
+            Ok(reply) => Ok(Opened::Confirmed(Box::new(stream), reply?)),
+            Err(_) => Ok(Opened::Unconfirmed),
+        }
+    }
+}
+
+/// Fails if the reply is of an older raft term than the read before it.
+fn check_term(reply: Option<&ResponseHeader>, read: &ResponseHeader) -> Result<()> {
+    let (term, current) = (reply.map_or(0, ResponseHeader::raft_term), read.raft_term());
+    if term < current {
+        let text = format!("a stale etcd leader (term {term}, now {current}) responded to a renewal");
+        return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));
+    }
+    Ok(())
+}
+
+impl KeepAliveStream {
+    async fn keep_alive(&mut self) -> Result<LeaseKeepAliveResponse, etcd_client::Error> {
+        self.keeper.keep_alive().await?;
+        let reply = self.replies.message().await?;
+        reply.ok_or_else(|| etcd_client::Error::Internal("the keepalive stream ended".into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fraction_of_a_second_is_rounded_up() {
+        assert_eq!(whole_seconds(Duration::from_secs(3)), 3);
+        assert_eq!(whole_seconds(Duration::from_millis(2_001)), 3);
+        assert_eq!(whole_seconds(Duration::from_millis(1)), 1);
+    }
+}

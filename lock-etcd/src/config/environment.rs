@@ -1,0 +1,64 @@
+//! The variables of `etcdctl`, for settings that a URL omits.
+
+use std::path::PathBuf;
+
+use lock_core::{Error, StoreUrl};
+
+use super::EtcdConfig;
+use crate::error::LOGIN_REQUIRED;
+
+pub(crate) const USER: &str = "ETCDCTL_USER";
+const PASSWORD: &str = "ETCDCTL_PASSWORD";
+pub(crate) const CERTIFICATE: &str = "ETCDCTL_CERT";
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// The user and password. As in `etcdctl`, the user is split at a colon only if there is no separate password.
+pub(crate) fn login() -> Option<(String, Option<String>)> {
+    let (user, password) = (variable(USER)?, variable(PASSWORD));
+    match user.split_once(':') {
+        Some((user, own)) if password.is_none() => Some((user.to_owned(), Some(own.to_owned()))),
+        _ => Some((user, password)),
+    }
+}
+
+/// Completes a URL that has only a user, unless the variables are another user's.
+pub(crate) fn with_password(url: &StoreUrl) -> StoreUrl {
+    let lacks_password = url.password().is_none() && url.credentials().is_none();
+    let Some(user) = url.user().filter(|user| lacks_password && !user.is_empty()) else { return url.clone() };
+    let password = match login() {
+        Some((owner, password)) => password.filter(|_| owner == user),
+        None => variable(PASSWORD),
+    };
+    url.clone().with_user(user, password)
+}
+
+pub(crate) fn add_tls_files(config: &mut EtcdConfig, used: &mut Vec<&'static str>) {
+    let Some(tls) = &mut config.tls else { return };
+    let mut file = |name| variable(name).map(PathBuf::from).inspect(|_| used.push(name));
+    if tls.ca.is_none() {
+        tls.ca = file("ETCDCTL_CACERT");
+    }
+    if tls.certificate.is_none() {
+        (tls.certificate, tls.key) = (file(CERTIFICATE), file("ETCDCTL_KEY"));
+    }
+}
+
+/// Adds the variables that were used, or that would help.
+pub(crate) fn explain(error: Error, used: &[&str]) -> Error {
+    let mut text = error.to_string();
+    if text.ends_with(LOGIN_REQUIRED) {
+        text += &match variable(USER) {
+            Some(_) => format!(" or set {PASSWORD}, since {USER} has no password"),
+            None => format!(" or set {USER} and {PASSWORD}"),
+        };
+    } else if used.is_empty() {
+        return error;
+    }
+    if !used.is_empty() {
+        text += &format!(" (using {})", used.join(", "));
+    }
+    Error::refused(error.kind(), text)
+}

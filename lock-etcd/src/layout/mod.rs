@@ -1,0 +1,5 @@
+//! Keys and their values: pure encoding and parsing.
+
+pub(crate) mod keys;
+pub(crate) mod queue;
+pub(crate) mod record;

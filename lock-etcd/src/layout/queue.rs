@@ -1,0 +1,106 @@
+//! The queue of one name: which keys belong to it, and which of them are admitted.
+
+use lock_core::{Error, Result, Share};
+
+use super::keys::{LockKey, candidate_record, limit_of_folder};
+use super::record::{HolderRecord, is_reader};
+
+/// All keys of one name, in the order of their coming.
+///
+/// A key is admitted if fewer keys are before it than the smallest limit among its own share and
+/// theirs. So a name never has more holders than the smallest limit among them: all that hold beside
+/// the youngest holder were before it, since those before it can only leave.
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    pub(crate) admitted: Vec<LockKey>,
+    /// The others, each with the number of keys ahead.
+    pub(crate) waiting: Vec<(u32, LockKey)>,
+}
+
+impl Queue {
+    /// The queue of these keys of one range.
+    pub(crate) fn new(range: &[u8], mut keys: Vec<LockKey>) -> Queue {
+        keys.sort_by_key(|key| key.create_revision);
+        let (mut queue, mut limit) = (Queue::default(), u32::MAX);
+        for (ahead, key) in (0..).zip(keys) {
+            limit = limit.min(limit_of(range, &key));
+            match ahead < limit {
+                true => queue.admitted.push(key),
+                false => queue.waiting.push((ahead, key)),
+            }
+        }
+        queue
+    }
+}
+
+/// The number of holders that this key admits, itself counted.
+pub(crate) fn limit_of(range: &[u8], key: &LockKey) -> u32 {
+    limit_of_folder(range, &key.key).unwrap_or(if is_reader(key) { u32::MAX } else { 1 })
+}
+
+/// True if this key of `range` is a holder's or a waiter's: ours, or one of etcd's own recipes.
+pub(crate) fn is_entry(range: &[u8], key: &LockKey) -> bool {
+    let path = key.key.strip_prefix(range).unwrap_or_default();
+    let is_in_place = match path.iter().filter(|byte| **byte == b'/').count() {
+        0 => true,
+        1 => limit_of_folder(range, &key.key).is_some(),
+        _ => false,
+    };
+    let has_record = || HolderRecord::decode(candidate_record(&key.key).unwrap_or(&key.value)).is_some();
+    key.lease_id != 0 && (is_of_recipe(key) || (is_in_place && has_record()) || is_of_later_version(&key.value))
+}
+
+/// etcd's recipes name a key after its lease, and wait for such keys at any depth.
+pub(crate) fn is_of_recipe(key: &LockKey) -> bool {
+    key.key.ends_with(format!("/{:x}", key.lease_id).as_bytes())
+}
+
+/// True if the value is a holder's record with a kind of share that this version does not know.
+fn is_of_later_version(value: &[u8]) -> bool {
+    let record: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
+    let is_unknown = |share: &serde_json::Value| serde_json::from_value::<Share>(share.clone()).is_err();
+    record.get("holder").is_some() && record.get("share").is_some_and(is_unknown)
+}
+
+/// Fails if one of these keys is not an entry: no release would ever remove it.
+pub(crate) fn check_entries<'a>(range: &[u8], keys: impl IntoIterator<Item = &'a LockKey>) -> Result<()> {
+    let Some(key) = keys.into_iter().find(|key| !is_entry(range, key)) else { return Ok(()) };
+    let (range, key) = (String::from_utf8_lossy(range), String::from_utf8_lossy(&key.key));
+    Err(Error::invalid_config(format!(
+        "the etcd key {key:?} is not a lock, but lies among the lock's keys below {range:?}; use another lock name, \
+         or a prefix that holds nothing else"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_is_admitted_depends_on_older_keys_only() {
+        let line = |keys: &[&str]| {
+            let keys = keys.iter().enumerate().map(|(at, key)| LockKey {
+                key: format!("x/{key}").into_bytes(),
+                create_revision: at as i64 + 1,
+                mod_revision: at as i64 + 1,
+                lease_id: 1,
+                value: Vec::new(),
+            });
+            let line = Queue::new(b"x/", keys.rev().collect());
+            let waiting: Vec<_> = line.waiting.iter().map(|(ahead, _)| *ahead).collect();
+            (line.admitted.len(), waiting)
+        };
+        let (three, two) = ("0000000003/", "0000000002/");
+        for (keys, admitted, waiting) in [
+            (vec!["7b", "read/1", "read/2"], 1, vec![1, 2]),
+            (vec!["read/1", "read/2", "7b", "read/3"], 2, vec![2, 3]),
+            (vec![three, three, three, three], 3, vec![3]),
+            (vec![three, two, three], 2, vec![2]),
+            (vec![three, three, two, three], 2, vec![2, 3]),
+        ] {
+            let keys: Vec<_> = keys.iter().enumerate().map(|(i, key)| format!("{key}{i}")).collect();
+            let keys: Vec<_> = keys.iter().map(String::as_str).collect();
+            assert_eq!(line(&keys), (admitted, waiting), "{keys:?}");
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The transactions of a claim that excludes all others.
+//!
+//! Each one is idempotent, and writes nothing once the claim's tombstone exists.
+
+use etcd_client::TxnOpResponse::{Get, Put};
+use etcd_client::{GetOptions, KeyValue, TxnOp};
+use lock_core::Claim;
+
+use super::view::{MAX_COUNTED_AHEAD, View, count};
+use crate::client::Permit;
+use crate::client::txn::{absent, get, get_prefix, newest, oldest, put, txn};
+use crate::error::{Failure, unexpected_results};
+use crate::layout::keys::LockKey;
+use crate::layout::record::held_by;
+use crate::protocol::claim::{ClaimState, Entry};
+use crate::protocol::{Context, leader};
+
+/// Acquires the lock if it is free. Otherwise creates the entry at the end of the queue if the claim `queues`.
+pub(super) async fn enter(
+    cx: &Context,
+    permit: &Permit,
+    claim: &Claim,
+    entry: &mut Entry,
+    queues: bool,
+) -> Result<View, Failure> {
+    if !queues {
+        return acquire(cx, claim, entry, vec![get(&entry.key), get_prefix(&entry.range, oldest(1))]).await;
+    }
+    // The shortcuts would not find an entry that a request with a lost reply has created.
+    let state = ClaimState::of(claim);
+    if !state.is_in_doubt()
+        && let Some(view) = Box::pin(enqueue_behind(cx, permit, claim, entry)).await?
+    {
+        return Ok(view);
+    }
+    // A lock without waiters is likely to be free, so the cheaper transaction goes first.
+    if !state.is_in_doubt() && !cx.watches.is_watched(&entry.range) {
+        let view = acquire(cx, claim, entry, Vec::new()).await?;
+        if view.own.is_some() {
+            return Ok(view);
+        }
+    }
+    let read = |options| get_prefix(&entry.range, options);
+    let enqueue = txn(
+        [absent(&entry.key), absent(&cx.keys.tombstone(entry.lease.id, claim.holder()))],
+        [put(&entry.key, &entry.value_if_queued, entry.lease.id), read(oldest(1)), read(newest(2))],
+        [get(&entry.key), read(oldest(MAX_COUNTED_AHEAD))],
+    );
+    Box::pin(acquire(cx, claim, entry, vec![TxnOp::txn(enqueue)])).await
+}
+
+/// Acquires the lock if its queue is empty, and otherwise runs `if_held`.
+async fn acquire(cx: &Context, claim: &Claim, entry: &Entry, if_held: Vec<TxnOp>) -> Result<View, Failure> {
+    let is_free = [absent(&entry.range).with_prefix(), absent(&cx.keys.tombstone(entry.lease.id, claim.holder()))];
+    let mut take = vec![put(&entry.key, &entry.value_if_free, entry.lease.id)];
+    take.extend(leader::write_record(entry));
+    let reply = cx.send_request(claim, entry, txn(is_free, take, if_held)).await?.flatten();
+    let (revision, own) = (reply.revision, reply.key(0));
+    Ok(match &reply.ops[..] {
+        [] => View::new(revision, None),
+        [Put(_)] | [Put(_), Put(_)] => View::of_head(revision, entry.key_with(&entry.value_if_free, revision)),
+        [Put(_), Get(head), Get(last)] => View {
+            head: LockKey::first(head),
+            predecessor: last.kvs().iter().find(|kv| kv.key() != entry.key).map(LockKey::of),
+            ahead: u32::try_from(last.count() - 1).ok(),
+            ..View::new(revision, Some(entry.key_with(&entry.value_if_queued, revision)))
+        },
+        [Get(_), Get(queue)] => {
+            let is_older = |kv: &&KeyValue| own.as_ref().is_none_or(|own| kv.create_revision() < own.create_revision);
+            let older = queue.kvs().iter().filter(is_older);
+            View {
+                head: LockKey::first(queue).or_else(|| own.clone()),
+                predecessor: older.clone().next_back().map(LockKey::of),
+                ahead: u32::try_from(older.count()).ok().filter(|_| own.is_some() && !queue.more()),
+                ..View::new(revision, own)
+            }
+        }
+        _ => return Err(unexpected_results().into()),
+    })
+}
+
+/// Creates the entry behind the last one of this process, if many of them wait. `None` if nothing was written.
+///
+/// etcd reads the whole queue for every other request, and many of those at once would delay everything else.
+async fn enqueue_behind(
+    cx: &Context,
+    permit: &Permit,
+    claim: &Claim,
+    entry: &mut Entry,
+) -> Result<Option<View>, Failure> {
+    let Some((last, created, known_holder)) = cx.watches.last_of_long_queue(&entry.range) else { return Ok(None) };
+    let may_enter = [absent(&entry.key), absent(&cx.keys.tombstone(entry.lease.id, claim.holder()))];
+    let count = get_prefix(&entry.range, GetOptions::new().with_count_only());
+    let enqueue = [put(&entry.key, &entry.value_if_queued, entry.lease.id), get(&last), count];
+    let reply = cx.send_request(claim, entry, txn(may_enter, enqueue, [])).await?;
+    let [Put(_), Get(_), Get(queue)] = &reply.ops[..] else { return Ok(None) };
+    (entry.create_revision, entry.known_holder) = (reply.revision, known_holder);
+    ClaimState::of(claim).update(&entry.key, |noted| noted.create_revision = reply.revision);
+    let Some(predecessor) = reply.key(1).filter(|key| key.create_revision == created) else {
+        return read_place(cx, permit, entry).await.map(Some);
+    };
+    let view = View::new(reply.revision, Some(entry.key_with(&entry.value_if_queued, reply.revision)));
+    Ok(Some(View { predecessor: Some(predecessor), ahead: u32::try_from(queue.count() - 1).ok(), ..view }))
+}
+
+/// Reads the place of an entry that exists.
+///
+/// While an older key is known to exist, only two keys are read. Otherwise etcd visits the whole queue to find the
+/// next older one. So polling costs the same however long the queue is.
+pub(super) async fn read_place(cx: &Context, permit: &Permit, entry: &mut Entry) -> Result<View, Failure> {
+    let older =
+        |options: GetOptions| get_prefix(&entry.range, options.with_max_create_revision(entry.create_revision - 1));
+    let mut view = View::default();
+    if let Some((known, _)) = entry.predecessor.clone().or_else(|| cx.watches.predecessor_of(entry)) {
+        view = read_pair(cx, permit, entry, || get(&known)).await?;
+    }
+    if view.predecessor.is_none() {
+        view = read_pair(cx, permit, entry, || older(newest(1))).await?;
+    }
+    if view.predecessor.is_none() {
+        view.head = view.own.clone();
+    } else if view.own.is_some() && !entry.is_far_back() {
+        // The holder and the number of keys ahead are only for display.
+        let ahead = || older(oldest(MAX_COUNTED_AHEAD).with_keys_only());
+        let read = || txn([], [get_prefix(&entry.range, oldest(1)), ahead()], []);
+        let reply = cx.client.transact(permit, "inspecting a lock", read).await?;
+        if let (Some(head), [_, Get(ahead)]) = (reply.key(0), &reply.ops[..])
+            && let Some(ahead @ 1..) = count(ahead)
+        {
+            entry.known_holder = held_by(&head, &cx.realm());
+            entry.known_holder.ahead = Some(ahead);
+        }
+    }
+    Ok(view)
+}
+
+/// Reads the entry's key together with an `older` one.
+async fn read_pair(
+    cx: &Context,
+    permit: &Permit,
+    entry: &Entry,
+    older: impl Fn() -> TxnOp + Sync,
+) -> Result<View, Failure> {
+    let reply = cx.read_queue(permit, || vec![get(&entry.key), older()]).await?;
+    let [Get(_), Get(_)] = &reply.ops[..] else { return Err(unexpected_results().into()) };
+    // A later claim may have reused the older key.
+    let predecessor = reply.key(1).filter(|key| key.create_revision < entry.create_revision);
+    Ok(View { predecessor, ..View::new(reply.revision, reply.key(0).filter(|own| entry.is_current(own))) })
+}

@@ -1,0 +1,83 @@
+//! The move of an admitted waiter's key from the short lease of the queue to the lease that it asked for.
+
+use std::time::Duration;
+
+use lock_core::kit::locked;
+use lock_core::{Claim, Session};
+
+use super::view::View;
+use crate::client::txn::{get, put, txn};
+use crate::error::Failure;
+use crate::layout::keys::LockKey;
+use crate::protocol::Context;
+use crate::protocol::claim::{ClaimState, Entry, Placement, Rewrite, SharedLease};
+
+/// The longest TTL with which a claim queues on its own lease. A waiter that dies blocks the name for that
+/// long; a move costs one more write.
+const MAX_QUEUED_TTL: Duration = Duration::from_secs(60);
+
+/// The TTL of the lease on which claims with a longer TTL queue.
+pub(super) const QUEUE_TTL: Duration = Duration::from_secs(15);
+
+/// True if the claim must not wait on a lease of its own TTL.
+pub(super) fn queues_on_short_lease(claim: &Claim) -> bool {
+    claim.queues() && claim.ttl() > MAX_QUEUED_TTL
+}
+
+/// Keeps a key that is leaving this lease from being deleted as an orphan, until it is dropped.
+struct Departure<'a>(&'a SharedLease, &'a [u8]);
+
+impl Drop for Departure<'_> {
+    fn drop(&mut self) {
+        locked(&self.0.departing).remove(self.1);
+    }
+}
+
+/// Moves an admitted key to the claim's own lease; `None` if the key is gone or was broken meanwhile.
+///
+/// The key keeps its create revision, and so its place for all clients.
+pub(super) async fn promote(
+    cx: &Context,
+    claim: &Claim,
+    entry: &mut Entry,
+    own: &LockKey,
+) -> Result<Option<View>, Failure> {
+    let short = std::mem::replace(&mut entry.lease, cx.lease_for(claim).await?);
+    // The claim leaves the short lease's session before its key does.
+    let _departure = short.shared.as_deref().map(|short| {
+        locked(&short.departing).insert(own.key.clone());
+        Departure(short, &own.key)
+    });
+    (entry.placement, entry.create_revision) = (Placement::Leaving(short.id), own.create_revision);
+    let (value, share) = (entry.value_if_queued.clone(), entry.share());
+    entry.rewrite = Some(Box::new(Rewrite { value, mod_revision: own.mod_revision, share, other_key: None }));
+    if entry.lease.shared.is_none() {
+        // A claim leaves a session only for another one. Nothing renews or watches this one.
+        Session::start(&cx.clock).established(entry.lease.id.unsigned_abs(), entry.lease.ttl).carry(claim);
+    }
+    entry.lease.count_key(&entry.key);
+    ClaimState::of(claim).set_entry(claim, entry);
+    finish(cx, claim, entry).await
+}
+
+/// Sends the move of an entry that is [leaving](Placement::Leaving). It is idempotent.
+pub(super) async fn finish(cx: &Context, claim: &Claim, entry: &mut Entry) -> Result<Option<View>, Failure> {
+    let Some(not_moved) = entry.is_not_moved() else { return Ok(None) };
+    let moves = txn(not_moved, [put(&entry.key, &entry.value_if_queued, entry.lease.id)], [get(&entry.key)]);
+    let reply = cx.send_request(claim, entry, moves).await?;
+    let mod_revision = match reply.key(0).filter(|key| entry.is_current(key)) {
+        _ if reply.succeeded => reply.revision,
+        // An earlier attempt has moved it.
+        Some(moved) => moved.mod_revision,
+        None => return Ok(None),
+    };
+    let note = |entry: &mut Entry| {
+        entry.placement = Placement::Final;
+        if let Some(rewrite) = &mut entry.rewrite {
+            rewrite.mod_revision = mod_revision;
+        }
+    };
+    note(entry);
+    ClaimState::of(claim).update(&entry.key, note);
+    Ok(Some(View::of_head(reply.revision, entry.key_with(&entry.value_if_queued, entry.create_revision))))
+}

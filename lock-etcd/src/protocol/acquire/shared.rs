@@ -1,0 +1,142 @@
+//! The transactions of sharers: readers, and holders of permits.
+//!
+//! An entry is admitted if fewer keys are ahead than the smallest limit among its own share and theirs. Older keys
+//! can only leave, so an admitted entry stays admitted.
+
+use etcd_client::TxnOpResponse::{Get, Put};
+use etcd_client::{Compare, CompareOp, GetOptions, TxnOp};
+use lock_core::{Claim, Result, Share};
+
+use super::view::{MAX_COUNTED_AHEAD, View, count};
+use crate::client::Permit;
+use crate::client::txn::{TxnReply, absent, get, get_prefix, oldest, put, txn};
+use crate::error::{Failure, unexpected_results};
+use crate::layout::keys::{LockKey, limit_of_folder, range_end, ranges_of_writers};
+use crate::layout::record::is_reader;
+use crate::protocol::Context;
+use crate::protocol::claim::Entry;
+
+/// The maximum number of tries to enter without waiting. A name at which a claim is overtaken this often is as good
+/// as held.
+const MAX_TRIES: usize = 32;
+
+/// The maximum number of older permits that are counted. A claim with more ahead waits until they are fewer.
+const MAX_COUNTED_PERMITS: i64 = 4_096;
+
+/// The maximum number of keys in the way that are read. A waiter reads again after as many changes.
+const MAX_COUNTED_IN_THE_WAY: i64 = 32;
+
+/// Creates the entry if it is admitted, or at the end of the queue if the claim `queues`.
+///
+/// A transaction cannot count keys and then write. So it admits the entry if no key in its way was written after the
+/// revision `seen`, at which it would have been admitted. The first try uses revision 0, so a free name takes one
+/// step, as does a reader beside other readers. Each try is idempotent, and writes nothing after a withdrawal.
+pub(super) async fn enter(
+    cx: &Context,
+    permit: &Permit,
+    claim: &Claim,
+    entry: &mut Entry,
+    queues: bool,
+) -> Result<View, Failure> {
+    let may_enter = vec![absent(&entry.key), absent(&cx.keys.tombstone(entry.lease.id, claim.holder()))];
+    let (mut seen, mut tries) = (0, 0);
+    loop {
+        tries += 1;
+        // An empty range counts as a key of revision 0.
+        let is_unchanged = |(from, end)| Compare::mod_revision(from, CompareOp::Less, seen + 1).with_range(end);
+        let admitted = may_enter.iter().cloned().chain(ranges_in_the_way(entry).into_iter().map(is_unchanged));
+        let create = |value| put(&entry.key, value, entry.lease.id);
+        let otherwise = if queues {
+            let enqueue = and_read_queue(create(&entry.value_if_queued), entry);
+            vec![TxnOp::txn(txn(may_enter.clone(), enqueue, [get(&entry.key)]))]
+        } else {
+            and_read_queue(get(&entry.key), entry)
+        };
+        let request = txn(Vec::from_iter(admitted), [create(&entry.value_if_free)], otherwise);
+        let reply = cx.send_request(claim, entry, request).await?.flatten();
+        let view = parse(entry, &reply)?;
+        match view.owned(entry) {
+            Some(_) if matches!(reply.ops[..], [Put(_), ..]) => return Ok(view),
+            // An earlier request, whose reply was lost, has created it. Only its place tells if it is admitted.
+            Some(own) => {
+                entry.create_revision = own.create_revision;
+                return read_place(cx, permit, entry).await;
+            }
+            None if view.is_admitted == Some(true) && !claim.queues() && tries < MAX_TRIES => seen = view.revision,
+            None => return Ok(view),
+        }
+    }
+}
+
+/// Reads the place of an entry that exists.
+pub(super) async fn read_place(cx: &Context, permit: &Permit, entry: &Entry) -> Result<View, Failure> {
+    Ok(parse(entry, &cx.read_queue(permit, || and_read_queue(get(&entry.key), entry)).await?)?)
+}
+
+/// The keys that keep a sharer out: those of writers for a reader, and all for a permit.
+fn ranges_in_the_way(entry: &Entry) -> Vec<(Vec<u8>, Vec<u8>)> {
+    match entry.folder {
+        Share::Read => ranges_of_writers(&entry.range).to_vec(),
+        _ => vec![(entry.range.clone(), range_end(&entry.range))],
+    }
+}
+
+/// Follows an operation on the `own` key with reads of the head and of the keys in the way. If the entry's create
+/// revision is unknown, every other key is ahead.
+fn and_read_queue(own: TxnOp, entry: &Entry) -> Vec<TxnOp> {
+    let mut ops = vec![own, get_prefix(&entry.range, oldest(1))];
+    let is_placed = entry.create_revision != 0;
+    // Zero is no limit.
+    let older = |limit| oldest(limit).with_max_create_revision((entry.create_revision - 1).max(0));
+    let ahead = |limit| get_prefix(&entry.range, older(limit).with_keys_only());
+    match entry.folder {
+        Share::Permit(permits) if is_placed => {
+            ops.push(ahead((i64::from(permits.get()) + MAX_COUNTED_IN_THE_WAY).min(MAX_COUNTED_PERMITS)));
+        }
+        // The first key in key order has the smallest limit.
+        Share::Permit(_) => ops.push(get_prefix(&entry.range, GetOptions::new().with_keys_only().with_limit(1))),
+        _ => {
+            let writers = |(from, end)| TxnOp::get(from, Some(older(MAX_COUNTED_IN_THE_WAY).with_range(end)));
+            ops.extend(ranges_in_the_way(entry).into_iter().map(writers));
+            ops.extend(is_placed.then(|| ahead(MAX_COUNTED_AHEAD)));
+        }
+    }
+    ops
+}
+
+fn parse(entry: &Entry, reply: &TxnReply) -> Result<View> {
+    let written = |value| entry.key_with(value, reply.revision);
+    let mut view = View { is_admitted: Some(false), awaited_changes: 1, ..View::new(reply.revision, reply.key(0)) };
+    let (own, head, in_the_way) = match &reply.ops[..] {
+        [Put(_)] => return Ok(View::of_head(reply.revision, written(&entry.value_if_free))),
+        // The key exists already, or the claim was withdrawn.
+        [Get(_)] => return Ok(view),
+        [own @ (Put(_) | Get(_)), Get(head), in_the_way @ ..] => (own, head, in_the_way),
+        _ => return Err(unexpected_results()),
+    };
+    let is_new = matches!(own, Put(_));
+    if is_new {
+        view.own = Some(written(&entry.value_if_queued));
+    }
+    view.head = LockKey::first(head);
+    view.ahead = match in_the_way.last() {
+        Some(Get(ahead)) if entry.create_revision != 0 => count(ahead),
+        _ => u32::try_from(head.count() - i64::from(is_new)).ok(),
+    };
+    let (is_admitted, awaited_changes) = match (entry.folder, in_the_way) {
+        (Share::Permit(permits), [Get(keys)]) => {
+            // A key of an unknown kind admits nobody beside it.
+            let limits = head.kvs().iter().chain(keys.kvs()).map(|kv| limit_of_folder(&entry.range, kv.key()));
+            let limit = limits.map(|limit| limit.unwrap_or(1)).fold(permits.get(), u32::min);
+            let in_the_way = u32::try_from(keys.kvs().len()).unwrap_or(u32::MAX).max(view.ahead.unwrap_or(0));
+            (view.ahead.is_some_and(|ahead| ahead < limit), in_the_way.saturating_sub(permits.get() - 1))
+        }
+        (_, [Get(before), Get(after), ..]) => {
+            // A writer that has become a reader keeps its key.
+            let writers = before.kvs().iter().chain(after.kvs()).filter(|kv| !is_reader(&LockKey::of(kv))).count();
+            (writers == 0, u32::try_from(writers).unwrap_or(u32::MAX))
+        }
+        _ => return Err(unexpected_results()),
+    };
+    Ok(View { is_admitted: Some(is_admitted), awaited_changes: awaited_changes.max(1), ..view })
+}

@@ -1,0 +1,54 @@
+//! [`View`]: a queue as one linearizable transaction read it.
+
+use etcd_client::GetResponse;
+
+use crate::layout::keys::LockKey;
+use crate::protocol::claim::Entry;
+
+/// The maximum number of keys that are read to count those ahead of a waiter.
+pub(super) const MAX_COUNTED_AHEAD: i64 = 100;
+
+/// A queue as one linearizable transaction read it, seen from one claim.
+#[derive(Debug, Default)]
+pub(super) struct View {
+    pub(super) revision: i64,
+    /// The key at the claim's path. An operator may have taken it away from the claim.
+    pub(super) own: Option<LockKey>,
+    /// The key with the lowest create revision.
+    pub(super) head: Option<LockKey>,
+    /// The next older key than the claim's own.
+    pub(super) predecessor: Option<LockKey>,
+    /// The number of keys ahead, if it is known.
+    pub(super) ahead: Option<u32>,
+    /// Whether a sharer is admitted. Any other claim is admitted if its key is the head.
+    pub(super) is_admitted: Option<bool>,
+    /// The number of changes that must happen before a sharer can be admitted.
+    pub(super) awaited_changes: u32,
+}
+
+impl View {
+    pub(super) fn new(revision: i64, own: Option<LockKey>) -> View {
+        View { revision, own, ..View::default() }
+    }
+
+    /// The view of a key that was found admitted at this revision.
+    pub(super) fn of_head(revision: i64, own: LockKey) -> View {
+        View { head: Some(own.clone()), ..View::new(revision, Some(own)) }
+    }
+
+    /// The claim's key, if it still owns it.
+    pub(super) fn owned(&self, entry: &Entry) -> Option<&LockKey> {
+        self.own.as_ref().filter(|own| entry.owns(own))
+    }
+
+    /// The claim's key, if it has the lock or its share of it.
+    pub(super) fn admitted(&self, entry: &Entry) -> Option<&LockKey> {
+        let is_head = self.head.as_ref().is_some_and(|head| head.key == entry.key);
+        self.owned(entry).filter(|_| self.is_admitted.unwrap_or(is_head))
+    }
+}
+
+/// The number of keys in a read; `None` if it was cut off at its limit.
+pub(super) fn count(keys: &GetResponse) -> Option<u32> {
+    u32::try_from(keys.kvs().len()).ok().filter(|_| !keys.more())
+}

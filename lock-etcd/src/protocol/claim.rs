@@ -1,0 +1,315 @@
+//! The state of one claim: its entry in the queue, and the etcd lease of that entry.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use etcd_client::Compare;
+use lock_core::kit::{SessionHandle, locked};
+use lock_core::{Claim, FencingToken, HeldBy, Lease, Realm, Retention, Session, Share, Space};
+
+use super::key_pool::{KeyPool, PooledKey};
+use crate::client::session::KeepAliveStream;
+use crate::client::txn::{created_at, modified_at, on_lease};
+use crate::layout::keys::{Keys, LockKey, candidate_key, folder};
+use crate::layout::record::{encode_candidate, encode_claim};
+
+/// The store's state of one claim.
+#[derive(Default)]
+pub(crate) struct ClaimState {
+    entry: Mutex<Option<Entry>>,
+    in_doubt: AtomicBool,
+    released: AtomicBool,
+}
+
+impl ClaimState {
+    pub(crate) fn of(claim: &Claim) -> &ClaimState {
+        claim.store_state(ClaimState::default)
+    }
+
+    pub(crate) fn entry(&self) -> Option<Entry> {
+        locked(&self.entry).clone()
+    }
+
+    /// Notes the entry, and puts the claim on the entry's session: from here on its key is no orphan there.
+    pub(crate) fn set_entry(&self, claim: &Claim, entry: &Entry) {
+        *locked(&self.entry) = Some(entry.clone());
+        if let Some(lease) = &entry.lease.shared {
+            lease.session.carry(claim);
+        }
+    }
+
+    pub(crate) fn clear_entry(&self) {
+        *locked(&self.entry) = None;
+    }
+
+    /// Changes the entry, if the claim still has the one with this key.
+    pub(crate) fn update(&self, key: &[u8], change: impl FnOnce(&mut Entry)) {
+        if let Some(entry) = locked(&self.entry).as_mut().filter(|entry| entry.key == key) {
+            change(entry);
+        }
+    }
+
+    /// Notes that a call for this claim may still be applied. A claim that was in doubt once
+    /// remains so.
+    pub(crate) fn note_in_doubt(&self, in_doubt: bool) {
+        self.in_doubt.fetch_or(in_doubt, Ordering::AcqRel);
+    }
+
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.in_doubt.load(Ordering::Acquire)
+    }
+
+    /// Notes that the claim is being released: a missing key is no loss any more.
+    pub(crate) fn set_released(&self, released: bool) {
+        self.released.store(released, Ordering::Release);
+    }
+
+    pub(crate) fn is_released(&self) -> bool {
+        self.released.load(Ordering::Acquire)
+    }
+}
+
+/// The entry of one claim in the queue of its lock: a key on an etcd lease. It is noted before
+/// anything is written, so the key may not exist yet.
+#[derive(Clone)]
+pub(crate) struct Entry {
+    /// The common prefix of the lock's keys.
+    pub(crate) range: Vec<u8>,
+    /// Reserves the key for this claim.
+    pub(crate) pooled_key: Arc<PooledKey>,
+    pub(crate) key: Vec<u8>,
+    /// The share whose folder the key is in: [`Share::Lock`] for all that exclude others.
+    pub(crate) folder: Share,
+    /// The key's value if the lock is free, and if the claim has to queue. No other claim writes
+    /// either.
+    pub(crate) value_if_free: Vec<u8>,
+    pub(crate) value_if_queued: Vec<u8>,
+    pub(crate) lease: EtcdLease,
+    pub(crate) placement: Placement,
+    /// The key's create revision; 0 while it is unknown.
+    pub(crate) create_revision: i64,
+    /// The revision of the first reading that found the key at the head of the queue.
+    pub(crate) token: Option<u64>,
+    /// The revision of a release of this process that found the key at the head, until it is used.
+    pub(crate) handed_over_at: Option<i64>,
+    /// The key whose deletion may make this claim the holder, and its create revision.
+    pub(crate) predecessor: Option<(Vec<u8>, i64)>,
+    /// The number of changes ahead of a waiting sharer, without which it is not admitted.
+    pub(crate) awaited_changes: u32,
+    /// The holder that the waiter knows, with the number of keys ahead.
+    pub(crate) known_holder: HeldBy,
+    /// The key that a candidate writes when it leads; `None` for everybody else.
+    pub(crate) leader_key: Option<Vec<u8>>,
+    /// What a conversion or a publication has made of the key; `None` for most.
+    pub(crate) rewrite: Option<Box<Rewrite>>,
+}
+
+/// Which lease an entry is on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Placement {
+    /// A lease of the claim's TTL.
+    Final,
+    /// The short lease on which a claim with a long TTL waits.
+    Queue,
+    /// The entry names its final lease, but the key may still be on the short lease with this id.
+    Leaving(i64),
+}
+
+/// What a conversion or a publication has made of a key. It is noted before the call is sent, whose
+/// reply may be lost.
+#[derive(Clone, Debug)]
+pub(crate) struct Rewrite {
+    /// The key's value and modification revision, as far as they are known.
+    pub(crate) value: Vec<u8>,
+    pub(crate) mod_revision: i64,
+    /// The share that the claim has now.
+    pub(crate) share: Share,
+    /// The key in the other folder: an upgrade moves the claim from one to the other.
+    pub(crate) other_key: Option<Vec<u8>>,
+}
+
+/// The maximum length of a short queue. A waiter with more keys ahead does not reread the holder, and if more claims
+/// of one process wait, later ones are appended without reading the queue.
+pub(crate) const MAX_SHORT_QUEUE: u32 = 32;
+
+impl Entry {
+    pub(crate) fn new(
+        keys: &Keys,
+        pool: &Arc<KeyPool>,
+        claim: &Claim,
+        lease: EtcdLease,
+        placement: Placement,
+    ) -> Entry {
+        let range = keys.range(claim.share().space(), claim.name());
+        let pooled_key = pool.take(&range);
+        let share = claim.share();
+        // Etcd's own elections have the layout of its mutex, with the leader's value.
+        let candidate = claim.value().filter(|_| share.is_exclusive() && share.space() == Space::Locks);
+        let (key, value_if_free, value_if_queued) = match &candidate {
+            Some(value) => (candidate_key(&range, &encode_candidate(claim)), value.to_vec(), value.to_vec()),
+            None => (pooled_key.key_in(&folder(share)), encode_claim(claim, false), encode_claim(claim, true)),
+        };
+        lease.count_key(&key);
+        Entry {
+            range,
+            key,
+            folder: if share == Share::Write { Share::Lock } else { share },
+            pooled_key,
+            value_if_free,
+            value_if_queued,
+            lease,
+            placement,
+            create_revision: 0,
+            token: None,
+            handed_over_at: None,
+            predecessor: None,
+            awaited_changes: 0,
+            known_holder: HeldBy::default(),
+            leader_key: candidate.map(|_| keys.leader_key(claim.name())),
+            rewrite: None,
+        }
+    }
+
+    /// The lease of a grant with this token.
+    pub(crate) fn granted(&self, realm: Realm, token: u64) -> Lease {
+        let token = Some(FencingToken::new(realm, token));
+        // Etcd syncs every write before it replies.
+        match &self.lease.shared {
+            Some(lease) => Lease::on_session(lease.session.clone(), token, Retention::Complete),
+            None => Lease::new(self.lease.ttl, token, Retention::Complete),
+        }
+    }
+
+    /// Forgets a key that is gone, and with it the place in the queue.
+    pub(crate) fn reset(&mut self) {
+        (self.create_revision, self.token, self.rewrite) = (0, None, None);
+    }
+
+    /// True if this key is the claim's own. An operator who revokes a lock puts its key on another
+    /// lease.
+    pub(crate) fn owns(&self, key: &LockKey) -> bool {
+        let is_as_created = || key.value == self.value_if_free || key.value == self.value_if_queued;
+        key.lease_id == self.lease.id && (self.rewrite.is_some() || is_as_created())
+    }
+
+    /// The keys of which the claim has one: its own, and the one in the other folder if the reply to
+    /// an upgrade may have been lost.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        let other = self.rewrite.as_ref().and_then(|rewrite| rewrite.other_key.as_deref());
+        std::iter::once(&self.key[..]).chain(other)
+    }
+
+    /// The entry at the key in the other folder, if it may be there.
+    pub(crate) fn moved(&self) -> Option<Entry> {
+        let key = self.rewrite.as_ref()?.other_key.clone()?;
+        let mut moved = Entry { key, create_revision: 0, ..self.clone() };
+        moved.rewrite.as_mut()?.other_key = None;
+        Some(moved)
+    }
+
+    /// True for a reader or a permit, which can be held beside others.
+    pub(crate) fn is_sharer(&self) -> bool {
+        self.folder != Share::Lock
+    }
+
+    /// The conditions that the key is still the claim's own; `None` if only its value can tell.
+    pub(crate) fn is_unchanged(&self) -> Option<Vec<Compare>> {
+        match (&self.rewrite, self.create_revision) {
+            (None, 0) => None,
+            // The entry was written once: a later change has made it another's.
+            (None, revision) => Some(vec![modified_at(&self.key, revision)]),
+            (Some(_), 0) => Some(vec![on_lease(&self.key, self.lease.id)]),
+            (Some(_), revision) => Some(vec![on_lease(&self.key, self.lease.id), created_at(&self.key, revision)]),
+        }
+    }
+
+    /// The conditions that the key is still on the short lease; `None` unless the entry is leaving it.
+    pub(crate) fn is_not_moved(&self) -> Option<[Compare; 2]> {
+        let Placement::Leaving(short) = self.placement else { return None };
+        Some([created_at(&self.key, self.create_revision), on_lease(&self.key, short)])
+    }
+
+    /// The value that the key of a granted claim has now.
+    pub(crate) fn value(&self) -> &[u8] {
+        match &self.rewrite {
+            Some(rewrite) => &rewrite.value,
+            None if self.is_granted_at_once() => &self.value_if_free,
+            None => &self.value_if_queued,
+        }
+    }
+
+    /// The share that the claim has, or waits for. That of a lock is also that of a writer.
+    pub(crate) fn share(&self) -> Share {
+        self.rewrite.as_ref().map_or(self.folder, |rewrite| rewrite.share)
+    }
+
+    /// The entry's key with this value, created at `revision` and unchanged since.
+    pub(crate) fn key_with(&self, value: &[u8], revision: i64) -> LockKey {
+        let (key, value) = (self.key.clone(), value.to_vec());
+        LockKey { key, create_revision: revision, mod_revision: revision, lease_id: self.lease.id, value }
+    }
+
+    /// True if the key shows the revision of the grant.
+    pub(crate) fn is_granted_at_once(&self) -> bool {
+        self.token == Some(self.create_revision.unsigned_abs())
+    }
+
+    /// True if this key is the claim's own, with the create revision that the claim knows.
+    pub(crate) fn is_current(&self, key: &LockKey) -> bool {
+        key.key == self.key && key.create_revision == self.create_revision && self.owns(key)
+    }
+
+    /// True for a waiter that had more than [`MAX_SHORT_QUEUE`] keys ahead when it last read the
+    /// queue.
+    pub(crate) fn is_far_back(&self) -> bool {
+        let is_waiting = self.token.is_none() && self.create_revision != 0;
+        is_waiting && self.known_holder.ahead.is_some_and(|ahead| ahead > MAX_SHORT_QUEUE)
+    }
+}
+
+/// The etcd lease of an entry.
+#[derive(Clone)]
+pub(crate) struct EtcdLease {
+    pub(crate) id: i64,
+    pub(crate) ttl: Duration,
+    /// `None` for a lease that is dedicated to one claim.
+    pub(crate) shared: Option<Arc<SharedLease>>,
+}
+
+impl EtcdLease {
+    /// Counts a new key towards the size limit of a shared lease.
+    pub(crate) fn count_key(&self, key: &[u8]) {
+        if let Some(shared) = &self.shared {
+            shared.key_bytes.fetch_add(key.len(), Ordering::Relaxed);
+        }
+    }
+}
+
+/// An etcd lease that carries the renewed locks of one TTL.
+pub(crate) struct SharedLease {
+    pub(crate) session: Session,
+    pub(crate) id: i64,
+    /// The stream of its heartbeats, while none is in flight.
+    pub(crate) stream: Mutex<Option<KeepAliveStream>>,
+    /// The approximate size of its keys.
+    pub(crate) key_bytes: AtomicUsize,
+    /// Keys that are moving to another lease, and must not be deleted as orphans.
+    pub(crate) departing: Mutex<HashSet<Vec<u8>>>,
+}
+
+/// Maximum size of the keys on a lease. Every renewal reads them in one message, and etcd's
+/// clients take messages of up to four megabytes. Beyond this size a second lease is granted.
+const MAX_KEY_BYTES: usize = 2 << 20;
+
+impl SessionHandle for SharedLease {
+    fn session(&self) -> &Session {
+        &self.session
+    }
+
+    /// True if the lease has space for another key.
+    fn has_room(&self) -> bool {
+        self.key_bytes.load(Ordering::Relaxed) < MAX_KEY_BYTES
+    }
+}

@@ -1,0 +1,119 @@
+//! Conversions between read and write locks, by changing the holder's key.
+
+use etcd_client::{Txn, TxnOp};
+use lock_core::{Claim, Effect, Error, ErrorKind, Lease, Result, Share, Space};
+
+use super::Context;
+use super::claim::{ClaimState, Entry, Rewrite};
+use crate::client::txn::{absent, delete, get, modified_at, on_lease, put, txn};
+use crate::layout::keys::{candidate_record, folder, range_end};
+use crate::layout::record::with_share;
+
+/// Maximum number of tries. Only calls of this claim whose replies were lost change its key
+/// meanwhile.
+const MAX_TRIES: usize = 4;
+
+/// A change of the key that a claim holds a name with: a conversion, or a published value.
+pub(super) struct KeyChange {
+    /// The key afterwards. Another one has the place at the end of the line.
+    pub(super) key: Vec<u8>,
+    pub(super) value: Vec<u8>,
+    /// The share that the claim has afterwards.
+    pub(super) share: Share,
+    /// It is made only if nobody else has a key in the line.
+    pub(super) if_alone: bool,
+}
+
+/// Converts the share of a claim that holds its name.
+///
+/// A writer becomes a reader in place: a new key would stand behind the writers that wait. Other
+/// programs go on seeing a writer. A reader becomes a writer if nobody else has a key in the
+/// line, so that it passes nobody.
+pub(crate) async fn convert(cx: &Context, claim: &Claim, expected: u64, to: Share) -> Result<Option<Lease>> {
+    let state = ClaimState::of(claim);
+    let Some(entry) = state.entry() else { return Ok(None) };
+    let Some(token) = entry.token else { return Ok(None) };
+    if candidate_record(&entry.key).is_some() || to.space() == Space::Permits || claim.share().space() != to.space() {
+        let text = "etcd can convert only read and write locks, not permits or election candidates";
+        return Err(Error::new(ErrorKind::InvalidConfig, Effect::None, text));
+    }
+    if entry.share().is_exclusive() == to.is_exclusive() {
+        return Ok(cx.renewer.exists(&entry).await?.then(|| entry.granted(cx.realm(), token)));
+    }
+    if token != expected {
+        // It comes late, after another conversion.
+        return Ok(None);
+    }
+    let key = if to.is_exclusive() { entry.pooled_key.key_in(&folder(Share::Lock)) } else { entry.key.clone() };
+    // The new key shows the revision of an upgrade; one that was changed in place does not.
+    let is_shown = if to.is_exclusive() { key != entry.key } else { entry.is_granted_at_once() };
+    let Some(value) = with_share(entry.value(), to, !is_shown) else { return Ok(None) };
+    let change = KeyChange { key, value, share: to, if_alone: to.is_exclusive() };
+    let Some(revision) = change_key(cx, state, &entry, &change).await? else { return Ok(None) };
+    // A downgrade keeps the token. The readers that left may have had greater ones.
+    let token = if to.is_exclusive() { revision.unsigned_abs() } else { token };
+    state.update(&change.key, |noted| noted.token = Some(token));
+    Ok(Some(entry.granted(cx.realm(), token)))
+}
+
+/// Changes the claim's key in one step, and notes it. Returns the key's new modification
+/// revision; `None` if the key is not the claim's any more, or others are in the way.
+///
+/// The condition is the key's last revision, so that a late duplicate of an earlier call changes
+/// nothing. After a lost reply the change is recognised by its value.
+pub(super) async fn change_key(
+    cx: &Context,
+    state: &ClaimState,
+    entry: &Entry,
+    change: &KeyChange,
+) -> Result<Option<i64>> {
+    let mut known = entry.rewrite.as_ref().map_or(entry.create_revision, |rewrite| rewrite.mod_revision);
+    let is_moved = change.key != entry.key;
+    let other_key = is_moved.then(|| change.key.clone()).or_else(|| entry.rewrite.as_ref()?.other_key.clone());
+    let pending = Rewrite { value: entry.value().to_vec(), mod_revision: known, share: entry.share(), other_key };
+    state.update(&entry.key, |noted| noted.rewrite = Some(Box::new(pending)));
+    for _ in 0..MAX_TRIES {
+        let reply = cx.run_in_realm("changing a lease", TxnOp::txn(change.transaction(entry, known))).await?;
+        let own = |index| reply.key(index).filter(|key| key.lease_id == entry.lease.id);
+        let (created, modified) = match (own(0), own(1)) {
+            _ if reply.succeeded => (reply.revision, reply.revision),
+            (_, Some(moved)) => (moved.create_revision, moved.mod_revision),
+            (None, _) => return Ok(None),
+            (Some(current), _) if current.mod_revision == known => return Ok(None),
+            (Some(current), _) if current.value == change.value && !is_moved => {
+                (current.create_revision, current.mod_revision)
+            }
+            (Some(current), _) => {
+                known = current.mod_revision;
+                continue;
+            }
+        };
+        state.update(&entry.key, |noted| {
+            let other_key = noted.rewrite.take().and_then(|rewrite| rewrite.other_key);
+            let other_key = if is_moved { Some(entry.key.clone()) } else { other_key };
+            let (value, share) = (change.value.clone(), change.share);
+            noted.rewrite = Some(Box::new(Rewrite { value, mod_revision: modified, share, other_key }));
+            if is_moved {
+                (noted.key, noted.folder, noted.create_revision) = (change.key.clone(), Share::Lock, created);
+            }
+        });
+        return Ok(Some(modified));
+    }
+    let text = "earlier calls whose responses were lost may still be changing this lease";
+    Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+}
+
+impl KeyChange {
+    fn transaction(&self, entry: &Entry, known: i64) -> Txn {
+        let mut unchanged = vec![modified_at(&entry.key, known), on_lease(&entry.key, entry.lease.id)];
+        if self.if_alone {
+            unchanged.push(absent(&entry.range).with_range(entry.key.clone()));
+            unchanged.push(absent(&[&entry.key[..], &[0]].concat()).with_range(range_end(&entry.range)));
+        }
+        let write = put(&self.key, &self.value, entry.lease.id);
+        match self.key == entry.key {
+            true => txn(unchanged, [write], [get(&entry.key)]),
+            false => txn(unchanged, [write, delete(&entry.key)], [get(&entry.key), get(&self.key)]),
+        }
+    }
+}

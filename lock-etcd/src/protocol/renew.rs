@@ -1,0 +1,150 @@
+//! Renewals, and the deletion of orphaned keys.
+
+use std::collections::HashSet;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use lock_core::kit::{Heartbeat, SessionBackend, locked};
+use lock_core::{Claim, Clock, RenewalOutcome, Result, Session, async_trait};
+
+use super::claim::{ClaimState, Entry, SharedLease};
+use crate::client::Client;
+use crate::client::connect::CallKind;
+use crate::client::session::{self, grant_renewable, time_to_live, whole_seconds};
+use crate::client::txn::{delete, modified_at, txn};
+use crate::layout::keys::{Keys, LockKey};
+
+/// Opens and renews the sessions of one handle.
+pub(crate) struct Renewer {
+    client: Arc<Client>,
+    clock: Clock,
+    tombstones: Vec<u8>,
+    pub(super) heartbeat: session::Heartbeat,
+}
+
+impl Renewer {
+    pub(super) fn new(client: Arc<Client>, keys: &Keys, clock: &Clock) -> Renewer {
+        let tombstones = keys.tombstone_prefix().into_bytes();
+        let heartbeat = session::Heartbeat::new(client.clone(), tombstones.clone());
+        Renewer { client, clock: clock.clone(), tombstones, heartbeat }
+    }
+
+    /// True if the claim's key exists and is its own. If an upgrade may have moved it, both places are read at once.
+    pub(super) async fn exists(&self, entry: &Entry) -> Result<bool> {
+        let found = self.client.read_keys(CallKind::Heartbeat, &Vec::from_iter(entry.keys())).await?;
+        Ok(found.into_iter().flatten().any(|key| entry.owns(&key)))
+    }
+}
+
+#[async_trait]
+impl SessionBackend for Renewer {
+    type Handle = SharedLease;
+    /// A key.
+    type Entry = Vec<u8>;
+
+    fn session_ttl(&self, ttl: Duration) -> Duration {
+        Duration::from_secs(whole_seconds(ttl))
+    }
+
+    async fn open(&self, ttl: Duration) -> Result<Arc<SharedLease>> {
+        let pending = Session::start(&self.clock);
+        let (id, granted) = grant_renewable(&self.client, ttl).await?;
+        let session = pending.established(id as u64, granted);
+        self.client.identity.register_session(&session);
+        let (stream, key_bytes, departing) = Default::default();
+        Ok(Arc::new(SharedLease { session, id, stream, key_bytes, departing }))
+    }
+
+    fn granted_entry(&self, lease: &Arc<SharedLease>, claim: &Claim) -> Option<Vec<u8>> {
+        entry_on(lease, claim).filter(|entry| entry.token.is_some()).map(|entry| entry.key)
+    }
+
+    async fn heartbeat(
+        &self,
+        lease: &Arc<SharedLease>,
+        clock: &Clock,
+        granted: Vec<(Claim, Vec<u8>)>,
+    ) -> Result<Heartbeat<Vec<u8>>> {
+        let Some((since, ttl)) = self.heartbeat.send(clock, lease.id, &lease.stream).await? else {
+            return Ok(Heartbeat::Gone);
+        };
+        let listed =
+            time_to_live(&self.client, CallKind::Heartbeat, "listing a session's keys", lease.id, true).await?;
+        if listed.ttl() < 0 {
+            return Ok(Heartbeat::Gone);
+        }
+        lease.key_bytes.store(listed.keys().iter().map(Vec::len).sum(), Ordering::Relaxed);
+        let entries = Arc::new(listed.keys().iter().cloned().collect());
+        Ok(Heartbeat::Alive { since, ttl, granted: Arc::new(granted), entries })
+    }
+
+    /// The list comes from a leader that may lag a little, so each missing key is read again.
+    async fn confirm_lost(&self, _: &Arc<SharedLease>, missing: Vec<(Claim, &Vec<u8>)>) -> Result<Vec<Claim>> {
+        let missing = missing.into_iter().filter(|(claim, _)| !ClaimState::of(claim).is_released());
+        let (moved, missing): (Vec<_>, Vec<_>) = missing.partition(|(claim, key)| may_be_moved(claim, key));
+        let keys: Vec<_> = missing.iter().map(|(_, key)| &key[..]).collect();
+        let found = self.client.read_keys(CallKind::Heartbeat, &keys).await?;
+        let is_lost = |claim: &Claim, found: Option<LockKey>| {
+            let entry = ClaimState::of(claim).entry();
+            !found.is_some_and(|key| entry.is_some_and(|entry| entry.key == key.key && entry.owns(&key)))
+        };
+        let lost = missing.into_iter().zip(found).filter_map(|((claim, _), key)| is_lost(&claim, key).then_some(claim));
+        let mut lost: Vec<_> = lost.collect();
+        for (claim, _) in moved {
+            let entry = ClaimState::of(&claim).entry();
+            if !matches!(&entry, Some(entry) if self.exists(entry).await?) {
+                lost.push(claim);
+            }
+        }
+        Ok(lost)
+    }
+
+    async fn renew_single(&self, clock: &Clock, claim: &Claim) -> Result<RenewalOutcome> {
+        let Some(entry) = ClaimState::of(claim).entry() else { return Ok(RenewalOutcome::NotHeld) };
+        match self.heartbeat.send(clock, entry.lease.id, &Mutex::default()).await? {
+            Some((since, ttl)) if self.exists(&entry).await? => Ok(RenewalOutcome::HeldSince(since, ttl)),
+            _ => Ok(RenewalOutcome::NotHeld),
+        }
+    }
+
+    /// Keys are reused, so the claims are listed again after each key was read: a key that a claim
+    /// has by then is kept, and a claim that takes one later creates it anew.
+    async fn delete_orphans(&self, lease: &Arc<SharedLease>, keys: &HashSet<Vec<u8>>) -> Result<()> {
+        let claimed = claimed_keys(lease);
+        let is_orphan = |key: &&Vec<u8>| !claimed.contains(*key) && !key.starts_with(&self.tombstones);
+        let orphans: Vec<_> = keys.iter().filter(is_orphan).map(|key| &key[..]).collect();
+        let found = self.client.read_keys(CallKind::Release, &orphans).await?;
+        let claimed = claimed_keys(lease);
+        let is_orphan = |key: &LockKey| key.lease_id == lease.id && !claimed.contains(&key.key);
+        let delete = |key: LockKey| {
+            let delete = txn([modified_at(&key.key, key.mod_revision)], [delete(&key.key)], []);
+            self.client.execute(CallKind::Release, "deleting an orphaned key", delete)
+        };
+        try_join_all(found.into_iter().flatten().filter(is_orphan).map(delete)).await?;
+        Ok(())
+    }
+}
+
+/// The claim's entry, if it is on this lease.
+fn entry_on(lease: &SharedLease, claim: &Claim) -> Option<Entry> {
+    ClaimState::of(claim).entry().filter(|entry| entry.lease.id == lease.id)
+}
+
+/// True if an upgrade may have moved the claim from this key to another, or has.
+fn may_be_moved(claim: &Claim, key: &[u8]) -> bool {
+    ClaimState::of(claim).entry().is_some_and(|entry| entry.keys().count() > 1 && entry.keys().any(|own| own == key))
+}
+
+/// The keys that claims of this session own.
+fn claimed_keys(lease: &SharedLease) -> HashSet<Vec<u8>> {
+    let mut claimed = HashSet::new();
+    for entry in lease.session.claims().iter().filter_map(|claim| entry_on(lease, claim)) {
+        claimed.extend(entry.keys().map(<[u8]>::to_vec));
+        claimed.extend(entry.leader_key);
+    }
+    // Read last: a key is departing before its claim leaves the session.
+    claimed.extend(locked(&lease.departing).iter().cloned());
+    claimed
+}

@@ -1,0 +1,183 @@
+//! Waiting for a queue to move, with one long-lived watch for each name.
+//!
+//! etcd serves a watch that starts at a past revision on a tick of 100 ms, which would limit each waiter to ten
+//! handovers a second. So a watch starts from now and stays open for later waiters, and a waiter rereads its
+//! predecessor unless the watch covers everything since its own read.
+//!
+//! If the holder is in this process too, its release reads the new head of the queue, and the reply wakes the waiter.
+//! A handover within one process is therefore one step.
+
+mod watch;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use etcd_client::{WatchFilterType, WatchOptions, WatchResponse};
+use lock_core::kit::locked;
+use lock_core::{Claim, Contention, HeldBy, Result, Share};
+
+use self::watch::{Change, PendingDeletion, Phase, Watch, Woken};
+use super::claim::{ClaimState, Entry, MAX_SHORT_QUEUE};
+use crate::client::Client;
+use crate::client::watch::{SharedStream, Sink, watch_ended};
+use crate::layout::keys::limit_of_folder;
+
+/// Watches by key range. Lock order: the map first, then the state of a watch.
+type WatchMap = Arc<Mutex<HashMap<Vec<u8>, Arc<Watch>>>>;
+
+/// The watches of one handle.
+pub(crate) struct Watches {
+    client: Arc<Client>,
+    stream: SharedStream<Feed>,
+    /// For exclusive waiters, which need only deletions.
+    deletions: WatchMap,
+    /// For sharers and observers, which also need writes: a downgrade is one.
+    changes: WatchMap,
+}
+
+impl Watches {
+    pub(super) fn new(client: Arc<Client>) -> Watches {
+        Watches {
+            stream: SharedStream::new(client.clone()),
+            client,
+            deletions: Arc::default(),
+            changes: Arc::default(),
+        }
+    }
+
+    /// Waits until the lock may have become free for this claim.
+    pub(crate) async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
+        let state = ClaimState::of(claim);
+        let Some(entry) = state.entry() else { return Ok(()) };
+        let seen = i64::try_from(held.version).unwrap_or(i64::MAX);
+        if entry.is_sharer() {
+            // A new key admits nobody, and a reader that leaves admits no other reader.
+            let matters = |change: &Change| {
+                !change.is_creation
+                    && (entry.folder != Share::Read || limit_of_folder(&entry.range, &change.key).is_none())
+            };
+            let count = entry.awaited_changes.max(1) as usize;
+            while !self.find_or_open(&entry.range, true)?.wait(seen, count, matters).await? {}
+            return Ok(());
+        }
+        let deletion = self.wait_for_predecessor(&entry, seen).await?;
+        // The release has read that the key exists and is the head, as the claim's own read would.
+        let handover = deletion.filter(|it| it.next_head.as_ref().is_some_and(|head| entry.is_current(head)));
+        state.update(&entry.key, |noted| {
+            noted.predecessor = None;
+            noted.handed_over_at =
+                handover.map(|it| it.revision).filter(|_| noted.create_revision == entry.create_revision);
+        });
+        Ok(())
+    }
+
+    /// Waits until the entry's predecessor may be gone, and returns its deletion if that was seen.
+    async fn wait_for_predecessor(&self, entry: &Entry, seen: i64) -> Result<Option<Change>> {
+        let Some((key, created)) = &entry.predecessor else { return Ok(None) };
+        loop {
+            let watch = self.find_or_open(&entry.range, false)?;
+            if entry.create_revision != 0 {
+                let mut state = locked(&watch.state);
+                state.queue.insert(entry.create_revision, entry.key.clone());
+                state.known_holder = entry.known_holder.clone();
+            }
+            match watch.wait_for_deletion(&self.client, key, *created, seen).await? {
+                Woken::Deleted(deletion) => return Ok(Some(deletion)),
+                Woken::Unknown => return Ok(None),
+                Woken::Closed => {}
+            }
+        }
+    }
+
+    /// Waits until any key of this range may have changed after revision `seen`.
+    pub(super) async fn wait_for_any_change(&self, range: &[u8], seen: i64) -> Result<()> {
+        while !self.find_or_open(range, true)?.wait(seen, 1, |_| true).await? {}
+        Ok(())
+    }
+
+    /// True if this process has waited in this range lately.
+    pub(super) fn is_watched(&self, range: &[u8]) -> bool {
+        self.find(range).is_some()
+    }
+
+    /// The last entry of this process with the holder that it knows, if the queue of this process
+    /// is long.
+    pub(super) fn last_of_long_queue(&self, range: &[u8]) -> Option<(Vec<u8>, i64, HeldBy)> {
+        let watch = self.find(range)?;
+        let state = locked(&watch.state);
+        let last = state.queue.last_key_value().filter(|_| state.queue.len() > MAX_SHORT_QUEUE as usize);
+        let (create_revision, key) = last?;
+        Some((key.clone(), *create_revision, state.known_holder.clone()))
+    }
+
+    /// The next older entry of this process.
+    pub(super) fn predecessor_of(&self, entry: &Entry) -> Option<(Vec<u8>, i64)> {
+        let watch = self.find(&entry.range)?;
+        let state = locked(&watch.state);
+        let older = state.queue.range(..entry.create_revision).next_back();
+        older.map(|(create_revision, key)| (key.clone(), *create_revision))
+    }
+
+    /// Removes an entry that is being withdrawn, or no longer exists.
+    pub(super) fn remove_entry(&self, entry: &Entry) {
+        if let Some(watch) = self.find(&entry.range) {
+            locked(&watch.state).queue.remove(&entry.create_revision);
+        }
+    }
+
+    /// Notes that this process is deleting the entry's key; `None` if it has not waited in this range lately.
+    pub(super) fn start_deletion(&self, entry: &Entry) -> Option<PendingDeletion> {
+        Some(PendingDeletion::new(self.find(&entry.range)?, &entry.key))
+    }
+
+    fn find(&self, range: &[u8]) -> Option<Arc<Watch>> {
+        locked(&self.deletions).get(range).filter(|watch| !locked(&watch.state).is_over()).cloned()
+    }
+
+    fn find_or_open(&self, range: &[u8], reports_writes: bool) -> Result<Arc<Watch>> {
+        let map = if reports_writes { &self.changes } else { &self.deletions };
+        let mut watches = locked(map);
+        if let Some(watch) = watches.get(range).filter(|watch| !locked(&watch.state).is_over()) {
+            return Ok(watch.clone());
+        }
+        let watch = Arc::new(Watch::default());
+        watches.insert(range.to_vec(), watch.clone());
+        // A feed locks the map when it is dropped.
+        drop(watches);
+        self.stream.watch(Feed { watch: watch.clone(), map: map.clone(), range: range.to_vec(), reports_writes })?;
+        Ok(watch)
+    }
+}
+
+/// Connects a watch to the stream. When the stream drops it, the watch ends.
+struct Feed {
+    watch: Arc<Watch>,
+    map: WatchMap,
+    range: Vec<u8>,
+    reports_writes: bool,
+}
+
+impl Sink for Feed {
+    fn request(&self) -> (Vec<u8>, WatchOptions) {
+        let filters = if self.reports_writes { vec![] } else { vec![WatchFilterType::NoPut] };
+        (self.range.clone(), WatchOptions::new().with_prefix().with_filters(filters))
+    }
+
+    fn deliver(&self, response: &WatchResponse) {
+        self.watch.deliver(response);
+    }
+
+    fn close_if_idle(&self) -> bool {
+        self.watch.close_if_idle()
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        let mut watches = locked(&self.map);
+        if watches.get(&self.range).is_some_and(|watch| Arc::ptr_eq(watch, &self.watch)) {
+            watches.remove(&self.range);
+        }
+        self.watch.advance(Phase::Failed(watch_ended("its stream was closed")));
+    }
+}

@@ -1,0 +1,265 @@
+//! [`Watch`]: the recent changes of one queue, and the claims of this process that wait for them.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::{Arc, Mutex};
+
+use etcd_client::{EventType, WatchResponse};
+use lock_core::kit::locked;
+use lock_core::{Error, HeldBy, Result};
+use tokio::sync::watch::{Receiver, Sender};
+
+use crate::client::Client;
+use crate::layout::keys::LockKey;
+
+/// The maximum number of recorded changes. They bridge the gap between a waiter's read and its wait.
+const MAX_CHANGES: usize = 256;
+
+/// The key under which waiters subscribe to every change.
+const ANY_KEY: &[u8] = b"";
+
+#[derive(Default)]
+pub(super) struct Watch {
+    pub(super) state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    phase: Phase,
+    changes: VecDeque<Change>,
+    /// When the watch is live, `changes` is complete after this revision.
+    complete_from: i64,
+    /// Wakes the waiters for each key.
+    subscribers: HashMap<Vec<u8>, Sender<()>>,
+    /// The number of calls of this process that are deleting each key. Their replies tell more than the events do, so
+    /// they wake the subscribers instead.
+    pending_deletions: HashMap<Vec<u8>, u32>,
+    /// Nobody has waited since the last idle check.
+    is_idle: bool,
+    /// The waiting entries of this process by create revision, as far as they are known.
+    pub(super) queue: BTreeMap<i64, Vec<u8>>,
+    /// The holder that the last of them knows.
+    pub(super) known_holder: HeldBy,
+}
+
+#[derive(Default)]
+pub(super) enum Phase {
+    #[default]
+    Opening,
+    Live,
+    /// No longer used. A waiter opens another watch.
+    Closed,
+    Failed(Error),
+}
+
+/// A key that was written or deleted.
+#[derive(Clone, Default)]
+pub(super) struct Change {
+    pub(super) revision: i64,
+    pub(super) key: Vec<u8>,
+    pub(super) is_creation: bool,
+    /// The head of the queue at this revision, if a release by this process has read it.
+    pub(super) next_head: Option<LockKey>,
+}
+
+/// How the wait for a deletion ended.
+pub(super) enum Woken {
+    Deleted(Change),
+    /// The waiter must read the queue.
+    Unknown,
+    Closed,
+}
+
+impl Watch {
+    /// Waits for `count` changes that matter after revision `seen`, or until the watch cannot tell. Returns false if
+    /// the watch was closed.
+    pub(super) async fn wait(&self, seen: i64, count: usize, matters: impl Fn(&Change) -> bool) -> Result<bool> {
+        loop {
+            let mut woken = {
+                let mut state = locked(&self.state);
+                let later = state.changes.iter().filter(|change| change.revision > seen && matters(change));
+                match &state.phase {
+                    Phase::Closed => return Ok(false),
+                    Phase::Failed(error) => return Err(error.clone()),
+                    // Changes from before the watch began show only in another read.
+                    Phase::Live if state.complete_from > seen || later.count() >= count => return Ok(true),
+                    Phase::Live | Phase::Opening => state.subscribe(ANY_KEY),
+                }
+            };
+            _ = woken.changed().await;
+        }
+    }
+
+    /// Waits until the key with this create revision, which existed at revision `seen`, may have been deleted.
+    pub(super) async fn wait_for_deletion(
+        &self,
+        client: &Client,
+        key: &[u8],
+        created: i64,
+        seen: i64,
+    ) -> Result<Woken> {
+        let mut has_waited = false;
+        loop {
+            let (mut woken, has_gap) = {
+                let mut state = locked(&self.state);
+                let woken = state.subscribe(key);
+                let deletion = state.changes.iter().rfind(|change| change.revision > seen && change.key == key);
+                match (deletion, &state.phase) {
+                    // The reply to a pending deletion is still to come, with the next head.
+                    (Some(it), _) if it.next_head.is_some() || !state.pending_deletions.contains_key(key) => {
+                        return Ok(Woken::Deleted(it.clone()));
+                    }
+                    (_, Phase::Failed(error)) => return Err(error.clone()),
+                    _ if has_waited => return Ok(Woken::Unknown),
+                    (_, Phase::Closed) => return Ok(Woken::Closed),
+                    (_, Phase::Opening) => {}
+                    (_, Phase::Live) => has_waited = true,
+                }
+                (woken, has_waited && deletion.is_none() && state.complete_from > seen)
+            };
+            if has_gap {
+                // The key may have been deleted, and even created again, before the watch began.
+                let reply = client.get("reading the previous queue entry", key, None).await?;
+                if LockKey::first(&reply).is_none_or(|found| found.create_revision != created) {
+                    return Ok(Woken::Unknown);
+                }
+            }
+            _ = woken.changed().await;
+        }
+    }
+
+    pub(super) fn deliver(&self, response: &WatchResponse) {
+        if response.created() {
+            self.go_live(response.header().map_or(i64::MAX, |header| header.revision()));
+        }
+        let mut state = locked(&self.state);
+        for (event, kv) in response.events().iter().filter_map(|event| Some((event.event_type(), event.kv()?))) {
+            let is_creation = event == EventType::Put && kv.create_revision() == kv.mod_revision();
+            state.record(Change { revision: kv.mod_revision(), key: kv.key().to_vec(), is_creation, next_head: None });
+            if !state.pending_deletions.contains_key(kv.key()) {
+                state.wake(kv.key());
+            }
+            state.wake(ANY_KEY);
+        }
+    }
+
+    /// From now on the watch covers everything after `revision`.
+    fn go_live(&self, revision: i64) {
+        locked(&self.state).complete_from = revision;
+        self.advance(Phase::Live);
+    }
+
+    /// Enters this phase and wakes all waiters, unless the watch is over.
+    pub(super) fn advance(&self, phase: Phase) {
+        let mut state = locked(&self.state);
+        if !state.is_over() {
+            state.phase = phase;
+            state.subscribers.values().for_each(|subscribers| subscribers.send_replace(()));
+        }
+    }
+
+    /// Closes the watch if nobody has waited on it since the last call.
+    pub(super) fn close_if_idle(&self) -> bool {
+        let mut state = locked(&self.state);
+        state.subscribers.retain(|_, subscribers| !subscribers.is_closed());
+        if std::mem::replace(&mut state.is_idle, true) && state.subscribers.is_empty() {
+            state.phase = Phase::Closed;
+        }
+        state.is_over()
+    }
+}
+
+impl State {
+    pub(super) fn is_over(&self) -> bool {
+        matches!(self.phase, Phase::Closed | Phase::Failed(_))
+    }
+
+    fn subscribe(&mut self, key: &[u8]) -> Receiver<()> {
+        self.is_idle = false;
+        self.subscribers.entry(key.to_vec()).or_default().subscribe()
+    }
+
+    fn wake(&self, key: &[u8]) {
+        if let Some(subscribers) = self.subscribers.get(key) {
+            subscribers.send_replace(());
+        }
+    }
+
+    /// Records a change. The watch and the call that deleted a key may both report it, in any order.
+    fn record(&mut self, change: Change) {
+        let is_same = |known: &&mut Change| known.revision == change.revision && known.key == change.key;
+        if let Some(known) = self.changes.iter_mut().rfind(is_same) {
+            known.next_head = known.next_head.take().or(change.next_head);
+            return;
+        }
+        self.changes.push_back(change);
+        if self.changes.len() > MAX_CHANGES {
+            let forgotten = self.changes.pop_front().map_or(0, |change| change.revision);
+            self.complete_from = self.complete_from.max(forgotten);
+        }
+    }
+}
+
+/// The deletion of a key by this process, until its reply has come.
+pub(crate) struct PendingDeletion {
+    watch: Arc<Watch>,
+    key: Vec<u8>,
+}
+
+impl PendingDeletion {
+    pub(super) fn new(watch: Arc<Watch>, key: &[u8]) -> PendingDeletion {
+        *locked(&watch.state).pending_deletions.entry(key.to_vec()).or_default() += 1;
+        PendingDeletion { watch, key: key.to_vec() }
+    }
+
+    /// Records that the key was deleted at this revision.
+    pub(crate) fn finish(self, revision: i64, next_head: Option<LockKey>) {
+        locked(&self.watch.state).record(Change { revision, key: self.key.clone(), is_creation: false, next_head });
+    }
+}
+
+impl Drop for PendingDeletion {
+    fn drop(&mut self) {
+        let mut state = locked(&self.watch.state);
+        if let Some(calls) = state.pending_deletions.get_mut(&self.key) {
+            *calls -= 1;
+            if *calls == 0 {
+                state.pending_deletions.remove(&self.key);
+            }
+        }
+        // Also without a reply: then the subscribers read the queue themselves.
+        state.wake(&self.key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    fn log(live_from: i64, changes: &[(i64, bool)]) -> Watch {
+        let log = Watch::default();
+        log.go_live(live_from);
+        let changes =
+            changes.iter().map(|&(revision, is_creation)| Change { revision, is_creation, ..Change::default() });
+        locked(&log.state).changes.extend(changes);
+        log
+    }
+
+    #[test]
+    fn a_wait_ends_after_as_many_changes_as_matter_since_the_reading() {
+        let log = log(3, &[(4, false), (5, true), (6, false)]);
+        let is_over = |seen, count| log.wait(seen, count, |change| !change.is_creation).now_or_never().is_some();
+        assert!(is_over(3, 2) && !is_over(3, 3));
+        assert!(is_over(4, 1) && !is_over(4, 2));
+        assert!(is_over(2, 9), "the watch began after the reading");
+    }
+
+    #[test]
+    fn a_closed_watch_is_told_from_a_change() {
+        let log = log(3, &[]);
+        assert!(!log.close_if_idle(), "it is new");
+        assert!(log.close_if_idle());
+        assert!(matches!(log.wait(3, 1, |_| true).now_or_never(), Some(Ok(false))));
+    }
+}
