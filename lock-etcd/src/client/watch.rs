@@ -34,8 +34,8 @@ pub(crate) trait Sink: Send + Sync + 'static {
     /// The key and the options with which the watch is created.
     fn request(&self) -> (Vec<u8>, WatchOptions);
 
-    /// Handles a response. The first one confirms the watch.
-    fn deliver(&self, response: &WatchResponse);
+    /// Handles a response. The first one confirms the watch. Returns false to cancel the watch.
+    fn deliver(&self, response: &WatchResponse) -> bool;
 
     /// Called at every sweep. Returns true to cancel the watch.
     fn close_if_idle(&self) -> bool;
@@ -89,7 +89,9 @@ async fn follow<S: Sink>(client: &Client, first: S, mut later: UnboundedReceiver
     let failed = |failure: etcd_client::Error| classify("watching", endpoint, &failure).error;
     let max_creating = if client.is_proxied() { 1 } else { MAX_CREATING };
     let mut routes = Routes { creating: [first].into(), is_silent: false, by_id: HashMap::new() };
-    routes.deliver(created)?;
+    if let Some(id) = routes.deliver(created)? {
+        stream.cancel(id).await.map_err(failed)?;
+    }
     let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
     sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     sweep.reset();
@@ -101,7 +103,9 @@ async fn follow<S: Sink>(client: &Client, first: S, mut later: UnboundedReceiver
                 if !response.canceled() {
                     client.identity.check(endpoint, &response, 0)?;
                 }
-                routes.deliver(response)?;
+                if let Some(id) = routes.deliver(response)? {
+                    stream.cancel(id).await.map_err(failed)?;
+                }
             }
             request = later.recv(), if routes.creating.len() < max_creating => {
                 let Some(request) = request else { return Ok(()) };
@@ -126,7 +130,8 @@ async fn follow<S: Sink>(client: &Client, first: S, mut later: UnboundedReceiver
 }
 
 impl<S: Sink> Routes<S> {
-    fn deliver(&mut self, response: WatchResponse) -> Result<()> {
+    /// Passes a response to its watch. Returns the id of a watch that is to be cancelled.
+    fn deliver(&mut self, response: WatchResponse) -> Result<Option<i64>> {
         let (id, is_ended) = (response.watch_id(), response.canceled() || response.compact_revision() != 0);
         if response.created() {
             if is_ended {
@@ -136,12 +141,11 @@ impl<S: Sink> Routes<S> {
             self.is_silent = false;
             self.by_id.extend(self.creating.pop_front().map(|sink| (id, sink)));
         }
-        if is_ended {
+        if is_ended || self.by_id.get(&id).is_some_and(|sink| !sink.deliver(&response)) {
             self.by_id.remove(&id);
-        } else if let Some(sink) = self.by_id.get(&id) {
-            sink.deliver(&response);
+            return Ok((!is_ended).then_some(id));
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Removes the watches that are idle, and returns their ids.

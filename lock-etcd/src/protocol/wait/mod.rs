@@ -4,6 +4,9 @@
 //! handovers a second. So a watch starts from now and stays open for later waiters, and a waiter rereads its
 //! predecessor unless the watch covers everything since its own read.
 //!
+//! A watch of the whole queue wakes its process at every release. So a process's only waiter in a long queue watches
+//! just its predecessor's key. Processes reuse their keys, so this watch also lasts while they take turns.
+//!
 //! If the holder is in this process too, its release reads the new head of the queue, and the reply wakes the waiter.
 //! A handover within one process is therefore one step.
 
@@ -21,6 +24,10 @@ use super::claim::{ClaimState, Entry, MAX_SHORT_QUEUE};
 use crate::client::Client;
 use crate::client::watch::{SharedStream, Sink, watch_ended};
 use crate::layout::keys::limit_of_folder;
+
+/// The number of keys ahead from which a waiter watches only its predecessor. Closer to the head, opening a watch
+/// could delay the handover.
+const MIN_AHEAD_TO_WATCH_KEY: u32 = 3;
 
 /// Watches by key range. Lock order: the map first, then the state of a watch.
 type WatchMap = Arc<Mutex<HashMap<Vec<u8>, Arc<Watch>>>>;
@@ -57,7 +64,7 @@ impl Watches {
                     && (entry.folder != Share::Read || limit_of_folder(&entry.range, &change.key).is_none())
             };
             let count = entry.awaited_changes.max(1) as usize;
-            while !self.find_or_open(&entry.range, true)?.wait(seen, count, matters).await? {}
+            while !self.find_or_open(&entry.range, None)?.wait(seen, count, matters).await? {}
             return Ok(());
         }
         let deletion = self.wait_for_predecessor(&entry, seen).await?;
@@ -75,12 +82,7 @@ impl Watches {
     async fn wait_for_predecessor(&self, entry: &Entry, seen: i64) -> Result<Option<Change>> {
         let Some((key, created)) = &entry.predecessor else { return Ok(None) };
         loop {
-            let watch = self.find_or_open(&entry.range, false)?;
-            if entry.create_revision != 0 {
-                let mut state = locked(&watch.state);
-                state.queue.insert(entry.create_revision, entry.key.clone());
-                state.known_holder = entry.known_holder.clone();
-            }
+            let watch = self.find_or_open(&entry.range, Some(entry))?;
             match watch.wait_for_deletion(&self.client, key, *created, seen).await? {
                 Woken::Deleted(deletion) => return Ok(Some(deletion)),
                 Woken::Unknown => return Ok(None),
@@ -91,7 +93,7 @@ impl Watches {
 
     /// Waits until any key of this range may have changed after revision `seen`.
     pub(super) async fn wait_for_any_change(&self, range: &[u8], seen: i64) -> Result<()> {
-        while !self.find_or_open(range, true)?.wait(seen, 1, |_| true).await? {}
+        while !self.find_or_open(range, None)?.wait(seen, 1, |_| true).await? {}
         Ok(())
     }
 
@@ -125,28 +127,53 @@ impl Watches {
         }
     }
 
-    /// Notes that this process is deleting the entry's key; `None` if it has not waited in this range lately.
+    /// Notes that this process is deleting the entry's key; `None` if no local waiter is likely to be next.
     pub(super) fn start_deletion(&self, entry: &Entry) -> Option<PendingDeletion> {
-        Some(PendingDeletion::new(self.find(&entry.range)?, &entry.key))
+        Some(PendingDeletion::new(self.find(&entry.range).filter(|watch| watch.only_key.is_none())?, &entry.key))
     }
 
     fn find(&self, range: &[u8]) -> Option<Arc<Watch>> {
         locked(&self.deletions).get(range).filter(|watch| !locked(&watch.state).is_over()).cloned()
     }
 
-    fn find_or_open(&self, range: &[u8], reports_writes: bool) -> Result<Arc<Watch>> {
-        let map = if reports_writes { &self.changes } else { &self.deletions };
+    /// The watch that suits an exclusive `waiter`, or without one the watch of all changes.
+    fn find_or_open(&self, range: &[u8], waiter: Option<&Entry>) -> Result<Arc<Watch>> {
+        let map = if waiter.is_some() { &self.deletions } else { &self.changes };
         let mut watches = locked(map);
-        if let Some(watch) = watches.get(range).filter(|watch| !locked(&watch.state).is_over()) {
-            return Ok(watch.clone());
+        let current = watches.get(range).filter(|watch| !locked(&watch.state).is_over());
+        let only_key = waiter.and_then(|entry| key_to_watch(entry, current));
+        let found = current.filter(|watch| watch.only_key.as_ref() == only_key).cloned();
+        let is_new = found.is_none();
+        let watch = found.unwrap_or_else(|| Arc::new(Watch { only_key: only_key.cloned(), ..Watch::default() }));
+        if let Some(entry) = waiter.filter(|entry| entry.create_revision != 0) {
+            let mut state = locked(&watch.state);
+            state.queue.insert(entry.create_revision, entry.key.clone());
+            state.known_holder = entry.known_holder.clone();
         }
-        let watch = Arc::new(Watch::default());
-        watches.insert(range.to_vec(), watch.clone());
-        // A feed locks the map when it is dropped.
-        drop(watches);
-        self.stream.watch(Feed { watch: watch.clone(), map: map.clone(), range: range.to_vec(), reports_writes })?;
+        if is_new {
+            if let Some(replaced) = watches.insert(range.to_vec(), watch.clone()) {
+                replaced.advance(Phase::Closed);
+            }
+            // A feed locks the map when it is dropped.
+            drop(watches);
+            let reports_writes = waiter.is_none();
+            self.stream.watch(Feed {
+                watch: watch.clone(),
+                map: map.clone(),
+                range: range.to_vec(),
+                reports_writes,
+            })?;
+        }
         Ok(watch)
     }
+}
+
+/// The predecessor's key, if watching it alone is enough and worth a new watch. `None` for the whole queue.
+fn key_to_watch<'a>(entry: &'a Entry, current: Option<&Arc<Watch>>) -> Option<&'a Vec<u8>> {
+    let (key, _) = entry.predecessor.as_ref()?;
+    let is_alone = current.is_none_or(|watch| locked(&watch.state).serves_only(entry.create_revision));
+    let is_open = current.is_some_and(|watch| watch.only_key.as_ref() == Some(key));
+    (is_alone && (is_open || entry.known_holder.ahead >= Some(MIN_AHEAD_TO_WATCH_KEY))).then_some(key)
 }
 
 /// Connects a watch to the stream. When the stream drops it, the watch ends.
@@ -160,11 +187,15 @@ struct Feed {
 impl Sink for Feed {
     fn request(&self) -> (Vec<u8>, WatchOptions) {
         let filters = if self.reports_writes { vec![] } else { vec![WatchFilterType::NoPut] };
-        (self.range.clone(), WatchOptions::new().with_prefix().with_filters(filters))
+        let options = WatchOptions::new().with_filters(filters);
+        match &self.watch.only_key {
+            Some(key) => (key.clone(), options),
+            None => (self.range.clone(), options.with_prefix()),
+        }
     }
 
-    fn deliver(&self, response: &WatchResponse) {
-        self.watch.deliver(response);
+    fn deliver(&self, response: &WatchResponse) -> bool {
+        self.watch.deliver(response)
     }
 
     fn close_if_idle(&self) -> bool {

@@ -19,6 +19,8 @@ const ANY_KEY: &[u8] = b"";
 
 #[derive(Default)]
 pub(super) struct Watch {
+    /// The only key that is watched; `None` for the whole queue.
+    pub(super) only_key: Option<Vec<u8>>,
     pub(super) state: Mutex<State>,
 }
 
@@ -127,7 +129,8 @@ impl Watch {
         }
     }
 
-    pub(super) fn deliver(&self, response: &WatchResponse) {
+    /// Records the events of a response. Returns false if the watch is over.
+    pub(super) fn deliver(&self, response: &WatchResponse) -> bool {
         if response.created() {
             self.go_live(response.header().map_or(i64::MAX, |header| header.revision()));
         }
@@ -140,6 +143,7 @@ impl Watch {
             }
             state.wake(ANY_KEY);
         }
+        !state.is_over()
     }
 
     /// From now on the watch covers everything after `revision`.
@@ -171,6 +175,11 @@ impl Watch {
 impl State {
     pub(super) fn is_over(&self) -> bool {
         matches!(self.phase, Phase::Closed | Phase::Failed(_))
+    }
+
+    /// True if no claim uses the watch, other than the one with this create revision.
+    pub(super) fn serves_only(&self, created: i64) -> bool {
+        self.queue.keys().all(|other| *other == created) && self.subscribers.values().all(Sender::is_closed)
     }
 
     fn subscribe(&mut self, key: &[u8]) -> Receiver<()> {
