@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::with_own_keys;
-use lock_core::{Error, PemFile, Result, StoreUrl, Tls};
-use zookeeper_client::{Connector, Error as ZkError, SaslOptions, TlsOptions};
+use lock_core::{Error, Result, StoreUrl, Tls};
 
-use crate::layout::Layout;
+use crate::layout::keys::Layout;
 
 /// Settings for the ZooKeeper store.
 ///
 /// `Debug` shows no password.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ZkConfig {
     /// The servers' client addresses, as `host:port`.
@@ -51,7 +50,7 @@ const URL_KEYS: [&str; 5] = ["auth", "connect_timeout", "durable", "response_tim
 const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(24 * 3_600);
 /// Parameter names of the first release, each with its current name.
 const OLD_KEYS: [(&str, &str); 2] = [("timeout", "response_timeout"), ("cert", "certificate")];
-const DEFAULT_PORT: u16 = 2181;
+pub(crate) const DEFAULT_PORT: u16 = 2181;
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -129,24 +128,6 @@ impl ZkConfig {
             None => Ok(self.servers.join(",")),
         }
     }
-
-    /// The options of the client, with the files read.
-    pub(crate) fn connector(&self) -> Result<Connector> {
-        let mut connector = zookeeper_client::Client::connector().with_fail_eagerly();
-        connector = match &self.login {
-            None => connector,
-            Some(Login::Digest(user, password)) => {
-                connector.with_auth("digest", format!("{user}:{password}").as_bytes())
-            }
-            Some(Login::Sasl(user, password)) => {
-                connector.with_sasl(SaslOptions::digest_md5(user.clone(), password.clone()))
-            }
-        };
-        match &self.tls {
-            None => Ok(connector),
-            Some(tls) => Ok(connector.with_tls(load_tls(tls)?)),
-        }
-    }
 }
 
 impl Login {
@@ -171,54 +152,18 @@ impl Login {
             Some(other) => Err(Error::invalid_config(format!("invalid auth={other}; use digest or sasl"))),
         }
     }
-
-    fn user(&self) -> &str {
-        match self {
-            Login::Digest(user, _) | Login::Sasl(user, _) => user,
-        }
-    }
 }
 
-/// Reads the files, for the client.
-fn load_tls(tls: &Tls) -> Result<TlsOptions> {
-    let files = tls.load()?;
-    let ca = files.ca.as_ref().ok_or_else(missing_ca)?;
-    let refuse = |file: &PemFile, error: ZkError| file.refuse(error);
-    let options = TlsOptions::new().with_pem_ca(ca.text()?).map_err(|error| refuse(ca, error))?;
-    match &files.identity {
-        None => Ok(options),
-        Some((certificate, key)) => {
-            options.with_pem_identity(certificate.text()?, key.text()?).map_err(|error| refuse(certificate, error))
-        }
-    }
-}
-
-fn missing_ca() -> Error {
+pub(crate) fn missing_ca() -> Error {
     Error::invalid_config("ZooKeeper over TLS needs a CA certificate; add ca=FILE to the zks: URL")
 }
 
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = match self {
-            Login::Digest(..) => "Digest",
-            Login::Sasl(..) => "Sasl",
-        };
-        f.debug_tuple(scheme).field(&self.user()).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for ZkConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ZkConfig")
-            .field("servers", &self.servers)
-            .field("prefix", &self.prefix)
-            .field("login", &self.login)
-            .field("tls", &self.tls)
-            .field("response_timeout", &self.response_timeout)
-            .field("connect_timeout", &self.connect_timeout)
-            .field("tick", &self.tick)
-            .field("durable", &self.durable)
-            .finish()
+        match self {
+            Login::Digest(user, _) => f.debug_tuple("Digest").field(user).finish_non_exhaustive(),
+            Login::Sasl(user, _) => f.debug_tuple("Sasl").field(user).finish_non_exhaustive(),
+        }
     }
 }
 

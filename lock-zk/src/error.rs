@@ -1,7 +1,9 @@
-//! [`classify`]: maps a failure of ZooKeeper's client to the core's errors.
+//! Maps failures of the ZooKeeper client to the core's errors.
 
 use lock_core::{Effect, Error, ErrorKind};
 use zookeeper_client::Error as ZkError;
+
+pub(crate) type CallResult<T> = Result<T, CallError>;
 
 /// The failure of a call.
 #[derive(Clone, Debug)]
@@ -21,6 +23,35 @@ impl From<Error> for CallError {
     fn from(error: Error) -> CallError {
         CallError { error, session_is_gone: false }
     }
+}
+
+/// Interprets the reply to a request.
+pub(crate) trait Reply<T> {
+    /// Turns a missing node into `None`.
+    fn or_missing(self) -> Result<Option<T>, ZkError>;
+    /// Classifies the failure of a request that cannot have changed a lock.
+    fn reading(self, doing: &str) -> CallResult<T>;
+    /// Classifies the failure of a request that may have taken effect.
+    fn writing(self, doing: &str) -> CallResult<T>;
+}
+
+impl<T> Reply<T> for Result<T, ZkError> {
+    fn or_missing(self) -> Result<Option<T>, ZkError> {
+        self.map(Some).or_else(|failure| if failure == ZkError::NoNode { Ok(None) } else { Err(failure) })
+    }
+
+    fn reading(self, doing: &str) -> CallResult<T> {
+        self.map_err(|failure| classify(doing, failure, false))
+    }
+
+    fn writing(self, doing: &str) -> CallResult<T> {
+        self.map_err(|failure| classify(doing, failure, true))
+    }
+}
+
+/// Turns the end of the session into `None`.
+pub(crate) fn unless_session_gone<T>(result: CallResult<T>) -> CallResult<Option<T>> {
+    result.map(Some).or_else(|failed| if failed.session_is_gone { Ok(None) } else { Err(failed) })
 }
 
 // ZooKeeper's codes for failures that the client has no name for.

@@ -2,41 +2,83 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use lock_core::kit::Sessions;
 use lock_core::{
-    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Lease,
-    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Share, Space, TokenRaiser,
-    async_trait,
+    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Holder,
+    Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Share, Space,
+    StoredRuns, TokenRaiser, async_trait,
 };
-use zookeeper_client::Acls;
 
-use crate::ensemble::Ensemble;
-use crate::factory::SessionFactory;
-use crate::layout::Layout;
-use crate::opener::SessionOpener;
-use crate::server_time::ServerTime;
+use crate::admin::guarantees::Ensemble;
+use crate::admin::{break_lock, diagnose, init, inspect, list};
+use crate::config::ZkConfig;
+use crate::fence::FenceCondition;
+use crate::protocol::{Context, acquire, convert, publish, release, runs, wait};
 
 /// The ZooKeeper store. See the crate documentation for the node layout.
 ///
 /// Each handle is independent, like a separate process. All locks of one handle share its sessions.
 pub struct ZkStore {
-    pub(crate) layout: Layout,
-    pub(crate) clock: Clock,
-    pub(crate) opener: SessionOpener,
-    pub(crate) factory: Arc<SessionFactory>,
-    pub(crate) sessions: Sessions<SessionFactory>,
+    cx: Arc<Context>,
     /// As it was when the store was opened.
-    pub(crate) ensemble: Ensemble,
-    /// Those of the ensemble, which the core asks for with every request.
-    pub(crate) guarantees: Guarantees,
-    /// The access control list of every node that is made.
-    pub(crate) acls: Acls<'static>,
-    pub(crate) server_time: ServerTime,
-    /// `false` once the servers have refused a node with a TTL.
-    pub(crate) has_ttl_nodes: Arc<AtomicBool>,
+    ensemble: Ensemble,
+    /// Cached, because the core asks with every request.
+    guarantees: Guarantees,
+}
+
+impl ZkStore {
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    pub const FINDING_CODES: &'static [&'static str] = &[
+        "server",
+        "version",
+        "quorum",
+        "longest-ttl",
+        "access",
+        "guarantees",
+        "realm",
+        "tick",
+        "shortest-ttl",
+        "sync",
+    ];
+
+    /// Connects and checks the servers and their realm. `clock` timestamps the sessions, and must be the
+    /// clock that the locks use.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig),
+    /// [`Unavailable`](lock_core::ErrorKind::Unavailable),
+    /// [`TimedOut`](lock_core::ErrorKind::TimedOut), [`Denied`](lock_core::ErrorKind::Denied) or
+    /// [`Protocol`](lock_core::ErrorKind::Protocol).
+    ///
+    /// # Cancel safety
+    ///
+    /// At most, the realm node is created. The next call reuses it.
+    pub async fn connect(config: ZkConfig, clock: &Clock) -> Result<ZkStore> {
+        let (cx, ensemble) = init::connect(config, clock).await?;
+        Ok(ZkStore { cx: Arc::new(cx), guarantees: ensemble.guarantees(), ensemble })
+    }
+
+    /// Returns the condition that fences this holder's writes inside ZooKeeper, or `None` if it does not
+    /// hold the lock.
+    ///
+    /// # Errors
+    ///
+    /// As for [`inspect`](lock_core::LockStore::inspect).
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn fence_condition(&self, name: &LockName, holder: Holder) -> Result<Option<FenceCondition>> {
+        inspect::fence_condition(&self.cx, name, holder).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `fence_condition`")]
+    pub async fn proof(&self, name: &LockName, holder: Holder) -> Result<Option<FenceCondition>> {
+        self.fence_condition(name, holder).await
+    }
 }
 
 #[async_trait]
@@ -50,23 +92,23 @@ impl LockStore for ZkStore {
     }
 
     fn realm(&self) -> Realm {
-        self.opener.realm_node().realm()
+        self.cx.realm.realm()
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        self.request_lock(claim).await
+        acquire::request(&self.cx, claim).await
     }
 
     async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
-        self.wait_for_turn(claim, held).await
+        wait::wait(claim, held).await
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
-        self.sessions.renew_batch(&*self.factory, batch).await
+        self.cx.sessions.renew_batch(&self.cx, batch).await
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        self.release_claim(claim, linger).await
+        release::release(&self.cx, claim, linger).await
     }
 
     fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
@@ -86,54 +128,74 @@ impl LockStore for ZkStore {
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.read_holders(name, space).await
+        inspect::inspect(&self.cx, name, space).await
     }
 
     async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.read_waiters(name, space).await
+        inspect::waiters(&self.cx, name, space).await
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        self.list_held(space, after, limit).await
+        list::list(&self.cx, space, after, limit).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        self.evict(name, seen, how).await
+        break_lock::break_lock(&self.cx, name, seen, how).await
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        let (reader, opener) = (self.opener.reader().await?, self.opener.clone());
-        Ok(reader.call(|client| async move { Ok(opener.realm_node().replace(&client).await?) }).await?)
+        self.cx.realm.replace(&self.cx.client).await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
-        self.findings().await
+        diagnose::diagnose(&self.cx, &self.ensemble).await
     }
 }
 
 #[async_trait]
 impl Converter for ZkStore {
     async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
-        self.convert_lease(claim, token, to).await
+        convert::convert(&self.cx, claim, token, to).await
     }
 }
 
 #[async_trait]
 impl Publisher for ZkStore {
     async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
-        self.publish_value(claim, value).await
+        publish::publish(claim, value).await
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-        self.wait_for_change(name, seen).await
+        publish::changed(&self.cx, name, seen).await
+    }
+}
+
+#[async_trait]
+impl RunStore for ZkStore {
+    async fn read_runs(&self, name: &LockName) -> Result<Option<StoredRuns>> {
+        runs::read(&self.cx, name).await
+    }
+
+    async fn replace_runs(
+        &self,
+        name: &LockName,
+        holder: Option<&Claim>,
+        before: Option<&StoredRuns>,
+        text: Option<&str>,
+    ) -> Result<bool> {
+        runs::replace(&self.cx, name, holder, before, text).await
+    }
+
+    async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        runs::list(&self.cx, after, limit).await
     }
 }
 
 impl fmt::Debug for ZkStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ZkStore")
-            .field("opener", &self.opener)
-            .field("path", &self.layout.base())
+            .field("config", self.cx.client.config())
+            .field("path", &self.cx.layout.base())
             .field("realm", &self.realm())
             .finish_non_exhaustive()
     }

@@ -1,0 +1,214 @@
+//! The findings about the servers, the ensemble and its data.
+
+use std::time::Duration;
+
+use futures_util::future::{join, join_all, join4};
+use lock_core::kit::ask_plainly;
+use lock_core::{Effect, Error, Evidence, Fact, Finding, Realm, Result, Severity};
+use zookeeper_client::Acls;
+
+use super::guarantees::{Ensemble, read_voters};
+use crate::client::login::is_open_to_all;
+use crate::client::{RETRY_INTERVAL, retry_unavailable};
+use crate::config::ZkConfig;
+use crate::protocol::Context;
+
+/// How often a server is asked that seems not to sync its log. It may be about to write for the first
+/// time since it was started.
+const SYNC_QUESTIONS: usize = 5;
+
+/// The findings about every server, as it answers the four-letter word `srvr`, and about the
+/// ensemble.
+///
+/// # Errors
+///
+/// The error of the ensemble, if no server answers either.
+pub(crate) async fn diagnose(cx: &Context, known: &Ensemble) -> Result<Vec<Finding>> {
+    let config = cx.client.config();
+    let servers = join_all(config.servers.iter().map(|server| server_findings(config, server)));
+    let (servers, ensemble) = join(servers, ensemble_findings(cx, known)).await;
+    let answers = servers.iter().any(Result::is_ok);
+    let mut findings: Vec<_> =
+        servers.into_iter().flat_map(|found| found.unwrap_or_else(|silent| vec![silent])).collect();
+    match ensemble {
+        Ok(found) => findings.extend(found),
+        Err(error) if !answers => return Err(error),
+        Err(error) => {
+            let text = format!("locks cannot be acquired or renewed: {error}");
+            findings.push(Finding::error("quorum", text));
+        }
+    }
+    findings.extend([
+        Finding::info("tick", format!("{:?}", cx.tick)),
+        Finding::shortest_ttl(cx.min_ttl(), "minSessionTimeout and tickTime"),
+    ]);
+    // Last: a session was opened meanwhile, which every server writes into its log.
+    findings.extend(join_all(config.servers.iter().map(|server| sync_finding(config, server))).await);
+    Ok(findings)
+}
+
+/// The finding `sync` about one server.
+async fn sync_finding(config: &ZkConfig, server: &str) -> Finding {
+    let fact = sync_fact(config, server).await.about(server);
+    let mut finding = fact.clone().declared_durable(config.durable).finding();
+    // Without a declaration, the guarantees assume that the log is synced.
+    match (config.durable, fact.evidence) {
+        (None, Evidence::Refuted) => finding.severity = Severity::Error,
+        (None, _) => finding.severity = Severity::Info,
+        (Some(_), _) => {}
+    }
+    finding
+}
+
+async fn sync_fact(config: &ZkConfig, server: &str) -> Fact {
+    const CODE: &str = "sync";
+    let unknown = |why: &str| Fact::unknown(CODE, why, "add durable=false if the servers have forceSync=no");
+    if config.tls.is_some() {
+        return unknown("the four-letter command mntr is sent only without TLS");
+    }
+    for _ in 0..SYNC_QUESTIONS {
+        let answer = tokio::time::timeout(question_timeout(config), ask_plainly(server, "mntr")).await;
+        match answer.ok().and_then(Result::ok).as_deref().and_then(count_syncs) {
+            None => return unknown("no response to the four-letter command mntr"),
+            Some(0) => tokio::time::sleep(RETRY_INTERVAL).await,
+            Some(_) => return Fact::confirmed(CODE, "the log is synced to disk"),
+        }
+    }
+    let reason = "the log is not synced to disk, so a power loss can lose locks and tokens";
+    Fact::refuted(CODE, reason, "remove forceSync=no, or add durable=false")
+}
+
+/// The findings about one server; `Err` if it does not answer.
+async fn server_findings(config: &ZkConfig, server: &str) -> Result<Vec<Finding>, Finding> {
+    if config.tls.is_some() {
+        let text = "not checked: the four-letter command srvr is sent only without TLS";
+        return Ok(["server", "version"].map(|code| Finding::info(code, text).about(server)).into());
+    }
+    let unanswered = |why: String| Finding::warning("server", format!("unreachable: {why}")).about(server);
+    match tokio::time::timeout(question_timeout(config), ask_plainly(server, "srvr")).await {
+        Err(_) => Err(unanswered(format!("timed out after {:?}", question_timeout(config)))),
+        Ok(Err(error)) => Err(unanswered(error.to_string())),
+        Ok(Ok(text)) => Ok(status_findings(&text).into_iter().map(|finding| finding.about(server)).collect()),
+    }
+}
+
+async fn ensemble_findings(cx: &Context, known: &Ensemble) -> Result<[Finding; 5]> {
+    let (config, node) = (cx.client.config(), cx.realm.clone());
+    let read_realm = |client| async move { node.read(&client).await };
+    let (access, voters, now, longest) = join4(
+        limited(config, || access_finding(cx)),
+        limited(config, || cx.client.read(read_voters)),
+        limited(config, || cx.client.read(read_realm.clone())),
+        limited(config, || cx.client.longest_session()),
+    )
+    .await;
+    let ensemble = Ensemble { voters: voters?, ..known.clone() };
+    Ok([
+        ensemble.quorum().finding(),
+        match longest {
+            Ok(ttl) => Finding::longest_ttl(ttl, "maxSessionTimeout"),
+            Err(error) => {
+                Finding::error("longest-ttl", format!("cannot open a session, so locks cannot be acquired: {error}"))
+            }
+        },
+        access?,
+        Finding::guarantees(&known.guarantees(), &ensemble.guarantees()),
+        realm_finding(&cx.realm.realm(), now),
+    ])
+}
+
+async fn access_finding(cx: &Context) -> Result<Finding> {
+    let base = cx.layout.base().to_owned();
+    let is_open = cx.client.read(|client| is_open_to_all(client, base)).await?;
+    let fact = match (cx.acls == Acls::anyone_all(), is_open) {
+        (true, _) | (_, Some(true)) => {
+            let remedy = "log in, and restrict the ACLs of their parent nodes";
+            Fact::refuted("access", "any client can delete the locks", remedy)
+        }
+        (false, None) => Fact::unknown("access", "cannot read the ACL of the prefix", "grant this user READ on it"),
+        (false, Some(false)) => Fact::confirmed("access", "only the users in the prefix's ACL may delete the locks"),
+    };
+    Ok(fact.finding())
+}
+
+/// Time limit of one question. It is below the time limit for opening a session, so that one
+/// server that is silent does not cost the answers of the others.
+fn question_timeout(config: &ZkConfig) -> Duration {
+    config.connect_timeout * 4 / 5
+}
+
+/// The answer to a question that changes nothing. It is asked again while the connection is
+/// lost: a server that has just died says nothing of the ensemble.
+async fn limited<T, F: Future<Output = Result<T>>>(config: &ZkConfig, question: impl Fn() -> F) -> Result<T> {
+    let limit = question_timeout(config);
+    let answer = tokio::time::timeout(limit, retry_unavailable(limit, question)).await;
+    answer.unwrap_or_else(|_| Err(Error::no_answer("the ensemble", limit, Effect::None)))
+}
+
+fn realm_finding(known: &Realm, now: Result<Option<Realm>>) -> Finding {
+    match now {
+        Ok(Some(now)) if now == *known => Finding::info("realm", known.to_string()),
+        Ok(now) => {
+            let now = now.map_or_else(|| "no realm".to_owned(), |now| format!("realm {now}"));
+            Finding::error("realm", format!("the store has {now}, but this process expects {known}; reconnect"))
+        }
+        Err(error) => Finding::error("realm", format!("cannot read the realm: {error}")),
+    }
+}
+
+/// The findings in an answer to `srvr`.
+fn status_findings(answer: &str) -> [Finding; 2] {
+    let field = |key: &str| answer.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
+    let Some(version) = field("Zookeeper version:") else {
+        let said = answer.lines().next().unwrap_or("an empty response");
+        let unknown = Finding::info("version", "unknown: no response to the four-letter command srvr");
+        // A server that has lost its quorum.
+        let server = match said.contains("not currently serving") {
+            true => Finding::warning("server", format!("not serving clients: {said}")),
+            false => Finding::info("server", format!("reachable, but does not report its state: {said}")),
+        };
+        return [server, unknown];
+    };
+    let version = version.split([',', '-']).next().unwrap_or(version);
+    let mode = field("Mode:").unwrap_or("unknown");
+    let connections = field("Connections:").unwrap_or("an unknown number of");
+    let server = format!("reachable, mode {mode}, with {connections} connections");
+    [Finding::info("server", server), Finding::info("version", version)]
+}
+
+/// How often a server has synced its log since it was started, by its answer to `mntr`.
+fn count_syncs(answer: &str) -> Option<u64> {
+    answer.lines().find_map(|line| line.strip_prefix("zk_cnt_fsynctime"))?.trim().parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use lock_core::Severity;
+
+    use super::*;
+
+    #[test]
+    fn the_state_of_a_server_is_read_from_its_answer() {
+        let answer = "Zookeeper version: 3.8.0-5a02, built on 2022\nConnections: 3\nMode: follower\n";
+        let [server, version] = status_findings(answer);
+        assert_eq!((&*version.text, server.severity), ("3.8.0", Severity::Info));
+        assert_eq!(server.text, "reachable, mode follower, with 3 connections");
+    }
+
+    #[test]
+    fn the_syncs_of_a_log_are_counted_where_the_server_tells_them() {
+        assert_eq!(count_syncs("zk_version\t3.8.0\nzk_cnt_fsynctime\t17\nzk_sum_fsynctime\t40\n"), Some(17));
+        assert_eq!(count_syncs("mntr is not executed because it is not in the whitelist.\n"), None);
+    }
+
+    #[test]
+    fn a_server_that_may_not_answer_is_no_fault_and_one_that_serves_nobody_is() {
+        for (answer, severity) in [
+            ("srvr is not executed because it is not in the whitelist.\n", Severity::Info),
+            ("This ZooKeeper instance is not currently serving requests\n", Severity::Warning),
+        ] {
+            let [server, version] = status_findings(answer);
+            assert_eq!((server.severity, version.severity), (severity, Severity::Info), "{answer}");
+        }
+    }
+}

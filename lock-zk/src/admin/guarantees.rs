@@ -1,0 +1,185 @@
+//! [`Ensemble`]: what is known about the servers, and the guarantees that follow from it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::{Fact, Fault, Guarantees, LeaseLimits, Offers, Result};
+use zookeeper_client::{Client as ZkClient, Error as ZkError};
+
+use crate::client::heartbeat::MIN_TICKS;
+use crate::client::{Client, retry_unavailable};
+use crate::error::{CallResult, Reply as _};
+
+/// ZooKeeper's `tickTime` if none is configured, and in its sample configuration.
+const DEFAULT_TICK: Duration = Duration::from_secs(3);
+const SAMPLE_TICK: Duration = Duration::from_secs(2);
+
+/// What is known about the servers.
+#[derive(Clone, Debug)]
+pub(crate) struct Ensemble {
+    /// The number of voting servers, or why it is unknown.
+    pub(crate) voters: Result<usize, String>,
+    pub(crate) tick: Duration,
+    /// `maxSessionTimeout`, if it is known.
+    pub(crate) longest_session: Option<Duration>,
+    /// The operator's declaration.
+    pub(crate) durable: Option<bool>,
+}
+
+impl Ensemble {
+    /// Learns what it can about the servers. It fails only if no session can be opened.
+    pub(super) async fn probe(client: &Arc<Client>) -> Result<Ensemble> {
+        let config = client.config();
+        let longest = retry_unavailable(config.connect_timeout / 2, || client.longest_session()).await.ok();
+        let tick = match config.tick {
+            Some(tick) => tick,
+            None => probe_tick(client, longest).await?,
+        };
+        let voters = client.read_retrying(read_voters).await.unwrap_or_else(|error| Err(error.to_string()));
+        Ok(Ensemble { voters, tick, longest_session: longest, durable: config.durable })
+    }
+
+    /// Without a declaration there is no fact about `forceSync`: the client protocol does not show it, so its
+    /// default is assumed.
+    pub(crate) fn facts(&self) -> Vec<Fact> {
+        let sync = Fact::unknown("sync", "clients cannot read forceSync", "declare durable=true or durable=false");
+        let sync = self.durable.map(|_| sync.protects(Fault::PowerLoss).declared_durable(self.durable));
+        [self.quorum()].into_iter().chain(sync).collect()
+    }
+
+    pub(crate) fn quorum(&self) -> Fact {
+        let count = |voters: usize| format!("voting servers: {voters}, required: {}", voters / 2 + 1);
+        match self.voters {
+            Ok(voters) if voters.is_multiple_of(2) => {
+                let remedy = "use an odd number, since an even one tolerates no more failures than one server fewer";
+                Fact::refuted("quorum", count(voters), remedy)
+            }
+            Ok(voters) => Fact::confirmed("quorum", count(voters)),
+            Err(ref reason) => {
+                Fact::unknown("quorum", reason, "let this user read /zookeeper/config, and use a majority quorum")
+                    .protects(Fault::MinorityLoss)
+            }
+        }
+    }
+
+    pub(crate) fn guarantees(&self) -> Guarantees {
+        let mut limits = LeaseLimits::NONE.shortest_ttl(self.tick * MIN_TICKS);
+        limits.longest_ttl = self.longest_session;
+        let at_best = Guarantees::of_consensus(*self.voters.as_ref().unwrap_or(&usize::MAX));
+        at_best.offers(Offers::ALL).run_records(true).limits(limits).given(&self.facts())
+    }
+}
+
+async fn probe_tick(client: &Arc<Client>, longest: Option<Duration>) -> Result<Duration> {
+    let shortest = retry_unavailable(client.config().connect_timeout / 2, || client.shortest_session()).await?;
+    let (tick, standalone) = (estimate_tick(shortest, longest), estimate_standalone_tick(shortest, longest));
+    if tick != standalone && client.read_retrying(is_standalone).await.unwrap_or(false) {
+        return Ok(standalone);
+    }
+    if is_tick_doubtful(shortest, longest) {
+        tracing::warn!(
+            target: lock_core::kit::MISTAKE_TARGET,
+            "cannot derive ZooKeeper's tickTime from its session timeouts, and assuming {tick:?} is unsafe if it is \
+             more than twice that; set tick= in the URL"
+        );
+    }
+    Ok(tick)
+}
+
+/// Estimates `tickTime` from the session timeouts, which default to 2 and 20 ticks.
+///
+/// An estimate above the real tick only slows heartbeats, and one of at least half of it is safe. Either timeout
+/// may have been changed, so the one that implies the longer tick decides. The longest is often raised by far,
+/// and implies no more than the default tick. The result leaves room for a lease in the longest session, and
+/// is even then at least a quarter of the shortest.
+fn estimate_tick(shortest: Duration, longest: Option<Duration>) -> Duration {
+    let longest = longest.unwrap_or(Duration::MAX);
+    (shortest / 2).max((longest / 20).min(DEFAULT_TICK)).min(longest / MIN_TICKS)
+}
+
+/// Estimates the tick of a standalone server. It sees every request itself, so any estimate is safe, and a short
+/// one allows short leases.
+fn estimate_standalone_tick(shortest: Duration, longest: Option<Duration>) -> Duration {
+    let plausible = longest.map_or(Duration::MAX, |longest| (longest / 20).max(DEFAULT_TICK));
+    estimate_tick(shortest, longest).min(shortest / 2).min(plausible)
+}
+
+/// Returns true if the timeouts may be a lowered minimum beside the default maximum of a tick too long for the
+/// estimate. The minimum of the sample configuration, or more, is taken to be unchanged.
+fn is_tick_doubtful(shortest: Duration, longest: Option<Duration>) -> bool {
+    shortest < SAMPLE_TICK * 2 && longest.is_some_and(|longest| longest / 20 > DEFAULT_TICK * 2)
+}
+
+/// Returns true if the server is known to have no peers, not even observers.
+async fn is_standalone(client: ZkClient) -> CallResult<bool> {
+    Ok(client.get_config().await.reading("reading the ensemble")?.0.is_empty())
+}
+
+/// Reads the number of voting servers, or why it is unknown.
+pub(super) async fn read_voters(client: ZkClient) -> CallResult<Result<usize, String>> {
+    match client.get_config().await {
+        Err(failure @ (ZkError::NoNode | ZkError::NoAuth)) => Ok(Err(format!("cannot count the voters: {failure}"))),
+        config => Ok(count_voters(&String::from_utf8_lossy(&config.reading("reading the ensemble")?.0))),
+    }
+}
+
+fn count_voters(config: &str) -> Result<usize, String> {
+    if config.lines().any(|line| line.starts_with("group.")) {
+        return Err("the quorum is hierarchical, so it may depend on a minority of the servers".to_owned());
+    }
+    // A standalone server lists none.
+    Ok(config.lines().filter(|line| line.starts_with("server.") && !line.contains(":observer")).count().max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tick_of_a_standalone_server_is_estimated_from_both_session_timeouts() {
+        for (shortest, longest, tick) in [
+            (4, Some(40), 2_000),
+            (20, Some(200), 10_000),
+            (4, Some(3_600), 2_000),
+            (4, Some(10), 2_000),
+            (30, Some(40), 3_000),
+            (10, Some(10), 2_500),
+            (4, None, 2_000),
+        ] {
+            let estimate = estimate_standalone_tick(Duration::from_secs(shortest), longest.map(Duration::from_secs));
+            assert_eq!(estimate, Duration::from_millis(tick), "{shortest} {longest:?}");
+        }
+    }
+
+    #[test]
+    fn the_estimate_is_safe_unless_a_long_tick_exceeds_the_shortest_session() {
+        let secs = Duration::from_secs;
+        for tick in [1, 2, 3, 6, 7, 10, 60].map(secs) {
+            assert_eq!(estimate_tick(tick * 2, Some(tick * 20)), tick);
+            assert!(!is_tick_doubtful(tick * 2, Some(tick * 20)));
+            for (shortest, longest) in [(2, 2), (2, 4), (2, 9), (2, 1_000), (15, 20), (20, 20)] {
+                let estimate = estimate_tick(tick * shortest, Some(tick * longest));
+                assert!(estimate >= tick.min(tick * longest / MIN_TICKS), "{tick:?} {shortest} {longest}");
+                assert!(estimate * MIN_TICKS <= tick * longest, "{tick:?} {shortest} {longest}");
+            }
+            for longest in [Some(tick * 20), Some(tick * 1_000)] {
+                assert!(estimate_tick(secs(1), longest) >= tick / 2 || is_tick_doubtful(secs(1), longest), "{tick:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_three_counted_voters_survive_the_loss_of_a_minority() {
+        let two = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\n";
+        for (rest, survives) in [
+            ("server.3=c:1:2:participant", true),
+            ("server.3=c:1:2:observer", false),
+            ("server.3=c:1:2:participant\ngroup.1=1:2:3\nweight.1=5", false),
+        ] {
+            let voters = count_voters(&format!("{two}{rest}"));
+            let ensemble = Ensemble { voters, tick: DEFAULT_TICK, longest_session: None, durable: None };
+            assert_eq!(ensemble.guarantees().records_survive.contains(Fault::MinorityLoss.into()), survives, "{rest}");
+            assert_eq!(ensemble.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS), []);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Opening the store: checks the servers, chooses the ACL, and loads or creates the realm.
+
+use std::sync::Arc;
+
+use lock_core::kit::Sessions;
+use lock_core::{Clock, Error, ErrorKind, Result};
+use zookeeper_client::{Acls, Client as ZkClient};
+
+use super::guarantees::Ensemble;
+use crate::client::server_time::ServerTime;
+use crate::client::{Client, login, tls};
+use crate::config::ZkConfig;
+use crate::error::Reply as _;
+use crate::layout::keys::Layout;
+use crate::protocol::Context;
+use crate::protocol::realm::RealmNode;
+
+pub(crate) async fn connect(config: ZkConfig, clock: &Clock) -> Result<(Context, Ensemble)> {
+    let layout = Layout::new(&config.prefix)?;
+    let realm = Arc::new(RealmNode::new(&layout));
+    let client = Client::new(config, clock, realm.clone())?;
+    if let Err(error) = client.reader().await {
+        return Err(tls::explain(error, client.config()).await);
+    }
+    let ensemble = Ensemble::probe(&client).await?;
+    let acls = node_acls(&client, layout.base()).await?;
+    let (node, base) = (realm.clone(), layout.base().to_owned());
+    let prepare = move |client: ZkClient| async move {
+        // Renewals need this request, which servers before 3.6 lack.
+        client.list_ephemerals(&base).await.reading("connecting")?;
+        Ok(node.load_or_create(&client, &base, acls).await?)
+    };
+    client.read_retrying(prepare).await?;
+    realm.check_one_ensemble(&client).await?;
+    let context = Context {
+        client,
+        clock: clock.clone(),
+        layout,
+        realm,
+        acls,
+        tick: ensemble.tick,
+        sessions: Sessions::new(),
+        server_time: ServerTime::default(),
+        lacks_ttl_nodes: Arc::default(),
+        latest_zxid: Arc::default(),
+    };
+    Ok((context, ensemble))
+}
+
+/// Returns the ACL for new nodes: the connection's user if it is authenticated, and otherwise everyone.
+async fn node_acls(client: &Arc<Client>, path: &str) -> Result<Acls<'static>> {
+    let has_login = client.config().login.is_some();
+    let is_authenticated = (has_login || client.config().tls.is_some())
+        && client.read_retrying(move |client| login::is_authenticated(client, has_login)).await?;
+    if has_login && !is_authenticated {
+        return Err(Error::refused(ErrorKind::Denied, "ZooKeeper did not authenticate this user"));
+    }
+    if !is_authenticated {
+        tracing::warn!(path, "not logged in to ZooKeeper: any client can delete these locks");
+        return Ok(Acls::anyone_all());
+    }
+    let own = path.to_owned();
+    if matches!(client.read_retrying(|client| login::is_open_to_all(client, own)).await, Ok(Some(true))) {
+        tracing::warn!(path, "any client can delete nodes under this ZooKeeper path, regardless of their own ACLs");
+    }
+    Ok(Acls::creator_all())
+}

@@ -1,0 +1,8 @@
+//! Opening the store, and what operators do with it.
+
+pub(crate) mod break_lock;
+pub(crate) mod diagnose;
+pub(crate) mod guarantees;
+pub(crate) mod init;
+pub(crate) mod inspect;
+pub(crate) mod list;

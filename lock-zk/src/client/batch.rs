@@ -1,0 +1,264 @@
+//! Batches concurrent creates and deletes into one transaction.
+//!
+//! A request costs the server far more than one operation in it. So writes gather while requests are in flight,
+//! and a single one is sent immediately. All nodes of a transaction get the same `czxid`, so it never creates
+//! two under one parent.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::future::join_all;
+use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority, Submission};
+use zookeeper_client::{
+    Acls, Client as ZkClient, CreateMode, Error as ZkError, MultiWriteError, MultiWriteResult, MultiWriter,
+};
+
+use super::session::SessionClient;
+use crate::error::{CallError, CallResult};
+
+/// The limits on the writes in a transaction, and on the data of each. A server accepts 1 MB in all, and the
+/// longest path has 2 kB.
+const MAX_BATCH_WRITES: usize = 64;
+pub(crate) const MAX_BATCHED_BYTES: usize = 4096;
+/// The attempts to commit a batch. Each leaves out the write that failed the previous one.
+const MAX_COMMITS: usize = 4;
+/// The requests in flight before writes gather, and the limit if those are slow or a batch is full.
+const TARGET_IN_FLIGHT: usize = 2;
+const MAX_IN_FLIGHT: usize = 8;
+
+/// Creates and deletes the nodes of one session.
+pub(crate) struct WriteSender {
+    client: SessionClient,
+    session_id: i64,
+    /// The heartbeat node. Each transaction writes to it, to learn its own id.
+    session_node: String,
+    /// `false` once that node was deleted. Each write is then sent alone.
+    has_session_node: AtomicBool,
+    batcher: Batcher<Write, Written>,
+}
+
+#[derive(Clone)]
+pub(crate) enum Write {
+    Create(NodeSpec),
+    Delete(String),
+}
+
+/// An ephemeral sequential node to create.
+#[derive(Clone)]
+pub(crate) struct NodeSpec {
+    /// The parent's path.
+    pub(crate) folder: String,
+    /// The path to which ZooKeeper appends the sequence number.
+    pub(crate) path: String,
+    pub(crate) data: Vec<u8>,
+    pub(crate) acls: Acls<'static>,
+    /// Whether to create the parent too.
+    pub(crate) lacks_folder: bool,
+}
+
+/// A node that was just created.
+pub(crate) struct NewNode {
+    pub(crate) name: String,
+    /// The sequence number in its name.
+    pub(crate) number: i64,
+    pub(crate) czxid: i64,
+    pub(crate) session: i64,
+    /// The parent was created in the same transaction, so it has no other child.
+    pub(crate) has_new_folder: bool,
+}
+
+/// The new node, or `None` for a delete.
+type Written = Result<Option<NewNode>, ZkError>;
+type PendingWrite = PendingOp<Write, Written>;
+
+impl BatchExecutor for WriteSender {
+    type Op = Write;
+    type Reply = Written;
+
+    fn batcher(&self) -> &Batcher<Write, Written> {
+        &self.batcher
+    }
+
+    async fn execute(self: Arc<Self>, batch: Vec<PendingWrite>) {
+        let send = |part| {
+            let sender = self.clone();
+            self.client.call(|client| async move {
+                sender.send_together(&client, part).await;
+                Ok(())
+            })
+        };
+        // If the session has ended, dropping the writes fails their callers.
+        join_all(PendingOp::split_by_key(batch, Write::parent).into_iter().map(send)).await;
+    }
+}
+
+impl WriteSender {
+    pub(crate) fn new(client: SessionClient, session_id: i64, session_node: String) -> Arc<WriteSender> {
+        let batcher = Batcher::new("zookeeper", MAX_BATCH_WRITES).with_in_flight(TARGET_IN_FLIGHT, MAX_IN_FLIGHT);
+        let (batcher, has_session_node) = (batcher.in_background(), AtomicBool::new(true));
+        Arc::new(WriteSender { client, session_id, session_node, has_session_node, batcher })
+    }
+
+    pub(crate) async fn create(self: &Arc<Self>, node: NodeSpec) -> CallResult<Result<NewNode, ZkError>> {
+        let no_node = || ZkError::UnexpectedError("received a delete response to a create request".to_owned());
+        Ok(self.send(Write::Create(node)).await?.and_then(|new| new.ok_or_else(no_node)))
+    }
+
+    pub(crate) async fn send(self: &Arc<Self>, write: Write) -> CallResult<Written> {
+        let submitted = match write.operations() {
+            1 => Batcher::submit(self, || write.clone()).await,
+            _ => Batcher::run(self, write.clone(), Priority::Normal).await.map(Submission::Batched),
+        };
+        // A write that was not sent because the session has ended is retried on another one.
+        let failed = |error| CallError { error, session_is_gone: !self.client.may_be_alive() };
+        match submitted.map_err(failed)? {
+            Submission::Alone(_permit) => self.client.call(|client| async move { Ok(write.send(&client).await) }).await,
+            Submission::Batched(written) => Ok(written),
+        }
+    }
+
+    /// Sends writes in one transaction, and answers each.
+    ///
+    /// A cancelled caller cleans up by a request on the same thread. Nothing runs between checking a caller and
+    /// sending, so either the cleanup finds the node or the write is left out here.
+    async fn send_together(&self, client: &ZkClient, mut batch: Vec<PendingWrite>) {
+        let mut alone = Vec::new();
+        for _ in 0..MAX_COMMITS {
+            batch.retain(|pending| pending.reply.is_wanted());
+            let operations: usize = batch.iter().map(|pending| pending.op.operations()).sum();
+            if operations < 2 || !self.has_session_node.load(Ordering::Relaxed) {
+                break;
+            }
+            let Ok(mut transaction) = transaction(client, &self.session_node, &batch) else { break };
+            match transaction.commit().await {
+                Ok(results) => {
+                    self.answer(std::mem::take(&mut batch), results);
+                    break;
+                }
+                Err(MultiWriteError::RequestFailed { source }) => {
+                    let all = alone.into_iter().chain(batch);
+                    return all.for_each(|pending| pending.reply.send(Ok(Err(source.clone()))));
+                }
+                // One operation failed, so none was applied.
+                Err(MultiWriteError::OperationFailed { index, .. }) => {
+                    let is_of_a_change = leave_out(&mut batch, index, &mut alone);
+                    self.has_session_node.fetch_and(is_of_a_change, Ordering::Relaxed);
+                }
+            }
+        }
+        let send = async |PendingWrite { op, reply, .. }: PendingWrite| {
+            if reply.is_wanted() {
+                reply.send(Ok(op.send(client).await));
+            }
+        };
+        join_all(alone.into_iter().chain(batch).map(send)).await;
+    }
+
+    /// Answers writes with the results of their transaction.
+    fn answer(&self, batch: Vec<PendingWrite>, mut results: Vec<MultiWriteResult>) {
+        // The last result has the transaction id. Servers before 3.9 report only the paths of new nodes.
+        let Some(MultiWriteResult::SetData { stat }) = results.pop() else { return };
+        let mut results = results.into_iter();
+        for PendingWrite { op, reply, .. } in batch {
+            // The last operation of a write creates or deletes its node.
+            let Some(result) = results.by_ref().take(op.operations()).last() else { return };
+            reply.send(Ok(op.written(result, stat.mzxid, self.session_id)));
+        }
+    }
+}
+
+/// Moves the write whose operation at `index` failed to `alone`. If only the creation of its parent failed, it
+/// stays in the batch without that. Returns `false` if the operation belongs to none of the writes.
+fn leave_out(batch: &mut Vec<PendingWrite>, index: usize, alone: &mut Vec<PendingWrite>) -> bool {
+    let mut end = 0;
+    let failed = batch.iter().position(|pending| {
+        end += pending.op.operations();
+        index < end
+    });
+    let Some(position) = failed else { return false };
+    match &mut batch[position].op {
+        Write::Create(node) if node.lacks_folder && index + 2 == end => node.lacks_folder = false,
+        _ => alone.push(batch.remove(position)),
+    }
+    true
+}
+
+fn transaction<'c>(
+    client: &'c ZkClient,
+    session_node: &str,
+    batch: &[PendingWrite],
+) -> Result<MultiWriter<'c>, ZkError> {
+    let mut transaction = client.new_multi_writer();
+    for pending in batch {
+        match &pending.op {
+            Write::Create(NodeSpec { folder, path, data, acls, lacks_folder }) => {
+                if *lacks_folder {
+                    transaction.add_create(folder, &[], &CreateMode::Container.with_acls(*acls))?;
+                }
+                transaction.add_create(path, data, &CreateMode::EphemeralSequential.with_acls(*acls))?;
+            }
+            Write::Delete(path) => transaction.add_delete(path, None)?,
+        }
+    }
+    transaction.add_set_data(session_node, b"", None)?;
+    Ok(transaction)
+}
+
+impl NodeSpec {
+    /// Creates the node outside a transaction, after its parent if that is missing.
+    pub(crate) async fn create(&self, client: &ZkClient) -> Result<NewNode, ZkError> {
+        let container = CreateMode::Container.with_acls(self.acls);
+        let folder = self.lacks_folder.then(|| client.create(&self.folder, &[], &container));
+        let mode = CreateMode::EphemeralSequential.with_acls(self.acls);
+        let created = client.create(&self.path, &self.data, &mode).await;
+        if let Some(folder) = folder {
+            // Another client may have created it. If it is still missing, the child's reply says so.
+            _ = folder.await;
+        }
+        let (stat, sequence) = created?;
+        Ok(self.created(&sequence.to_string(), sequence.into_i64(), stat.czxid, stat.ephemeral_owner))
+    }
+
+    fn created(&self, digits: &str, number: i64, czxid: i64, session: i64) -> NewNode {
+        let name = [self.path.rsplit('/').next().unwrap_or_default(), digits].concat();
+        NewNode { name, number, czxid, session, has_new_folder: false }
+    }
+}
+
+impl Write {
+    /// The parent under which it creates a node.
+    fn parent(&self) -> Option<String> {
+        match self {
+            Write::Create(node) => Some(node.folder.clone()),
+            Write::Delete(_) => None,
+        }
+    }
+
+    /// Number of operations that it has in a transaction.
+    fn operations(&self) -> usize {
+        match self {
+            Write::Create(node) if node.lacks_folder => 2,
+            Write::Create(_) | Write::Delete(_) => 1,
+        }
+    }
+
+    async fn send(&self, client: &ZkClient) -> Written {
+        match self {
+            Write::Create(node) => node.create(client).await.map(Some),
+            Write::Delete(path) => client.delete(path, None).await.map(|()| None),
+        }
+    }
+
+    /// Converts its result in the transaction `zxid`.
+    fn written(&self, result: MultiWriteResult, zxid: i64, session: i64) -> Written {
+        let Write::Create(node) = self else { return Ok(None) };
+        if let MultiWriteResult::Create { path, .. } = &result
+            && let Some(digits) = path.strip_prefix(&node.path)
+            && let Ok(number) = digits.parse()
+        {
+            let new = node.created(digits, number, zxid, session);
+            return Ok(Some(NewNode { has_new_folder: node.lacks_folder, ..new }));
+        }
+        Err(ZkError::UnexpectedError(format!("unexpected response to a create request: {result:?}")))
+    }
+}

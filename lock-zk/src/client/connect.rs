@@ -1,0 +1,98 @@
+//! Connecting to the servers.
+
+use std::time::{Duration, Instant};
+
+use lock_core::{Clock, Error, ErrorKind, PendingSession, Result, Session};
+use zookeeper_client::{Client as ZkClient, Connector};
+
+use super::resolve::ServerResolver;
+use super::{login, tls};
+use crate::config::ZkConfig;
+use crate::error::{CallError, CallResult, Reply as _};
+
+/// The longest TTL that the protocol can express.
+pub(crate) const MAX_SESSION_TTL: Duration = Duration::from_millis(i32::MAX.unsigned_abs() as u64);
+/// The TTL of sessions that carry no lease.
+pub(super) const READ_SESSION_TTL: Duration = Duration::from_secs(10);
+/// Each of a name's addresses has this fraction of the time limit to respond.
+const ADDRESS_TIMEOUT_DIVISOR: u32 = 4;
+
+pub(crate) struct OpenedSession {
+    pub(crate) client: ZkClient,
+    /// Started before the request was sent.
+    pub(crate) pending: PendingSession,
+    /// The TTL that the server granted.
+    pub(crate) ttl: Duration,
+}
+
+/// Must not derive `Debug`, because the connector would show passwords.
+pub(super) struct Dialer {
+    pub(super) config: ZkConfig,
+    resolver: ServerResolver,
+    connector: Connector,
+    clock: Clock,
+}
+
+impl Dialer {
+    pub(super) fn new(config: ZkConfig, clock: &Clock) -> Result<Dialer> {
+        let resolver = ServerResolver::new(&config)?;
+        let mut connector = login::with_login(ZkClient::connector().with_fail_eagerly(), config.login.as_ref());
+        if let Some(tls) = &config.tls {
+            connector = connector.with_tls(tls::options(tls)?);
+        }
+        Ok(Dialer { config, resolver, connector, clock: clock.clone() })
+    }
+
+    /// Opens a session. The client tries each server once, for the response timeout. If one was silent rather
+    /// than down, it may only be busy, so all are tried again.
+    pub(super) async fn open(&self, ttl: impl Fn(u32) -> Duration, is_detached: bool) -> CallResult<OpenedSession> {
+        let mut timeouts = 0;
+        loop {
+            let ttl = ttl(timeouts).min(MAX_SESSION_TTL);
+            timeouts += 1;
+            let resolved = self.resolver.resolve_all(self.config.connect_timeout / ADDRESS_TIMEOUT_DIVISOR).await;
+            if resolved.failures.len() == self.config.servers.len() {
+                return Err(self.cannot_open("no host name could be resolved", &resolved.failures));
+            }
+            let (pending, began) = (Session::start(&self.clock), Instant::now());
+            let failed = match self.connect(&resolved.connect_string, ttl, is_detached).await {
+                Ok(client) => return Ok(OpenedSession { ttl: client.session_timeout(), client, pending }),
+                Err(failed) => failed,
+            };
+            if failed.error.is_retryable() && began.elapsed() >= self.config.response_timeout_of(ttl) / 2 {
+                continue;
+            }
+            // The client does not say why a handshake failed.
+            let why = match self.config.tls {
+                _ if failed.error.kind() != ErrorKind::Unavailable => return Err(failed),
+                None => "the servers are unreachable or refused this client",
+                Some(_) => "the servers are unreachable, or a server or client certificate was rejected",
+            };
+            return Err(self.cannot_open(why, &resolved.failures));
+        }
+    }
+
+    /// Makes one attempt to open a session with one server.
+    pub(super) async fn connect_to(&self, server: String, limit: Duration) -> CallResult<ZkClient> {
+        let resolved = self.resolver.resolve(&[server], limit / ADDRESS_TIMEOUT_DIVISOR).await;
+        self.connect(&resolved.connect_string, READ_SESSION_TTL, false).await
+    }
+
+    async fn connect(&self, servers: &str, ttl: Duration, is_detached: bool) -> CallResult<ZkClient> {
+        let connector = if is_detached { self.connector.clone().with_detached() } else { self.connector.clone() };
+        let connector =
+            connector.with_session_timeout(ttl).with_connection_timeout(self.config.response_timeout_of(ttl));
+        let client = match &self.config.tls {
+            None => connector.connect(servers).await,
+            Some(_) => connector.secure_connect(servers).await,
+        };
+        client.reading("opening a ZooKeeper session")
+    }
+
+    pub(super) fn cannot_open(&self, why: &str, failures: &[String]) -> CallError {
+        let servers = self.config.servers.join(",");
+        let failures: String = failures.iter().map(|failure| format!("; {failure}")).collect();
+        let text = format!("cannot open a ZooKeeper session at {servers}: {why}{failures}");
+        Error::refused(ErrorKind::Unavailable, text).into()
+    }
+}

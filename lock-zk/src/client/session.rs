@@ -1,0 +1,81 @@
+//! Calls on one ZooKeeper session, with a limit on the requests in flight.
+
+use std::sync::{Arc, Mutex};
+
+use lock_core::kit::locked;
+use lock_core::runtime;
+use tokio::sync::{Semaphore, oneshot};
+use zookeeper_client::Client as ZkClient;
+
+use crate::error::{CallResult, session_ended};
+
+/// Enough to keep a server busy from 40 ms away (6,400 requests a second). A session's requests are answered in
+/// order, so the limit also bounds the delay of a heartbeat.
+const MAX_IN_FLIGHT: usize = 256;
+
+/// A call that can run on the background runtime.
+pub(crate) trait Call<T>: Future<Output = CallResult<T>> + Send + 'static {}
+
+impl<T, F: Future<Output = CallResult<T>> + Send + 'static> Call<T> for F {}
+
+/// Runs `work` on the background runtime once it has a permit. If the caller is dropped before that, nothing is
+/// done. Afterwards, the work runs to completion.
+///
+/// The permit is held until the server has answered. In the caller's future, it would be released too early by
+/// a cancellation, and never by a runtime that is no longer driven.
+pub(crate) async fn run_limited<T: Send + 'static>(permits: Arc<Semaphore>, work: impl Call<T>) -> CallResult<T> {
+    let (mut sender, receiver) = oneshot::channel();
+    runtime::background()?.spawn(async move {
+        let permit = tokio::select! {
+            biased;
+            () = sender.closed() => return,
+            permit = permits.acquire() => permit,
+        };
+        if permit.is_ok() {
+            // The caller may be gone.
+            drop(sender.send(work.await));
+        }
+    });
+    receiver.await.unwrap_or_else(|_| Err(session_ended()))
+}
+
+/// A closable handle to a session.
+///
+/// A session lasts as long as any clone of its `ZkClient`, so only requests in flight have one. Callers, whose
+/// runtimes may stall, keep this handle.
+#[derive(Clone)]
+pub(crate) struct SessionClient {
+    client: Arc<Mutex<Option<ZkClient>>>,
+    permits: Arc<Semaphore>,
+}
+
+impl SessionClient {
+    pub(crate) fn new(client: ZkClient) -> SessionClient {
+        SessionClient { client: Arc::new(Mutex::new(Some(client))), permits: Arc::new(Semaphore::new(MAX_IN_FLIGHT)) }
+    }
+
+    /// Makes one call, which is a request or a few related ones. See [`run_limited`] for cancellation.
+    pub(crate) async fn call<T: Send + 'static, F: Call<T>>(
+        &self,
+        call: impl FnOnce(ZkClient) -> F + Send + 'static,
+    ) -> CallResult<T> {
+        let session = self.clone();
+        run_limited(self.permits.clone(), async move { call(session.unlimited()?).await }).await
+    }
+
+    /// Returns the client for renewals, which overtake the calls that wait for a permit.
+    pub(crate) fn unlimited(&self) -> CallResult<ZkClient> {
+        locked(&self.client).clone().ok_or_else(session_ended)
+    }
+
+    /// Returns `true` unless the session is known to have ended. The client learns of an expiry late.
+    pub(crate) fn may_be_alive(&self) -> bool {
+        locked(&self.client).as_ref().is_some_and(|client| !client.state().is_terminated())
+    }
+
+    /// Ends the session once the requests in flight are answered. Calls that wait for a permit are not sent.
+    pub(crate) fn close(&self) {
+        self.permits.close();
+        drop(locked(&self.client).take());
+    }
+}

@@ -1,0 +1,65 @@
+//! TLS options, and the reason for a failed handshake, which the client does not report.
+
+use std::io::{Read as _, Write as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use lock_core::kit::certificate_refusal;
+use lock_core::{Error, ErrorKind, Result, Tls, runtime};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use tokio::net::TcpStream;
+use zookeeper_client::TlsOptions;
+
+use super::resolve::split;
+use crate::config::{ZkConfig, missing_ca};
+
+/// The limit on connecting, and on each read and write.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Reads the certificate files.
+pub(super) fn options(tls: &Tls) -> Result<TlsOptions> {
+    let files = tls.load()?;
+    let ca = files.ca.as_ref().ok_or_else(missing_ca)?;
+    let options = TlsOptions::new().with_pem_ca(ca.text()?).map_err(|error| ca.refuse(error))?;
+    let Some((certificate, key)) = &files.identity else { return Ok(options) };
+    options.with_pem_identity(certificate.text()?, key.text()?).map_err(|error| certificate.refuse(error))
+}
+
+/// Replaces a failure to connect by the refusal of a certificate, if that happens at every server.
+pub(crate) async fn explain(error: Error, config: &ZkConfig) -> Error {
+    let tls = config.tls.as_ref().filter(|_| error.kind() == ErrorKind::Unavailable).and_then(client_config);
+    let (Some(tls), Ok(background)) = (tls, runtime::background()) else { return error };
+    let attempts = config.servers.iter().map(|server| background.spawn(refusal(server.clone(), tls.clone())));
+    let refusals: Option<Vec<_>> = join_all(attempts).await.into_iter().map(|found| found.ok().flatten()).collect();
+    let Some(why) = refusals.and_then(|mut refusals| refusals.pop()) else { return error };
+    Error::refused(ErrorKind::Denied, format!("cannot open a ZooKeeper session at {why}"))
+}
+
+fn client_config(tls: &Tls) -> Option<Arc<ClientConfig>> {
+    let (files, mut roots) = (tls.load().ok()?, RootCertStore::empty());
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(files.ca.as_ref()?.bytes()).flatten());
+    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let Some((certificate, key)) = &files.identity else { return Some(Arc::new(builder.with_no_client_auth())) };
+    let chain = CertificateDer::pem_slice_iter(certificate.bytes()).flatten().collect();
+    builder.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key.bytes()).ok()?).ok().map(Arc::new)
+}
+
+async fn refusal(server: String, tls: Arc<ClientConfig>) -> Option<String> {
+    let (host, port) = split(&server);
+    let connection = ClientConnection::new(tls, ServerName::try_from(host.to_owned()).ok()?).ok()?;
+    let socket = tokio::time::timeout(TIMEOUT, TcpStream::connect((host, port))).await.ok()?.ok()?.into_std().ok()?;
+    let exchange = move || {
+        socket.set_nonblocking(false)?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
+        socket.set_write_timeout(Some(TIMEOUT))?;
+        // With TLS 1.3, the server refuses a client only after the client's handshake has ended.
+        let mut stream = StreamOwned::new(connection, socket);
+        stream.write_all(b"srvr")?;
+        stream.read_exact(&mut [0])
+    };
+    let failure = tokio::task::spawn_blocking(exchange).await.ok()?.err()?;
+    certificate_refusal(&failure.to_string()).map(|why| format!("{server}: {why}"))
+}

@@ -1,0 +1,169 @@
+//! The data of an entry's node.
+
+use std::time::Duration;
+
+use lock_core::{Claim, Error, Holder, HolderInfo, kit};
+use serde::{Deserialize, Serialize};
+use zookeeper_client::Stat;
+
+use super::entry_name::{EntryName, Form};
+
+/// What Curator's `Revoker` writes into a node to ask its holder for the lock.
+const CURATOR_REVOKE: &[u8] = b"__REVOKE__";
+
+/// The record in a holder's node. Curator writes its host's address instead. Mutual exclusion never depends on it.
+pub(crate) type HolderRecord = kit::HolderRecord<Extra>;
+
+/// The fields that this store adds.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Extra {
+    /// The session's TTL in milliseconds. In a vacancy, how long the name stays blocked after this was written.
+    ttl: u64,
+    /// The token, if it was kept from a node that this one replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    token: Option<i64>,
+    /// The published value, unless that is the node's whole data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) value: Option<Vec<u8>>,
+}
+
+impl Extra {
+    fn of(ttl: Duration) -> Extra {
+        Extra { ttl: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX), ..Extra::default() }
+    }
+
+    fn ttl(&self) -> Duration {
+        Duration::from_millis(self.ttl)
+    }
+}
+
+/// Returns a claim's record. `since` is the time of the grant, if known, and `token` that of a replaced node.
+pub(crate) fn claim_record(claim: &Claim, ttl: Duration, since: Option<u64>, token: Option<i64>) -> HolderRecord {
+    let value = claim.value().map(|value| value.to_vec());
+    HolderRecord::of(claim, since, Extra { value, token, ..Extra::of(ttl) })
+}
+
+/// Encodes the record of a node that keeps a name blocked for `time`. No claim has the holder `nobody`.
+pub(crate) fn encode_vacancy(nobody: Holder, before: Option<&HolderRecord>, time: Duration) -> Vec<u8> {
+    HolderRecord::blocker(nobody, before, Extra::of(time)).encode()
+}
+
+/// An entry of a queue, with the content of its node.
+pub(crate) struct ListedEntry {
+    pub(crate) path: String,
+    pub(crate) entry_name: EntryName,
+    pub(crate) data: Vec<u8>,
+    pub(crate) stat: Stat,
+}
+
+impl ListedEntry {
+    /// The record of its holder; `None` if the node has a value as it is, or another program wrote
+    /// it.
+    pub(crate) fn record(&self) -> Option<HolderRecord> {
+        match self.entry_name.form {
+            Form::Value(_) => None,
+            _ => HolderRecord::decode(&self.data),
+        }
+    }
+
+    /// The holder, if it is one of this store's; also if another program has overwritten its
+    /// record.
+    pub(crate) fn holder(&self) -> Option<Holder> {
+        match self.record() {
+            Some(record) => Some(record.holder),
+            None if self.is_own_value() || self.data == CURATOR_REVOKE => self.entry_name.holder(),
+            // So that an operator can break a vacancy of an unknown kind, which is in both spaces.
+            None if self.entry_name.form == Form::Vacancy => self.entry_name.holder(),
+            None => None,
+        }
+    }
+
+    /// The value that its holder publishes. For another program those are the data of its node, as
+    /// for the participants of Curator's `LeaderSelector`.
+    pub(crate) fn value(&self) -> Option<Vec<u8>> {
+        match self.record() {
+            Some(record) => record.extra.value,
+            None => Some(self.data.clone()).filter(|data| !data.is_empty() || self.is_own_value()),
+        }
+    }
+
+    fn is_own_value(&self) -> bool {
+        matches!(self.entry_name.form, Form::Value(_))
+    }
+
+    /// Returns `true` if the node is only named like an entry. Every entry is ephemeral, except for vacancies.
+    pub(crate) fn is_data(&self) -> bool {
+        let is_vacancy = self.entry_name.form == Form::Vacancy && self.entry_name.holder().is_some();
+        self.stat.ephemeral_owner == 0 && !is_vacancy
+    }
+
+    /// Refuses a node that [is data](ListedEntry::is_data): it must be neither waited for nor deleted.
+    pub(crate) fn refuse_data(&self) -> Result<(), Error> {
+        if !self.is_data() {
+            return Ok(());
+        }
+        Err(Error::invalid_config(format!(
+            "the persistent ZooKeeper node {} is not a lock, but is named like one; use another name or prefix",
+            self.path
+        )))
+    }
+
+    /// A description of a holder that is another program.
+    pub(crate) fn foreign_info(&self) -> Option<HolderInfo> {
+        let node = &self.entry_name.node;
+        let text = match self.data == CURATOR_REVOKE {
+            true => format!("asked to give it back (__REVOKE__), node {node}"),
+            false if self.is_own_value() => return None,
+            false if self.is_data() => format!("not a lock: persistent node {node}"),
+            false => format!("another program, node {node}"),
+        };
+        Some(HolderInfo::new("", 0, &text))
+    }
+
+    /// The TTL of its holder's session, if this store knows it.
+    pub(crate) fn session_ttl(&self) -> Option<Duration> {
+        match self.entry_name.form {
+            Form::Value(ttl) => Some(ttl),
+            _ => self.record().map(|record| record.extra.ttl()),
+        }
+    }
+
+    /// Returns `true` if nobody holds the name, and this only keeps it blocked.
+    pub(crate) fn is_vacant(&self) -> bool {
+        self.record().is_some_and(|record| record.revoked)
+    }
+
+    /// The time for which it still keeps the name blocked at `now`, by the servers' clock in
+    /// milliseconds. It is never longer than at the beginning, also if that clock was set back.
+    /// A vacancy with an unknown record never ends.
+    pub(crate) fn vacant_for(&self, now: i64) -> Duration {
+        let Some(time) = self.record().map(|record| record.extra.ttl()) else { return Duration::MAX };
+        let passed = u64::try_from(now - self.stat.mtime).unwrap_or_default();
+        time.saturating_sub(Duration::from_millis(passed))
+    }
+
+    /// The number of its token: the transaction that made its node, unless a conversion has kept an
+    /// older one.
+    pub(crate) fn token(&self) -> i64 {
+        self.record().and_then(|record| record.extra.token).unwrap_or(self.stat.czxid)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_are_written_as_programs_of_other_versions_read_them() {
+        let holder = "000000000000000000000000000000ab";
+        for (revoked, json) in [
+            (false, format!(r#"{{"holder":"{holder}","host":"h","pid":7,"since":9,"ttl":4000}}"#)),
+            (true, format!(r#"{{"holder":"{holder}","host":"h","pid":7,"ttl":4000,"revoked":true}}"#)),
+        ] {
+            let record = HolderRecord::decode(json.as_bytes()).unwrap();
+            assert_eq!((record.extra.ttl(), record.revoked), (Duration::from_secs(4), revoked));
+            assert_eq!(String::from_utf8(record.encode()).unwrap(), json);
+        }
+        assert!(HolderRecord::decode(b"10.0.0.1").is_none());
+    }
+}

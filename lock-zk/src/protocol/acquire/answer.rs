@@ -1,0 +1,88 @@
+//! Turns a position in the queue into a grant or a contention.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use lock_core::kit::{locked, unix_seconds};
+use lock_core::{Attempt, Claim, Contention, HeldBy, Share};
+
+use super::placeholder;
+use crate::error::CallResult;
+use crate::layout::entry_name::Form;
+use crate::layout::queue::Queue;
+use crate::protocol::Context;
+use crate::protocol::claim::{EntryNode, Predecessor, QueueEntry};
+use crate::protocol::session::ZkSession;
+
+/// How often a waiter retries without a notification.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Answers a claim whose entry is at `position`. A grant stands even while an earlier reader tries to upgrade.
+pub(super) async fn answer(
+    cx: &Arc<Context>,
+    claim: &Claim,
+    entry: &QueueEntry,
+    queue: &Queue,
+    position: usize,
+) -> CallResult<Attempt> {
+    let is_downgraded = claim.share().is_exclusive() && queue.entries[position].share == Share::Read;
+    if let Some(node) = entry.node.as_ref().filter(|_| !is_downgraded && (entry.granted || queue.is_admitted(position)))
+    {
+        return admit(cx, claim, entry, node).await;
+    }
+    let (session, folder, predecessor) = (&entry.session, &entry.folder, queue.predecessor(position));
+    let awaited = predecessor.map(|name| Predecessor { path: folder.entry_path(name), end: None, is_adjacent: false });
+    entry.update(claim, |entry| entry.predecessor = awaited);
+    let known = locked(&session.known_holders).get(&folder.entry_path(&queue.entries[0])).cloned();
+    let mut by = match known {
+        Some(by) => by,
+        None => cx.obstacle(entry.read_node(&queue.entries[0]).await?)?,
+    };
+    session.last_entries.set_holder(&folder.path, &by);
+    by.ahead = claim.queues().then(|| u32::try_from(position).unwrap_or(u32::MAX));
+    let mut held = contention(claim, session, by).with_version(queue.entries_before(position) as u64);
+    if predecessor.is_some_and(|name| name.form == Form::Vacancy) {
+        // An ended vacancy may stay until somebody reads it.
+        held.retry_after = queue.vacant_for.unwrap_or_default().min(held.retry_after);
+    }
+    Ok(Attempt::Held(held))
+}
+
+pub(super) fn contention(claim: &Claim, session: &ZkSession, by: HeldBy) -> Contention {
+    // Only retries keep the session of a fixed lease alive.
+    let retry_after = if session.shared.is_some() { RETRY_INTERVAL.min(session.ttl) } else { session.ttl / 3 };
+    let mut held = Contention::new(by, retry_after);
+    held.session = session.shared.clone().filter(|_| claim.queues());
+    held
+}
+
+/// Grants the lock, after replacing the node if it is a placeholder.
+pub(super) async fn admit(
+    cx: &Arc<Context>,
+    claim: &Claim,
+    entry: &QueueEntry,
+    node: &EntryNode,
+) -> CallResult<Attempt> {
+    if !entry.is_placeholder {
+        return Ok(grant(cx, claim, entry, node));
+    }
+    let (entry, node) = Box::pin(placeholder::replace(cx, claim, entry, node)).await?;
+    Ok(grant(cx, claim, &entry, &node))
+}
+
+fn grant(cx: &Context, claim: &Claim, entry: &QueueEntry, node: &EntryNode) -> Attempt {
+    entry.update(claim, |entry| {
+        if !std::mem::replace(&mut entry.granted, true) {
+            // A claim that queues wrote its record before it knew this time.
+            (entry.since, entry.lacks_since) = (unix_seconds(), claim.queues());
+        }
+    });
+    cx.latest_zxid.fetch_max(node.token, Ordering::AcqRel);
+    let mut by = HeldBy::holder(claim.holder());
+    (by.info, by.token) = (Some(claim.info().clone()), Some(cx.token(node.token)));
+    (by.share, by.value) = (claim.share(), claim.value().map(|value| value.to_vec()));
+    entry.session.last_entries.set_holder(&entry.folder.path, &by);
+    locked(&entry.session.known_holders).insert(entry.folder.node_path(&node.name), by);
+    Attempt::Granted(cx.lease(&entry.session, node.token))
+}

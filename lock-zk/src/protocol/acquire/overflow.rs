@@ -1,0 +1,64 @@
+//! Lock nodes whose sequence numbers are used up.
+//!
+//! ZooKeeper's counter stops at `i32::MAX`. Later children get that number again, or a negative one while
+//! other creations are in flight, so their order is unknown. Such an entry is never granted. It is deleted,
+//! and the lock node is recreated once the earlier entries have gone.
+
+use std::time::Duration;
+
+use lock_core::{Attempt, Claim, Contention, Error, ErrorKind};
+use zookeeper_client::{Client as ZkClient, Error as ZkError};
+
+use crate::error::{CallResult, classify, with_unknown_effect};
+use crate::protocol::claim::{EntryNode, QueueEntry};
+use crate::protocol::queue::read_queue;
+use crate::protocol::{Context, vacancy};
+
+/// How often a claim asks again while the old queue drains.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Returns `true` if this sequence number does not tell a node's place.
+pub(super) fn is_overflowed(number: i64) -> bool {
+    !(0..i64::from(i32::MAX)).contains(&number)
+}
+
+/// Deletes an overflowed entry, and the lock node if that is then empty. Returns `None` if the claim
+/// should enter a new lock node.
+pub(super) async fn leave(
+    cx: &Context,
+    claim: &Claim,
+    entry: &QueueEntry,
+    node: &EntryNode,
+) -> CallResult<Option<Attempt>> {
+    entry.delete_node(&node.name).await.map_err(with_unknown_effect)?;
+    entry.update(claim, QueueEntry::lost);
+    let (client, folder, path) = (&entry.session.client, entry.folder.clone(), entry.folder.path.clone());
+    let queue = client.call(|client| async move { read_queue(&client, &folder, false).await }).await?;
+    match vacancy::without_ended(cx, &entry.folder, queue).await?.entries.first() {
+        Some(first) => {
+            let by = cx.obstacle(entry.read_node(first).await?)?;
+            Ok(Some(Attempt::Held(Contention::new(by, DRAIN_INTERVAL))))
+        }
+        None => client.call(|client| delete_unused(client, path)).await.map(|()| None),
+    }
+}
+
+/// Deletes a lock node, unless it has data or children.
+async fn delete_unused(client: ZkClient, path: String) -> CallResult<()> {
+    let deleted = match client.get_data(&path).await {
+        Ok((data, stat)) if data.is_empty() => client.delete(&path, Some(stat.version)).await,
+        Ok(_) => Err(ZkError::NotEmpty),
+        Err(failure) => Err(failure),
+    };
+    match deleted {
+        Ok(()) | Err(ZkError::NoNode) => Ok(()),
+        Err(ZkError::NotEmpty | ZkError::BadVersion) => {
+            let text = format!(
+                "the ZooKeeper node {path} has used up its sequence numbers and cannot be recreated; remove its data \
+                 and other children, or use another name"
+            );
+            Err(Error::refused(ErrorKind::Unavailable, text).into())
+        }
+        Err(failure) => Err(classify("recreating a lock node", failure, false)),
+    }
+}

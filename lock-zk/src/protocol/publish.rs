@@ -1,0 +1,84 @@
+//! Publishing a holder's value, and watching for changes.
+
+use std::sync::Arc;
+
+use futures_util::future::{FutureExt as _, select_all};
+use lock_core::kit::locked;
+use lock_core::{Claim, HeldBy, LockName, Result, Space};
+use zookeeper_client::{Client as ZkClient, OneshotWatcher};
+
+use super::Context;
+use super::claim::{ClaimState, QueueEntry};
+use super::queue::{read_entry, read_queue};
+use crate::error::{CallResult, Reply as _};
+use crate::layout::entry_name::Form;
+use crate::layout::keys::Folder;
+use crate::layout::queue::Queue;
+use crate::layout::record::{ListedEntry, claim_record};
+
+/// Replaces the value of the claim's lease. Returns `false` if it does not hold the name.
+pub(crate) async fn publish(claim: &Claim, value: &[u8]) -> Result<bool> {
+    let change = ClaimState::of(claim).begin_change().await;
+    let Some(entry) = QueueEntry::of(claim).filter(|entry| entry.granted) else { return Ok(false) };
+    let (session, holder, mut data) = (entry.session.clone(), claim.holder(), value.to_vec());
+    if let Some(path) = entry.node_path() {
+        locked(&session.known_holders).remove(&path);
+    }
+    let fresh = claim_record(claim, session.ttl, entry.since, None);
+    let publish = move |client: ZkClient| async move {
+        let _change = change;
+        let Some(name) = entry.find_node(&client, holder).await? else { return Ok(false) };
+        if !matches!(name.form, Form::Value(_)) {
+            let Some(own) = read_entry(&client, &entry.folder, &name).await? else { return Ok(false) };
+            let mut record = own.record().unwrap_or(fresh);
+            record.extra.value = Some(data);
+            data = record.encode();
+        }
+        // The name is never reused, so the claim holds the lock as long as the node exists.
+        let written = client.set_data(&entry.folder.entry_path(&name), &data, None).await;
+        Ok(written.or_missing().writing("publishing a value")?.is_some())
+    };
+    Ok(session.client.call(publish).await?)
+}
+
+/// Waits until the holders or their values may differ from `seen`.
+pub(crate) async fn changed(cx: &Context, name: &LockName, seen: &[HeldBy]) -> Result<()> {
+    let folder = cx.layout.folder(name, Space::Locks);
+    let Some((holders, watchers)) = cx.client.read(|client| watch_holders(client, folder)).await? else {
+        return Ok(());
+    };
+    let shown = |by: HeldBy| (!by.vacant).then_some((by.holder, by.value, by.info));
+    let now = holders.iter().map(|holder| cx.held_by(holder));
+    if now.filter_map(shown).eq(seen.iter().cloned().filter_map(shown)) {
+        select_all(watchers.into_iter().map(|watcher| watcher.changed().boxed())).await;
+    }
+    Ok(())
+}
+
+/// Reads and watches the holders. Unless one is exclusive, a new entry can change them, so the folder is watched
+/// too. There is at least one watch. Returns `None` if something changed meanwhile.
+async fn watch_holders(
+    client: ZkClient,
+    folder: Folder,
+) -> CallResult<Option<(Vec<ListedEntry>, Vec<OneshotWatcher>)>> {
+    const DOING: &str = "observing";
+    let mut queue = read_queue(&client, &folder, true).await?;
+    let (mut holders, mut watchers) = (Vec::new(), Vec::new());
+    if queue.entries.first().is_none_or(|first| !first.share.is_exclusive()) {
+        let Some((nodes, watcher)) = client.list_and_watch_children(&folder.path).await.or_missing().reading(DOING)?
+        else {
+            let (stat, watcher) = client.check_and_watch_stat(&folder.path).await.reading(DOING)?;
+            return Ok(stat.is_none().then(|| (holders, vec![watcher])));
+        };
+        queue = Arc::new(Queue::of(nodes, folder.space));
+        watchers.push(watcher);
+    }
+    for name in queue.holders() {
+        let path = folder.entry_path(name);
+        let read = client.get_and_watch_data(&path).await.or_missing().reading(DOING)?;
+        let Some((data, stat, watcher)) = read else { return Ok(None) };
+        holders.push(ListedEntry { path, entry_name: name.clone(), data, stat });
+        watchers.push(watcher);
+    }
+    Ok(Some((holders, watchers)))
+}

@@ -1,0 +1,180 @@
+//! Reads and watches of queues.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture, Shared, join, try_join_all};
+use lock_core::kit::locked;
+use lock_core::{Result, Space};
+use tokio::sync::Semaphore;
+use zookeeper_client::Client as ZkClient;
+
+use crate::client::Client;
+use crate::client::session::{SessionClient, run_limited};
+use crate::error::{CallResult, Reply as _};
+use crate::layout::entry_name::{EntryName, Form};
+use crate::layout::keys::Folder;
+use crate::layout::queue::Queue;
+use crate::layout::record::ListedEntry;
+
+/// The most reads of one queue in flight on a session.
+const MAX_READS_IN_FLIGHT: usize = 2;
+
+/// Any waiter drives it, so it continues when another is dropped.
+type SharedFuture<T> = Shared<BoxFuture<'static, T>>;
+
+/// Like [`read_existing_queue`], but a missing folder is an empty queue.
+pub(crate) async fn read_queue(client: &ZkClient, folder: &Folder, sync: bool) -> CallResult<Arc<Queue>> {
+    Ok(read_existing_queue(client, folder, sync).await?.unwrap_or_default())
+}
+
+/// Reads a queue. Returns `None` if its folder does not exist.
+///
+/// With `sync`, the server first catches up with the quorum. A session that has just written needs none: its
+/// server knows that write and all earlier ones.
+pub(super) async fn read_existing_queue(
+    client: &ZkClient,
+    folder: &Folder,
+    sync: bool,
+) -> CallResult<Option<Arc<Queue>>> {
+    const DOING: &str = "inspecting a lock";
+    // The requests are pipelined in this order. A permit becomes a vacancy atomically, so it is in at least one list.
+    let sync = sync.then(|| client.sync(&folder.path));
+    let list = client.list_children(&folder.path);
+    let siblings = (folder.space == Space::Permits).then(|| client.list_children(folder.vacancies_path()));
+    OptionFuture::from(sync).await.transpose().reading(DOING)?;
+    let (nodes, siblings) = join(list, OptionFuture::from(siblings)).await;
+    let mut nodes = nodes.or_missing().reading(DOING)?;
+    for node in siblings.transpose().or_missing().reading(DOING)?.flatten().unwrap_or_default() {
+        if let Some(vacancy) = EntryName::parse(node, folder.space).filter(|entry| entry.form == Form::Vacancy) {
+            nodes.get_or_insert_default().push(vacancy.node);
+        }
+    }
+    Ok(nodes.map(|nodes| Arc::new(Queue::of(nodes, folder.space))))
+}
+
+/// Reads an entry's node. Returns `None` if it has just gone.
+pub(super) async fn read_entry(
+    client: &ZkClient,
+    folder: &Folder,
+    name: &EntryName,
+) -> CallResult<Option<ListedEntry>> {
+    let path = folder.entry_path(name);
+    let read = client.get_data(&path).await.or_missing().reading("inspecting")?;
+    Ok(read.map(|(data, stat)| ListedEntry { path, entry_name: name.clone(), data, stat }))
+}
+
+/// Reads the nodes of these entries on the read session, skipping those that have just gone.
+pub(crate) async fn read_entries(
+    client: &Arc<Client>,
+    folder: &Folder,
+    names: Vec<EntryName>,
+    sync: bool,
+) -> Result<Vec<ListedEntry>> {
+    let folder = folder.clone();
+    let read = move |client: ZkClient| async move {
+        if sync {
+            client.sync(&folder.path).await.reading("inspecting a lock")?;
+        }
+        try_join_all(names.iter().map(|name| read_entry(&client, &folder, name))).await
+    };
+    Ok(client.read(read).await?.into_iter().flatten().collect())
+}
+
+/// Lets the callers on one session share the next unsent read of a queue, so that a thousand waiters cost a few
+/// replies of a thousand names each.
+#[derive(Clone, Default)]
+pub(super) struct QueueReader(Arc<Mutex<HashMap<ReadKey, PendingReads>>>);
+
+/// The folder, and whether the read follows a `sync`.
+type ReadKey = (Folder, bool);
+
+struct PendingReads {
+    permits: Arc<Semaphore>,
+    unsent: Option<SharedFuture<CallResult<Arc<Queue>>>>,
+    /// The number of [`Interest`]s. The last one removes this from the map.
+    interested: usize,
+}
+
+/// Counts a caller that reads or enters a queue, until it is dropped.
+pub(super) struct Interest(QueueReader, ReadKey);
+
+impl QueueReader {
+    /// Returns the queue as it is at some time after this call began.
+    pub(super) async fn read(&self, client: &SessionClient, folder: &Folder, sync: bool) -> CallResult<Arc<Queue>> {
+        let (interest, _) = self.register(folder, sync);
+        let read = {
+            let mut all = locked(&self.0);
+            let pending = all.get_mut(&interest.1).expect("BUG: a caller's interest keeps the entry");
+            pending.unsent.take_if(|read| read.peek().is_some());
+            let start = || self.clone().send(client.clone(), pending.permits.clone(), interest.1.clone());
+            pending.unsent.get_or_insert_with(|| start().boxed().shared()).clone()
+        };
+        read.await
+    }
+
+    async fn send(self, client: SessionClient, permits: Arc<Semaphore>, key: ReadKey) -> CallResult<Arc<Queue>> {
+        let read = |client| async move {
+            // It is sent now, so later callers need another one.
+            if let Some(pending) = locked(&self.0).get_mut(&key) {
+                pending.unsent = None;
+            }
+            read_queue(&client, &key.0, key.1).await
+        };
+        run_limited(permits, async move { client.call(read).await }).await
+    }
+
+    /// Counts a caller, and returns the number of others.
+    pub(super) fn register(&self, folder: &Folder, sync: bool) -> (Interest, usize) {
+        let (key, mut all) = ((folder.clone(), sync), locked(&self.0));
+        let permits = || Arc::new(Semaphore::new(MAX_READS_IN_FLIGHT));
+        let pending =
+            all.entry(key.clone()).or_insert_with(|| PendingReads { permits: permits(), unsent: None, interested: 0 });
+        pending.interested += 1;
+        (Interest(self.clone(), key), pending.interested - 1)
+    }
+}
+
+impl Drop for Interest {
+    fn drop(&mut self) {
+        let Interest(reader, key) = self;
+        let mut all = locked(&reader.0);
+        let Some(pending) = all.get_mut(key) else { return };
+        pending.interested -= 1;
+        if pending.interested == 0 {
+            all.remove(key);
+        }
+    }
+}
+
+/// The folder watches of one session. Any deletion ahead of a permit's waiter can admit it, so it watches the
+/// folder. The session's waiters share that watch and the listing that comes with it.
+#[derive(Default)]
+pub(super) struct FolderWatcher(Mutex<HashMap<Folder, SharedWatch>>);
+
+/// The queue when the watch was set, and a future that completes at its next change.
+type SharedWatch = SharedFuture<CallResult<(Arc<Queue>, SharedFuture<()>)>>;
+
+impl FolderWatcher {
+    /// Returns the current watch, or a new one if that has fired. A session gets an event before any later
+    /// reply, so a watch that has not fired is at least as new as what the caller has seen.
+    pub(super) fn watch(&self, client: &SessionClient, folder: &Folder) -> SharedWatch {
+        let is_armed = |watch: &SharedWatch| match watch.peek() {
+            None => true,
+            Some(set) => set.as_ref().is_ok_and(|(_, changed)| changed.clone().now_or_never().is_none()),
+        };
+        let mut watches = locked(&self.0);
+        if let Some(watch) = watches.get(folder).filter(|watch| is_armed(watch)) {
+            return watch.clone();
+        }
+        watches.retain(|_, watch| is_armed(watch));
+        let (client, Folder { path, space }) = (client.clone(), folder.clone());
+        let set = move |client: ZkClient| async move {
+            let (nodes, watcher) = client.list_and_watch_children(&path).await.reading("waiting")?;
+            Ok((Arc::new(Queue::of(nodes, space)), watcher.changed().map(drop).boxed().shared()))
+        };
+        let watch = async move { client.call(set).await }.boxed().shared();
+        watches.insert(folder.clone(), watch.clone());
+        watch
+    }
+}

@@ -1,0 +1,153 @@
+//! [`RealmNode`]: the realm of the tokens, and the check that every session is of the same data.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use lock_core::kit::locked;
+use lock_core::{Error, ErrorKind, Realm, Result, async_trait};
+use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError};
+
+use crate::client::nodes::{MAX_CREATE_ATTEMPTS, cannot_create, make_prefix, read_synced};
+use crate::client::{Client, SessionCheck};
+use crate::error::{CallResult, Reply as _};
+use crate::layout::keys::Layout;
+
+/// How long one server has to report its realm. It may be down.
+const ENSEMBLE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The node beside the locks that holds the realm of the tokens.
+///
+/// It is read when the store is opened, and **again on every session that is opened later**, before
+/// anything else is asked on it: if the address then leads to another ensemble, or to the same one
+/// with other data, nothing is granted and nothing is shown on that session. A session never moves
+/// to other data: an ensemble that does not know it says that it has ended, and one that is behind
+/// what the session has seen, as a restored one is, does not accept it.
+#[derive(Debug)]
+pub(crate) struct RealmNode {
+    path: String,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// `None` until it was read for the first time.
+    current: Option<Realm>,
+    /// The new realm that this handle is writing now.
+    pending: Option<Realm>,
+}
+
+impl RealmNode {
+    pub(crate) fn new(layout: &Layout) -> RealmNode {
+        RealmNode { path: layout.realm_path(), known: Mutex::default() }
+    }
+
+    /// The realm of this handle.
+    pub(crate) fn realm(&self) -> Realm {
+        locked(&self.known).current.clone().expect("BUG: a store is not there before its realm was read")
+    }
+
+    /// Reads the realm, or makes one if there is none: for a store that is being opened.
+    pub(crate) async fn load_or_create(&self, client: &ZkClient, base: &str, acls: Acls<'static>) -> Result<()> {
+        for _ in 0..MAX_CREATE_ATTEMPTS {
+            let found = match self.read(client).await? {
+                Some(found) => Some(found),
+                None => self.create(client, base, acls).await?,
+            };
+            if let Some(found) = found {
+                locked(&self.known).current = Some(found);
+                return Ok(());
+            }
+        }
+        Err(Error::refused(ErrorKind::Unavailable, "the realm node in ZooKeeper was deleted repeatedly"))
+    }
+
+    /// Makes the node; `None` if somebody else makes it at the same time, or its empty parent was
+    /// deleted.
+    async fn create(&self, client: &ZkClient, base: &str, acls: Acls<'static>) -> CallResult<Option<Realm>> {
+        make_prefix(client, base, acls).await?;
+        let fresh = Realm::fresh("zk");
+        match client.create(&self.path, fresh.as_str().as_bytes(), &CreateMode::Persistent.with_acls(acls)).await {
+            Ok(_) => Ok(Some(fresh)),
+            Err(ZkError::NodeExists | ZkError::NoNode) => Ok(None),
+            Err(failure) => Err(cannot_create(&self.path, failure)),
+        }
+    }
+
+    /// Reads the realm as a quorum knows it; `None` if there is no node.
+    pub(crate) async fn read(&self, client: &ZkClient) -> CallResult<Option<Realm>> {
+        let Some(data) = read_synced(client, &self.path).await.reading("reading the realm")? else { return Ok(None) };
+        let invalid = |_| Error::unexpected_reply("the realm node in ZooKeeper is not valid UTF-8");
+        Ok(Some(Realm::new(String::from_utf8(data).map_err(invalid)?)))
+    }
+
+    /// Checks that all reachable servers belong to one ensemble. Processes that reached different ones would
+    /// not exclude each other.
+    pub(crate) async fn check_one_ensemble(self: &Arc<Self>, client: &Arc<Client>) -> Result<()> {
+        let (servers, limit) = (&client.config().servers, ENSEMBLE_CHECK_TIMEOUT.min(client.config().connect_timeout));
+        if servers.len() < 2 {
+            return Ok(());
+        }
+        let node = self.clone();
+        let read = |client| async move { node.read(&client).await };
+        let realms = join_all(servers.iter().map(|server| client.call_at(server, limit, read.clone()))).await;
+        let mut found = servers.iter().zip(realms).filter_map(|(server, realm)| Some((server, realm.ok()?)));
+        let Some((first, realm)) = found.next() else { return Ok(()) };
+        let Some((other, differs)) = found.find(|(_, other)| *other != realm) else { return Ok(()) };
+        let [realm, differs] = [realm, differs].map(|realm| realm.map_or("none".to_owned(), |realm| realm.to_string()));
+        Err(Error::invalid_config(format!(
+            "{first} and {other} belong to different ZooKeeper ensembles (realms {realm} and {differs}); list servers \
+             of one ensemble only"
+        )))
+    }
+
+    /// Starts a new realm, which this handle's tokens have from now on.
+    pub(crate) async fn replace(self: &Arc<Self>, client: &Arc<Client>) -> Result<Realm> {
+        let (node, fresh) = (self.clone(), Realm::fresh("zk"));
+        let write = |client: ZkClient| async move {
+            // A session that is opened meanwhile may find either realm.
+            locked(&node.known).pending = Some(fresh.clone());
+            let written = client.set_data(&node.path, fresh.as_str().as_bytes(), None).await;
+            let mut known = locked(&node.known);
+            known.pending = None;
+            written.writing("starting a realm")?;
+            Ok(known.current.insert(fresh).clone())
+        };
+        Ok(client.reader().await?.call(write).await?)
+    }
+}
+
+#[async_trait]
+impl SessionCheck for RealmNode {
+    /// Refuses a session that shows another realm, or none.
+    async fn check(&self, client: &ZkClient) -> CallResult<()> {
+        if locked(&self.known).current.is_none() {
+            return Ok(());
+        }
+        let found = self.read(client).await?;
+        let known = locked(&self.known);
+        if found.is_some() && (found == known.current || found == known.pending) {
+            return Ok(());
+        }
+        let ours = known.current.as_ref().map(Realm::as_str).unwrap_or_default();
+        let text = match found {
+            None => format!(
+                "this ZooKeeper was replaced or emptied: it has no realm at {}, but this handle expects {ours}; \
+                 reconnect",
+                self.path
+            ),
+            Some(other) => format!(
+                "this ZooKeeper was replaced, or a new realm was started: its realm is {other}, but this handle \
+                 expects {ours}; reconnect"
+            ),
+        };
+        Err(Error::invalid_config(text).into())
+    }
+}
+
+/// The error for an ensemble whose data are older than those that this process has seen.
+pub(crate) fn stale_data() -> Error {
+    let text = "this ZooKeeper has older data than this handle has already seen, as after a restore from backup; start a \
+         new realm (`leasehold realm --new`) and reconnect";
+    Error::invalid_config(text)
+}

@@ -1,0 +1,131 @@
+//! Renewing: a heartbeat, followed by a check of the session's nodes.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use lock_core::kit::{Heartbeat, SessionBackend, SessionHandle, locked};
+use lock_core::{Claim, Clock, Holder, RenewalOutcome, Result, async_trait};
+
+use super::Context;
+use super::claim::QueueEntry;
+use super::queue::read_queue;
+use super::session::{Renewed, ZkSession};
+use crate::client::nodes::{delete_node, node_exists};
+use crate::error::{CallResult, Reply as _, unless_session_gone};
+use crate::layout::entry_name::{EntryName, Form, holder_of};
+use crate::layout::record::claim_record;
+
+const MAX_GRANT_TIMES_PER_RENEWAL: usize = 16;
+
+#[async_trait]
+impl SessionBackend for Context {
+    type Handle = ZkSession;
+    /// The path of a node.
+    type Entry = String;
+
+    fn session_ttl(&self, ttl: Duration) -> Duration {
+        ttl.max(self.min_ttl())
+    }
+
+    async fn open(&self, ttl: Duration) -> Result<Arc<ZkSession>> {
+        self.open_session(ttl, false).await
+    }
+
+    fn granted_entry(&self, session: &Arc<ZkSession>, claim: &Claim) -> Option<String> {
+        QueueEntry::of(claim).filter(|entry| entry.granted && Arc::ptr_eq(&entry.session, session))?.node_path()
+    }
+
+    async fn heartbeat(
+        &self,
+        session: &Arc<ZkSession>,
+        clock: &Clock,
+        granted: Vec<(Claim, String)>,
+    ) -> Result<Heartbeat<String>> {
+        *locked(&session.renewal_began) = Some(clock.now());
+        let renew = || confirm_and_list(session.clone(), clock.clone(), self.layout.base().to_owned(), granted);
+        let Some(Renewed { since, granted, entries }) = session.renewal.run(renew).await? else {
+            session.end();
+            return Ok(Heartbeat::Gone);
+        };
+        Ok(Heartbeat::Alive { since, ttl: session.ttl, granted, entries })
+    }
+
+    /// A claim may have got another node since it was listed, or be getting one now.
+    async fn confirm_lost(&self, session: &Arc<ZkSession>, missing: Vec<(Claim, &String)>) -> Result<Vec<Claim>> {
+        let mut lost = Vec::new();
+        for (claim, path) in missing {
+            let is_unchanged = self.granted_entry(session, &claim).is_none_or(|now| now == *path);
+            if is_unchanged && !has_converted_node(session, &claim).await? {
+                lost.push(claim);
+            }
+        }
+        Ok(lost)
+    }
+
+    async fn renew_single(&self, clock: &Clock, claim: &Claim) -> Result<RenewalOutcome> {
+        let Some(entry) = QueueEntry::of(claim) else { return Ok(RenewalOutcome::NotHeld) };
+        let (session, Some(path)) = (&entry.session, entry.node_path()) else { return Ok(RenewalOutcome::NotHeld) };
+        let Some(since) = session.heartbeat.confirm(clock, None).await? else { return Ok(RenewalOutcome::NotHeld) };
+        // This follows the heartbeat on the same session, so it sees at least what that saw.
+        let exists = node_exists(session.client.unlimited()?, path, "renewing").await?;
+        if !exists && !has_converted_node(session, claim).await? {
+            return Ok(RenewalOutcome::NotHeld);
+        }
+        session.extend(since);
+        Ok(RenewalOutcome::HeldSince(since, session.ttl))
+    }
+
+    async fn delete_orphans(&self, session: &Arc<ZkSession>, nodes: &HashSet<String>) -> Result<()> {
+        let holders: HashSet<Holder> = session.session().claims().iter().map(Claim::holder).collect();
+        if session.moves.try_write().is_err() {
+            return Ok(());
+        }
+        let is_orphan = |node: &&String| {
+            self.layout.entry_node(node).and_then(holder_of).is_some_and(|holder| !holders.contains(&holder))
+        };
+        let delete = |node| session.client.call(|client| delete_node(client, node, "deleting an orphaned node"));
+        let deletions: Vec<_> = nodes.iter().filter(is_orphan).cloned().map(delete).collect();
+        Ok(join_all(deletions).await.into_iter().try_for_each(|deleted| deleted.map(drop))?)
+    }
+}
+
+/// Returns `true` if the claim can be converted, which renames its node, and has a node of any name.
+async fn has_converted_node(session: &ZkSession, claim: &Claim) -> CallResult<bool> {
+    let Some(entry) = QueueEntry::of(claim).filter(|_| claim.may_be_shared()) else { return Ok(false) };
+    Ok(read_queue(&session.client.unlimited()?, &entry.folder, false).await?.position(claim.holder()).is_some())
+}
+
+/// Makes a heartbeat and lists the session's nodes. Returns `None` if it has ended.
+async fn confirm_and_list(
+    session: Arc<ZkSession>,
+    clock: Clock,
+    base: String,
+    granted: Vec<(Claim, String)>,
+) -> Result<Option<Renewed>> {
+    let Some(since) = session.heartbeat.confirm(&clock, None).await? else { return Ok(None) };
+    // No `sync` is needed: a server applies a write before it answers, and never serves a session older data
+    // than that has seen.
+    let list = async { session.client.unlimited()?.list_ephemerals(&base).await.reading("listing a session's nodes") };
+    let Some(nodes) = unless_session_gone(list.await)? else { return Ok(None) };
+    write_grant_times(&session, &granted);
+    Ok(Some(Renewed { since, granted: Arc::new(granted), entries: Arc::new(nodes.into_iter().collect()) }))
+}
+
+/// Adds the time of the grant to some records that were written before it. It is only for display, so nobody
+/// waits for the replies. A node that was written since its creation is left alone.
+fn write_grant_times(session: &ZkSession, granted: &[(Claim, String)]) {
+    let Ok(client) = session.client.unlimited() else { return };
+    let due = granted.iter().filter_map(|(claim, path)| {
+        // A node with a value has no record.
+        let entry = QueueEntry::of(claim).filter(|entry| entry.lacks_since && claim.value().is_none())?;
+        // A replacement has the time already, and a token that must not be overwritten.
+        let name = EntryName::parse(entry.node.as_ref()?.name.clone(), entry.folder.space)?;
+        (name.form != Form::Held && entry.since.is_some()).then_some((claim, path, entry))
+    });
+    for (claim, path, entry) in due.take(MAX_GRANT_TIMES_PER_RENEWAL) {
+        drop(client.set_data(path, &claim_record(claim, session.ttl, entry.since, None).encode(), Some(0)));
+        entry.update(claim, |entry| entry.lacks_since = false);
+    }
+}

@@ -1,0 +1,103 @@
+//! Vacancies, which keep a name blocked for a while after its release.
+//!
+//! A vacancy's node belongs to no session, because the process that leaves it may exit. Its data says how long
+//! it counts, and whoever sees it later deletes it. Servers with TTL nodes delete it themselves.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use lock_core::{Claim, Holder, Result};
+use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError};
+
+use super::Context;
+use super::queue::{read_entries, read_queue};
+use crate::client::nodes::{delete_node, replace_node};
+use crate::error::{CallResult, Reply as _};
+use crate::layout::entry_name::{EntryName, Form};
+use crate::layout::keys::Folder;
+use crate::layout::queue::Queue;
+use crate::layout::record::{ListedEntry, claim_record, encode_vacancy};
+
+/// The longest TTL that a node can have.
+const MAX_NODE_TTL: Duration = Duration::from_millis(0xff_ffff_ffff);
+/// The smallest backward step of the servers' clock that is detected.
+const MIN_CLOCK_STEP_MILLIS: i64 = 60_000;
+
+#[derive(Clone)]
+pub(super) struct Vacancy {
+    /// A holder that no claim has.
+    nobody: Holder,
+    data: Vec<u8>,
+    time: Duration,
+    acls: Acls<'static>,
+    lacks_ttl_nodes: Arc<AtomicBool>,
+}
+
+impl Vacancy {
+    pub(super) fn after(cx: &Context, claim: &Claim, time: Duration) -> Vacancy {
+        let (nobody, time) = (Holder::fresh(), time.clamp(Duration::from_millis(1), MAX_NODE_TTL));
+        let data = encode_vacancy(nobody, Some(&claim_record(claim, time, None, None)), time);
+        Vacancy { nobody, data, time, acls: cx.acls, lacks_ttl_nodes: cx.lacks_ttl_nodes.clone() }
+    }
+
+    /// Atomically replaces an entry by this vacancy. Returns `false` if there was no such entry.
+    pub(super) async fn replace(&self, client: &ZkClient, folder: &Folder, name: &EntryName) -> CallResult<bool> {
+        let (old, new) =
+            (folder.entry_path(name), format!("{}/{}", folder.vacancies_path(), name.vacancy(self.nobody)));
+        let mode = CreateMode::Persistent.with_acls(self.acls);
+        if !self.lacks_ttl_nodes.load(Ordering::Relaxed) {
+            match replace_node(client, &old, &new, &self.data, &mode.clone().with_ttl(self.time)).await {
+                // TTL nodes need `extendedTypesEnabled`.
+                Err(ZkError::Unimplemented) => self.lacks_ttl_nodes.store(true, Ordering::Relaxed),
+                replaced => return replaced.writing("releasing"),
+            }
+        }
+        replace_node(client, &old, &new, &self.data, &mode).await.writing("releasing")
+    }
+}
+
+/// Reads a queue as a quorum knows it, and deletes its ended vacancies. Also returns whether there were any.
+pub(crate) async fn current_queue(cx: &Context, folder: &Folder) -> Result<(Arc<Queue>, bool)> {
+    let own = folder.clone();
+    let read = cx.client.read(|client| async move { read_queue(&client, &own, true).await }).await?;
+    let left = without_ended(cx, folder, read.clone()).await?;
+    let had_ended = left.entries.len() < read.entries.len();
+    Ok((left, had_ended))
+}
+
+/// Deletes the queue's ended vacancies, and returns the rest of it.
+pub(super) async fn without_ended(cx: &Context, folder: &Folder, queue: Arc<Queue>) -> CallResult<Arc<Queue>> {
+    if queue.vacancies().next().is_none() {
+        return Ok(queue);
+    }
+    Ok(Arc::new(Box::pin(delete_ended(cx, folder, &queue)).await?))
+}
+
+async fn delete_ended(cx: &Context, folder: &Folder, queue: &Queue) -> Result<Queue> {
+    const DOING: &str = "inspecting a lock";
+    // Another session has seen them, and the read session's server may be behind.
+    let found = read_entries(&cx.client, folder, queue.vacancies().cloned().collect(), true).await?;
+    let now = cx.server_now().await?;
+    let (mut left, mut vacant_for) = (Vec::new(), None);
+    for vacancy in found {
+        let (is_data, remaining) = (vacancy.is_data(), vacancy.vacant_for(now));
+        let ListedEntry { path, entry_name, data, stat, .. } = vacancy;
+        if is_data {
+            left.push(entry_name);
+        } else if remaining.is_zero() {
+            cx.client.read(|client| delete_node(client, path, DOING)).await?;
+        } else {
+            if stat.mtime - now > MIN_CLOCK_STEP_MILLIS {
+                // The clock was set back, so the time restarts.
+                let restamp =
+                    |zk: ZkClient| async move { zk.set_data(&path, &data, None).await.or_missing().reading(DOING) };
+                cx.client.read(restamp).await?;
+            }
+            left.push(entry_name);
+            vacant_for = Some(remaining.min(vacant_for.unwrap_or(remaining)));
+        }
+    }
+    let stays = |entry: &&EntryName| entry.form != Form::Vacancy || left.contains(entry);
+    Ok(Queue { entries: queue.entries.iter().filter(stays).cloned().collect(), vacant_for })
+}

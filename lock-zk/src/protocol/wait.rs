@@ -1,0 +1,63 @@
+//! Waiting: a waiter watches the one entry whose deletion may admit it. For a permit, that is any entry.
+
+use std::time::Duration;
+
+use futures_util::future::{pending, select};
+use lock_core::{Claim, Contention, Result, Space};
+use tokio::time::timeout;
+use zookeeper_client::Client as ZkClient;
+
+use super::claim::QueueEntry;
+use crate::error::{CallResult, Reply as _};
+
+/// After this time, an entry of the same session is watched at the server too, since an operator may delete it.
+const WATCH_DELAY: Duration = Duration::from_millis(100);
+
+/// Waits until the claim may be admitted.
+pub(crate) async fn wait(claim: &Claim, held: &Contention) -> Result<()> {
+    let Some(entry) = QueueEntry::of(claim) else { return Ok(()) };
+    // Without a place in the queue, it retries after a pause.
+    let Some(node) = &entry.node else { return pending().await };
+    Ok(match entry.folder.space {
+        Space::Locks => wait_for_predecessor(&entry).await,
+        Space::Permits => Box::pin(wait_for_permit(&entry, &node.name, held)).await,
+    }?)
+}
+
+async fn wait_for_predecessor(entry: &QueueEntry) -> CallResult<()> {
+    let Some(predecessor) = &entry.predecessor else { return Ok(()) };
+    if let Some(end) = &predecessor.end
+        && timeout(WATCH_DELAY, end.wait()).await.is_ok()
+    {
+        return Ok(());
+    }
+    // The node never has children, so this watch fires only for its deletion.
+    let path = predecessor.path.clone();
+    let watch =
+        |client: ZkClient| async move { client.list_and_watch_children(&path).await.or_missing().reading("waiting") };
+    if let Some((_, watcher)) = entry.session.client.call(watch).await? {
+        drop(watcher.changed().await);
+    }
+    if let Some(end) = predecessor.end.as_ref().filter(|end| end.is_leaving()) {
+        // The reply to the deletion directly follows the event, and saves the read of the queue.
+        _ = timeout(WATCH_DELAY, end.wait()).await;
+    }
+    Ok(())
+}
+
+/// Waits for the deletion of any entry ahead of `node`, or of the vacancy that is in the way.
+async fn wait_for_permit(entry: &QueueEntry, node: &str, held: &Contention) -> CallResult<()> {
+    let moved = async {
+        loop {
+            let (queue, changed) = entry.session.folder_watcher.watch(&entry.session.client, &entry.folder).await?;
+            if queue.position_of(node).is_none_or(|ahead| ahead as u64 != held.version) {
+                return Ok(());
+            }
+            changed.await;
+        }
+    };
+    match entry.predecessor {
+        Some(_) => select(Box::pin(moved), Box::pin(wait_for_predecessor(entry))).await.factor_first().0,
+        None => moved.await,
+    }
+}
