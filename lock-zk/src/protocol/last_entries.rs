@@ -1,4 +1,7 @@
-//! [`LastEntries`]: lets a waiter stand behind another one of its session without a read of the queue.
+//! Lets a waiter queue behind another of its session without reading the queue.
+//!
+//! If a new entry has the number after the session's last one, nobody is between them. The earlier entry's
+//! [`EntryEnd`] then tells it when to go on, and whether the lock is now its own.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,10 +11,7 @@ use lock_core::HeldBy;
 use lock_core::kit::locked;
 use tokio::sync::SetOnce;
 
-/// The last entry that a session has made in each queue, while it is there. If the next one has the
-/// number after it, nobody came between, and it waits for that entry.
-///
-/// The number says for whom to wait; the [`EntryEnd`] of that one, whether the lock is passed on.
+/// The session's last entry in each queue, while it exists.
 #[derive(Default)]
 pub(super) struct LastEntries(Mutex<HashMap<String, LastEntry>>);
 
@@ -63,21 +63,16 @@ impl LastEntries {
         locked(&self.0).contains_key(folder)
     }
 
-    /// Adds a new entry; gives the one right before it, if that is of this session too.
+    /// Adds a new entry. Returns the one directly ahead of it, if that belongs to this session too.
     pub(super) fn add(&self, folder: &str, mut entry: LastEntry) -> Option<LastEntry> {
-        let mut all = locked(&self.0);
-        let last = all.get(folder).cloned();
-        if let Some(last) = &last {
-            // Answers may be taken note of in another order.
-            if last.number > entry.number {
-                return None;
-            }
-            entry.holder = last.holder.clone();
+        let (mut all, number) = (locked(&self.0), entry.number);
+        match all.get(folder) {
+            // Replies may be processed out of order.
+            Some(last) if last.number > number => return None,
+            Some(last) => entry.holder = last.holder.clone(),
+            None => {}
         }
-        let is_next = |last: &LastEntry| last.number + 1 == entry.number;
-        let previous = last.filter(is_next);
-        all.insert(folder.to_owned(), entry);
-        previous
+        all.insert(folder.to_owned(), entry).filter(|last| last.number + 1 == number)
     }
 
     /// Records who has the lock.

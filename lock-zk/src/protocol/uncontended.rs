@@ -1,22 +1,21 @@
-//! [`Uncontended`]: lets an uncontended acquire skip the read of the queue.
+//! Lets an uncontended acquire skip the read of the queue.
+//!
+//! If the session's previous entry had the number *n*, was alone and is deleted, then an entry with the number
+//! *n* + 1 is alone too, because ZooKeeper counts every child that is created.
+//!
+//! The numbers restart when the lock node is recreated, so that node is watched. A session gets a watch event
+//! before any later reply: if the watch has not fired when the reply arrives, the node is still the same.
 
 use std::collections::HashMap;
-use std::pin::Pin;
 use std::sync::Mutex;
 
-use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use lock_core::kit::locked;
 use zookeeper_client::OneshotWatcher;
 
-/// Lets an uncontended acquire skip the read of the queue: if this session's last entry of a lock
-/// had the number *n*, was the only one and is deleted, and the new entry has the number *n* + 1,
-/// nobody came between, and the new entry is the first again.
-///
-/// ZooKeeper numbers the children of a node in the order of their creation, and counts whatever is
-/// created there. The numbers begin anew when the lock node itself is deleted and made again, so
-/// that it is watched. ZooKeeper notifies of a watched change before it answers what came after it,
-/// on the same session: if there was no notification when the answer is there, the numbers are of
-/// one count.
+const MAX_WATCHED_LOCKS: usize = 1024;
+
+/// What one session knows about its recently used lock nodes.
 #[derive(Default)]
 pub(super) struct Uncontended(Mutex<State>);
 
@@ -25,31 +24,29 @@ struct State {
     lock_nodes: HashMap<String, LockNode>,
     /// The last lock that this session used for the first time had no node.
     last_was_new: bool,
-    /// Counts uses, to number watches and to find the lock that was not used for longest.
+    /// Counts uses, to identify watches and to find the least recently used lock.
     uses: u64,
 }
 
-/// The knowledge about one lock node.
 struct LockNode {
     /// The value of `uses` at its last use.
     used: u64,
     watch: Option<Watch>,
-    /// All entries up to this number are gone, of those that were made while the node was watched.
+}
+
+struct Watch {
+    id: u64,
+    /// Completes when the lock node is changed or deleted.
+    changed: BoxFuture<'static, ()>,
+    /// All entries up to this number are gone.
     last: Option<i64>,
 }
 
-/// The watch of a lock node, which lasts as long as the node does.
-struct Watch {
-    id: u64,
-    /// Completes when the node was changed or deleted.
-    changed: Pin<Box<dyn Future<Output = ()> + Send>>,
-}
-
-/// An entry that was the only one in its queue when it was made.
-#[derive(Clone, Copy, Debug)]
+/// An entry that was alone in its queue when it was created.
+#[derive(Clone, Copy)]
 pub(super) struct SoleEntry {
     number: i64,
-    /// The watch of the lock node below which it was made.
+    /// The id of the watch on its lock node.
     watch: u64,
 }
 
@@ -66,93 +63,70 @@ pub(super) enum Plan {
     Sole,
 }
 
-/// The most lock nodes that are watched on one session.
-const MAX_WATCHED_LOCKS: usize = 1024;
-
 impl Uncontended {
-    /// The requests to make for a new entry of this lock.
+    /// Chooses the requests for a new entry of this lock.
     pub(super) fn plan(&self, lock_path: &str) -> Plan {
         let state = &mut *locked(&self.0);
         state.uses += 1;
         if let Some(node) = state.lock_nodes.get_mut(lock_path) {
             node.used = state.uses;
-            return match (node.watch(), node.last) {
-                (Some(_), Some(_)) => Plan::Sole,
-                (Some(_), None) => Plan::List,
-                (None, _) => Plan::ListAndWatch,
+            return match state.watch(lock_path) {
+                Some(Watch { last: Some(_), .. }) => Plan::Sole,
+                Some(_) => Plan::List,
+                None => Plan::ListAndWatch,
             };
         }
         if state.lock_nodes.len() >= MAX_WATCHED_LOCKS {
             let oldest = state.lock_nodes.iter().min_by_key(|(_, node)| node.used).map(|(path, _)| path.clone());
             oldest.map(|path| state.lock_nodes.remove(&path));
         }
-        state.lock_nodes.insert(lock_path.to_owned(), LockNode { used: state.uses, watch: None, last: None });
+        state.lock_nodes.insert(lock_path.to_owned(), LockNode { used: state.uses, watch: None });
         Plan::List
     }
 
-    /// Returns `true` if the node of this lock is probably missing: the session has not used the lock, and
-    /// the last such one was new.
+    /// Returns `true` if the session has not used this lock, and the last such lock had no node.
     pub(super) fn is_probably_new(&self, lock_path: &str) -> bool {
         let state = locked(&self.0);
         state.last_was_new && !state.lock_nodes.contains_key(lock_path)
     }
 
-    /// Records whether a lock that this session uses for the first time had no node.
     pub(super) fn set_last_was_new(&self, was_new: bool) {
         locked(&self.0).last_was_new = was_new;
     }
 
-    /// Keeps the watch of a lock node, which was set before any other request of this session
-    /// there.
+    /// Keeps a watch that was set before the creation that it accompanied.
     pub(super) fn set_watch(&self, lock_path: &str, watcher: OneshotWatcher) {
         let state = &mut *locked(&self.0);
         state.uses += 1;
         if let Some(node) = state.lock_nodes.get_mut(lock_path) {
-            node.watch = Some(Watch { id: state.uses, changed: Box::pin(watcher.changed().map(drop)) });
-            node.last = None;
+            node.watch = Some(Watch { id: state.uses, changed: watcher.changed().map(drop).boxed(), last: None });
         }
     }
 
-    /// Returns `true` if the entry with this number, whose creation was answered just now, is the
-    /// only one.
+    /// Returns `true` if the entry that was just created is alone. Each recorded deletion answers only one call.
     pub(super) fn is_sole(&self, lock_path: &str, number: i64) -> bool {
-        let state = &mut *locked(&self.0);
-        let Some(node) = state.lock_nodes.get_mut(lock_path) else { return false };
-        // One use only: whatever entry comes now, the next one needs another `deleted`.
-        let last = node.last.take();
-        node.watch().is_some() && last.is_some_and(|last| last + 1 == number)
+        locked(&self.0).watch(lock_path).and_then(|watch| watch.last.take()).is_some_and(|last| last + 1 == number)
     }
 
-    /// The record of an entry that is the only one, for its deletion; `None` if that is of no use.
-    ///
-    /// A lock node cannot be deleted while an entry is in it: so a watch that is set now is of the
-    /// node below which the entry was made.
+    /// Returns what [`deleted`](Self::deleted) needs for an entry that is alone. A lock node cannot be deleted
+    /// while it has an entry, so the current watch is on the entry's parent.
     pub(super) fn sole_entry(&self, lock_path: &str, number: i64) -> Option<SoleEntry> {
-        let state = &mut *locked(&self.0);
-        state.lock_nodes.get_mut(lock_path)?.watch().map(|watch| SoleEntry { number, watch })
+        locked(&self.0).watch(lock_path).map(|watch| SoleEntry { number, watch: watch.id })
     }
 
-    /// Records that this entry is deleted: with it all up to its number are gone.
+    /// Records that this entry, and so every one up to its number, is gone.
     pub(super) fn deleted(&self, lock_path: &str, sole: SoleEntry) {
-        let state = &mut *locked(&self.0);
-        if let Some(node) = state.lock_nodes.get_mut(lock_path)
-            && node.watch() == Some(sole.watch)
-        {
-            node.last = Some(sole.number);
+        if let Some(watch) = locked(&self.0).watch(lock_path).filter(|watch| watch.id == sole.watch) {
+            watch.last = Some(sole.number);
         }
     }
 }
 
-impl LockNode {
-    /// The number of the watch while the node is the same. Once it has notified of a change, the
-    /// watch and all knowledge are dropped.
-    fn watch(&mut self) -> Option<u64> {
-        let watch = self.watch.as_mut()?;
-        let id = watch.id;
-        if (&mut watch.changed).now_or_never().is_some() {
-            (self.watch, self.last) = (None, None);
-            return None;
-        }
-        Some(id)
+impl State {
+    /// Returns the lock node's watch. Once that has fired, it is dropped with everything that it vouched for.
+    fn watch(&mut self, lock_path: &str) -> Option<&mut Watch> {
+        let watch = &mut self.lock_nodes.get_mut(lock_path)?.watch;
+        watch.take_if(|watch| (&mut watch.changed).now_or_never().is_some());
+        watch.as_mut()
     }
 }
