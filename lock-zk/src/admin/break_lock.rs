@@ -72,7 +72,7 @@ async fn block_lock(cx: &Context, entry: &ListedEntry) -> Result<Option<Duration
     let blocker = Holder::fresh();
     let Some((folder, _)) = entry.path.rsplit_once('/') else { return Ok(None) };
     let blocking = format!("{folder}/{}", entry.entry_name.replacement(blocker));
-    let data = encode_vacancy(blocker, entry.record().as_ref(), opened.ttl);
+    let data = encode_vacancy(blocker, entry.record.as_ref(), opened.ttl);
     let mode = CreateMode::Ephemeral.with_acls(cx.acls);
     match replace_node(&opened.client, &entry.path, &blocking, &data, &mode).await.writing("breaking a lock") {
         Err(failed) if failed.error.may_have_taken_effect() => {

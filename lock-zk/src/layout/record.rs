@@ -54,22 +54,20 @@ pub(crate) struct ListedEntry {
     pub(crate) entry_name: EntryName,
     pub(crate) data: Vec<u8>,
     pub(crate) stat: Stat,
+    /// `None` if the data is a bare value, or another program wrote it.
+    pub(crate) record: Option<HolderRecord>,
 }
 
 impl ListedEntry {
-    /// The record of its holder; `None` if the node has a value as it is, or another program wrote
-    /// it.
-    pub(crate) fn record(&self) -> Option<HolderRecord> {
-        match self.entry_name.form {
-            Form::Value(_) => None,
-            _ => HolderRecord::decode(&self.data),
-        }
+    pub(crate) fn new(path: String, entry_name: &EntryName, data: Vec<u8>, stat: Stat) -> ListedEntry {
+        let record = if matches!(entry_name.form, Form::Value(_)) { None } else { HolderRecord::decode(&data) };
+        ListedEntry { path, entry_name: entry_name.clone(), data, stat, record }
     }
 
     /// The holder, if it is one of this store's; also if another program has overwritten its
     /// record.
     pub(crate) fn holder(&self) -> Option<Holder> {
-        match self.record() {
+        match &self.record {
             Some(record) => Some(record.holder),
             None if self.is_own_value() || self.data == CURATOR_REVOKE => self.entry_name.holder(),
             // So that an operator can break a vacancy of an unknown kind, which is in both spaces.
@@ -81,8 +79,8 @@ impl ListedEntry {
     /// The value that its holder publishes. For another program those are the data of its node, as
     /// for the participants of Curator's `LeaderSelector`.
     pub(crate) fn value(&self) -> Option<Vec<u8>> {
-        match self.record() {
-            Some(record) => record.extra.value,
+        match &self.record {
+            Some(record) => record.extra.value.clone(),
             None => Some(self.data.clone()).filter(|data| !data.is_empty() || self.is_own_value()),
         }
     }
@@ -124,20 +122,20 @@ impl ListedEntry {
     pub(crate) fn session_ttl(&self) -> Option<Duration> {
         match self.entry_name.form {
             Form::Value(ttl) => Some(ttl),
-            _ => self.record().map(|record| record.extra.ttl()),
+            _ => self.record.as_ref().map(|record| record.extra.ttl()),
         }
     }
 
     /// Returns `true` if nobody holds the name, and this only keeps it blocked.
     pub(crate) fn is_vacant(&self) -> bool {
-        self.record().is_some_and(|record| record.revoked)
+        self.record.as_ref().is_some_and(|record| record.revoked)
     }
 
     /// The time for which it still keeps the name blocked at `now`, by the servers' clock in
     /// milliseconds. It is never longer than at the beginning, also if that clock was set back.
     /// A vacancy with an unknown record never ends.
     pub(crate) fn vacant_for(&self, now: i64) -> Duration {
-        let Some(time) = self.record().map(|record| record.extra.ttl()) else { return Duration::MAX };
+        let Some(time) = self.record.as_ref().map(|record| record.extra.ttl()) else { return Duration::MAX };
         let passed = u64::try_from(now - self.stat.mtime).unwrap_or_default();
         time.saturating_sub(Duration::from_millis(passed))
     }
@@ -145,7 +143,7 @@ impl ListedEntry {
     /// The number of its token: the transaction that made its node, unless a conversion has kept an
     /// older one.
     pub(crate) fn token(&self) -> i64 {
-        self.record().and_then(|record| record.extra.token).unwrap_or(self.stat.czxid)
+        self.record.as_ref().and_then(|record| record.extra.token).unwrap_or(self.stat.czxid)
     }
 }
 

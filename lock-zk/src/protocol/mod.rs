@@ -31,7 +31,7 @@ use crate::client::connect::OpenedSession;
 use crate::client::heartbeat::MIN_TICKS;
 use crate::client::server_time::ServerTime;
 use crate::layout::keys::Layout;
-use crate::layout::record::ListedEntry;
+use crate::layout::record::{HolderRecord, ListedEntry};
 
 pub(crate) struct Context {
     pub(crate) client: Arc<Client>,
@@ -66,12 +66,12 @@ impl Context {
 
     /// Describes the owner of a node.
     pub(crate) fn held_by(&self, entry: &ListedEntry) -> HeldBy {
-        let record = entry.record();
+        let record = entry.record.as_ref();
         let mut by = HeldBy::default();
         (by.holder, by.share, by.value) = (entry.holder(), entry.entry_name.share, entry.value());
-        by.held_for = record.as_ref().and_then(|record| record.held_for());
+        by.held_for = record.and_then(HolderRecord::held_for);
         by.vacant = entry.is_vacant();
-        by.info = record.map_or_else(|| entry.foreign_info(), |record| Some(record.info));
+        by.info = record.map_or_else(|| entry.foreign_info(), |record| Some(record.info.clone()));
         if by.vacant {
             by.remaining = self.server_time.estimate(&self.clock).map(|now| entry.vacant_for(now));
         } else {

@@ -30,7 +30,7 @@ pub(crate) async fn publish(claim: &Claim, value: &[u8]) -> Result<bool> {
         let Some(name) = entry.find_node(&client, holder).await? else { return Ok(false) };
         if !matches!(name.form, Form::Value(_)) {
             let Some(own) = read_entry(&client, &entry.folder, &name).await? else { return Ok(false) };
-            let mut record = own.record().unwrap_or(fresh);
+            let mut record = own.record.unwrap_or(fresh);
             record.extra.value = Some(data);
             data = record.encode();
         }
@@ -77,7 +77,7 @@ async fn watch_holders(
         let path = folder.entry_path(name);
         let read = client.get_and_watch_data(&path).await.or_missing().reading(DOING)?;
         let Some((data, stat, watcher)) = read else { return Ok(None) };
-        holders.push(ListedEntry { path, entry_name: name.clone(), data, stat });
+        holders.push(ListedEntry::new(path, name, data, stat));
         watchers.push(watcher);
     }
     Ok(Some((holders, watchers)))

@@ -61,7 +61,7 @@ pub(super) async fn read_entry(
 ) -> CallResult<Option<ListedEntry>> {
     let path = folder.entry_path(name);
     let read = client.get_data(&path).await.or_missing().reading("inspecting")?;
-    Ok(read.map(|(data, stat)| ListedEntry { path, entry_name: name.clone(), data, stat }))
+    Ok(read.map(|(data, stat)| ListedEntry::new(path, name, data, stat)))
 }
 
 /// Reads the nodes of these entries on the read session, skipping those that have just gone.
