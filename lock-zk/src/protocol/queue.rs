@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use zookeeper_client::Client as ZkClient;
 
 use crate::client::Client;
-use crate::client::session::{SessionClient, run_limited};
+use crate::client::session::SessionClient;
 use crate::error::{CallResult, Reply as _};
 use crate::layout::entry_name::{EntryName, Form};
 use crate::layout::keys::Folder;
@@ -114,14 +114,18 @@ impl QueueReader {
     }
 
     async fn send(self, client: SessionClient, permits: Arc<Semaphore>, key: ReadKey) -> CallResult<Arc<Queue>> {
+        // The semaphore is never closed. Only the one unsent read waits here, and any later caller drives it, so a
+        // stalled caller blocks nobody.
+        let permit = permits.acquire_owned().await;
         let read = |client| async move {
+            let _permit = permit;
             // It is sent now, so later callers need another one.
             if let Some(pending) = locked(&self.0).get_mut(&key) {
                 pending.unsent = None;
             }
             read_queue(&client, &key.0, key.1).await
         };
-        run_limited(permits, async move { client.call(read).await }).await
+        client.call(read).await
     }
 
     /// Counts a caller, and returns the number of others.
