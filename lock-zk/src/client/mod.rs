@@ -96,7 +96,7 @@ impl Client {
         let this = self.clone();
         let timed_out = move |_| Err(this.dialer.cannot_open("no server responded", &[]));
         let work = async move { tokio::time::timeout(limit, work).await.unwrap_or_else(timed_out) };
-        Ok(run_limited(self.open_permits.clone(), work).await?)
+        Ok(run_limited(self.open_permits.clone(), work, ready).await?)
     }
 
     /// Returns the shortest session timeout that the servers grant, or a longer one if they are slow.

@@ -1,13 +1,15 @@
 //! Calls on one ZooKeeper session, with a limit on the requests in flight.
 
+use std::future::ready;
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::OptionFuture;
 use lock_core::kit::locked;
 use lock_core::runtime;
 use tokio::sync::{Semaphore, oneshot};
-use zookeeper_client::Client as ZkClient;
+use zookeeper_client::{Client as ZkClient, OneshotWatcher};
 
-use crate::error::{CallResult, session_ended};
+use crate::error::{CallResult, Reply as _, session_ended};
 
 /// Enough to keep a server busy from 40 ms away (6,400 requests a second). A session's requests are answered in
 /// order, so the limit also bounds the delay of a heartbeat.
@@ -19,11 +21,15 @@ pub(crate) trait Call<T>: Future<Output = CallResult<T>> + Send + 'static {}
 impl<T, F: Future<Output = CallResult<T>> + Send + 'static> Call<T> for F {}
 
 /// Runs `work` on the background runtime once it has a permit. If the caller is dropped before that, nothing is
-/// done. Afterwards, the work runs to completion.
+/// done. Afterwards, the work runs to completion. `then` follows without the permit, while the caller is waiting.
 ///
 /// The permit is held until the server has answered. In the caller's future, it would be released too early by
 /// a cancellation, and never by a runtime that is no longer driven.
-pub(crate) async fn run_limited<T: Send + 'static>(permits: Arc<Semaphore>, work: impl Call<T>) -> CallResult<T> {
+pub(super) async fn run_limited<T: Send + 'static, F: Future<Output: Send + 'static> + Send + 'static>(
+    permits: Arc<Semaphore>,
+    work: impl Call<T>,
+    then: impl FnOnce(T) -> F + Send + 'static,
+) -> CallResult<F::Output> {
     let (mut sender, receiver) = oneshot::channel();
     runtime::background()?.spawn(async move {
         let permit = tokio::select! {
@@ -31,9 +37,13 @@ pub(crate) async fn run_limited<T: Send + 'static>(permits: Arc<Semaphore>, work
             () = sender.closed() => return,
             permit = permits.acquire() => permit,
         };
-        if permit.is_ok() {
-            // The caller may be gone.
-            drop(sender.send(work.await));
+        let Ok(permit) = permit else { return };
+        let reply = work.await;
+        drop(permit);
+        tokio::select! {
+            biased;
+            result = async { Ok(then(reply?).await) } => drop(sender.send(result)),
+            () = sender.closed() => {}
         }
     });
     receiver.await.unwrap_or_else(|_| Err(session_ended()))
@@ -60,7 +70,18 @@ impl SessionClient {
         call: impl FnOnce(ZkClient) -> F + Send + 'static,
     ) -> CallResult<T> {
         let session = self.clone();
-        run_limited(self.permits.clone(), async move { call(session.unlimited()?).await }).await
+        run_limited(self.permits.clone(), async move { call(session.unlimited()?).await }, ready).await
+    }
+
+    /// Waits until a childless node is deleted. The caller is not woken for the reply that sets the watch.
+    pub(crate) async fn until_deleted(&self, path: String) -> CallResult<()> {
+        let session = self.clone();
+        // Unlike a data watch, this one ignores writes to the node.
+        let watch =
+            async move { session.unlimited()?.list_and_watch_children(&path).await.or_missing().reading("waiting") };
+        let event =
+            |set: Option<(Vec<String>, OneshotWatcher)>| OptionFuture::from(set.map(|(_, watcher)| watcher.changed()));
+        run_limited(self.permits.clone(), watch, event).await.map(drop)
     }
 
     /// Returns the client for renewals, which overtake the calls that wait for a permit.

@@ -5,10 +5,9 @@ use std::time::Duration;
 use futures_util::future::{pending, select};
 use lock_core::{Claim, Contention, Result, Space};
 use tokio::time::timeout;
-use zookeeper_client::Client as ZkClient;
 
 use super::claim::QueueEntry;
-use crate::error::{CallResult, Reply as _};
+use crate::error::CallResult;
 
 /// After this time, an entry of the same session is watched at the server too, since an operator may delete it.
 const WATCH_DELAY: Duration = Duration::from_millis(100);
@@ -31,13 +30,7 @@ async fn wait_for_predecessor(entry: &QueueEntry) -> CallResult<()> {
     {
         return Ok(());
     }
-    // The node never has children, so this watch fires only for its deletion.
-    let path = predecessor.path.clone();
-    let watch =
-        |client: ZkClient| async move { client.list_and_watch_children(&path).await.or_missing().reading("waiting") };
-    if let Some((_, watcher)) = entry.session.client.call(watch).await? {
-        drop(watcher.changed().await);
-    }
+    entry.session.client.until_deleted(predecessor.path.clone()).await?;
     if let Some(end) = predecessor.end.as_ref().filter(|end| end.is_leaving()) {
         // The reply to the deletion directly follows the event, and saves the read of the queue.
         _ = timeout(WATCH_DELAY, end.wait()).await;

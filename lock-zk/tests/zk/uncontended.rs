@@ -1,9 +1,11 @@
 //! Locks that are used repeatedly: an uncontended acquire saves the read of the queue, and is never
 //! wrong about it.
 
+use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{FutureExt as _, join_all};
@@ -231,6 +233,40 @@ async fn a_waiter_behind_another_of_its_process_costs_a_request_to_wait_one_to_l
         }
     };
     with_at_most(3 * CYCLES, &zookeeper, handovers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handover_between_processes_costs_six_requests_and_wakes_one_waiter() {
+    const PROCESSES: u64 = 4;
+    const HANDOVERS: u64 = 100;
+    let (zookeeper, name) = (ZooKeeper::start(1), unique_name("fleet"));
+    let enqueue = async |store: Arc<ZkStore>| {
+        let waiter = claim(&name);
+        let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("two holders") };
+        tokio::spawn(async move { store.wait(&waiter, &held).await.map(|()| (store, waiter)) })
+    };
+    let mut holder = (store(zookeeper.endpoints()).await, claim(&name));
+    grant(&holder.0, &holder.1).await;
+    let mut waiters = VecDeque::new();
+    for _ in 1..PROCESSES {
+        waiters.push_back(enqueue(store(zookeeper.endpoints()).await).await);
+    }
+    let handovers = async {
+        for _ in 0..HANDOVERS {
+            release(&holder.0, &holder.1).await;
+            let next = within_bound("its turn", waiters.pop_front().unwrap()).await.unwrap().unwrap();
+            grant(&next.0, &next.1).await;
+            assert!(waiters.iter().all(|waiter| !waiter.is_finished()), "another waiter was woken");
+            waiters.push_back(enqueue(std::mem::replace(&mut holder, next).0).await);
+        }
+    };
+    let (began, before) = (Instant::now(), requests(&zookeeper));
+    handovers.await;
+    let sent = requests(&zookeeper) - before;
+    // Pings grow with the number of processes and the duration. A seventh request would add a hundred.
+    let idle = PROCESSES * (10 + 3 * began.elapsed().as_secs());
+    println!("{sent} requests for {HANDOVERS} handovers in {:?}", began.elapsed());
+    assert!(sent <= 6 * HANDOVERS + idle, "{sent} requests, expected 6 per handover and up to {idle} more");
 }
 
 #[tokio::test(flavor = "multi_thread")]
