@@ -255,7 +255,7 @@ impl Claim {
         self.0.queues
     }
 
-    /// Returns true if the claim may leave a writer's mark. That is every claim that [queues](Claim::queues),
+    /// Returns true if the claim may leave a waiter's mark. That is every claim that [queues](Claim::queues),
     /// and also a waiting claim at a member of a [`Quorum`](crate::Quorum), which must stay out of the queue
     /// because the members would not agree on an order.
     pub fn leaves_mark(&self) -> bool {

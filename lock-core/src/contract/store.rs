@@ -56,7 +56,7 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// one this way. A claim must stay on its session while that session is
     /// valid, because the lease's validity depends on it. If the lock is held, the claim is enqueued if and
     /// only if [`claim.queues()`](Claim::queues) is true and the store has a queue; otherwise nothing is
-    /// written.
+    /// written, except a short-lived [mark](Claim::leaves_mark) that keeps a waiter for a share from starving.
     ///
     /// # Errors
     ///

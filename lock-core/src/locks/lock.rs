@@ -77,8 +77,9 @@ impl<G: Guard> Lock<G> {
 
     /// Acquires the lock, waiting up to the limit set by [`wait`](Lock::wait).
     ///
-    /// If the store has a queue, waiters are served in FIFO order. Otherwise only the waiters of one `Locks`
-    /// are ordered; the process backs off now and then to give other processes a turn.
+    /// If the store has a queue, waiters are served in FIFO order, and a try does not overtake them. Otherwise
+    /// only the waiters of one `Locks` are ordered; the process backs off now and then to give other processes
+    /// a turn.
     ///
     /// An unanswered request is retried with the same holder ID until the wait limit or, without a limit,
     /// until the store has been unresponsive for one TTL. A request still in flight at the limit is awaited
