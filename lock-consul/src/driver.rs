@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
+use crate::admin::guarantees::{REDUNDANT_VOTERS, at_best};
 use crate::config::ConsulConfig;
-use crate::environment::Environment;
-use crate::facts::{REDUNDANT_VOTERS, at_best};
+use crate::config::environment::Environment;
 use crate::store::ConsulStore;
 
 /// Opens Consul at `consul://host,host/prefix`, and with TLS at `consuls://`.

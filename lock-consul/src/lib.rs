@@ -37,72 +37,18 @@
 //! - Read locks are not supported, because a Consul transaction cannot check that a set of keys is empty.
 //! - Waiters are notified, but not served in order.
 //! - Consul 1.14 or later is required.
-//!
-//! # Map of the files
-//!
-//! In reading order:
-//!
-//! | file | content |
-//! |---|---|
-//! | `store` | [`ConsulStore`]: the contract |
-//! | `driver`, `config`, `environment`, `connect` | URLs, variables, settings and connection checks |
-//! | `facts`, `ttl_range`, `agent_facts` | the guarantees and limits that those checks imply |
-//! | `backend` | the state of one handle, and the calls that every operation uses |
-//! | `request` | requests for locks, and waiting for them |
-//! | `release`, `blocker`, `hold` | releases, and names that stay blocked after them |
-//! | `runs` | the run records of jobs |
-//! | `semaphore`, `permits`, `races` | the holders of a semaphore; requests for permits, and their release |
-//! | `publish` | published values |
-//! | `renewal` | renewals, and the deletion of orphaned keys |
-//! | `operator`, `diagnose` | inspecting, listing, breaking; the state of a datacenter |
-//! | `claim_state`, `shared_session` | the state of one claim, and of the session of many |
-//! | `session_node` | the catalog node that lets sessions outlive agents |
-//! | `holder_record`, `key_layout`, `realm_mark` | the value of a key, its name, and the realm |
-//! | `fence_condition` | fenced writes inside Consul |
-//! | `api`, `kv` | the requests to Consul, and its entries |
-//! | `batches`, `watches` | batching of concurrent transactions; waiting for changes |
-//! | `keep_alive` | the connection that stays open for renewals |
-//! | `client`, `connection`, `tls`, `error` | HTTP requests to the agents, and their failures |
 
-mod agent_facts;
-mod api;
-mod backend;
-mod batches;
-mod blocker;
-mod claim_state;
+mod admin;
 mod client;
 mod config;
-mod connect;
-mod connection;
-mod diagnose;
 mod driver;
-mod environment;
 mod error;
-mod facts;
-mod fence_condition;
-mod hold;
-mod holder_record;
-mod keep_alive;
-mod key_layout;
-mod kv;
-mod operator;
-mod permits;
-mod publish;
-mod races;
-mod realm_mark;
-mod release;
-mod renewal;
-mod request;
-mod runs;
-mod semaphore;
-mod session_node;
-mod shared_session;
+mod fence;
+mod layout;
+mod protocol;
 mod store;
-mod tls;
-mod ttl_range;
-mod watches;
 
 pub use self::config::ConsulConfig;
 pub use self::driver::ConsulDriver;
-pub use self::fence_condition::FenceCondition;
+pub use self::fence::FenceCondition;
 pub use self::store::ConsulStore;

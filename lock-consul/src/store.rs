@@ -11,11 +11,11 @@ use lock_core::{
     async_trait,
 };
 
-use crate::backend::Backend;
+use crate::admin::{diagnose, init};
 use crate::client::CallKind;
 use crate::config::ConsulConfig;
-use crate::fence_condition::FenceCondition;
-use crate::{connect, diagnose};
+use crate::fence::FenceCondition;
+use crate::protocol::Backend;
 
 /// The Consul store. See the crate documentation for the key layout.
 ///
@@ -46,7 +46,7 @@ impl ConsulStore {
     /// [`Protocol`]: lock_core::ErrorKind::Protocol
     pub async fn connect(config: ConsulConfig, clock: &Clock) -> Result<ConsulStore> {
         let explain = |error| if config.tls.is_some() { suggest_certificate(error) } else { error };
-        Ok(ConsulStore { backend: Arc::new(connect::connect(&config, clock).await.map_err(explain)?) })
+        Ok(ConsulStore { backend: Arc::new(init::connect(&config, clock).await.map_err(explain)?) })
     }
 
     /// Returns the condition that fences this holder's writes inside Consul, or `None` if it does not hold

@@ -2,9 +2,9 @@
 
 use lock_core::{Error, Realm, Result, random};
 
-use crate::api::TxnOutcome;
+use crate::client::api::TxnOutcome;
 use crate::client::{CallKind, Client};
-use crate::kv::{KvOp, Pair};
+use crate::layout::kv::{KvOp, Pair};
 
 /// The realm of the data: a random mark that was written beside them.
 ///

@@ -9,12 +9,12 @@ use lock_core::{ErrorKind, Finding, Result};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use crate::agent_facts::AgentFacts;
-use crate::backend::Backend;
+use crate::admin::agent::AgentFacts;
+use crate::admin::guarantees::{Facts, Probes};
 use crate::client::{Call, CallKind};
 use crate::error::Failure;
-use crate::facts::{Facts, Probes};
-use crate::realm_mark::RealmMark;
+use crate::protocol::Backend;
+use crate::protocol::realm::RealmMark;
 
 /// The codes of the findings. Every answer has each of them.
 pub(crate) const FINDING_CODES: &[&str] = &[

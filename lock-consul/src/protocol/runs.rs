@@ -2,11 +2,11 @@
 
 use lock_core::{Claim, Error, LockName, Result, RunStore, StoredRuns, async_trait};
 
-use crate::api::{TxnOutcome, refused};
-use crate::backend::{Backend, Refusal, refusal};
-use crate::claim_state::{Carrier, ClaimState};
 use crate::client::CallKind;
-use crate::kv::KvOp;
+use crate::client::api::{TxnOutcome, refused};
+use crate::layout::kv::KvOp;
+use crate::protocol::claim::{Carrier, ClaimState};
+use crate::protocol::{Backend, Refusal, refusal};
 
 #[async_trait]
 impl RunStore for Backend {

@@ -1,5 +1,16 @@
 //! [`Backend`]: the state of one handle, and the calls that every operation uses.
 
+pub(crate) mod acquire;
+pub(crate) mod claim;
+pub(crate) mod hold;
+pub(crate) mod publish;
+pub(crate) mod races;
+pub(crate) mod realm;
+pub(crate) mod release;
+pub(crate) mod renew;
+pub(crate) mod runs;
+pub(crate) mod session;
+
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
@@ -7,22 +18,22 @@ use std::time::Duration;
 use lock_core::kit::{Sessions, locked};
 use lock_core::{Claim, Clock, Effect, Error, ErrorKind, FencingToken, HeldBy, HolderInfo, LossReason, Realm, Result};
 
-use crate::api::{NewSession, TxnError, TxnOutcome, refused};
-use crate::batches::Batches;
-use crate::claim_state::OwnSession;
+use crate::admin::guarantees::Facts;
+use crate::client::api::{NewSession, TxnError, TxnOutcome, refused};
+use crate::client::batch::Batches;
+use crate::client::keep_alive::KeepAlive;
+use crate::client::session::{NODE, open_session};
+use crate::client::watch::Watches;
 use crate::client::{CallKind, Client};
 use crate::config::{ConsulConfig, MAX_LOCK_DELAY};
 use crate::error::without_quoted;
-use crate::facts::Facts;
-use crate::holder_record::{HolderRecord, encode_claim, held_by, record_in};
-use crate::keep_alive::KeepAlive;
-use crate::key_layout::KeyLayout;
-use crate::kv::{KvOp, Pair};
-use crate::realm_mark::RealmMark;
-use crate::session_node::{self, NODE};
-use crate::shared_session::SharedSession;
-use crate::ttl_range::TtlRange;
-use crate::watches::Watches;
+use crate::layout::keys::KeyLayout;
+use crate::layout::kv::{KvOp, Pair};
+use crate::layout::record::{HolderRecord, encode_claim, held_by, record_in};
+use crate::layout::ttl::TtlRange;
+use crate::protocol::claim::OwnSession;
+use crate::protocol::realm::RealmMark;
+use crate::protocol::session::SharedSession;
 
 /// The state of one handle. The operations of the contract are methods in files of their own.
 pub(crate) struct Backend {
@@ -166,7 +177,7 @@ impl Backend {
     /// Opens a session for leases of this TTL, and returns its id.
     pub(crate) async fn open_lease_session(&self, name: String, ttl: Duration) -> Result<String> {
         let delay = self.lock_delay.unwrap_or(ttl).max(self.needed_delay(ttl));
-        session_node::open_session(&self.client, CallKind::Request, &self.new_session(name, ttl, delay)).await
+        open_session(&self.client, CallKind::Request, &self.new_session(name, ttl, delay)).await
     }
 
     /// Opens a session for this claim alone, whose name says who it is.

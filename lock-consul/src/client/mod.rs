@@ -1,5 +1,13 @@
 //! [`Client`]: HTTP requests to the agents.
 
+pub(crate) mod api;
+pub(crate) mod batch;
+pub(crate) mod connect;
+pub(crate) mod keep_alive;
+pub(crate) mod session;
+pub(crate) mod tls;
+pub(crate) mod watch;
+
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -12,10 +20,10 @@ use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit, IdleConnections, host_
 use lock_core::runtime::PerRuntime;
 use lock_core::{CredentialsProvider, Effect, Error, ErrorKind, Result};
 
+use crate::client::connect::{Connection, SendError};
+use crate::client::tls::Connector;
 use crate::config::ConsulConfig;
-use crate::connection::{Connection, SendError};
 use crate::error::{Failure, classify_reply, classify_transport};
-use crate::tls::Connector;
 
 /// HTTP requests to the agents, which are asked one after the other until one answers.
 pub(crate) struct Client {

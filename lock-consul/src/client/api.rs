@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::{Call, CallKind, Client, encode};
 use crate::error::{is_rejection, without_quoted};
-use crate::holder_record::with_lasting_hold;
-use crate::kv::{KvOp, Pair};
+use crate::layout::kv::{KvOp, Pair};
+use crate::layout::record::with_lasting_hold;
 
 /// The outcome of a transaction.
 #[derive(Debug)]

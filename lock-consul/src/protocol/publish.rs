@@ -5,12 +5,12 @@ use std::time::Duration;
 use lock_core::kit::has_news;
 use lock_core::{Claim, Error, HeldBy, LockName, Publisher, Result, async_trait};
 
-use crate::api::TxnOutcome;
-use crate::backend::Backend;
-use crate::claim_state::{Carrier, ClaimState, HeldKey};
 use crate::client::CallKind;
-use crate::kv::{KvOp, LOCK_FLAGS};
-use crate::watches::SeenKey;
+use crate::client::api::TxnOutcome;
+use crate::client::watch::SeenKey;
+use crate::layout::kv::{KvOp, LOCK_FLAGS};
+use crate::protocol::Backend;
+use crate::protocol::claim::{Carrier, ClaimState, HeldKey};
 
 #[async_trait]
 impl Publisher for Backend {

@@ -7,9 +7,9 @@ use lock_core::{Error, LockName, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CallKind, Client};
-use crate::holder_record::record_in;
-use crate::key_layout::KeyLayout;
-use crate::kv::{KvOp, MAX_TXN_OPS, Pair, SEMAPHORE_FLAGS};
+use crate::layout::keys::KeyLayout;
+use crate::layout::kv::{KvOp, MAX_TXN_OPS, Pair, SEMAPHORE_FLAGS};
+use crate::layout::record::record_in;
 
 /// The holders of a semaphore.
 ///

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use lock_core::{Attempt, Claim, Contention, HeldBy, LockName, Result, Share};
 
-use crate::api::TxnOutcome;
-use crate::backend::{Backend, Refusal};
-use crate::claim_state::{Carrier, ClaimState, HeldKey, OwnSession};
 use crate::client::CallKind;
-use crate::hold::Hold;
-use crate::holder_record::{Blocker, encode_claim, encode_vacant, hold_in, record_in};
-use crate::kv::{KvOp, Pair, SEMAPHORE_FLAGS};
-use crate::races::Races;
-use crate::request::{created, delayed};
-use crate::semaphore::{Addition, Semaphore};
+use crate::client::api::TxnOutcome;
+use crate::layout::hold::Hold;
+use crate::layout::kv::{KvOp, Pair, SEMAPHORE_FLAGS};
+use crate::layout::record::{Blocker, encode_claim, encode_vacant, hold_in, record_in};
+use crate::layout::semaphore::{Addition, Semaphore};
+use crate::protocol::acquire::{created, delayed};
+use crate::protocol::claim::{Carrier, ClaimState, HeldKey, OwnSession};
+use crate::protocol::races::Races;
+use crate::protocol::{Backend, Refusal};
 
 /// Number of lost races after which a release without a hold leaves the document to the next holder.
 const MAX_LOOKS: usize = 8;

@@ -8,13 +8,13 @@ use futures_util::future::{join_all, try_join_all};
 use lock_core::kit::{Heartbeat, SessionBackend, locked};
 use lock_core::{Claim, Clock, Holder, RenewalOutcome, Result, Session, Share, async_trait};
 
-use crate::api::unreadable;
-use crate::backend::Backend;
-use crate::claim_state::{Carrier, ClaimState};
 use crate::client::CallKind;
-use crate::holder_record::record_in;
-use crate::kv::{MAX_TXN_OPS, Pair};
-use crate::shared_session::SharedSession;
+use crate::client::api::unreadable;
+use crate::layout::kv::{MAX_TXN_OPS, Pair};
+use crate::layout::record::record_in;
+use crate::protocol::Backend;
+use crate::protocol::claim::{Carrier, ClaimState};
+use crate::protocol::session::SharedSession;
 
 /// The lock of one holder: its key, and who it is. Another claim on the same session may have the
 /// key later.

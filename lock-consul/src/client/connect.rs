@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use crate::tls::Connector;
+use crate::client::tls::Connector;
 
 /// A connection to an agent. A request whose future is dropped takes its connection with it, so
 /// that a late reply is never taken for that of the next request.

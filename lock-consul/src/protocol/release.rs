@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use lock_core::{Claim, Error, ErrorKind, ReleaseOutcome, Result, Share};
 
-use crate::api::TxnOutcome;
-use crate::backend::Backend;
-use crate::claim_state::{Carrier, ClaimState};
 use crate::client::CallKind;
-use crate::holder_record::{Blocker, encode_vacant, record_in};
-use crate::kv::{KvOp, LOCK_FLAGS, Pair};
-use crate::request::{created, is_own};
+use crate::client::api::TxnOutcome;
+use crate::layout::kv::{KvOp, LOCK_FLAGS, Pair};
+use crate::layout::record::{Blocker, encode_vacant, record_in};
+use crate::protocol::Backend;
+use crate::protocol::acquire::{created, is_own};
+use crate::protocol::claim::{Carrier, ClaimState};
 
 /// Maximum number of attempts to release a lock whose value is being changed.
 const MAX_LOOKS: usize = 3;

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use lock_core::{BreakMode, Error, ErrorKind, Eviction, FencingToken, HeldBy, LockName, Result, Space};
 
-use crate::api::SessionInfo;
-use crate::backend::Backend;
 use crate::client::CallKind;
-use crate::holder_record::{HolderRecord, hold_in};
-use crate::kv::{LOCK_FLAGS, MAX_TXN_OPS, Pair, SEMAPHORE_FLAGS};
-use crate::request::not_a_lock;
-use crate::semaphore::Semaphore;
-use crate::session_node::REMEDY;
-use crate::ttl_range::parse_go_duration;
+use crate::client::api::SessionInfo;
+use crate::client::session::REMEDY;
+use crate::layout::kv::{LOCK_FLAGS, MAX_TXN_OPS, Pair, SEMAPHORE_FLAGS};
+use crate::layout::record::{HolderRecord, hold_in};
+use crate::layout::semaphore::Semaphore;
+use crate::layout::ttl::parse_go_duration;
+use crate::protocol::Backend;
+use crate::protocol::acquire::not_a_lock;
 
 /// Maximum number of looks at a holder that is to be evicted.
 const MAX_LOOKS: usize = 8;

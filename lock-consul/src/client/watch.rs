@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::client::{CallKind, Client};
-use crate::kv::{MAX_TXN_OPS, Pair};
+use crate::layout::kv::{MAX_TXN_OPS, Pair};
 
 /// Waits for changes of keys.
 ///

@@ -8,7 +8,7 @@ use lock_core::{Error, ErrorKind, Fact, Fault, Faults, Result};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::api::NewSession;
+use crate::client::api::NewSession;
 use crate::client::{Call, CallKind, Client};
 use crate::error::MISSING_NODE;
 

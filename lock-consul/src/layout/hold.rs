@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use lock_core::Holder;
 
-use crate::shared_session::SharedSession;
+use crate::protocol::session::SharedSession;
 
 /// A minimum hold. Any client may end it once its wall clock has passed the end *and* the timer has run out.
 ///

@@ -10,10 +10,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::agent_facts::AgentFacts;
+use crate::admin::agent::AgentFacts;
+use crate::client::session::{self, NODE};
 use crate::client::{CallKind, Client};
-use crate::session_node::{self, NODE};
-use crate::ttl_range::{HOLD_LIMITS, TtlRange};
+use crate::layout::ttl::{HOLD_LIMITS, TtlRange};
 
 /// The fewest voters that survive the loss of one.
 pub(crate) const REDUNDANT_VOTERS: usize = 3;
@@ -119,14 +119,14 @@ impl Probes<'_> {
 
     async fn sessions(self) -> (Fact, Result<TtlRange>) {
         let (usable, range) = match self.limited(TtlRange::read(self.client, Some(NODE))).await {
-            Ok(range) => (self.retried(|| session_node::ensure(self.client)).await, Ok(range)),
+            Ok(range) => (self.retried(|| session::ensure(self.client)).await, Ok(range)),
             // The token may be limited to the sessions of its agent.
             Err(error) if error.kind() == ErrorKind::Denied => {
                 (Err(error), self.limited(TtlRange::read(self.client, None)).await)
             }
             Err(error) => (Err(error.clone()), Err(error)),
         };
-        (session_node::fact(usable), range)
+        (session::fact(usable), range)
     }
 
     async fn voters(self) -> Result<usize> {

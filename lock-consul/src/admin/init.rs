@@ -3,14 +3,14 @@
 use futures_util::future::try_join;
 use lock_core::{Clock, Error, ErrorKind, Result};
 
-use crate::backend::Backend;
+use crate::admin::guarantees::{Facts, Probes};
 use crate::client::{CallKind, Client};
 use crate::config::ConsulConfig;
-use crate::facts::{Facts, Probes};
-use crate::key_layout::KeyLayout;
-use crate::kv::KvOp;
-use crate::realm_mark::RealmMark;
-use crate::ttl_range::TtlRange;
+use crate::layout::keys::KeyLayout;
+use crate::layout::kv::KvOp;
+use crate::layout::ttl::TtlRange;
+use crate::protocol::Backend;
+use crate::protocol::realm::RealmMark;
 
 pub(crate) async fn connect(config: &ConsulConfig, clock: &Clock) -> Result<Backend> {
     let (client, layout) = (Client::new(config)?, KeyLayout::new(config.prefix.clone()));

@@ -8,10 +8,10 @@ use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission};
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, ErrorKind, Result};
 
-use crate::api::{TxnError, TxnOutcome};
+use crate::client::api::{TxnError, TxnOutcome};
 use crate::client::{CallKind, Client};
 use crate::error::is_rejection;
-use crate::kv::{KvOp, MAX_TXN_BYTES, MAX_TXN_OPS, Pair};
+use crate::layout::kv::{KvOp, MAX_TXN_BYTES, MAX_TXN_OPS, Pair};
 
 /// Transactions of the same time travel in one, so that Consul writes one log entry for all.
 ///

@@ -1,5 +1,7 @@
 //! Requests for locks, and waiting for them.
 
+pub(crate) mod permit;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -9,12 +11,12 @@ use lock_core::{
     Share,
 };
 
-use crate::backend::{Backend, Refusal};
-use crate::claim_state::{Carrier, ClaimState, HeldKey};
+use crate::client::watch::SeenKey;
 use crate::client::with_effect;
-use crate::holder_record::{encode_claim, hold_in, record_in};
-use crate::kv::{KvOp, LOCK_FLAGS, Pair};
-use crate::watches::SeenKey;
+use crate::layout::kv::{KvOp, LOCK_FLAGS, Pair};
+use crate::layout::record::{encode_claim, hold_in, record_in};
+use crate::protocol::claim::{Carrier, ClaimState, HeldKey};
+use crate::protocol::{Backend, Refusal};
 
 /// Poll interval of a waiter without a notification: the agent of its query may hang.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

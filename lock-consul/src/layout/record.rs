@@ -7,8 +7,8 @@ use lock_core::kit::{self, unix_seconds};
 use lock_core::{Claim, FencingToken, HeldBy, Holder, Realm, Share};
 use serde::{Deserialize, Serialize};
 
-use crate::hold::Hold;
-use crate::kv::Pair;
+use crate::layout::hold::Hold;
+use crate::layout::kv::Pair;
 
 /// The holder in the value of a key. The value of a holder that publishes one is that value alone,
 /// as other programs expect it; its record is then the name of its session.

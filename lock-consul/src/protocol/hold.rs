@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use lock_core::{Claim, Error, ErrorKind, Result, Share, runtime};
 
-use crate::api::{NewSession, TxnOutcome};
-use crate::backend::Backend;
 use crate::client::CallKind;
+use crate::client::api::{NewSession, TxnOutcome};
+use crate::client::session;
 use crate::config::MAX_LOCK_DELAY;
-use crate::hold::{Hold, Timer};
-use crate::holder_record::{Blocker, hold_in};
-use crate::kv::{KvOp, Pair};
-use crate::session_node;
-use crate::ttl_range::LONGEST;
+use crate::layout::hold::{Hold, Timer};
+use crate::layout::kv::{KvOp, Pair};
+use crate::layout::record::{Blocker, hold_in};
+use crate::layout::ttl::LONGEST;
+use crate::protocol::Backend;
 
 const NAME: &str = "leasehold: blocked after a release";
 
@@ -52,7 +52,7 @@ impl Backend {
     }
 
     async fn open_for_release(&self, session: &NewSession) -> Result<String> {
-        session_node::open_session(&self.client, CallKind::Release, session).await
+        session::open_session(&self.client, CallKind::Release, session).await
     }
 
     async fn start_timer(&self, blocker: &str, time: Duration) -> Result<Timer> {

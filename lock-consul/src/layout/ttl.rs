@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{LeaseLimits, Result};
 
-use crate::api::NewSession;
+use crate::client::api::NewSession;
 use crate::client::{CallKind, Client};
 use crate::error::INVALID_TTL;
 

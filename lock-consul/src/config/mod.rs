@@ -1,5 +1,7 @@
 //! [`ConsulConfig`]: the settings of the store.
 
+pub(crate) mod environment;
+
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -7,7 +9,7 @@ use std::time::Duration;
 use lock_core::kit::{TIMEOUT_RANGE, host_and_port};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
-use crate::key_layout::KeyLayout;
+use crate::layout::keys::KeyLayout;
 
 /// Settings for the Consul store.
 ///

@@ -7,8 +7,8 @@ use std::time::Duration;
 use lock_core::Claim;
 use lock_core::kit::locked;
 
-use crate::keep_alive::KeptAlive;
-use crate::shared_session::SharedSession;
+use crate::client::keep_alive::KeptAlive;
+use crate::protocol::session::SharedSession;
 
 /// The store's state of one claim.
 #[derive(Default)]
