@@ -7,6 +7,8 @@ use hyper::{Response, StatusCode};
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
+use crate::layout::kv::TxnError;
+
 /// The failure of one call to one agent.
 #[derive(Debug)]
 pub(crate) struct Failure {
@@ -87,6 +89,30 @@ pub(crate) fn without_quoted(text: &str) -> String {
 /// True if the agent rejected a request for its size or content, so that a part of it may succeed.
 pub(crate) fn is_rejection(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Protocol | ErrorKind::InvalidConfig) && !error.may_have_taken_effect()
+}
+
+/// Marks an error as having an unknown effect if an earlier step or attempt may have been applied.
+pub(crate) fn with_effect(error: Error, is_unknown: bool) -> Error {
+    match is_unknown && !error.may_have_taken_effect() {
+        true => Error::new(error.kind(), Effect::Unknown, error.to_string()),
+        false => error,
+    }
+}
+
+/// The error for a read from which Consul left keys out.
+pub(crate) fn unreadable() -> Error {
+    let text = "Consul denied reading the lock keys; use an ACL token with key:read and key:write";
+    Error::refused(ErrorKind::Denied, text)
+}
+
+/// The error for a transaction that should have been applied.
+pub(crate) fn refused(action: &str, errors: &[TxnError]) -> Error {
+    let what = errors.first().map_or("no reason given", |error| &error.what);
+    Error::new(ErrorKind::Protocol, Effect::None, format!("Consul rejected {action}: {what}"))
+}
+
+pub(crate) fn not_a_lock(key: &str) -> Error {
+    Error::invalid_config(format!("the Consul key {key} is in use for something other than a lock"))
 }
 
 /// The failure of a connection. Certificates are refused before a request is read.

@@ -6,22 +6,23 @@ use std::time::Duration;
 
 use lock_core::kit::suggest_certificate;
 use lock_core::{
-    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Holder,
-    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space, TokenRaiser,
+    Attempt, BreakMode, Claim, Clock, Contention, Eviction, Fact, Finding, Guarantees, HeldBy, Holder, LockName,
+    LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space, StoredRuns, TokenRaiser,
     async_trait,
 };
 
-use crate::admin::{diagnose, init};
-use crate::client::CallKind;
+use crate::admin::guarantees::Facts;
+use crate::admin::{break_lock, diagnose, init, inspect, list};
 use crate::config::ConsulConfig;
 use crate::fence::FenceCondition;
-use crate::protocol::Backend;
+use crate::protocol::{Context, acquire, publish, release, renew, runs, wait};
 
 /// The Consul store. See the crate documentation for the key layout.
 ///
 /// Each handle is independent, like a separate process. All locks of one handle share its sessions.
 pub struct ConsulStore {
-    backend: Arc<Backend>,
+    cx: Arc<Context>,
+    facts: Facts,
 }
 
 impl ConsulStore {
@@ -46,7 +47,8 @@ impl ConsulStore {
     /// [`Protocol`]: lock_core::ErrorKind::Protocol
     pub async fn connect(config: ConsulConfig, clock: &Clock) -> Result<ConsulStore> {
         let explain = |error| if config.tls.is_some() { suggest_certificate(error) } else { error };
-        Ok(ConsulStore { backend: Arc::new(init::connect(&config, clock).await.map_err(explain)?) })
+        let (cx, facts) = init::connect(&config, clock).await.map_err(explain)?;
+        Ok(ConsulStore { cx: Arc::new(cx), facts })
     }
 
     /// Returns the condition that fences this holder's writes inside Consul, or `None` if it does not hold
@@ -60,96 +62,114 @@ impl ConsulStore {
     ///
     /// This method is read-only and cancel safe.
     pub async fn fence_condition(&self, name: &LockName, holder: Holder) -> Result<Option<FenceCondition>> {
-        let key = self.backend.layout.lock_key(name);
-        let pair = self.backend.client.read_key(CallKind::Request, &key).await?;
-        if !pair.is_held() {
-            return Ok(None);
-        }
-        let by = self.backend.holder_of(&pair).await?.filter(|by| by.holder == Some(holder) && !by.vacant);
-        Ok(by.map(|_| FenceCondition { key, session: pair.session, index: pair.modify_index }))
+        inspect::fence_condition(&self.cx, name, holder).await
     }
 }
 
 #[async_trait]
 impl LockStore for ConsulStore {
     fn guarantees(&self) -> Guarantees {
-        self.backend.facts.guarantees().limits(self.backend.ttl_range.limits())
+        self.facts.guarantees_with(self.cx.ttl_range)
     }
 
     fn facts(&self) -> Vec<Fact> {
-        self.backend.facts.all().into_iter().cloned().collect()
+        self.facts.all().into_iter().cloned().collect()
     }
 
     fn realm(&self) -> Realm {
-        self.backend.realm()
+        self.cx.realm()
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        self.backend.request(claim).await
+        acquire::request(&self.cx, claim).await
     }
 
     async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
-        self.backend.wait(claim, held).await
+        wait::wait(&self.cx, claim, held).await
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
-        self.backend.sessions.renew_batch(&*self.backend, batch).await
+        self.cx.sessions.renew_batch(&*self.cx, batch).await
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        self.backend.release(claim, linger).await
+        release::release(&self.cx, claim, linger).await
     }
 
     fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
         None
     }
 
-    fn converter(&self) -> Option<&dyn Converter> {
-        None
-    }
-
     fn publisher(&self) -> Option<&dyn Publisher> {
-        Some(&*self.backend)
+        Some(self)
     }
 
     fn run_store(&self) -> Option<&dyn RunStore> {
-        Some(&*self.backend)
+        Some(self)
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.backend.inspect(name, space).await
-    }
-
-    async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
-        Ok(Vec::new())
+        inspect::inspect(&self.cx, name, space).await
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        self.backend.list(space, after, limit).await
+        list::list(&self.cx, space, after, limit).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
-        self.backend.evict(name, seen, mode).await
+        break_lock::evict(&self.cx, name, seen, mode).await
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        self.backend.begin_realm().await
+        self.cx.new_realm().await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
-        self.backend.findings().await
+        diagnose::diagnose(&self.cx, &self.facts).await
     }
 
     async fn close(&self) {
-        self.backend.end_unused_sessions().await;
+        renew::end_unused_sessions(&self.cx).await;
+    }
+}
+
+#[async_trait]
+impl Publisher for ConsulStore {
+    async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
+        publish::publish(&self.cx, claim, value).await
+    }
+
+    async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
+        publish::changed(&self.cx, name, seen).await
+    }
+}
+
+#[async_trait]
+impl RunStore for ConsulStore {
+    async fn read_runs(&self, name: &LockName) -> Result<Option<StoredRuns>> {
+        runs::read(&self.cx, name).await
+    }
+
+    async fn replace_runs(
+        &self,
+        name: &LockName,
+        holder: Option<&Claim>,
+        before: Option<&StoredRuns>,
+        text: Option<&str>,
+    ) -> Result<bool> {
+        runs::replace(&self.cx, name, holder, before, text).await
+    }
+
+    async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        runs::list(&self.cx, after, limit).await
     }
 }
 
 impl fmt::Debug for ConsulStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConsulStore")
-            .field("agents", &self.backend.client)
-            .field("prefix", &self.backend.layout.prefix())
+            .field("agents", &self.cx.client.agents.iter().map(|agent| &agent.address).collect::<Vec<_>>())
+            .field("prefix", &self.cx.keys.prefix)
             .field("realm", &self.realm())
             .finish_non_exhaustive()
     }

@@ -3,17 +3,14 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all, join4};
-use hyper::Method;
-use hyper::body::Bytes;
-use lock_core::{ErrorKind, Finding, Result};
+use lock_core::{ErrorKind, Finding, Realm, Result};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use crate::admin::agent::AgentFacts;
-use crate::admin::guarantees::{Facts, Probes};
+use super::guarantees::{AgentFacts, Facts, Probes};
 use crate::client::{Call, CallKind};
 use crate::error::Failure;
-use crate::protocol::Backend;
+use crate::protocol::Context;
 use crate::protocol::realm::RealmMark;
 
 /// The codes of the findings. Every answer has each of them.
@@ -42,81 +39,64 @@ struct TokenScope {
     partition: Option<String>,
 }
 
-impl Backend {
-    /// The findings about every agent, and about the datacenter.
-    ///
-    /// # Errors
-    ///
-    /// The error of an agent, if none answers.
-    pub(crate) async fn findings(&self) -> Result<Vec<Finding>> {
-        let agents: Vec<_> = self.client.addresses().collect();
-        let facts = join_all((0..agents.len()).map(|index| self.ask_agent(index)));
-        let (facts, datacenter) = join(facts, self.datacenter_findings()).await;
-        let is_silent = |failure: &Failure| failure.error.kind() != ErrorKind::Denied;
-        if facts.iter().all(|facts| facts.as_ref().is_err_and(is_silent)) {
-            return Err(facts.into_iter().find_map(Result::err).expect("BUG: there is an agent").error);
-        }
-        let mut findings = Vec::new();
-        for (agent, facts) in agents.iter().zip(facts) {
-            let found = match facts {
-                Ok(facts) => agent_findings(&facts),
-                Err(failure) => unknown_agent_findings(&failure),
-            };
-            findings.extend(found.into_iter().map(|finding| finding.about(*agent)));
-        }
-        findings.extend(datacenter);
-        Ok(findings)
-    }
-
-    async fn ask_agent(&self, index: usize) -> Result<AgentFacts, Failure> {
-        let (path, body) = (AgentFacts::PATH.to_owned(), Bytes::new());
-        let (kind, action) = (CallKind::Request, "reading the agent's configuration");
-        let call = Call { kind, action, method: Method::GET, path, body, is_repeatable: true };
-        let reply = self.client.call_agent(index, &call, QUESTION_TIMEOUT).await?;
+/// Reports on every agent and on the datacenter. Fails if no agent answers.
+pub(crate) async fn diagnose(cx: &Context, at_connect: &Facts) -> Result<Vec<Finding>> {
+    let call = &Call::get(CallKind::Request, AgentFacts::ACTION, AgentFacts::PATH);
+    let ask = |index| async move {
+        let reply = cx.client.call_agent(index, call, QUESTION_TIMEOUT).await?;
         AgentFacts::parse(reply.body()).map_err(Failure::permanent)
+    };
+    let agents = &cx.client.agents;
+    let (facts, datacenter) = join(join_all((0..agents.len()).map(ask)), datacenter_findings(cx, at_connect)).await;
+    let is_silent = |failure: &Failure| failure.error.kind() != ErrorKind::Denied;
+    if facts.iter().all(|facts| facts.as_ref().is_err_and(is_silent)) {
+        return Err(facts.into_iter().find_map(Result::err).expect("BUG: there is an agent").error);
     }
+    let of_agents = agents.iter().zip(facts).flat_map(|(agent, facts)| {
+        let findings = facts.as_ref().map_or_else(unknown_agent_findings, agent_findings);
+        findings.map(|finding| finding.about(agent.address.as_str()))
+    });
+    Ok(of_agents.chain(datacenter).collect())
+}
 
-    async fn datacenter_findings(&self) -> Vec<Finding> {
-        let probes = Probes { client: &self.client, deadline: Some(Instant::now() + QUESTION_TIMEOUT) };
-        let realm_key = self.layout.realm_key();
-        let ((facts, ttl_range), leader, mark, scope) = join4(
-            Facts::probe(probes, self.durable),
-            probes.get::<String>("looking up the leader", "/v1/status/leader"),
-            probes.limited(RealmMark::load(&self.client, &realm_key)),
-            probes.get("reading the ACL token", "/v1/acl/token/self"),
-        )
-        .await;
-        let others = [
-            match leader {
-                Ok(leader) if !leader.is_empty() => Finding::info("leader", leader),
-                Ok(_) => Finding::error("leader", "no leader, so locks cannot be acquired or renewed"),
-                Err(error) => Finding::error("leader", format!("unknown: {error}")),
-            },
-            match ttl_range {
-                Ok(range) => Finding::shortest_ttl(range.shortest, "session_ttl_min"),
-                Err(error) => Finding::error(
-                    "shortest-ttl",
-                    format!("cannot open a session, so locks cannot be acquired: {error}"),
-                ),
-            },
-            Finding::guarantees(&self.facts.guarantees(), &facts.guarantees()),
-            self.realm_finding(mark),
-            namespace_finding(scope.ok()),
-        ];
-        facts.findings().into_iter().chain(others).collect()
-    }
-
-    fn realm_finding(&self, mark: Result<Option<RealmMark>>) -> Finding {
-        let known = self.realm();
-        match mark {
-            Ok(Some(mark)) if mark.realm == known => Finding::info("realm", known.to_string()),
-            Ok(mark) => {
-                let now = mark.map_or_else(|| "no realm".to_owned(), |mark| format!("realm {}", mark.realm));
-                let text = format!("the store has {now}, but this process expects {known}; reconnect");
-                Finding::error("realm", text)
+async fn datacenter_findings(cx: &Context, at_connect: &Facts) -> [Finding; 8] {
+    let probes = Probes { client: &cx.client, deadline: Some(Instant::now() + QUESTION_TIMEOUT) };
+    let ((facts, ttl_range), leader, mark, scope) = join4(
+        probes.run(),
+        probes.get::<String>("looking up the leader", "/v1/status/leader"),
+        probes.limited(RealmMark::load(&cx.client, &cx.keys.realm_key())),
+        probes.get("reading the ACL token", "/v1/acl/token/self"),
+    )
+    .await;
+    [
+        facts.leaving.finding(),
+        facts.persistence.finding(),
+        facts.voters.map_or_else(|| facts.quorum.finding(), Finding::quorum),
+        match leader {
+            Ok(leader) if !leader.is_empty() => Finding::info("leader", leader),
+            Ok(_) => Finding::error("leader", "no leader, so locks cannot be acquired or renewed"),
+            Err(error) => Finding::error("leader", format!("unknown: {error}")),
+        },
+        match ttl_range {
+            Ok(range) => Finding::shortest_ttl(range.shortest, "session_ttl_min"),
+            Err(error) => {
+                Finding::error("shortest-ttl", format!("cannot open a session, so locks cannot be acquired: {error}"))
             }
-            Err(error) => Finding::error("realm", format!("cannot read the realm: {error}")),
+        },
+        Finding::guarantees(&at_connect.guarantees(), &facts.guarantees()),
+        realm_finding(&cx.realm(), mark),
+        namespace_finding(scope.ok()),
+    ]
+}
+
+fn realm_finding(known: &Realm, mark: Result<Option<RealmMark>>) -> Finding {
+    match mark {
+        Ok(Some(mark)) if mark.realm == *known => Finding::info("realm", known.to_string()),
+        Ok(mark) => {
+            let now = mark.map_or_else(|| "no realm".to_owned(), |mark| format!("realm {}", mark.realm));
+            Finding::error("realm", format!("the store has {now}, but this process expects {known}; reconnect"))
         }
+        Err(error) => Finding::error("realm", format!("cannot read the realm: {error}")),
     }
 }
 

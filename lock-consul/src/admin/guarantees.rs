@@ -1,24 +1,23 @@
-//! [`Facts`]: what is known about a datacenter, and the guarantees that follow.
+//! The probes of a datacenter, and the guarantees that follow from them.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::future::join;
 use lock_core::kit::host_and_port;
-use lock_core::{Error, ErrorKind, Fact, Fault, Faults, Finding, Guarantees, Offer, Offers, Result, WaitStyle};
+use lock_core::{Error, ErrorKind, Fact, Fault, Faults, Guarantees, LeaseLimits, Offer, Offers, Result, WaitStyle};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::admin::agent::AgentFacts;
-use crate::client::session::{self, NODE};
-use crate::client::{CallKind, Client};
-use crate::layout::ttl::{HOLD_LIMITS, TtlRange};
+use crate::client::{Call, CallKind, Client, NODE, NewSession, REMEDY};
+use crate::error::INVALID_TTL;
+use crate::layout::ttl::{LONGEST, TtlRange, shortest_in};
 
 /// The fewest voters that survive the loss of one.
 pub(crate) const REDUNDANT_VOTERS: usize = 3;
-
-/// The pause before a probe is repeated.
+/// A new leader restarts the timers of minimum holds.
+const HOLD_LIMITS: LeaseLimits = LeaseLimits::NONE.longest_hold(LONGEST).stretches_hold();
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The guarantees of this many voters if every fact holds.
@@ -34,8 +33,27 @@ pub(crate) struct Facts {
     /// The servers write their data to disk.
     pub(crate) persistence: Fact,
     /// The number of voters is known.
-    quorum: Fact,
-    voters: Option<usize>,
+    pub(crate) quorum: Fact,
+    pub(crate) voters: Option<usize>,
+}
+
+/// An agent's description of itself, which needs `agent:read`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct AgentFacts {
+    pub(super) config: AgentConfig,
+    /// Consul does not promise to keep these fields.
+    #[serde(default)]
+    debug_config: serde_json::Value,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct AgentConfig {
+    pub(super) version: String,
+    pub(super) server: bool,
+    #[serde(default)]
+    datacenter: String,
 }
 
 #[derive(Deserialize)]
@@ -57,30 +75,33 @@ struct Member {
     tags: HashMap<String, String>,
 }
 
-impl Facts {
-    /// Runs the probes. The second result is an error if no session can be opened.
-    pub(crate) async fn probe(probes: Probes<'_>, durable: Option<bool>) -> (Facts, Result<TtlRange>) {
-        // Each concurrent probe takes a connection, and many processes of a host may start together.
-        let servers = async { (probes.persistence().await.declared_durable(durable), probes.voters().await) };
-        let ((leaving, ttl_range), (persistence, voters)) = join(probes.sessions(), servers).await;
-        let quorum = match &voters {
-            Ok(voters) => Fact::confirmed("quorum", format!("voting servers: {voters}")),
-            Err(error) => Fact::unknown("quorum", error.to_string(), "grant operator:read"),
-        };
-        (Facts { leaving, persistence, quorum: quorum.protects(Fault::MinorityLoss), voters: voters.ok() }, ttl_range)
+impl AgentFacts {
+    pub(super) const ACTION: &str = "reading the agent's configuration";
+    pub(super) const PATH: &str = "/v1/agent/self";
+
+    pub(super) fn parse(body: &[u8]) -> Result<AgentFacts> {
+        serde_json::from_slice(body).map_err(|error| {
+            Error::unexpected_reply("cannot parse the Consul agent's configuration").with_source(error)
+        })
     }
 
+    /// True for a server in development mode. `None` if the agent is not a server, or does not say.
+    pub(super) fn is_in_memory(&self) -> Option<bool> {
+        self.debug_config["DevMode"].as_bool().filter(|_| self.config.server)
+    }
+}
+
+impl Facts {
     pub(crate) fn all(&self) -> [&Fact; 3] {
         [&self.leaving, &self.persistence, &self.quorum]
     }
 
-    pub(crate) fn guarantees(&self) -> Guarantees {
+    pub(super) fn guarantees(&self) -> Guarantees {
         at_best(self.voters.unwrap_or(REDUNDANT_VOTERS)).given(self.all())
     }
 
-    pub(crate) fn findings(&self) -> [Finding; 3] {
-        let quorum = self.voters.map_or_else(|| self.quorum.finding(), Finding::quorum);
-        [self.leaving.finding(), self.persistence.finding(), quorum]
+    pub(crate) fn guarantees_with(&self, range: TtlRange) -> Guarantees {
+        self.guarantees().limits(HOLD_LIMITS.shortest_ttl(range.fit(Duration::ZERO)).longest_ttl(range.longest))
     }
 }
 
@@ -92,6 +113,19 @@ pub(crate) struct Probes<'a> {
 }
 
 impl Probes<'_> {
+    /// Runs all probes. The second result is an error if no session can be opened.
+    pub(crate) async fn run(self) -> (Facts, Result<TtlRange>) {
+        let durable = self.client.config.durable;
+        // Each concurrent probe takes a connection, and many processes of a host may start together.
+        let servers = async { (self.persistence().await.declared_durable(durable), self.voters().await) };
+        let ((leaving, ttl_range), (persistence, voters)) = join(self.sessions(), servers).await;
+        let quorum = match &voters {
+            Ok(voters) => Fact::confirmed("quorum", format!("voting servers: {voters}")),
+            Err(error) => Fact::unknown("quorum", error.to_string(), "grant operator:read"),
+        };
+        (Facts { leaving, persistence, quorum: quorum.protects(Fault::MinorityLoss), voters: voters.ok() }, ttl_range)
+    }
+
     pub(crate) async fn limited<T>(self, question: impl Future<Output = Result<T>>) -> Result<T> {
         let Some(deadline) = self.deadline else { return question.await };
         let answer = tokio::time::timeout_at(deadline, question).await;
@@ -113,20 +147,49 @@ impl Probes<'_> {
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(self, action: &'static str, path: &str) -> Result<T> {
-        let found = self.retried(|| self.client.get(CallKind::Request, action, path.to_owned())).await?;
+        let found = self.retried(|| self.client.get(Call::get(CallKind::Request, action, path))).await?;
         found.ok_or_else(|| Error::unexpected_reply(format!("{action} failed: {path} was not found")))
     }
 
-    async fn sessions(self) -> (Fact, Result<TtlRange>) {
-        let (usable, range) = match self.limited(TtlRange::read(self.client, Some(NODE))).await {
-            Ok(range) => (self.retried(|| session::ensure(self.client)).await, Ok(range)),
-            // The token may be limited to the sessions of its agent.
-            Err(error) if error.kind() == ErrorKind::Denied => {
-                (Err(error), self.limited(TtlRange::read(self.client, None)).await)
+    /// Asks for a session that is too short for any server. The refusal names the range, and nothing is written.
+    /// A token that may not open sessions on this node is denied.
+    async fn ttl_range(self, node: Option<&'static str>) -> Result<TtlRange> {
+        let mut probe = NewSession::new("leasehold".to_owned(), node, Duration::ZERO, Duration::ZERO);
+        probe.ttl = "1ns".to_owned();
+        let shortest = match self.client.create_session(CallKind::Request, &probe).await {
+            Ok(session) => {
+                self.client.destroy_session(&session).await;
+                Some(Duration::from_millis(1))
             }
+            Err(error) if error.to_string().contains(INVALID_TTL) => shortest_in(&error.to_string()),
+            Err(error) => return Err(error),
+        };
+        Ok(shortest.map_or(TtlRange::DEFAULT, |shortest| TtlRange { shortest, longest: LONGEST }))
+    }
+
+    async fn sessions(self) -> (Fact, Result<TtlRange>) {
+        const CODE: &str = "leaving";
+        let (usable, range) = match self.limited(self.ttl_range(Some(NODE))).await {
+            Ok(range) => (self.retried(|| self.client.ensure_node()).await, Ok(range)),
+            // The token may be limited to the sessions of its agent.
+            Err(error) if error.kind() == ErrorKind::Denied => (Err(error), self.limited(self.ttl_range(None)).await),
             Err(error) => (Err(error.clone()), Err(error)),
         };
-        (session::fact(usable), range)
+        let fact = match usable {
+            Ok(()) => Fact::confirmed(CODE, format!("sessions belong to the node {NODE}, and outlive every agent")),
+            Err(error) => {
+                let reason = format!(
+                    "sessions end when their agent leaves or is removed, so TTLs and minimum hold times are limited \
+                     to the 60s that a lock-delay can cover ({error})"
+                );
+                match error.kind() {
+                    ErrorKind::Denied => Fact::refuted(CODE, reason, REMEDY),
+                    _ => Fact::unknown(CODE, reason, REMEDY),
+                }
+            }
+        };
+        let faults = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::MinorityLoss]);
+        (fact.protects_records(faults), range)
     }
 
     async fn voters(self) -> Result<usize> {
@@ -147,10 +210,10 @@ impl Probes<'_> {
 
     async fn persistence(self) -> Fact {
         const CODE: &str = "persistence";
-        let agent = self.get::<AgentFacts>("reading the agent's configuration", AgentFacts::PATH).await;
-        let datacenter = self.client.datacenter();
-        let is_remote = agent.as_ref().is_ok_and(|agent| datacenter.is_some_and(|name| !agent.is_in(name)));
-        let fact = match agent.as_ref().ok().filter(|_| !is_remote).and_then(AgentFacts::is_in_memory) {
+        let agent = self.get::<AgentFacts>(AgentFacts::ACTION, AgentFacts::PATH).await.ok();
+        let datacenters = agent.as_ref().zip(self.client.config.datacenter.as_ref());
+        let is_remote = datacenters.is_some_and(|(agent, name)| !agent.config.datacenter.eq_ignore_ascii_case(name));
+        let fact = match agent.filter(|_| !is_remote).and_then(|agent| agent.is_in_memory()) {
             Some(true) => Fact::refuted(
                 CODE,
                 "development mode loses all locks and tokens when the servers stop",

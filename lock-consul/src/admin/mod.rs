@@ -1,7 +1,8 @@
 //! Operations for operators, and the probes of a datacenter.
 
-pub(crate) mod agent;
 pub(crate) mod break_lock;
 pub(crate) mod diagnose;
 pub(crate) mod guarantees;
 pub(crate) mod init;
+pub(crate) mod inspect;
+pub(crate) mod list;

@@ -1,4 +1,7 @@
-//! [`Batches`]: transactions of the same time travel in one.
+//! Batches of concurrent transactions, for which Consul writes one log entry.
+//!
+//! A batch is applied atomically. Consul names every operation that fails, so the transactions with such
+//! operations are answered, and the others are sent again.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -8,21 +11,19 @@ use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission};
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, ErrorKind, Result};
 
-use crate::client::api::{TxnError, TxnOutcome};
-use crate::client::{CallKind, Client};
+use super::{CallKind, Client};
 use crate::error::is_rejection;
-use crate::layout::kv::{KvOp, MAX_TXN_BYTES, MAX_TXN_OPS, Pair};
+use crate::layout::kv::{KvOp, MAX_TXN_BYTES, MAX_TXN_OPS, Pair, TxnError, TxnOutcome};
 
-/// Transactions of the same time travel in one, so that Consul writes one log entry for all.
-///
-/// A transaction is applied as a whole or not at all. Consul names every operation that cannot be
-/// applied: the transactions with such operations are answered, and the others sent again.
-pub(crate) struct Batches {
-    senders: PerRuntime<BatchSender>,
-}
+/// A request for a free lock has four operations.
+const MAX_BATCH_ENTRIES: usize = MAX_TXN_OPS / 4;
+/// Transactions are batched once this many calls are in flight.
+const TARGET_IN_FLIGHT: usize = 8;
+const MAX_IN_FLIGHT: usize = 16;
 
-/// The batches of one runtime.
-pub(crate) struct BatchSender {
+pub(crate) struct Batches(PerRuntime<Sender>);
+
+struct Sender {
     client: Arc<Client>,
     kind: CallKind,
     action: &'static str,
@@ -32,26 +33,17 @@ pub(crate) struct BatchSender {
 
 type Pending = PendingOp<Vec<KvOp>, TxnOutcome>;
 
-/// Maximum number of transactions in one: a request for a free lock has four operations.
-const MAX_BATCH_ENTRIES: usize = MAX_TXN_OPS / 4;
-/// Number of calls in flight before transactions wait for each other.
-const TARGET_IN_FLIGHT: usize = 8;
-const MAX_IN_FLIGHT: usize = 16;
-
 impl Batches {
-    /// `is_repeatable` says that a second application does no harm.
-    pub(crate) fn new(client: &Arc<Client>, kind: CallKind, action: &'static str, is_repeatable: bool) -> Batches {
-        let client = client.clone();
-        let senders = PerRuntime::new(move || {
+    /// The arguments are those of [`Client::transact`].
+    pub(crate) fn new(client: Arc<Client>, kind: CallKind, action: &'static str, is_repeatable: bool) -> Batches {
+        Batches(PerRuntime::new(move || {
             let batcher = Batcher::new("Consul", MAX_BATCH_ENTRIES).with_in_flight(TARGET_IN_FLIGHT, MAX_IN_FLIGHT);
-            BatchSender { client: client.clone(), kind, action, is_repeatable, batcher }
-        });
-        Batches { senders }
+            Sender { client: client.clone(), kind, action, is_repeatable, batcher }
+        }))
     }
 
-    /// Applies all operations in one step, or none.
     pub(crate) async fn transact(&self, ops: &[KvOp]) -> Result<TxnOutcome> {
-        let sender = self.senders.get()?;
+        let sender = self.0.get()?;
         match Batcher::submit(&sender, || ops.to_vec()).await? {
             Submission::Alone(_permit) => sender.transact(ops).await,
             Submission::Batched(outcome) => Ok(outcome),
@@ -59,37 +51,29 @@ impl Batches {
     }
 }
 
-impl BatchSender {
+impl Sender {
     async fn transact(&self, ops: &[KvOp]) -> Result<TxnOutcome> {
         self.client.transact(self.kind, self.action, ops, self.is_repeatable).await
     }
 
-    /// Sends these transactions in one, until each of them is answered.
     async fn send(&self, mut batch: Vec<Pending>) {
         while !batch.is_empty() {
             let ops: Vec<_> = batch.iter().flat_map(|pending| pending.op.iter().cloned()).collect();
             match self.transact(&ops).await {
-                Ok(TxnOutcome::Applied(pairs)) => return answer_applied(batch, &pairs),
-                Ok(TxnOutcome::Refused(errors)) => batch = answer_refused(batch, &errors),
+                Ok(Ok(pairs)) => return answer_applied(batch, &pairs),
+                Ok(Err(errors)) => batch = answer_refused(batch, &errors),
                 // One of them has a key that is denied or rejected, or together they are too large.
                 Err(error) if (error.kind() == ErrorKind::Denied || is_rejection(&error)) && batch.len() > 1 => {
-                    return self.send_each(batch).await;
+                    let alone = |one: Pending| async move { one.reply.send(self.transact(&one.op).await) };
+                    return drop(join_all(batch.into_iter().map(alone)).await);
                 }
                 Err(error) => return batch.into_iter().for_each(|pending| pending.reply.send(Err(error.clone()))),
             }
         }
     }
-
-    async fn send_each(&self, batch: Vec<Pending>) {
-        let each = batch.into_iter().map(|pending| async move {
-            let outcome = self.transact(&pending.op).await;
-            pending.reply.send(outcome);
-        });
-        join_all(each).await;
-    }
 }
 
-impl BatchExecutor for BatchSender {
+impl BatchExecutor for Sender {
     type Op = Vec<KvOp>;
     type Reply = TxnOutcome;
 
@@ -119,9 +103,9 @@ fn split<T>(batch: Vec<T>, ops_of: impl Fn(&T) -> &[KvOp]) -> Vec<Vec<T>> {
 
 fn answer_applied(batch: Vec<Pending>, pairs: &[Pair]) {
     for pending in batch {
-        let keys: HashSet<_> = pending.op.iter().map(KvOp::key).collect();
+        let keys: HashSet<_> = pending.op.iter().map(|op| op.key.as_str()).collect();
         let own = pairs.iter().filter(|pair| keys.contains(pair.key.as_str())).cloned().collect();
-        pending.reply.send(Ok(TxnOutcome::Applied(own)));
+        pending.reply.send(Ok(Ok(own)));
     }
 }
 
@@ -133,7 +117,7 @@ fn answer_refused(batch: Vec<Pending>, errors: &[TxnError]) -> Vec<Pending> {
         first += pending.op.len();
         match own.is_empty() {
             true => others.push(pending),
-            false => pending.reply.send(Ok(TxnOutcome::Refused(own))),
+            false => pending.reply.send(Ok(Err(own))),
         }
     }
     if others.len() == count {

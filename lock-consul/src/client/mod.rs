@@ -1,50 +1,59 @@
-//! [`Client`]: HTTP requests to the agents.
+//! The Consul HTTP API: agents, failover between them, and limits on concurrent calls.
 
-pub(crate) mod api;
-pub(crate) mod batch;
-pub(crate) mod connect;
-pub(crate) mod keep_alive;
-pub(crate) mod session;
-pub(crate) mod tls;
-pub(crate) mod watch;
+mod batch;
+mod connect;
+mod kv;
+mod session;
+mod tls;
+mod watch;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
-use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit, IdleConnections, host_and_port};
-use lock_core::runtime::PerRuntime;
-use lock_core::{CredentialsProvider, Effect, Error, ErrorKind, Result};
+use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit, IdleConnections, host_and_port, locked};
+use lock_core::runtime::{self, PerRuntime};
+use lock_core::{Effect, Error, ErrorKind, Result};
+use serde::de::DeserializeOwned;
 
-use crate::client::connect::{Connection, SendError};
-use crate::client::tls::Connector;
+pub(crate) use self::batch::Batches;
+use self::connect::{Connection, SendError};
+pub(crate) use self::session::{NODE, NewSession, REMEDY, SessionInfo};
+use self::tls::Connector;
+pub(crate) use self::watch::SeenKey;
 use crate::config::ConsulConfig;
-use crate::error::{Failure, classify_reply, classify_transport};
+use crate::error::{Failure, classify_reply, classify_transport, with_effect};
 
-/// HTTP requests to the agents, which are asked one after the other until one answers.
+/// The most calls in flight for each [`CallKind`]. Each call needs a connection, and an agent accepts 200 from
+/// all processes of a host together.
+const MAX_IN_FLIGHT: [usize; 4] = [16, 16, 8, 8];
+/// Idle connections are closed, because they count against the same limit.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const RENEWAL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How many response timeouts a call may wait before it is sent.
+const PERMIT_TIMEOUTS: u32 = 4;
+
 pub(crate) struct Client {
-    agents: Vec<Agent>,
+    pub(crate) config: ConsulConfig,
+    pub(crate) agents: Vec<Agent>,
     token: Option<HeaderValue>,
-    /// Asked for the token of each new connection.
-    credentials: Option<CredentialsProvider>,
-    datacenter: Option<String>,
     tls: Option<Connector>,
-    connect_timeout: Duration,
-    response_timeout: Duration,
     /// The agent that answered last.
     preferred: AtomicUsize,
-    /// Number of times that an agent was sent a call and left its outcome unknown.
     lost_calls: AtomicU64,
-    /// The idle connections to each agent.
+    /// Indexed by agent.
     connections: PerRuntime<Vec<Idle>>,
-    request_limit: ConcurrencyLimit,
-    release_limit: ConcurrencyLimit,
-    heartbeat_limit: ConcurrencyLimit,
-    wait_limit: ConcurrencyLimit,
+    limits: [ConcurrencyLimit; 4],
+    /// The handle that [`keep_alive`](Client::keep_alive) shares, while its task runs.
+    kept_alive: Mutex<Option<Arc<()>>>,
+    /// The last seen index of each polled key. A task polls them while there are any.
+    polled: Mutex<BTreeMap<String, tokio::sync::watch::Sender<u64>>>,
 }
 
 /// Renewals have separate connections, which no other call can occupy or break.
@@ -53,50 +62,42 @@ struct Idle {
     others: IdleConnections<Connection>,
 }
 
-struct Agent {
+pub(crate) struct Agent {
     host: String,
     port: u16,
-    address: String,
+    pub(crate) address: String,
 }
 
-/// The purpose of a call. Each has a limit of its own, so that renewals and releases never wait for
-/// requests, nor any of them for waiters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The purpose of a call. Each has a separate limit, so that renewals and releases never wait for requests, nor
+/// any of them for blocking queries.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CallKind {
-    /// Requests for locks, and the questions of operators.
     Request,
-    /// Releases.
     Release,
-    /// Renewals.
     Heartbeat,
+    Wait,
 }
 
-/// Maximum numbers of calls in flight. Each has a connection, and an agent takes 200 of them from one
-/// address, for all processes of that host.
-const MAX_REQUESTS: usize = 16;
-const MAX_RELEASES: usize = 16;
-const MAX_HEARTBEATS: usize = 8;
-const MAX_WAITS: usize = 8;
-/// Time after which an idle connection is closed: an agent takes a limited number of them from all
-/// processes of a host.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same for the connections of renewals.
-pub(crate) const RENEWAL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Number of response time-outs for which a call waits until it is sent.
-const PERMIT_TIMEOUTS: u32 = 4;
-
-/// A request. It is cheap to clone.
-#[derive(Clone, Debug)]
 pub(crate) struct Call {
-    pub(crate) kind: CallKind,
-    /// What it does, for the text of an error.
-    pub(crate) action: &'static str,
-    pub(crate) method: Method,
-    /// The path and query, encoded.
-    pub(crate) path: String,
-    pub(crate) body: Bytes,
+    kind: CallKind,
+    /// What the call does, for error messages.
+    action: &'static str,
+    method: Method,
+    /// The encoded path and query.
+    path: String,
+    body: Bytes,
     /// It may be sent again after its reply was lost.
-    pub(crate) is_repeatable: bool,
+    is_repeatable: bool,
+}
+
+impl Call {
+    pub(crate) fn get(kind: CallKind, action: &'static str, path: impl Into<String>) -> Call {
+        Call { kind, action, method: Method::GET, path: path.into(), body: Bytes::new(), is_repeatable: true }
+    }
+
+    fn put(kind: CallKind, action: &'static str, path: impl Into<String>, body: Vec<u8>) -> Call {
+        Call { method: Method::PUT, body: body.into(), ..Call::get(kind, action, path) }
+    }
 }
 
 impl Client {
@@ -111,31 +112,17 @@ impl Client {
             others: IdleConnections::new(IDLE_TIMEOUT),
         };
         Ok(Client {
+            config: config.clone(),
             agents,
             token: config.token.as_deref().map(token_header).transpose()?,
-            credentials: config.credentials.clone(),
-            datacenter: config.datacenter.clone(),
             tls: config.tls.as_ref().map(|tls| Connector::new(tls, config.tls_server_name.as_deref())).transpose()?,
-            connect_timeout: config.connect_timeout,
-            response_timeout: config.response_timeout,
             preferred: AtomicUsize::new(0),
             lost_calls: AtomicU64::new(0),
             connections: PerRuntime::new(move || (0..count).map(idle).collect()),
-            request_limit: ConcurrencyLimit::new(MAX_REQUESTS),
-            release_limit: ConcurrencyLimit::new(MAX_RELEASES),
-            heartbeat_limit: ConcurrencyLimit::new(MAX_HEARTBEATS),
-            wait_limit: ConcurrencyLimit::new(MAX_WAITS),
+            limits: MAX_IN_FLIGHT.map(ConcurrencyLimit::new),
+            kept_alive: Mutex::default(),
+            polled: Mutex::default(),
         })
-    }
-
-    /// The addresses of the agents.
-    pub(crate) fn addresses(&self) -> impl ExactSizeIterator<Item = &str> {
-        self.agents.iter().map(|agent| agent.address.as_str())
-    }
-
-    /// The configured datacenter; `None` for the agent's.
-    pub(crate) fn datacenter(&self) -> Option<&str> {
-        self.datacenter.as_deref()
     }
 
     /// A counter that rises whenever a call may still be applied later, even if another agent then answered
@@ -144,64 +131,72 @@ impl Client {
         self.lost_calls.load(Ordering::Acquire)
     }
 
-    /// Uses or opens a connection for renewals, to the agent that the next one will ask.
-    pub(crate) async fn ping(&self) {
-        let (kind, action, path) = (CallKind::Heartbeat, "keeping a connection open", "/v1/status/leader".to_owned());
-        let call = Call { kind, action, method: Method::GET, path, body: Bytes::new(), is_repeatable: true };
-        // Renewals report failures.
-        drop(self.call_agent(self.preferred.load(Ordering::Relaxed), &call, self.response_timeout).await);
+    /// Keeps a connection open for renewals until all returned handles are dropped. A client that connected for
+    /// each renewal would lose its sessions when other processes on its host use up the agent's connections.
+    pub(crate) fn keep_alive(self: &Arc<Self>) -> Arc<()> {
+        let start = || {
+            // A connection belongs to a runtime, and renewals run on this one.
+            if let Ok(background) = runtime::background() {
+                background.spawn(Client::ping_while_needed(Arc::downgrade(self)));
+            }
+            Arc::default()
+        };
+        locked(&self.kept_alive).get_or_insert_with(start).clone()
     }
 
-    pub(crate) fn close_renewal_connections(&self) {
-        self.connections.all().iter().flat_map(|agents| agents.iter()).for_each(|idle| idle.renewals.clear());
-    }
-
-    /// Sends a call to the agents in turn until one answers, beginning with the one that answered
-    /// last. A call whose reply was lost goes to another one only if it is repeatable.
-    ///
-    /// Any status below 500 is an answer, except that of a refused token.
-    pub(crate) async fn call(&self, call: &Call) -> Result<Response<Bytes>> {
-        let _permit = self.acquire_permit(call).await?;
-        let first = self.preferred.load(Ordering::Relaxed);
-        let mut effect = Effect::None;
-        let mut tried = 0;
-        loop {
-            let index = (first + tried) % self.agents.len();
-            let failure = match self.call_agent(index, call, self.response_timeout).await {
-                Ok(reply) => {
-                    self.preferred.store(index, Ordering::Relaxed);
-                    return Ok(reply);
-                }
-                Err(failure) => failure,
-            };
-            tried += 1;
-            if failure.error.may_have_taken_effect() {
-                effect = Effect::Unknown;
-                self.lost_calls.fetch_add(1, Ordering::AcqRel);
+    async fn ping_while_needed(client: Weak<Client>) {
+        let ping = Call::get(CallKind::Heartbeat, "keeping a connection open", "/v1/status/leader");
+        while let Some(client) = client.upgrade() {
+            if locked(&client.kept_alive).take_if(|handle| Arc::strong_count(handle) == 1).is_some() {
+                let connections = client.connections.all();
+                return connections.iter().flat_map(|agents| agents.iter()).for_each(|idle| idle.renewals.clear());
             }
-            let may_repeat = call.is_repeatable || !failure.error.may_have_taken_effect();
-            if !failure.fail_over || !may_repeat || tried == self.agents.len() {
-                // The next call begins with another agent.
-                let next = if failure.fail_over { index + 1 } else { index };
-                self.preferred.store(next % self.agents.len(), Ordering::Relaxed);
-                return Err(with_effect(failure.error, effect));
-            }
+            // Renewals report failures.
+            drop(client.call_preferred(&ping, Duration::ZERO).await);
+            // Lets a dropped store close its connections at once.
+            drop(client);
+            tokio::time::sleep(RENEWAL_IDLE_TIMEOUT / 3).await;
         }
     }
 
-    /// Waits for the permission for a call; callers get theirs in the order in which they asked.
-    async fn acquire_permit(&self, call: &Call) -> Result<ConcurrencyPermit> {
-        let limit = match call.kind {
-            CallKind::Request => &self.request_limit,
-            CallKind::Release => &self.release_limit,
-            CallKind::Heartbeat => &self.heartbeat_limit,
+    /// Reads and parses a resource; `None` if it does not exist.
+    pub(crate) async fn get<T: DeserializeOwned>(&self, call: Call) -> Result<Option<T>> {
+        let reply = self.call(&call).await?;
+        (reply.status() != StatusCode::NOT_FOUND).then(|| parse(call.action, &reply)).transpose()
+    }
+
+    /// Tries the agents in turn, starting with the one that answered last. A call whose reply was lost goes to
+    /// another agent only if it is repeatable.
+    async fn call(&self, call: &Call) -> Result<Response<Bytes>> {
+        let _permit = self.acquire_permit(call).await?;
+        let (mut index, mut left) = (self.preferred.load(Ordering::Relaxed), self.agents.len());
+        let mut is_lost = false;
+        let outcome = loop {
+            let Failure { error, fail_over } = match self.call_agent(index, call, self.config.response_timeout).await {
+                Ok(reply) => break Ok(reply),
+                Err(failure) => failure,
+            };
+            if error.may_have_taken_effect() {
+                is_lost = true;
+                self.lost_calls.fetch_add(1, Ordering::AcqRel);
+            }
+            (index, left) = ((index + usize::from(fail_over)) % self.agents.len(), left - 1);
+            if !fail_over || (is_lost && !call.is_repeatable) || left == 0 {
+                break Err(with_effect(error, is_lost));
+            }
         };
+        self.preferred.store(index, Ordering::Relaxed);
+        outcome
+    }
+
+    async fn acquire_permit(&self, call: &Call) -> Result<ConcurrencyPermit> {
+        let limit = &self.limits[call.kind as usize];
         if let Some(permit) = limit.try_acquire() {
             return Ok(permit);
         }
-        let timeout = self.response_timeout * PERMIT_TIMEOUTS;
-        // Every agent is asked once.
-        let longest = self.response_timeout * self.agents.len() as u32;
+        let timeout = self.config.response_timeout * PERMIT_TIMEOUTS;
+        // A call tries each agent once.
+        let longest = self.config.response_timeout * self.agents.len() as u32;
         Box::pin(limit.acquire(timeout, longest)).await.ok_or_else(|| {
             let text = format!(
                 "{} failed: not sent to Consul within {timeout:?} because this process has too many calls in flight",
@@ -211,28 +206,10 @@ impl Client {
         })
     }
 
-    /// Sends a blocking query, which the agent answers when something has changed, or after `wait`.
-    /// `None` if too many wait already.
-    pub(crate) async fn wait(
-        &self,
-        action: &'static str,
-        path: String,
-        wait: Duration,
-    ) -> Option<Result<Response<Bytes>>> {
-        let _permit = self.wait_limit.try_acquire()?;
-        let path = format!("{path}&wait={}ms", wait.as_millis());
-        let call = Call {
-            kind: CallKind::Request,
-            action,
-            method: Method::GET,
-            path,
-            body: Bytes::new(),
-            is_repeatable: true,
-        };
-        let index = self.preferred.load(Ordering::Relaxed);
-        // Consul adds up to a sixteenth, so that not all answers come at once.
-        let timeout = wait + wait / 8 + self.response_timeout;
-        Some(self.call_agent(index, &call, timeout).await.map_err(|failure| failure.error))
+    /// Sends a call without failover, and extends the response timeout by `extra`.
+    async fn call_preferred(&self, call: &Call, extra: Duration) -> Result<Response<Bytes>> {
+        let (index, timeout) = (self.preferred.load(Ordering::Relaxed), self.config.response_timeout + extra);
+        self.call_agent(index, call, timeout).await.map_err(|failure| failure.error)
     }
 
     /// Sends a call to one agent, over an idle connection or a new one.
@@ -246,26 +223,23 @@ impl Client {
         let connections = self.connections.get().map_err(Failure::permanent)?;
         let Idle { renewals, others } = &connections[index];
         let pool = if call.kind == CallKind::Heartbeat { renewals } else { others };
-        let mut request = self.request(agent, call);
         let send = async {
             loop {
-                let idle = std::iter::from_fn(|| pool.take()).map(|(connection, _)| connection);
-                let (mut connection, is_new) = match { idle }.find(Connection::is_open) {
+                let idle = std::iter::from_fn(|| pool.take()).map(|(idle, _)| idle).find(Connection::is_open);
+                let (mut connection, is_new) = match idle {
                     Some(connection) => (connection, false),
                     None => (self.connect(agent, call.action).await?, true),
                 };
-                match connection.send(request).await {
-                    // The token of the connection may have ended; a new one asks for another.
-                    Ok(reply) if reply.status() == StatusCode::FORBIDDEN && self.credentials.is_some() && !is_new => {
-                        pool.clear();
-                        request = self.request(agent, call);
-                    }
+                let may_be_stale = !is_new && self.config.credentials.is_some();
+                match connection.send(self.request(agent, call)).await {
+                    // The connection's token may have expired; a new connection fetches another.
+                    Ok(reply) if may_be_stale && reply.status() == StatusCode::FORBIDDEN => pool.clear(),
                     Ok(reply) => {
                         pool.put_back(connection);
                         return Ok(reply);
                     }
-                    Err(SendError::NotSent(unsent)) if !is_new => request = *unsent,
-                    Err(SendError::NotSent(_)) => {
+                    Err(SendError::NotSent) if !is_new => {}
+                    Err(SendError::NotSent) => {
                         let closed = match connection.failure().await {
                             Some(error) => std::io::Error::other(error),
                             None => std::io::Error::other("the agent closed the connection immediately"),
@@ -291,8 +265,8 @@ impl Client {
     }
 
     /// Adds the likely cause to a denial by Consul's ACLs.
-    pub(crate) fn explain_denial(&self, error: Error) -> Error {
-        if error.kind() != ErrorKind::Denied || self.token.is_some() || self.credentials.is_some() {
+    fn explain_denial(&self, error: Error) -> Error {
+        if error.kind() != ErrorKind::Denied || self.token.is_some() || self.config.credentials.is_some() {
             return error;
         }
         let text =
@@ -301,40 +275,28 @@ impl Client {
     }
 
     async fn connect(&self, agent: &Agent, action: &str) -> Result<Connection, Failure> {
-        let token = self.token().await.map_err(Failure::permanent)?;
-        let opened = Connection::open(&agent.host, agent.port, self.tls.as_ref(), token);
-        match tokio::time::timeout(self.connect_timeout, opened).await {
-            Ok(Ok(connection)) => Ok(connection),
-            Ok(Err(error)) => Err(classify_transport(action, &agent.address, &error, Effect::None)),
-            Err(_) => {
-                let what = format_args!("connecting to the Consul agent {}", agent.address);
-                let error = Error::no_answer(what, self.connect_timeout, Effect::None);
-                Err(Failure { error, fail_over: true })
-            }
-        }
-    }
-
-    /// The ACL token for a new connection.
-    async fn token(&self) -> Result<Option<HeaderValue>> {
-        match &self.credentials {
+        let timeout = self.config.connect_timeout;
+        let token = match &self.config.credentials {
             None => Ok(self.token.clone()),
-            Some(provider) => token_header(provider.credentials(self.connect_timeout).await?.password()).map(Some),
-        }
+            Some(source) => source.credentials(timeout).await.and_then(|new| token_header(new.password()).map(Some)),
+        };
+        let opened = Connection::open(&agent.host, agent.port, self.tls.as_ref(), token.map_err(Failure::permanent)?);
+        let opened = tokio::time::timeout(timeout, opened).await.map_err(|_| {
+            let what = format_args!("connecting to the Consul agent {}", agent.address);
+            Failure { error: Error::no_answer(what, timeout, Effect::None), fail_over: true }
+        })?;
+        opened.map_err(|error| classify_transport(action, &agent.address, &error, Effect::None))
     }
 
     fn request(&self, agent: &Agent, call: &Call) -> Request<Full<Bytes>> {
         let mut path = call.path.clone();
-        if let Some(datacenter) = &self.datacenter {
+        if let Some(datacenter) = &self.config.datacenter {
             let joint = if path.contains('?') { '&' } else { '?' };
             path = format!("{path}{joint}dc={}", encode(datacenter));
         }
-        let mut request = Request::new(Full::new(call.body.clone()));
-        *request.method_mut() = call.method.clone();
-        *request.uri_mut() = path.parse().expect("BUG: a path is encoded");
-        let headers = request.headers_mut();
-        headers.insert(HOST, HeaderValue::from_str(&agent.address).expect("BUG: an address was parsed"));
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        request
+        let request = Request::builder().method(&call.method).uri(path).header(HOST, &agent.address);
+        let request = request.header(CONTENT_TYPE, "application/json").body(Full::new(call.body.clone()));
+        request.expect("BUG: the path is encoded and the address was parsed")
     }
 }
 
@@ -345,17 +307,15 @@ fn token_header(token: &str) -> Result<HeaderValue> {
     Ok(value)
 }
 
-/// The text for a path or query.
-pub(crate) fn encode(text: &str) -> impl fmt::Display + '_ {
+/// Encodes text for a path or query.
+fn encode(text: &str) -> impl fmt::Display + '_ {
     percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC)
 }
 
-/// An error of a later attempt tells nothing of an earlier one whose reply was lost.
-pub(crate) fn with_effect(error: Error, effect: Effect) -> Error {
-    match effect == Effect::Unknown && !error.may_have_taken_effect() {
-        true => Error::new(error.kind(), effect, error.to_string()),
-        false => error,
-    }
+fn parse<T: DeserializeOwned>(action: &str, reply: &Response<Bytes>) -> Result<T> {
+    serde_json::from_slice(reply.body()).map_err(|error| {
+        Error::unexpected_reply(format!("{action}: cannot parse the Consul response")).with_source(error)
+    })
 }
 
 impl Agent {
@@ -368,14 +328,6 @@ impl Agent {
             HeaderValue::from_str(&address).ok().filter(|_| !host.is_empty())?;
             Some(Agent { host, port, address })
         };
-        parse().ok_or_else(|| {
-            Error::refused(ErrorKind::InvalidConfig, format!("invalid address {address}: expected host:port"))
-        })
-    }
-}
-
-impl fmt::Debug for Client {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.addresses()).finish()
+        parse().ok_or_else(|| Error::invalid_config(format!("invalid address {address}: expected host:port")))
     }
 }

@@ -1,75 +1,129 @@
-//! The catalog node to which sessions belong.
+//! Consul sessions, and the catalog node that they belong to.
 //!
 //! Consul ends all sessions of a node when the node leaves the catalog. An agent's node does so whenever the
 //! agent leaves the cluster, or autopilot removes it after a crash. A node without an agent stays.
 
-use hyper::Method;
-use lock_core::{Error, ErrorKind, Fact, Fault, Faults, Result};
+use std::time::Duration;
+
+use hyper::StatusCode;
+use lock_core::{Error, ErrorKind, Result};
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::client::api::NewSession;
-use crate::client::{Call, CallKind, Client};
+use super::{Call, CallKind, Client, parse};
 use crate::error::MISSING_NODE;
 
 /// The node that all clients share.
 pub(crate) const NODE: &str = "leasehold-sessions";
-
 /// How to make [`NODE`] available.
 pub(crate) const REMEDY: &str = "connect once with a token that has node:write on \"leasehold-sessions\", and give \
      every client session:write on that node";
 
-/// Registers the node unless it exists.
-pub(crate) async fn ensure(client: &Client) -> Result<()> {
-    let path = format!("/v1/catalog/node/{NODE}");
-    if let Ok(Some(Some(IgnoredAny))) = client.get(CallKind::Request, "reading the catalog", path).await {
-        return Ok(());
-    }
-    register(client).await
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct NewSession {
+    name: String,
+    /// `None` for the agent's node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<&'static str>,
+    #[serde(rename = "TTL")]
+    pub(crate) ttl: String,
+    lock_delay: String,
+    /// By default, keys are deleted with the session, so that a crashed holder leaves nothing.
+    pub(crate) behavior: &'static str,
+    /// Empty, because a health check could end the session before its TTL.
+    node_checks: [&'static str; 0],
 }
 
-/// With `SkipNodeUpdate`, this needs no privilege if the node exists.
-async fn register(client: &Client) -> Result<()> {
-    let datacenter = client.datacenter().unwrap_or_default();
-    let body = json!({ "Node": NODE, "Datacenter": datacenter, "SkipNodeUpdate": true }).to_string().into();
-    let (action, path) = ("registering the node for sessions", "/v1/catalog/register".to_owned());
-    let call = Call { kind: CallKind::Request, action, method: Method::PUT, path, body, is_repeatable: true };
-    match client.call(&call).await?.status() {
-        status if status.is_success() => Ok(()),
-        status => Err(Error::unexpected_reply(format!("{action} failed: {status}"))),
+impl NewSession {
+    pub(crate) fn new(name: String, node: Option<&'static str>, ttl: Duration, lock_delay: Duration) -> NewSession {
+        let (ttl, lock_delay) = (format!("{}ms", ttl.as_millis()), format!("{}ms", lock_delay.as_millis()));
+        NewSession { name, node, ttl, lock_delay, behavior: "delete", node_checks: [] }
     }
 }
 
-/// Opens a session, and returns its id.
-pub(crate) async fn open_session(client: &Client, kind: CallKind, session: &NewSession) -> Result<String> {
-    match client.create_session(kind, session).await {
-        Err(error) if error.to_string().contains(MISSING_NODE) => {
-            if session.node.is_none() {
-                let text = format!("{error}; if the agent is in another datacenter, {REMEDY}");
-                return Err(Error::refused(ErrorKind::Unavailable, text));
-            }
-            register(client).await?;
-            client.create_session(kind, session).await
+#[derive(Deserialize)]
+pub(crate) struct SessionInfo {
+    #[serde(rename = "ID")]
+    pub(crate) id: String,
+    #[serde(rename = "Name", default)]
+    pub(crate) name: String,
+    /// A Go duration, such as `30s` or `1m0s`.
+    #[serde(rename = "TTL", default)]
+    pub(crate) ttl: String,
+}
+
+impl Client {
+    /// Registers [`NODE`] unless it exists.
+    pub(crate) async fn ensure_node(&self) -> Result<()> {
+        match self.get(Call::get(CallKind::Request, "reading the catalog", format!("/v1/catalog/node/{NODE}"))).await {
+            Ok(Some(Some(IgnoredAny))) => Ok(()),
+            _ => self.register_node().await,
         }
-        opened => opened,
     }
-}
 
-/// The fact that sessions outlive their agents, given whether the node can be used.
-pub(crate) fn fact(usable: Result<()>) -> Fact {
-    const CODE: &str = "leaving";
-    let fact = match usable {
-        Ok(()) => Fact::confirmed(CODE, format!("sessions belong to the node {NODE}, and outlive every agent")),
-        Err(error) => {
-            let reason = format!(
-                "sessions end when their agent leaves or is removed, so TTLs and minimum hold times are limited to \
-                 the 60s that a lock-delay can cover ({error})"
-            );
-            match error.kind() {
-                ErrorKind::Denied => Fact::refuted(CODE, reason, REMEDY),
-                _ => Fact::unknown(CODE, reason, REMEDY),
-            }
+    /// With `SkipNodeUpdate`, this needs no privilege if the node exists.
+    async fn register_node(&self) -> Result<()> {
+        let (action, datacenter) = ("registering the node for sessions", self.config.datacenter.as_deref());
+        let body = json!({ "Node": NODE, "Datacenter": datacenter.unwrap_or_default(), "SkipNodeUpdate": true });
+        let call = Call::put(CallKind::Request, action, "/v1/catalog/register", body.to_string().into());
+        match self.call(&call).await?.status() {
+            status if status.is_success() => Ok(()),
+            status => Err(Error::unexpected_reply(format!("{action} failed: {status}"))),
         }
-    };
-    fact.protects_records(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::MinorityLoss]))
+    }
+
+    /// Like [`create_session`](Client::create_session), but registers [`NODE`] again if it is missing.
+    pub(crate) async fn open_session(&self, kind: CallKind, session: &NewSession) -> Result<String> {
+        match self.create_session(kind, session).await {
+            Err(error) if error.to_string().contains(MISSING_NODE) => {
+                if session.node.is_none() {
+                    let text = format!("{error}; if the agent is in another datacenter, {REMEDY}");
+                    return Err(Error::refused(ErrorKind::Unavailable, text));
+                }
+                self.register_node().await?;
+                self.create_session(kind, session).await
+            }
+            opened => opened,
+        }
+    }
+
+    /// Returns the new session's ID. If the reply is lost, the session has no keys and expires.
+    pub(crate) async fn create_session(&self, kind: CallKind, session: &NewSession) -> Result<String> {
+        let body = serde_json::to_vec(session).expect("BUG: strings are JSON");
+        let call = Call::put(kind, "opening a session", "/v1/session/create", body);
+        Ok(parse::<SessionInfo>(call.action, &self.call(&call).await?)?.id)
+    }
+
+    /// Returns false if the session has ended.
+    pub(crate) async fn renew_session(&self, id: &str) -> Result<bool> {
+        let call = Call::put(CallKind::Heartbeat, "renewing a session", format!("/v1/session/renew/{id}"), Vec::new());
+        let is_renewed = self.call(&call).await?.status() != StatusCode::NOT_FOUND;
+        // A loss is final, and a newly elected leader may not know the session yet.
+        if !is_renewed && self.session_info(CallKind::Heartbeat, id).await?.is_some() {
+            let text = "renewing a session failed: the Consul leader was just elected";
+            return Err(Error::refused(ErrorKind::Unavailable, text));
+        }
+        Ok(is_renewed)
+    }
+
+    pub(crate) async fn destroy_session(&self, id: &str) {
+        let call = Call::put(CallKind::Release, "ending a session", format!("/v1/session/destroy/{id}"), Vec::new());
+        if let Err(error) = self.call(&call).await {
+            tracing::debug!(%error, "could not destroy an unused session; it will expire");
+        }
+    }
+
+    /// Returns `None` if the session has ended or the token may not read it.
+    pub(crate) async fn session_info(&self, kind: CallKind, id: &str) -> Result<Option<SessionInfo>> {
+        let call = Call::get(kind, "reading a session", format!("/v1/session/info/{id}?consistent"));
+        Ok(self.get::<Vec<_>>(call).await?.unwrap_or_default().pop())
+    }
+
+    /// Returns all sessions that the token may read.
+    pub(crate) async fn list_sessions(&self) -> Result<Vec<SessionInfo>> {
+        let call = Call::get(CallKind::Request, "listing sessions", "/v1/session/list?consistent");
+        Ok(self.get::<Option<_>>(call).await?.flatten().unwrap_or_default())
+    }
 }

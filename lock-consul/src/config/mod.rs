@@ -3,13 +3,10 @@
 pub(crate) mod environment;
 
 use std::fmt;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use lock_core::kit::{TIMEOUT_RANGE, host_and_port};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
-
-use crate::layout::keys::KeyLayout;
 
 /// Settings for the Consul store.
 ///
@@ -52,8 +49,6 @@ const DEFAULT_PORT: u16 = 8500;
 const DEFAULT_TLS_PORT: u16 = 8501;
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Range of Consul's lock-delay.
-const LOCK_DELAY_RANGE: RangeInclusive<Duration> = Duration::ZERO..=MAX_LOCK_DELAY;
 /// Longest lock-delay that Consul keeps.
 pub(crate) const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
 
@@ -119,7 +114,8 @@ impl ConsulConfig {
         let path = url.path().strip_prefix('/').unwrap_or(url.path());
         let port = if is_tls { DEFAULT_TLS_PORT } else { DEFAULT_PORT };
         let endpoints = url.endpoints(port).into_iter().map(|(host, port)| host_and_port(&host, port));
-        let mut config = ConsulConfig::new(endpoints).prefix(KeyLayout::prefix_of_path(path));
+        let slash = if path.is_empty() || path.ends_with('/') { "" } else { "/" };
+        let mut config = ConsulConfig::new(endpoints).prefix(format!("{path}{slash}"));
         config.token = token(url)?;
         config.credentials = url.credentials().cloned();
         if config.token.is_some() && config.credentials.is_some() {
@@ -131,13 +127,10 @@ impl ConsulConfig {
         config.durable = url.flag("durable")?;
         config.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;
         config.tls_server_name = url.value("tls_server_name").map(str::to_owned);
-        config.lock_delay = url.duration_in("lock_delay", &LOCK_DELAY_RANGE)?;
-        if let Some(timeout) = url.duration_in("response_timeout", &TIMEOUT_RANGE)? {
-            config.response_timeout = timeout;
-        }
-        if let Some(timeout) = url.duration_in("connect_timeout", &TIMEOUT_RANGE)? {
-            config.connect_timeout = timeout;
-        }
+        config.lock_delay = url.duration_in("lock_delay", &(Duration::ZERO..=MAX_LOCK_DELAY))?;
+        config.response_timeout =
+            url.duration_in("response_timeout", &TIMEOUT_RANGE)?.unwrap_or(config.response_timeout);
+        config.connect_timeout = url.duration_in("connect_timeout", &TIMEOUT_RANGE)?.unwrap_or(config.connect_timeout);
         Ok(config)
     }
 }

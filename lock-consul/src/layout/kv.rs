@@ -14,12 +14,22 @@ pub(crate) const MAX_TXN_OPS: usize = 128;
 /// Maximum size of a transaction in bytes, unless the agent is set otherwise.
 pub(crate) const MAX_TXN_BYTES: usize = 512 * 1024;
 
+/// The entries that a transaction read or wrote, or the reasons why it changed nothing.
+pub(crate) type TxnOutcome = Result<Vec<Pair>, Vec<TxnError>>;
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct TxnError {
+    pub(crate) op_index: usize,
+    pub(crate) what: String,
+}
+
 /// One operation of a transaction. A transaction applies all of them, or none.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct KvOp {
     verb: &'static str,
-    key: String,
+    pub(crate) key: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,10 +92,6 @@ impl KvOp {
 
     pub(crate) fn delete(key: &str) -> KvOp {
         KvOp::new("delete", key)
-    }
-
-    pub(crate) fn key(&self) -> &str {
-        &self.key
     }
 
     /// Upper bound of its size in a transaction, in bytes.

@@ -1,6 +1,5 @@
-//! The stored format: keys, records and semaphore documents.
+//! The stored format. It has no version number, and is compatible with Consul's own clients.
 
-pub(crate) mod hold;
 pub(crate) mod keys;
 pub(crate) mod kv;
 pub(crate) mod record;

@@ -1,33 +1,28 @@
-//! [`HolderRecord`]: the holder in the value of a key, or in the name of a session.
+//! The records of holders, and of sessions that block a name without a holder.
 
 use std::num::NonZeroU32;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use lock_core::kit::{self, unix_seconds};
 use lock_core::{Claim, FencingToken, HeldBy, Holder, Realm, Share};
 use serde::{Deserialize, Serialize};
 
-use crate::layout::hold::Hold;
-use crate::layout::kv::Pair;
+use super::kv::Pair;
 
-/// The holder in the value of a key. The value of a holder that publishes one is that value alone,
-/// as other programs expect it; its record is then the name of its session.
+/// The value of a held key. If the holder publishes a value, the key has only that, as other programs expect, and
+/// the record is the name of its session.
 pub(crate) type HolderRecord = kit::HolderRecord<Extra>;
 
-/// The fields of this store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Extra {
-    /// The session that has the key. It tells a record from a value that looks like one: nobody
-    /// knows it beforehand.
+    /// Distinguishes a record from a published value that looks like one, since nobody knows the ID beforehand.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     session: String,
-    /// Number of permits, for the holder of one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    permits: Option<NonZeroU32>,
+    pub(crate) permits: Option<NonZeroU32>,
 }
 
 /// A session that blocks a name although nobody holds it.
-#[derive(Clone, Debug)]
 pub(crate) struct Blocker {
     pub(crate) id: String,
     pub(crate) ttl: Duration,
@@ -35,28 +30,27 @@ pub(crate) struct Blocker {
     pub(crate) hold: Option<Hold>,
 }
 
-/// Encodes the record of a claim on this session; in the name of a session the id is empty.
+/// Encodes a claim's record. For the name of a session, `session` is empty.
 pub(crate) fn encode_claim(claim: &Claim, session: &str) -> Vec<u8> {
-    let permits = match claim.share() {
-        Share::Permit(permits) => Some(permits),
-        _ => None,
-    };
+    let permits = if let Share::Permit(permits) = claim.share() { Some(permits) } else { None };
     HolderRecord::of(claim, unix_seconds(), Extra { session: session.to_owned(), permits }).encode()
 }
 
-/// Encodes the record that blocks a name although nobody holds it.
 pub(crate) fn encode_vacant(evicted: Option<&HolderRecord>, blocker: &Blocker) -> Vec<u8> {
     let permits = evicted.and_then(|record| record.extra.permits);
     let holder = blocker.hold.map_or_else(Holder::fresh, |hold| hold.encode(&blocker.id));
     HolderRecord::blocker(holder, evicted, Extra { session: blocker.id.clone(), permits }).encode()
 }
 
-/// The record in the value of a key that a session has.
 pub(crate) fn record_in(pair: &Pair) -> Option<HolderRecord> {
     HolderRecord::decode(&pair.value).filter(|record| record.extra.session == pair.session)
 }
 
-/// The minimum hold that blocks this key.
+/// The holder in a key's record, unless the record only blocks the key.
+pub(crate) fn holder_in(pair: &Pair) -> Option<Holder> {
+    record_in(pair).filter(|record| !record.revoked).map(|record| record.holder)
+}
+
 pub(crate) fn hold_in(pair: &Pair) -> Option<Hold> {
     hold_of(&record_in(pair)?)
 }
@@ -78,14 +72,6 @@ pub(crate) fn with_lasting_hold(mut pair: Pair) -> Pair {
     pair
 }
 
-impl Extra {
-    /// Number of permits, for the holder of one.
-    pub(crate) fn permits(&self) -> Option<NonZeroU32> {
-        self.permits
-    }
-}
-
-/// The holder that this record describes, whose key was created at this index.
 pub(crate) fn held_by(record: HolderRecord, realm: &Realm, create_index: u64) -> HeldBy {
     let mut by = HeldBy::holder(record.holder);
     by.held_for = record.held_for();
@@ -95,6 +81,74 @@ pub(crate) fn held_by(record: HolderRecord, realm: &Realm, create_index: u64) ->
     by.token = (!record.revoked).then(|| FencingToken::new(realm.clone(), create_index));
     by.info = Some(record.info);
     by
+}
+
+/// The first half of a session's random ID.
+pub(crate) fn session_number(id: &str) -> u64 {
+    let digits: String = id.chars().filter(char::is_ascii_hexdigit).take(16).collect();
+    u64::from_str_radix(&digits, 16).unwrap_or_default()
+}
+
+/// A minimum hold. Any client may end it once its wall clock has passed the end *and* the timer has run out.
+///
+/// It is stored in the holder ID of the blocking record, which is otherwise random and which no version
+/// interprets: 64 bits of the session ID as a marker, 16 for the timer, and 48 for the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Hold {
+    pub(crate) timer: Timer,
+    /// Milliseconds since 1970, by the releasing host's clock.
+    until: u64,
+}
+
+/// How the servers measure a hold on their monotonic clocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timer {
+    /// They do not, so the hold lasts as long as its session.
+    None = 0,
+    /// By the lock-delay of a deleted key.
+    LockDelay = 1,
+    /// By a session without keys.
+    Session = 2,
+}
+
+const TIME_BITS: u32 = 48;
+const MAX_TIME: u64 = (1 << TIME_BITS) - 1;
+
+impl Hold {
+    /// A hold of this length from now, without a timer.
+    pub(crate) fn lasting(time: Duration) -> Hold {
+        let until = u64::try_from((wall_clock() + time).as_millis() + 1).unwrap_or(MAX_TIME);
+        Hold { timer: Timer::None, until: until.min(MAX_TIME) }
+    }
+
+    pub(crate) fn encode(self, session: &str) -> Holder {
+        let low = ((self.timer as u64) << TIME_BITS) | self.until;
+        Holder::from_u128((u128::from(session_number(session)) << 64) | u128::from(low))
+    }
+
+    /// `None` for a random ID, as after a break or a release by an earlier version.
+    pub(crate) fn decode(holder: Holder, session: &str) -> Option<Hold> {
+        let (marker, low) = ((holder.as_u128() >> 64) as u64, holder.as_u128() as u64);
+        let timer = [Timer::LockDelay, Timer::Session].into_iter().find(|timer| *timer as u64 == low >> TIME_BITS);
+        let hold = Hold { timer: timer.unwrap_or(Timer::None), until: low & MAX_TIME };
+        (marker == session_number(session)).then_some(hold)
+    }
+
+    /// The time until its end by this host's wall clock; `None` after it.
+    pub(crate) fn remaining(self) -> Option<Duration> {
+        Duration::from_millis(self.until).checked_sub(wall_clock()).filter(|time| !time.is_zero())
+    }
+
+    /// When a waiter should look again. Nothing notifies it of the end, and a restarted timer can run for hours.
+    pub(crate) fn retry_after(self) -> Duration {
+        const SHORTEST: Duration = Duration::from_millis(200);
+        let overdue = wall_clock().saturating_sub(Duration::from_millis(self.until));
+        self.remaining().unwrap_or((overdue / 4).max(SHORTEST))
+    }
+}
+
+fn wall_clock() -> Duration {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -114,5 +168,27 @@ mod tests {
         assert_eq!(record.extra.permits, NonZeroU32::new(3));
         assert_eq!(String::from_utf8(record.encode()).unwrap(), json);
         assert!(record_in(&pair("t")).is_none(), "a leader may publish a text that looks like a record");
+    }
+
+    #[test]
+    fn a_hold_is_read_back_and_a_random_holder_is_none() {
+        let session = "5ca1ab1e-0000-0001-0000-000000000001";
+        for timer in [Timer::None, Timer::LockDelay, Timer::Session] {
+            let hold = Hold { timer, ..Hold::lasting(Duration::from_secs(3600)) };
+            assert_eq!(Hold::decode(hold.encode(session), session), Some(hold));
+            assert!(hold.remaining() > Some(Duration::from_secs(3000)));
+        }
+        assert_eq!(Hold::decode(Holder::fresh(), session), None);
+    }
+
+    #[test]
+    fn the_stored_form_is_fixed() {
+        let holder = Hold { timer: Timer::Session, until: 0x1234 }.encode("5ca1ab1e-0000-0001-0000-000000000001");
+        assert_eq!(holder.as_u128(), 0x5ca1_ab1e_0000_0001_0002_0000_0000_1234);
+    }
+
+    #[test]
+    fn a_session_has_the_number_that_its_id_begins_with() {
+        assert_eq!(session_number("5ca1ab1e-0000-0000-0000-000000000001"), 0x5ca1_ab1e_0000_0000);
     }
 }

@@ -1,88 +1,62 @@
-//! [`Semaphore`]: the holders of a semaphore, in the layout of Consul's own client.
+//! Semaphores, in the format of Consul's own client.
+//!
+//! The key `<name>/.lock` has a document with the limit and the holders' sessions. A session in it is a holder only
+//! while it also has the key `<name>/<session>`: Consul deletes that key with the session, but leaves the document.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-use lock_core::{Error, LockName, Result};
+use lock_core::{Error, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::client::{CallKind, Client};
-use crate::layout::keys::KeyLayout;
-use crate::layout::kv::{KvOp, MAX_TXN_OPS, Pair, SEMAPHORE_FLAGS};
-use crate::layout::record::record_in;
+use super::kv::{KvOp, Pair, SEMAPHORE_FLAGS};
+use super::record::record_in;
 
-/// The holders of a semaphore.
-///
-/// The key `<name>/.lock` has a document with their number and their sessions. A holder is one of
-/// its sessions that also has its own key `<name>/<session>`: Consul deletes that key with the
-/// session, and leaves the document as it is.
-#[derive(Clone, Debug)]
+/// The most ended holders that one transaction removes, with two operations each.
+const MAX_REMOVED: usize = 24;
+
+#[derive(Default)]
 pub(crate) struct Semaphore {
     key: String,
-    /// The index at which the document was last changed; 0 if there is none.
-    pub(crate) index: u64,
+    /// The document's modify index; 0 if there is none.
+    index: u64,
     document: Document,
-    /// The keys of the holders, by their sessions; those of ended sessions do not exist.
+    /// The holders' keys by session. Those of ended sessions do not exist.
     pub(crate) holders: BTreeMap<String, Pair>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Document {
     limit: u32,
     holders: BTreeMap<String, bool>,
 }
 
-/// The operations that add a holder to a semaphore.
-#[derive(Clone, Debug)]
 pub(crate) struct Addition {
     pub(crate) ops: Vec<KvOp>,
-    /// False if they only remove holders that have ended: more are left.
+    /// False if the operations only remove ended holders, of which more are left.
     pub(crate) is_complete: bool,
 }
 
-/// Maximum number of ended holders that are removed in one step, with two operations for each.
-const MAX_REMOVED: usize = 24;
-
 impl Semaphore {
-    pub(crate) async fn read(
-        client: &Client,
-        layout: &KeyLayout,
-        kind: CallKind,
-        name: &LockName,
-    ) -> Result<Semaphore> {
-        let document = client.read_key(kind, &layout.semaphore_key(name)).await?;
-        Semaphore::of(client, layout, kind, name, document).await
-    }
-
-    /// The semaphore with this document. The keys of its holders are read after it: one that does
-    /// not exist then belongs to a holder that has ended since it was written.
-    pub(crate) async fn of(
-        client: &Client,
-        layout: &KeyLayout,
-        kind: CallKind,
-        name: &LockName,
-        pair: Pair,
-    ) -> Result<Semaphore> {
+    /// Parses the document. The caller adds the keys of its [`sessions`](Semaphore::sessions).
+    pub(crate) fn parse(pair: &Pair) -> Result<Semaphore> {
         let document = match pair.exists() {
             false => Document { limit: u32::MAX, holders: BTreeMap::new() },
             true if pair.flags != SEMAPHORE_FLAGS => {
                 let text = format!("the Consul key {} is in use for something other than a semaphore", pair.key);
                 return Err(Error::invalid_config(text));
             }
-            true => serde_json::from_slice::<Document>(&pair.value).map_err(|error| {
+            true => serde_json::from_slice(&pair.value).map_err(|error| {
                 Error::unexpected_reply(format!("the Consul key {} does not contain a valid semaphore", pair.key))
                     .with_source(error)
             })?,
         };
-        let sessions: Vec<_> = document.holders.keys().cloned().collect();
-        let mut holders = BTreeMap::new();
-        for sessions in sessions.chunks(MAX_TXN_OPS) {
-            let keys: Vec<_> = sessions.iter().map(|session| layout.permit_key(name, session)).collect();
-            let pairs = client.read(kind, &keys).await?;
-            holders.extend(sessions.iter().cloned().zip(pairs));
-        }
-        Ok(Semaphore { key: layout.semaphore_key(name), index: pair.modify_index, document, holders })
+        Ok(Semaphore { key: pair.key.clone(), index: pair.modify_index, document, holders: BTreeMap::new() })
+    }
+
+    pub(crate) fn sessions(&self) -> Vec<String> {
+        self.document.holders.keys().cloned().collect()
     }
 
     /// The keys of the holders whose sessions last.
@@ -96,7 +70,7 @@ impl Semaphore {
 
     /// The number that a holder was told; that of the document for a holder of another program.
     pub(crate) fn limit_of(&self, pair: &Pair) -> u32 {
-        let permits = record_in(pair).and_then(|record| record.extra.permits());
+        let permits = record_in(pair).and_then(|record| record.extra.permits);
         permits.map_or(self.document.limit, NonZeroU32::get)
     }
 

@@ -1,107 +1,106 @@
-//! Releases, and names that stay blocked after them.
+//! Releases of locks and permits.
 
 use std::time::Duration;
 
-use lock_core::{Claim, Error, ErrorKind, ReleaseOutcome, Result, Share};
+use lock_core::{Claim, Error, ErrorKind, ReleaseOutcome, Result, Space};
 
+use super::Context;
+use super::acquire::carrier::withdraw;
+use super::acquire::permit::Races;
+use super::claim::{Carrier, carrier_of, state};
+use super::hold::{end_later, open_hold};
+use super::holders::Holders;
 use crate::client::CallKind;
-use crate::client::api::TxnOutcome;
-use crate::layout::kv::{KvOp, LOCK_FLAGS, Pair};
-use crate::layout::record::{Blocker, encode_vacant, record_in};
-use crate::protocol::Backend;
-use crate::protocol::acquire::{created, is_own};
-use crate::protocol::claim::{Carrier, ClaimState};
+use crate::layout::kv::KvOp;
+use crate::layout::record::Blocker;
 
-/// Maximum number of attempts to release a lock whose value is being changed.
-const MAX_LOOKS: usize = 3;
+/// The most attempts to release a lock whose value is being changed.
+const MAX_LOCK_ATTEMPTS: usize = 3;
+/// After this many lost races, a release without a hold leaves the semaphore's document to the next holder.
+const MAX_PERMIT_ATTEMPTS: usize = 8;
 
-impl Backend {
-    pub(crate) async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        let state = ClaimState::of(claim);
-        state.set_released(true);
-        let Some(carrier) = state.carrier() else { return Ok(ReleaseOutcome::NotHeld) };
-        if state.is_in_flight() {
-            Box::pin(self.withdraw_takes(state, &carrier)).await?;
-        }
-        let ends_at = self.clock.now().after(linger);
-        let blocker = match linger.is_zero() || state.held().is_none() {
-            true => None,
-            false => Some(Box::pin(self.open_hold(linger)).await?),
-        };
-        // After the hold's end the blocker may have expired, and a plain release will do.
-        let needed = || blocker.as_ref().filter(|_| self.clock.now() < ends_at);
-        let released = match claim.share() {
-            Share::Permit(_) => Box::pin(self.release_permit(claim, &carrier, needed)).await,
-            _ => self.release_lock(claim, state, &carrier, needed).await,
-        };
-        if let Some(blocker) = blocker {
-            match &released {
-                Ok(false) => self.client.destroy_session(&blocker.id).await,
-                // After a lost reply it may block the name, as it should.
-                _ => self.end_later(claim, blocker, self.clock.until(ends_at)),
-            }
-        }
-        let was_held = released?;
-        state.set_held(None);
-        // Its key went first: the end of a session that has one begins a lock-delay.
-        if let Carrier::Own(own) = &carrier {
-            self.client.destroy_session(&own.id).await;
-        }
-        Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
+pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+    state(claim).is_released = true;
+    let Some(carrier) = carrier_of(claim) else { return Ok(ReleaseOutcome::NotHeld) };
+    if state(claim).is_in_flight {
+        Box::pin(withdraw(cx, claim, &carrier)).await?;
     }
-
-    /// Gives up the claim's key; false if it has none.
-    async fn release_lock<'a>(
-        &self,
-        claim: &Claim,
-        state: &ClaimState,
-        carrier: &Carrier,
-        blocker: impl Fn() -> Option<&'a Blocker>,
-    ) -> Result<bool> {
-        if state.held().is_none() && !state.may_be_written() && !claim.is_in_doubt() {
-            return Ok(false);
+    let ends_at = cx.clock.now().after(linger);
+    let has_hold = !linger.is_zero() && state(claim).held.is_some();
+    let blocker = if has_hold { Some(Box::pin(open_hold(cx, linger)).await?) } else { None };
+    // After the hold's end the blocker may have expired, and a plain release will do.
+    let needed = || blocker.as_ref().filter(|_| cx.clock.now() < ends_at);
+    let released = match claim.share().space() {
+        Space::Permits => Box::pin(release_permit(cx, claim, &carrier, needed)).await,
+        Space::Locks => release_lock(cx, claim, &carrier, needed).await,
+    };
+    if let Some(blocker) = blocker {
+        match &released {
+            Ok(false) => cx.client.destroy_session(&blocker.id).await,
+            // After a lost reply it may block the name, as it should.
+            _ => end_later(cx, claim, blocker, cx.clock.until(ends_at)),
         }
-        let key = self.layout.lock_key(claim.name());
-        if let Some(held) = state.held()
-            && blocker().is_none()
-            && self.delete_lock(&key, held.modify_index).await?
-        {
+    }
+    let was_held = released?;
+    state(claim).forget_key();
+    // The key goes first, because ending a session that has one starts a lock-delay.
+    if let Carrier::Dedicated(id) = &carrier {
+        cx.client.destroy_session(id).await;
+    }
+    Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
+}
+
+/// Returns false if the claim does not hold the lock.
+async fn release_lock<'a>(
+    cx: &Context,
+    claim: &Claim,
+    carrier: &Carrier,
+    blocker: impl Fn() -> Option<&'a Blocker>,
+) -> Result<bool> {
+    let (key, held) = (cx.keys.lock_key(claim.name()), state(claim).held);
+    match held {
+        None if !state(claim).may_be_written && !claim.is_in_doubt() => return Ok(false),
+        Some(index) if blocker().is_none() && cx.delete(&key, index).await? => return Ok(true),
+        _ => {}
+    }
+    // The index is unknown, or a value was published since.
+    for _ in 0..MAX_LOCK_ATTEMPTS {
+        let holders = Holders::read(cx, CallKind::Release, claim.name(), Space::Locks).await?;
+        let is_released = match blocker() {
+            _ if !carrier.holds(claim, &holders.main) => return Ok(false),
+            None => cx.delete(&key, holders.main.modify_index).await?,
+            blocker => holders.replace(&holders.main, blocker).await?.is_some(),
+        };
+        if is_released {
             return Ok(true);
         }
-        // Its index is unknown, or a value was published since.
-        for _ in 0..MAX_LOOKS {
-            let pair = self.client.read_key(CallKind::Release, &key).await?;
-            let is_released = match blocker() {
-                _ if !is_own(&pair, claim, carrier) => return Ok(false),
-                None => self.delete_lock(&key, pair.modify_index).await?,
-                Some(blocker) => self.block_lock(&pair, blocker).await?.is_some(),
-            };
-            if is_released {
-                return Ok(true);
-            }
+    }
+    let text = format!("releasing \"{}\" failed: its key keeps changing; try again", claim.name());
+    Err(Error::refused(ErrorKind::Unavailable, text))
+}
+
+/// Returns false if the claim has no permit.
+async fn release_permit<'a>(
+    cx: &Context,
+    claim: &Claim,
+    carrier: &Carrier,
+    blocker: impl Fn() -> Option<&'a Blocker>,
+) -> Result<bool> {
+    let (mut races, mut attempts) = (Races::new(), 0);
+    // A blocker counts only if the document lists it.
+    while attempts < MAX_PERMIT_ATTEMPTS || blocker().is_some() {
+        attempts += 1;
+        let holders = Holders::read(cx, CallKind::Release, claim.name(), Space::Permits).await?;
+        let Some(own) = holders.keys().into_iter().find(|pair| carrier.holds(claim, pair)) else { return Ok(false) };
+        if holders.replace(own, blocker()).await?.is_some() {
+            return Ok(true);
         }
-        let text = format!("releasing \"{}\" failed: its key keeps changing; try again", claim.name());
-        Err(Error::refused(ErrorKind::Unavailable, text))
-    }
-
-    /// Deletes the key of a lock, if it was last changed at this index.
-    pub(crate) async fn delete_lock(&self, key: &str, index: u64) -> Result<bool> {
-        let ops = [KvOp::check_index(key, index), KvOp::delete(key)];
-        Ok(matches!(self.releases.transact(&ops).await?, TxnOutcome::Applied(_)))
-    }
-
-    /// Gives the key of a lock, if it is unchanged, to a session that blocks it. The index of that
-    /// change; `None` if the key was changed.
-    pub(crate) async fn block_lock(&self, last: &Pair, blocker: &Blocker) -> Result<Option<u64>> {
-        let (key, value) = (&last.key, encode_vacant(record_in(last).as_ref(), blocker));
-        let ops = [
-            KvOp::check_index(key, last.modify_index),
-            KvOp::delete(key),
-            KvOp::lock(key, &blocker.id, &value, LOCK_FLAGS),
-        ];
-        match self.client.transact(CallKind::Release, "blocking a name", &ops, false).await? {
-            TxnOutcome::Applied(pairs) => Ok(Some(created(&pairs, key)?.modify_index)),
-            TxnOutcome::Refused(_) => Ok(None),
+        if blocker().is_some() {
+            races.lost(claim.name()).await?;
         }
     }
+    // A session without its key is not a holder, and the next holder corrects the document.
+    let key = cx.keys.permit_key(claim.name(), carrier.id());
+    let ops = [KvOp::check_session(&key, carrier.id()), KvOp::delete(&key)];
+    Ok(cx.client.transact(CallKind::Release, "releasing a permit", &ops, false).await?.is_ok())
 }

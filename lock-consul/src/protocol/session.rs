@@ -1,4 +1,4 @@
-//! [`SharedSession`]: a session of Consul that carries the locks of one TTL.
+//! The session that the renewed locks of one TTL share.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -6,40 +6,32 @@ use std::sync::Mutex;
 use lock_core::kit::{SessionHandle, locked};
 use lock_core::{Claim, LossReason, Session};
 
-/// A session of Consul that carries the renewed locks of one TTL.
+/// Each renewal reads all keys of a session, so another one is opened beyond this number.
+const MAX_KEYS: usize = 16_384;
+
 pub(crate) struct SharedSession {
-    pub(crate) session: Session,
-    pub(crate) id: String,
-    /// Consul does not tell which keys a session has.
-    keys: Mutex<Keys>,
+    pub(super) session: Session,
+    pub(super) id: String,
+    /// Consul cannot list the keys of a session.
+    keys: Mutex<SessionKeys>,
 }
 
-/// The keys that a session may have, each with the number of its last addition.
 #[derive(Default)]
-struct Keys {
+struct SessionKeys {
+    /// The keys that the session may have, each with the number of its last addition.
     by_name: HashMap<String, u64>,
     additions: u64,
-    /// Number of keys that withdraw requests. They stay until the session ends.
+    /// The number of withdrawal keys, which stay until the session ends.
     withdrawals: usize,
 }
 
-/// Maximum number of keys on a session, all of which each renewal reads. Beyond it another one is
-/// opened.
-const MAX_KEYS: usize = 16_384;
-
 impl SharedSession {
-    pub(crate) fn new(session: Session, id: String) -> SharedSession {
+    pub(super) fn new(session: Session, id: String) -> SharedSession {
         SharedSession { session, id, keys: Mutex::default() }
     }
 
-    /// The number of a session for the core: the first part of its random id.
-    pub(crate) fn number_of(id: &str) -> u64 {
-        let digits: String = id.chars().filter(char::is_ascii_hexdigit).take(16).collect();
-        u64::from_str_radix(&digits, 16).unwrap_or_default()
-    }
-
-    /// Puts a claim on the session, before its key is asked for. From then on that key is no orphan.
-    pub(crate) fn carry(&self, claim: &Claim, key: &str) {
+    /// Puts a claim on the session before its key is requested, so that the key is never taken for an orphan.
+    pub(super) fn carry(&self, claim: &Claim, key: &str) {
         let keys = locked(&self.keys);
         self.session.carry(claim);
         drop(keys);
@@ -47,8 +39,8 @@ impl SharedSession {
     }
 
     /// Ends the session in this process if it is valid and carries no claim.
-    pub(crate) fn end_if_unused(&self) -> bool {
-        // No claim is added meanwhile.
+    pub(super) fn end_if_unused(&self) -> bool {
+        // Excludes `carry`.
         let _keys = locked(&self.keys);
         let is_unused = self.session.is_valid() && self.session.claims().is_empty();
         if is_unused {
@@ -57,33 +49,27 @@ impl SharedSession {
         is_unused
     }
 
-    pub(crate) fn count_withdrawal(&self) {
+    pub(super) fn count_withdrawal(&self) {
         locked(&self.keys).withdrawals += 1;
     }
 
-    /// Notes a key after the session carries its claim.
     fn add_key(&self, key: &str) {
-        let mut keys = locked(&self.keys);
+        let keys = &mut *locked(&self.keys);
         keys.additions += 1;
-        let number = keys.additions;
-        match keys.by_name.get_mut(key) {
-            Some(last) => *last = number,
-            None => _ = keys.by_name.insert(key.to_owned(), number),
-        }
+        keys.by_name.insert(key.to_owned(), keys.additions);
     }
 
-    pub(crate) fn keys(&self) -> Vec<String> {
+    pub(super) fn keys(&self) -> Vec<String> {
         locked(&self.keys).by_name.keys().cloned().collect()
     }
 
-    /// The number of the last addition.
-    pub(crate) fn additions(&self) -> u64 {
+    pub(super) fn additions(&self) -> u64 {
         locked(&self.keys).additions
     }
 
-    /// Forgets the keys that it cannot have any more, of those that were last added before this
-    /// number was read. One that was added since belongs to a claim that the caller has not seen.
-    pub(crate) fn retain_keys(&self, additions: u64, may_have: impl Fn(&str) -> bool) {
+    /// Forgets the keys that the session cannot have. A key that was added after `additions` was read stays,
+    /// because it belongs to a claim that the caller has not seen.
+    pub(super) fn retain_keys(&self, additions: u64, may_have: impl Fn(&str) -> bool) {
         locked(&self.keys).by_name.retain(|key, number| *number > additions || may_have(key));
     }
 }
@@ -119,10 +105,5 @@ mod tests {
         let mut keys = shared.keys();
         keys.sort();
         assert_eq!(keys, ["new", "taken again", "wanted"]);
-    }
-
-    #[test]
-    fn a_session_has_the_number_that_its_id_begins_with() {
-        assert_eq!(SharedSession::number_of("5ca1ab1e-0000-0000-0000-000000000001"), 0x5ca1_ab1e_0000_0000);
     }
 }

@@ -1,0 +1,93 @@
+//! Transactions and reads of the key-value store.
+
+use lock_core::{Error, ErrorKind, Result};
+use serde::{Deserialize, Serialize};
+
+use super::{Call, CallKind, Client, encode, parse};
+use crate::error::{is_rejection, refused, unreadable, without_quoted};
+use crate::layout::kv::{KvOp, Pair, TxnError, TxnOutcome};
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct TxnReply {
+    results: Option<Vec<Tagged<Option<Pair>>>>,
+    errors: Option<Vec<TxnError>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Tagged<T> {
+    #[serde(rename = "KV")]
+    kv: T,
+}
+
+impl Client {
+    /// Applies all operations atomically. `is_repeatable` says that applying them twice does no harm.
+    pub(crate) async fn transact(
+        &self,
+        kind: CallKind,
+        action: &'static str,
+        ops: &[KvOp],
+        is_repeatable: bool,
+    ) -> Result<TxnOutcome> {
+        let body = serde_json::to_vec(&ops.iter().map(|kv| Tagged { kv }).collect::<Vec<_>>());
+        // Reads decide something, so only a leader that a majority has confirmed may answer them.
+        let path = if ops.iter().all(KvOp::is_read) { "/v1/txn?consistent" } else { "/v1/txn" };
+        let call = Call { is_repeatable, ..Call::put(kind, action, path, body.expect("BUG: operations are JSON")) };
+        let reply: TxnReply = parse(action, &self.call(&call).await?)?;
+        let Some(errors) = reply.errors.filter(|errors| !errors.is_empty()) else {
+            return Ok(Ok(reply.results.into_iter().flatten().filter_map(|result| result.kv).collect()));
+        };
+        let is_denial = |what| ["Permission denied", "ACL not found"].iter().any(|s| without_quoted(what).contains(s));
+        if let Some(TxnError { what, .. }) = errors.iter().find(|error| is_denial(&error.what)) {
+            let text = format!("Consul denied {action}: {what}");
+            return Err(self.explain_denial(Error::refused(ErrorKind::Denied, text)));
+        }
+        Ok(Err(errors))
+    }
+
+    /// Reads these keys in one transaction. A key that does not exist has the index 0.
+    pub(crate) async fn read(&self, kind: CallKind, keys: &[String]) -> Result<Vec<Pair>> {
+        let pairs = self.read_permitted(kind, keys).await?;
+        if pairs.len() == keys.len() { Ok(pairs) } else { Err(self.explain_denial(unreadable())) }
+    }
+
+    pub(crate) async fn read_key(&self, kind: CallKind, key: &str) -> Result<Pair> {
+        Ok(self.read(kind, &[key.to_owned()]).await?.remove(0))
+    }
+
+    /// Like [`read`](Client::read), but omits the keys that the token may not read or the agent rejects. The
+    /// rejection of the first key is an error.
+    pub(crate) async fn read_permitted(&self, kind: CallKind, keys: &[String]) -> Result<Vec<Pair>> {
+        let (mut pairs, mut parts) = (Vec::new(), vec![keys]);
+        while let Some(part) = parts.pop() {
+            let ops: Vec<_> = part.iter().map(|key| KvOp::get(key)).collect();
+            match self.read_ops(kind, "reading keys", &ops).await {
+                Ok(read) => pairs.extend(read),
+                // The request is too large for this agent, or has a key that it does not accept.
+                Err(error) if is_rejection(&error) && part.len() > 1 => {
+                    let (first, second) = part.split_at(part.len() / 2);
+                    parts.extend([second, first]);
+                }
+                Err(error) if is_rejection(&error) && !pairs.is_empty() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(pairs)
+    }
+
+    async fn read_ops(&self, kind: CallKind, action: &'static str, ops: &[KvOp]) -> Result<Vec<Pair>> {
+        self.transact(kind, action, ops, true).await?.map_err(|errors| refused(action, &errors))
+    }
+
+    pub(crate) async fn list_keys(&self, prefix: &str) -> Result<Vec<String>> {
+        let (kind, action) = (CallKind::Request, "listing keys");
+        match self.get(Call::get(kind, action, format!("/v1/kv/{}?keys&consistent", encode(prefix)))).await {
+            // Agents accept fewer keys in a path than in a transaction, which reads the values too.
+            Err(error) if is_rejection(&error) => {
+                let pairs = self.read_ops(kind, action, &[KvOp::get_tree(prefix)]).await?;
+                Ok(pairs.into_iter().map(|pair| pair.key).collect())
+            }
+            keys => Ok(keys?.unwrap_or_default()),
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! When a refused claim should try again, and waiting until then.
+
+use std::time::Duration;
+
+use lock_core::{Claim, Contention, HeldBy, Result, Space};
+
+use super::Context;
+use super::holders::Holders;
+use crate::client::SeenKey;
+use crate::layout::record::{Hold, hold_in};
+
+/// The agent that runs a blocking query may hang.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// The end of a permit holder's session does not change the watched key.
+const PERMIT_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The end of a lock-delay notifies nobody.
+const DELAY_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The contention with these holders.
+pub(super) async fn held(holders: &Holders<'_>) -> Result<Contention> {
+    let keys = holders.keys();
+    let by = match keys.first() {
+        Some(pair) => holders.describe(pair).await?,
+        None => HeldBy::default(),
+    };
+    let interval = if holders.space == Space::Permits { PERMIT_POLL_INTERVAL } else { LOCK_POLL_INTERVAL };
+    let retry_after = keys.into_iter().filter_map(hold_in).map(Hold::retry_after).fold(interval, Duration::min);
+    Ok(Contention::new(by, retry_after).with_version(holders.main.modify_index))
+}
+
+/// The contention with a lock-delay, during which nobody holds the name.
+pub(super) fn delayed() -> Contention {
+    let mut by = HeldBy::default();
+    by.vacant = true;
+    Contention::new(by, DELAY_POLL_INTERVAL)
+}
+
+pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Result<()> {
+    if held.version == 0 {
+        // There is no key to watch, such as during a lock-delay.
+        return std::future::pending().await;
+    }
+    let key = cx.keys.main_key(claim.name(), claim.share().space());
+    let seen = SeenKey { key, modify_index: held.version, query_index: held.version };
+    cx.client.wait_for_change(seen, held.retry_after).await
+}
