@@ -129,7 +129,7 @@ impl LockStore for ConsulStore {
     }
 
     async fn close(&self) {
-        renew::end_unused_sessions(&self.cx).await;
+        renew::close(&self.cx).await;
     }
 }
 

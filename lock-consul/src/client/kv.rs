@@ -55,6 +55,14 @@ impl Client {
         Ok(self.read(kind, &[key.to_owned()]).await?.remove(0))
     }
 
+    /// Reads a key, and in the same transaction the keys with this prefix that the token may read.
+    pub(crate) async fn read_with_tree(&self, key: &str, prefix: &str) -> Result<(Pair, Vec<Pair>)> {
+        let ops = [KvOp::get(key), KvOp::get_tree(prefix)];
+        let mut pairs = self.read_ops(CallKind::Request, "reading keys", &ops).await?.into_iter();
+        let first = pairs.next().filter(|pair| pair.key == key).ok_or_else(|| self.explain_denial(unreadable()))?;
+        Ok((first, pairs.collect()))
+    }
+
     /// Like [`read`](Client::read), but omits the keys that the token may not read or the agent rejects. The
     /// rejection of the first key is an error.
     pub(crate) async fn read_permitted(&self, kind: CallKind, keys: &[String]) -> Result<Vec<Pair>> {

@@ -18,8 +18,10 @@ use super::{Call, CallKind, Client, encode, parse};
 use crate::layout::kv::{MAX_TXN_OPS, Pair};
 
 /// The length of a blocking query. Consul keeps a query and counts its connection even after the client has
-/// hung up, so it must end before an observer or a waiter for a permit looks again.
+/// hung up, so it must end before an observer looks again.
 const QUERY_TIME: Duration = Duration::from_millis(1500);
+/// The length for a caller that looks again sooner, such as one with an entry in a queue.
+const SHORT_QUERY_TIME: Duration = Duration::from_millis(800);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 type Polled = BTreeMap<String, watch::Sender<u64>>;
@@ -47,9 +49,9 @@ impl Client {
     /// Waits until a key may differ from how it was `seen`. It returns early rather than start a second
     /// query that could outlast the caller's `patience`.
     pub(crate) async fn wait_for_change(self: &Arc<Self>, seen: SeenKey, patience: Duration) -> Result<()> {
-        let started = Instant::now();
+        let (started, time) = (Instant::now(), if patience > QUERY_TIME { QUERY_TIME } else { SHORT_QUERY_TIME });
         loop {
-            match self.query(&seen, QUERY_TIME).await {
+            match self.query(&seen, time).await {
                 Some(Ok(index)) if index == seen.query_index && started.elapsed() + QUERY_TIME * 2 < patience => {}
                 Some(Ok(_)) => return Ok(()),
                 Some(Err(error)) if error.is_retryable() => return Err(error),

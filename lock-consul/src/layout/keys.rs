@@ -33,6 +33,11 @@ impl Keys {
         format!("{}/{session}", self.lock_key(name))
     }
 
+    /// It is below the name, so that a token that may take the permits may also wait for them.
+    pub(crate) fn queue_prefix(&self, name: &LockName) -> String {
+        self.lock_key(name) + "/%waiting/"
+    }
+
     /// The key that changes whenever the name is acquired or released.
     pub(crate) fn main_key(&self, name: &LockName, space: Space) -> String {
         if space == Space::Permits { self.semaphore_key(name) } else { self.lock_key(name) }
@@ -136,6 +141,7 @@ mod tests {
             "app/%withdrawn/s-1",
             "app/%runs/a",
             "app/%timer/s",
+            "app/a/%waiting/1",
             "app/%41",
             "app/",
             "app/a//b",

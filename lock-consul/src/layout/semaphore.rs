@@ -74,9 +74,10 @@ impl Semaphore {
         permits.map_or(self.document.limit, NonZeroU32::get)
     }
 
-    /// True if another holder with this limit may come, when all that have ended are removed.
-    pub(crate) fn admits(&self, permits: u32) -> bool {
-        self.live().map(|pair| self.limit_of(pair)).fold(permits, u32::min) as usize > self.live().count()
+    /// True if there is room for new holders with these limits, once the ended ones are removed.
+    pub(crate) fn admits(&self, limits: &[u32]) -> bool {
+        let count = self.live().count() + limits.len();
+        self.live().map(|pair| self.limit_of(pair)).chain(limits.iter().copied()).all(|limit| limit as usize >= count)
     }
 
     /// The operations that add a holder with this limit, whom the semaphore must admit; without it,
@@ -172,9 +173,10 @@ mod tests {
 
     #[test]
     fn the_smallest_limit_counts_and_ended_holders_do_not() {
-        assert!(semaphore(3, &[3, 3]).admits(3) && !semaphore(3, &[3, 3]).admits(2));
-        assert!(!semaphore(2, &[3, 2]).admits(4));
-        assert!(semaphore(3, &[3, 0, 0]).admits(2));
+        assert!(semaphore(3, &[3, 3]).admits(&[3]) && !semaphore(3, &[3, 3]).admits(&[2]));
+        assert!(!semaphore(2, &[3, 2]).admits(&[4]));
+        assert!(semaphore(3, &[3, 0, 0]).admits(&[2]));
+        assert!(semaphore(4, &[4]).admits(&[3, 4]) && !semaphore(4, &[4]).admits(&[2, 4]));
     }
 
     #[test]

@@ -2,11 +2,14 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use lock_core::Claim;
 use lock_core::kit::locked;
+use lock_core::{Claim, runtime};
+use tokio::sync::RwLock;
 
+use super::Context;
 use super::session::SharedSession;
-use crate::layout::kv::Pair;
+use crate::client::{CallKind, Client};
+use crate::layout::kv::{KvOp, Pair};
 use crate::layout::record::holder_in;
 
 #[derive(Default)]
@@ -24,6 +27,44 @@ pub(super) struct ClaimState {
     pub(super) withdrawal: Option<u64>,
     /// The claim is being released, so a missing key is not a loss.
     pub(super) is_released: bool,
+    pub(super) place: Option<Box<Place>>,
+    /// The key of the queue entry that it waits for.
+    pub(super) predecessor: Option<String>,
+}
+
+/// A claim's queue entry, which is removed on drop: the core does not release a waiter that an exclusive holder
+/// refused.
+pub(super) struct Place {
+    /// As the claim last wrote it.
+    pub(super) entry: Option<Pair>,
+    client: Arc<Client>,
+    leaving: Arc<RwLock<()>>,
+}
+
+impl Place {
+    pub(super) fn new(cx: &Context) -> Box<Place> {
+        Box::new(Place { entry: None, client: cx.client.clone(), leaving: cx.leaving.clone() })
+    }
+
+    /// Removes the entry, unless another claim of this handle has written it since. If that fails, it lapses.
+    pub(super) fn leave(&mut self) -> Option<impl Future<Output = ()> + use<>> {
+        let (entry, client, leaving) = (self.entry.take()?, self.client.clone(), self.leaving.clone().try_read_owned());
+        Some(async move {
+            let ops = [KvOp::check_index(&entry.key, entry.modify_index), KvOp::delete(&entry.key)];
+            drop(client.transact(CallKind::Release, "leaving a queue", &ops, true).await);
+            drop(leaving);
+        })
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        if let Some(leave) = self.leave()
+            && let Ok(background) = runtime::background()
+        {
+            background.spawn(leave);
+        }
+    }
 }
 
 /// The session that carries a claim.

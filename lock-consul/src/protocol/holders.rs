@@ -15,7 +15,7 @@ use crate::layout::semaphore::Semaphore;
 pub(crate) struct Holders<'a> {
     cx: &'a Context,
     name: &'a LockName,
-    pub(super) space: Space,
+    space: Space,
     /// The lock's key, or the semaphore's document.
     pub(crate) main: Pair,
     /// Empty for a lock.

@@ -5,6 +5,7 @@ mod claim;
 pub(crate) mod hold;
 pub(crate) mod holders;
 pub(crate) mod publish;
+mod queue;
 pub(crate) mod realm;
 pub(crate) mod release;
 pub(crate) mod renew;
@@ -17,7 +18,8 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use lock_core::kit::{Sessions, locked};
-use lock_core::{Clock, Effect, Error, ErrorKind, FencingToken, LossReason, Realm, Result};
+use lock_core::{Clock, Effect, Error, ErrorKind, FencingToken, LossReason, Realm, Result, random};
+use tokio::sync::RwLock;
 
 use self::realm::RealmMark;
 use self::session::SharedSession;
@@ -41,6 +43,10 @@ pub(crate) struct Context {
     pub(crate) sessions: Sessions<Context>,
     /// The shared sessions, for closing.
     opened: Mutex<Vec<Weak<SharedSession>>>,
+    /// Names this handle's queue entries.
+    id: String,
+    /// Each background removal of a queue entry holds a read lock, so that closing can wait for them.
+    leaving: Arc<RwLock<()>>,
     clock: Clock,
     /// These are repeatable: a late copy fails because it was withdrawn, or its dedicated session has ended.
     takes: Batches,
@@ -80,6 +86,8 @@ impl Context {
             ttl_range: if has_node { ttl_range } else { TtlRange { longest: MAX_LOCK_DELAY, ..ttl_range } },
             sessions: Sessions::new(),
             opened: Mutex::default(),
+            id: random::hex128(),
+            leaving: Arc::default(),
             clock: clock.clone(),
             takes: Batches::new(client.clone(), CallKind::Request, ACQUIRING, true),
             releases: Batches::new(client.clone(), CallKind::Release, "releasing", false),

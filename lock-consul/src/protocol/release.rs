@@ -21,6 +21,10 @@ const MAX_PERMIT_ATTEMPTS: usize = 8;
 
 pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
     state(claim).is_released = true;
+    let leave = state(claim).place.take().and_then(|mut place| place.leave());
+    if let Some(leave) = leave {
+        Box::pin(leave).await;
+    }
     let Some(carrier) = carrier_of(claim) else { return Ok(ReleaseOutcome::NotHeld) };
     if state(claim).is_in_flight {
         Box::pin(withdraw(cx, claim, &carrier)).await?;

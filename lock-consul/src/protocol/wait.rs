@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use lock_core::{Claim, Contention, HeldBy, Result, Space};
+use lock_core::{Claim, Contention, HeldBy, Result};
 
 use super::Context;
+use super::claim::state;
 use super::holders::Holders;
 use crate::client::SeenKey;
 use crate::layout::record::{Hold, hold_in};
 
-/// The agent that runs a blocking query may hang.
-const LOCK_POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// The end of a permit holder's session does not change the watched key.
-const PERMIT_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The agent that runs a blocking query may hang. Waiters for permits ask more often.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The end of a lock-delay notifies nobody.
 const DELAY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -23,8 +22,7 @@ pub(super) async fn held(holders: &Holders<'_>) -> Result<Contention> {
         Some(pair) => holders.describe(pair).await?,
         None => HeldBy::default(),
     };
-    let interval = if holders.space == Space::Permits { PERMIT_POLL_INTERVAL } else { LOCK_POLL_INTERVAL };
-    let retry_after = keys.into_iter().filter_map(hold_in).map(Hold::retry_after).fold(interval, Duration::min);
+    let retry_after = keys.into_iter().filter_map(hold_in).map(Hold::retry_after).fold(POLL_INTERVAL, Duration::min);
     Ok(Contention::new(by, retry_after).with_version(holders.main.modify_index))
 }
 
@@ -40,7 +38,7 @@ pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Resu
         // There is no key to watch, such as during a lock-delay.
         return std::future::pending().await;
     }
-    let key = cx.keys.main_key(claim.name(), claim.share().space());
+    let key = state(claim).predecessor.clone().unwrap_or_else(|| cx.keys.main_key(claim.name(), claim.share().space()));
     let seen = SeenKey { key, modify_index: held.version, query_index: held.version };
     cx.client.wait_for_change(seen, held.retry_after).await
 }

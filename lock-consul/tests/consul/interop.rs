@@ -8,7 +8,7 @@ use lock_core::Space;
 use lock_testkit::{Consul, Process, until};
 
 use crate::child::lock_with;
-use crate::fixture::{keys, locks, secs, shared_server, unique_name};
+use crate::fixture::{keys, locks, secs, shared_server, unique_name, value};
 
 /// `consul lock`, which runs a command while it holds the lock: one that creates `inside`, and ends
 /// when `go` is there.
@@ -89,4 +89,28 @@ fn a_lock_beside_consul_lock_warns_and_names_the_spelling_that_excludes_it() {
     std::fs::write(&go, "").unwrap();
     theirs.wait();
     assert!(said.contains("\"job/.lock\"") && said.ends_with("locked\n"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consul_lock_ignores_the_queue_and_still_excludes_its_waiters() {
+    let (consul, name) = (shared_server(), unique_name("queued"));
+    let folder = tempfile::tempdir().unwrap();
+    let (inside, go) = (folder.path().join("inside"), folder.path().join("go"));
+    let (ours, others) = (locks(consul.endpoints(), secs(60)).await, locks(consul.endpoints(), secs(60)).await);
+    let first = ours.semaphore(&name, 2).acquire().await.unwrap();
+    let waiting = tokio::spawn(others.semaphore(&name, 1).acquire());
+    let entry = until("its entry", || keys(consul.server(0), &format!("{name}/%25waiting/")).pop()).replace('%', "%25");
+
+    let mut theirs = Process::start(&mut consul_lock(consul, &["-n=2"], name.as_str(), &inside, &go));
+    until("a permit for consul lock", || inside.exists().then_some(()));
+    first.release().await.unwrap();
+    // The second refresh follows a request that began after the release.
+    for _ in 0..2 {
+        let before = value(consul.server(0), &entry);
+        until("a refresh", || (waiting.is_finished() || value(consul.server(0), &entry) != before).then_some(()));
+    }
+    assert!(!waiting.is_finished(), "a permit with the limit 1 was granted beside consul lock");
+    std::fs::write(&go, "").unwrap();
+    waiting.await.unwrap().unwrap().release().await.unwrap();
+    theirs.wait();
 }

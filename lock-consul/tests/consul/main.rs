@@ -9,6 +9,7 @@ mod connections;
 mod diagnosis;
 mod facts;
 mod fail_over;
+mod fairness;
 mod fence_condition;
 mod fixture;
 mod go;

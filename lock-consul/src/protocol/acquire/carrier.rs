@@ -79,6 +79,10 @@ pub(super) fn granted(cx: &Context, claim: &Claim, carrier: &Carrier, pair: &Pai
     let kept_alive = (!claim.is_fixed()).then(|| cx.client.keep_alive());
     let mut state = state(claim);
     (state.held, state.kept_alive) = (Some(pair.modify_index), kept_alive);
+    if let Some(mut place) = state.place.take() {
+        // The grant has removed it.
+        place.entry = None;
+    }
     // Consul answers once a majority has the write on disk.
     let (token, retention) = (cx.token(pair.create_index), Retention::Complete);
     Attempt::Granted(match carrier {

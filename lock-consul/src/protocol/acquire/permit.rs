@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Error, ErrorKind, LockName, Result, Space, random};
+use lock_core::{Attempt, Claim, Error, ErrorKind, LockName, Result, random};
 use tokio::time::Instant;
 
 use super::carrier::{self, created, granted};
@@ -11,9 +11,8 @@ use crate::layout::kv::{KvOp, SEMAPHORE_FLAGS};
 use crate::layout::record::encode_claim;
 use crate::layout::semaphore::Addition;
 use crate::protocol::claim::carrier_of;
-use crate::protocol::holders::Holders;
 use crate::protocol::wait::{delayed, held};
-use crate::protocol::{Context, Refusal};
+use crate::protocol::{Context, Refusal, queue};
 
 /// Returns `None` if the claim's session has ended.
 pub(super) async fn request(cx: &Arc<Context>, claim: &Claim, permits: u32) -> Result<Option<Attempt>> {
@@ -23,15 +22,17 @@ pub(super) async fn request(cx: &Arc<Context>, claim: &Claim, permits: u32) -> R
     }
     let mut races = Races::new();
     loop {
-        let holders = Holders::current(cx, claim.name(), Space::Permits).await?;
+        let (holders, waiters) = queue::read(cx, claim).await?;
         if let Some(own) = &own
             && let Some(pair) = holders.keys().into_iter().find(|pair| own.holds(claim, pair))
         {
             return Ok(Some(granted(cx, claim, own, pair)));
         }
-        if !holders.semaphore.admits(permits) {
+        // The waiters ahead count as holders, so it never takes a permit that one of them needs.
+        let limits: Vec<_> = waiters.ahead().map(|(_, entry)| entry.permits).chain([permits]).collect();
+        if !holders.semaphore.admits(&limits) {
             carrier::discard(cx, claim).await;
-            return Ok(Some(Attempt::Held(held(&holders).await?)));
+            return Ok(Some(Attempt::Held(queue::join(cx, claim, &waiters, held(&holders).await?).await)));
         }
         if own.is_none() {
             own = carrier::open(cx, claim).await?;
@@ -41,11 +42,12 @@ pub(super) async fn request(cx: &Arc<Context>, claim: &Claim, permits: u32) -> R
         let Addition { mut ops, is_complete } = holders.semaphore.add(own.id(), permits);
         if is_complete {
             ops.push(KvOp::lock(&key, own.id(), &encode_claim(claim, own.id()), SEMAPHORE_FLAGS));
+            ops.extend(waiters.removals());
         }
         let refused = match cx.take(ops).await? {
             Ok(pairs) if is_complete => return Ok(Some(granted(cx, claim, own, created(&pairs, &key)?))),
             Err(Refusal::SessionGone) => return Ok(None),
-            Err(Refusal::Delayed) => Ok(Some(Attempt::Held(delayed()))),
+            Err(Refusal::Delayed) => Ok(Some(Attempt::Held(queue::join(cx, claim, &waiters, delayed()).await))),
             Ok(_) | Err(Refusal::Changed) => match races.lost(claim.name()).await {
                 Ok(()) => continue,
                 Err(error) => Err(error),
