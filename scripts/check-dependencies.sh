@@ -22,7 +22,7 @@ ours='leasehold|lock-[a-z]+'
 # `lock-fence` is held to the rules of a store.
 stores=$(for crate in lock-*/; do
   crate=${crate%/}
-  case $crate in lock-core | lock-conformance | lock-testkit | lock-torture | lock-cli) ;; *) echo "$crate" ;; esac
+  case $crate in lock-core | lock-sql | lock-conformance | lock-testkit | lock-torture | lock-cli) ;; *) echo "$crate" ;; esac
 done)
 [ -n "$stores" ] || wrong "no store was found"
 
@@ -40,9 +40,15 @@ extra=$(direct leasehold --all-features --edges normal,build | only "lock-core|$
 extra=$(direct leasehold --all-features --edges dev | grep -Ex "$(echo $stores | tr ' ' '|')" || true)
 [ -z "$extra" ] || wrong "the examples, benches and tests of leasehold import stores directly:" $extra
 
-for crate in $stores lock-conformance; do
-  extra=$(tree "$crate" --all-features --edges normal,build | grep -Ex "$ours" | only "$crate|lock-core" || true)
+for crate in $stores lock-sql lock-conformance; do
+  case $crate in lock-mysql | lock-postgres) allowed='lock-core|lock-sql' ;; *) allowed=lock-core ;; esac
+  extra=$(tree "$crate" --all-features --edges normal,build | grep -Ex "$ours" | only "$crate|$allowed" || true)
   [ -z "$extra" ] || wrong "$crate imports, of ours," $extra
+done
+# Each SQL store compiles only its own driver.
+for pair in mysql:postgres postgres:mysql; do
+  extra=$(tree leasehold --no-default-features --features "${pair%:*},sqlx-pool" --edges normal,build | grep -x "sqlx-${pair#*:}" || true)
+  [ -z "$extra" ] || wrong "the feature ${pair%:*} imports $extra"
 done
 # The suite is for strangers' stores too: it names no client of any.
 extra=$(direct lock-conformance --all-features --edges normal,build | only 'lock-core|async-trait|libtest-mimic|serde|tokio|[a-z-]*(rand|random)')

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
+use crate::admin::init;
 use crate::advisory::AdvisoryStore;
 use crate::config::{Mode, MySqlConfig};
+use crate::layout::schema;
 use crate::store::MySqlStore;
-use crate::{schema, server_status, tables};
 
 /// Opens the URLs `mysql://` and `mariadb://`, and creates their tables.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,7 +21,7 @@ impl Driver for MySqlDriver {
         StoreKind {
             schemes: &["mysql", "mariadb"],
             example: "mysql://app@10.0.0.1/orders",
-            at_best: server_status::AT_BEST,
+            at_best: lock_sql::AT_BEST,
             provided: "every commit is synced, and no server that lags can take over",
         }
     }
@@ -42,7 +43,7 @@ impl Driver for MySqlDriver {
     }
 
     async fn init(&self, url: &StoreUrl) -> Result<()> {
-        tables::init(MySqlConfig::from_url(url)?).await
+        init::init(MySqlConfig::from_url(url)?).await
     }
 
     async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {

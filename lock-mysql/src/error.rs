@@ -1,10 +1,12 @@
 //! Errors: how those of the client are classified.
 
-use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
+use lock_sql::{connect_error, connection_broke, connection_closed, message};
 use sqlx::mysql::MySqlDatabaseError;
 
-use crate::table::Table;
+use crate::config::table::Table;
+
+pub(crate) use lock_sql::unexpected_reply;
 
 /// The number of an error that the server reported.
 pub(crate) fn number(error: &sqlx::Error) -> Option<u16> {
@@ -66,10 +68,7 @@ pub(crate) fn locked(server: &str, action: &str, table: &Table) -> Error {
 /// The error of a step. A refusal of the server means that nothing was changed, except where it ends
 /// the connection.
 pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error {
-    let Some(number) = number(error) else {
-        let text = format!("{server}: the connection broke while {action}; the outcome is unknown");
-        return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(error));
-    };
+    let Some(number) = number(error) else { return connection_broke(server, action, error) };
     let (kind, what) = match number {
         _ if is_denied(error) => {
             (ErrorKind::Denied, "permission denied; grant the privileges listed in docs/stores/mysql.md")
@@ -90,11 +89,7 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
         // A member that is expelled rolls back locally what the majority may have committed.
         3100 | 3101 => return unconfirmed(server, action, error),
         1153 => (ErrorKind::InvalidConfig, "the request exceeds the server's max_allowed_packet"),
-        1053 | 1077 | 1079 | 1180 | 1927 | 4031 => {
-            let text =
-                format!("{server}: the server closed the connection while {action} ({number}); the outcome is unknown");
-            return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(error));
-        }
+        1053 | 1077 | 1079 | 1180 | 1927 | 4031 => return connection_closed(server, action, number, error),
         _ => (ErrorKind::Protocol, "unexpected response"),
     };
     Error::refused(kind, format!("{server}: {action}: {what} ({number})")).with_source(message(error))
@@ -112,7 +107,7 @@ pub(crate) fn is_wrong_login(error: &sqlx::Error) -> bool {
 
 /// The error of an attempt to connect.
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
-    let (kind, what) = match number(error) {
+    let known = match number(error) {
         Some(1044 | 1045 | 1130 | 1142 | 1227 | 1698 | 1820 | 1862 | 3118 | 3159 | 4151) => {
             (ErrorKind::Denied, "the server rejected the user, password, host or certificate")
         }
@@ -120,44 +115,13 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
         Some(1040 | 1203 | 1226) => (ErrorKind::Unavailable, "the server's connection limit is reached"),
         Some(1047) => (ErrorKind::Unavailable, OUTSIDE_CLUSTER),
         Some(1053) => (ErrorKind::Unavailable, "the server is not ready"),
-        Some(_) => (ErrorKind::Unavailable, "the server refused the connection"),
-        None if is_tls_error(error) => (ErrorKind::Denied, "the TLS handshake failed"),
-        None if matches!(error, sqlx::Error::Configuration(_)) => {
-            (ErrorKind::InvalidConfig, "invalid connection settings")
-        }
-        None => (ErrorKind::Unavailable, "cannot connect"),
+        _ => return connect_error(server, error, None),
     };
-    let message = message(error);
-    Error::refused(kind, format!("{server}: {what}: {}", certificate_refusal(&message).unwrap_or(message)))
-}
-
-/// True if TLS failed between the two sides. Failures of the handshake itself are reported as
-/// invalid data.
-fn is_tls_error(error: &sqlx::Error) -> bool {
-    match error {
-        sqlx::Error::Tls(_) => true,
-        sqlx::Error::Io(error) => error.kind() == std::io::ErrorKind::InvalidData,
-        _ => false,
-    }
-}
-
-/// The message of the client or the server, in one line. No statement of ours holds a secret, and
-/// no message about one does.
-fn message(error: &sqlx::Error) -> String {
-    let text = match error.as_database_error() {
-        Some(reported) => reported.message().to_owned(),
-        None => error.to_string(),
-    };
-    text.replace(['\n', '\r'], " ")
+    connect_error(server, error, Some(known))
 }
 
 /// The error of a step whose runtime has ended.
 pub(crate) fn runtime_ended() -> Error {
     let text = "mysql: the calling runtime shut down; nothing was sent";
     Error::new(ErrorKind::Unavailable, Effect::None, text)
-}
-
-/// The error of a reply that none of our statements produces.
-pub(crate) fn unexpected_reply(server: &str, action: &str) -> Error {
-    Error::unexpected_reply(format!("{server}: {action}: unexpected response"))
 }

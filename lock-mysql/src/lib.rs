@@ -26,90 +26,31 @@
 //!   privilege.
 //! - Processes are not served in order: the first request after a release gets the lock.
 //!
-//! # Files
+//! # Source layout
 //!
-//! | file | contents |
-//! |---|---|
-//! | `config`, `other_clients`, `login` | the configuration; URL parameters of other clients; the default login |
-//! | `table` | the name of the table |
-//! | `driver` | opening stores by URL |
-//! | `connect`, `connect_options`, `primary`, `primary_check`, `variables` | opening a store; connecting to the primary |
-//! | `connection`, `pool`, `database` | one connection; a pool of them; the pools of a store |
-//! | `statement`, `statements` | a statement with its parameters; the SQL for lease rows |
-//! | `message`, `step_sender`, `reply` | sending steps together, and reading what comes back |
-//! | `store` | [`MySqlStore`], the contract |
-//! | `columns`, `row`, `row_name`, `description`, `row_decoder` | what a row says |
-//! | `shares` | readers, permits, conversions and published values |
-//! | `request`, `release`, `renewal`, `operator`, `pruner` | requesting, releasing and renewing leases, breaking locks, removing old rows |
-//! | `runs`, `run_reads` | run records of jobs |
-//! | `batcher` | requests and releases of the same time, as one change of many rows |
-//! | `poller` | waiting for a release |
-//! | `claim_state` | what the store keeps with a claim |
-//! | `advisory` | [`AdvisoryStore`], the mode for existing code that uses `GET_LOCK` |
-//! | `lender` | the connections of the program's own pool |
-//! | `fence`, `admission`, `fence_rows` | [`FenceCondition`]; its check in a transaction of `sqlx`; repairing its tables |
-//! | `schema`, `tables` | the layout of the tables; checking and creating them |
-//! | `server_status`, `replicas`, `diagnose` | guarantees of a server, and findings for operators |
-//! | `error` | classifying errors |
+//! The logic that is shared with PostgreSQL is in `lock-sql`. Here, `store` calls `admin` and `protocol`, which call
+//! `client` and `layout`. `advisory` is the second mode.
 
-#[cfg(feature = "sqlx-pool")]
-mod admission;
+mod admin;
 mod advisory;
-mod batcher;
-mod claim_state;
-mod columns;
+mod client;
 mod config;
-mod connect;
-mod connect_options;
-mod connection;
-mod database;
-mod description;
-mod diagnose;
 mod driver;
 mod error;
 mod fence;
-mod fence_rows;
-#[cfg(feature = "sqlx-pool")]
-mod lender;
-mod login;
-mod message;
-mod operator;
-mod other_clients;
-mod poller;
-mod pool;
-mod primary;
-mod primary_check;
-mod pruner;
-mod release;
-mod renewal;
-mod replicas;
-mod reply;
-mod request;
-mod row;
-mod row_decoder;
-mod row_name;
-mod run_reads;
-mod runs;
-mod schema;
-mod server_status;
-mod shares;
-mod statement;
-mod statements;
-mod step_sender;
+mod layout;
+mod protocol;
 mod store;
-mod table;
-mod tables;
-mod variables;
 
 pub use lock_core::kit::sql::{FailOver, TlsMode};
 
+pub use self::admin::init::init;
 pub use self::advisory::AdvisoryStore;
+pub use self::config::table::Table;
 pub use self::config::{Mode, MySqlConfig};
 pub use self::driver::MySqlDriver;
 pub use self::fence::FenceCondition;
 pub use self::store::MySqlStore;
-pub use self::table::Table;
-pub use self::tables::init;
 
 /// SQL that installs a fence for data in MySQL or MariaDB, whichever store holds the locks. It creates the
 /// table `fence_marks` and the procedure `enter_fence(name, token)`, which a writing transaction calls

@@ -4,23 +4,16 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::kit::sql::Home;
-use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver,
-    HeldBy, LockName, LockStore, Publisher, RaiseOutcome, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space,
-    TokenRaiser, async_trait,
-};
+use lock_core::{Error, Fact, Fault, Finding, Guarantees, LockStore as _, Realm, Result};
+use lock_sql::KnownRealm;
 
-use crate::batcher::Batcher;
-use crate::database::Database;
-use crate::diagnose;
-use crate::poller::Poller;
-use crate::pruner::Pruner;
-use crate::row_decoder::RowDecoder;
-use crate::row_name::row_name_of;
-use crate::run_reads::RunReads;
-use crate::statement::Value;
-use crate::statements::Statements;
+use crate::admin::guarantees::ServerStatus;
+use crate::admin::{diagnose, init};
+use crate::client::Client;
+use crate::config::{Mode, MySqlConfig};
+use crate::fence::{FenceCondition, Writers};
+use crate::protocol::outcome::RowDecoder;
+use crate::protocol::{Context, dialect};
 
 /// The MySQL and MariaDB store, which keeps leases as table rows. Readers and permit holders each have their
 /// own row.
@@ -33,129 +26,125 @@ use crate::statements::Statements;
 ///
 /// The server may still execute an operation whose future was dropped. Its effect lasts at most one TTL.
 pub struct MySqlStore {
-    pub(crate) database: Arc<Database>,
-    pub(crate) statements: Arc<Statements>,
-    pub(crate) decoder: Arc<RowDecoder>,
-    pub(crate) batcher: Batcher,
-    pub(crate) pruner: Arc<Pruner>,
-    pub(crate) poller: Poller,
-    pub(crate) guarantees: Guarantees,
-    pub(crate) facts: Vec<Fact>,
-    pub(crate) has_one_writer: bool,
-    /// True if the server logs statements, so that a request waits for a fenced transaction.
-    pub(crate) logs_statements: bool,
-    pub(crate) run_reads: RunReads,
+    pub(crate) context: Arc<Context>,
+    guarantees: Guarantees,
+    facts: Vec<Fact>,
+    has_one_writer: bool,
 }
 
-#[async_trait]
-impl LockStore for MySqlStore {
-    fn guarantees(&self) -> Guarantees {
-        self.guarantees
-    }
-
-    fn facts(&self) -> Vec<Fact> {
-        self.facts.clone()
-    }
-
-    fn realm(&self) -> Realm {
-        self.decoder.realm()
-    }
-
-    async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        self.request_claim(claim).await
-    }
-
-    async fn wait(&self, claim: &Claim, _held: &Contention) -> Result<()> {
-        self.poller.until_open(claim).await
-    }
-
-    async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
-        self.renew_leases(batch.leases().collect()).await
-    }
-
-    async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        self.release_claim(claim, linger).await
-    }
-
-    fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
-        Some(self)
-    }
-
-    fn converter(&self) -> Option<&dyn Converter> {
-        Some(self)
-    }
-
-    fn publisher(&self) -> Option<&dyn Publisher> {
-        Some(self)
-    }
-
-    fn hand_over(&self) -> Option<&dyn HandOver> {
-        Some(self)
-    }
-
-    fn run_store(&self) -> Option<&dyn RunStore> {
-        Some(self)
-    }
-
-    async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.read_holders(name, space).await
-    }
-
-    async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
-        Ok(Vec::new())
-    }
-
-    async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        self.read_list(space, after, limit).await
-    }
-
-    async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        self.evict(name, seen, how).await
-    }
-
-    async fn new_realm(&self) -> Result<Realm> {
-        self.begin_realm().await
-    }
-
-    async fn diagnose(&self) -> Result<Vec<Finding>> {
-        diagnose::findings(&self.database, &self.guarantees, &self.realm()).await
-    }
-}
-
-#[async_trait]
-impl TokenRaiser for MySqlStore {
-    async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
-        if number >= i64::MAX as u64 {
-            let text = format!("token {number} is too large for the lease table");
-            return Err(Error::refused(ErrorKind::Protocol, text));
-        }
-        let values = [row_name_of(claim), claim.holder().into(), Value::Number(number)];
-        for home in Home::of(claim) {
-            let statement = match home {
-                Home::Name => &self.statements.raise,
-                Home::Share => &self.statements.shares.raise,
-            };
-            if self.database.run(statement.with(&values)).await?.changed() {
-                return Ok(RaiseOutcome::Raised);
-            }
-        }
-        Ok(RaiseOutcome::Refused)
-    }
-
-    fn record_store(&self) -> Option<&dyn lock_core::RecordStore> {
-        None
-    }
-}
+lock_sql::impl_store!(MySqlStore);
 
 impl MySqlStore {
     /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
+
+    /// Connects, checks the server and its data, and logs warnings for settings that endanger locks.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, missing or incompatible
+    /// tables, or a connection that does not preserve session settings;
+    /// [`Denied`](lock_core::ErrorKind::Denied) for wrong credentials or missing privileges;
+    /// [`Unavailable`](lock_core::ErrorKind::Unavailable) or [`TimedOut`](lock_core::ErrorKind::TimedOut)
+    /// within the connect timeout.
+    ///
+    /// # Cancel safety
+    ///
+    /// Read-only, except that it may record in the meta table that a replica exists.
+    pub async fn connect(config: MySqlConfig) -> Result<MySqlStore> {
+        config.check()?;
+        if config.mode != Mode::Rows {
+            let text = "mode=advisory requires AdvisoryStore; use it, or connect by URL";
+            return Err(Error::invalid_config(text));
+        }
+        MySqlStore::over(Client::dedicated(&config)).await
+    }
+
+    /// Creates a store that uses your application's pool. It reserves two of the pool's connections for all
+    /// runtimes, one of them for renewals, so that your queries cannot delay them. Stores with the same
+    /// database and timeouts share these two. Each is reopened from the pool's connect options, without its
+    /// `after_connect` hook, and closed when the store is dropped.
+    ///
+    /// Only the table and timeouts in `config` apply. Hosts, credentials, TLS and the connection count come
+    /// from the pool, and setting them is an error. Requires the `sqlx-pool` feature, which makes the `sqlx`
+    /// version part of this crate's public API.
+    ///
+    /// ```no_run
+    /// # async fn connect(pool: sqlx::MySqlPool) -> lock_core::Result<()> {
+    /// use lock_mysql::{MySqlConfig, MySqlStore, Table};
+    ///
+    /// let config = MySqlConfig::new([], Table::parse("orders.leasehold", None)?);
+    /// let locks = lock_core::Locks::new(MySqlStore::from_pool(pool, config).await?);
+    /// # drop(locks); Ok(()) }
+    /// ```
+    ///
+    /// # What the store cannot promise here
+    ///
+    /// - Leases are renewed only while the pool is open, so release your locks before closing it.
+    /// - A broken connection is replaced from the pool. If the pool is exhausted, the store waits up to the
+    ///   connect timeout and a held lock can be lost, so leave spare capacity.
+    ///
+    /// # Errors
+    ///
+    /// As for [`connect`](MySqlStore::connect); and
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a pool of fewer than 3 connections.
+    ///
+    /// # Cancel safety
+    ///
+    /// As for [`connect`](MySqlStore::connect).
+    #[cfg(feature = "sqlx-pool")]
+    pub async fn from_pool(pool: sqlx::MySqlPool, config: MySqlConfig) -> Result<MySqlStore> {
+        MySqlStore::over(Client::borrow(config, pool).await?).await
+    }
+
+    async fn over(client: Arc<Client>) -> Result<MySqlStore> {
+        let realm = KnownRealm::new(init::read(&client).await?);
+        let server = ServerStatus::read(&client).await;
+        lock_sql::log_warnings("mysql", &server.findings(&[]));
+        let guarantees = server.guarantees();
+        let decoder = RowDecoder { realm, retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()) };
+        let context = dialect::context(&client, decoder, &server.variables);
+        Ok(MySqlStore { context, guarantees, facts: server.facts().into(), has_one_writer: server.has_one_writer() })
+    }
+
+    async fn start_realm(&self) -> Result<Realm> {
+        init::new_realm(&self.context).await
+    }
+
+    async fn findings(&self) -> Result<Vec<Finding>> {
+        diagnose::findings(&self.context.client, &self.guarantees, &self.realm()).await
+    }
+
+    /// Returns the condition that fences transactions on the same server.
+    ///
+    /// On a multi-primary cluster, where row locks are local to one member, it admits nobody. Declare
+    /// [`FailOver::Synchronous`](crate::FailOver::Synchronous) if all writers use the same member.
+    pub fn fence_condition(&self) -> FenceCondition {
+        let writers = if self.has_one_writer { Writers::One } else { Writers::Several };
+        FenceCondition::of(&self.context.client.config().table, writers)
+    }
+
+    /// Deletes, in small batches, the rows of names that have been unused for `idle`, and returns their
+    /// number. Some pruning also happens automatically as names are added, using
+    /// [`prune_after`](MySqlConfig::prune_after). Later tokens for these names are still higher than all
+    /// earlier ones.
+    ///
+    /// # Errors
+    ///
+    /// As for [`request`](lock_core::LockStore::request).
+    ///
+    /// # Cancel safety
+    ///
+    /// Rows that were already deleted stay deleted.
+    pub async fn prune(&self, idle: Duration) -> Result<u64> {
+        lock_sql::prune(&*self.context, idle).await
+    }
 }
 
 impl fmt::Debug for MySqlStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MySqlStore")
-            .field("config", self.database.config())
+            .field("config", self.context.client.config())
             .field("realm", &self.realm())
             .finish_non_exhaustive()
     }

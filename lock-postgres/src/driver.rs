@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
+use crate::admin::guarantees::AT_BEST;
+use crate::admin::init;
 use crate::advisory::AdvisoryStore;
 use crate::config::{Mode, PostgresConfig};
+use crate::layout::schema;
 use crate::store::PostgresStore;
-use crate::{schema, server_status, tables};
 
 /// Opens the URLs `postgres://` and `postgresql://`, and creates their tables.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,7 +22,7 @@ impl Driver for PostgresDriver {
         StoreKind {
             schemes: &["postgres", "postgresql"],
             example: "postgres://app@10.0.0.1/orders",
-            at_best: server_status::AT_BEST,
+            at_best: AT_BEST,
             provided: "fsync is on, and no server that lags can take over",
         }
     }
@@ -42,7 +44,7 @@ impl Driver for PostgresDriver {
     }
 
     async fn init(&self, url: &StoreUrl) -> Result<()> {
-        tables::init(PostgresConfig::from_url(url)?).await
+        init::init(PostgresConfig::from_url(url)?).await
     }
 
     async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {

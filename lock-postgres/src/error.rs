@@ -1,8 +1,10 @@
 //! Errors: how those of the client are classified.
 
-use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
+use lock_sql::{connect_error, connection_broke, connection_closed, message};
 use sqlx::error::DatabaseError;
+
+pub(crate) use lock_sql::unexpected_reply;
 
 /// The SQLSTATE of an error that the server reported.
 pub(crate) fn sqlstate(error: &sqlx::Error) -> Option<String> {
@@ -47,13 +49,19 @@ pub(crate) fn cause(error: &Error) -> String {
 pub(crate) struct StepError {
     pub(crate) error: Error,
     /// A batch may have failed because of one of its entries, and was rolled back.
-    pub(crate) may_concern_one_entry: bool,
+    may_concern_one_entry: bool,
 }
 
 impl StepError {
-    /// The error of all entries of a batch.
-    pub(crate) fn for_all(error: Error) -> StepError {
-        StepError { error, may_concern_one_entry: false }
+    /// If one entry may have caused the error, adds both halves of `batch` to `parts` for another attempt. Otherwise
+    /// returns the entries, which have failed.
+    pub(crate) fn bisect<T>(&self, mut batch: Vec<T>, parts: &mut Vec<Vec<T>>) -> Vec<T> {
+        if !self.may_concern_one_entry || batch.len() < 2 {
+            return batch;
+        }
+        let second = batch.split_off(batch.len() / 2);
+        parts.extend([second, batch]);
+        Vec::new()
     }
 
     pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> StepError {
@@ -64,6 +72,12 @@ impl StepError {
         let may_concern_one_entry =
             sqlstate(&error).filter(|sqlstate| sqlstate.is_ascii() && sqlstate.len() == 5).is_some_and(of_one);
         StepError { error: classify(server, action, error), may_concern_one_entry }
+    }
+}
+
+impl From<Error> for StepError {
+    fn from(error: Error) -> StepError {
+        StepError { error, may_concern_one_entry: false }
     }
 }
 
@@ -82,10 +96,7 @@ pub(crate) fn is_serialization_conflict(error: &sqlx::Error) -> bool {
 /// The error of a step. A refusal of the server means that nothing was changed, except where the
 /// server was shutting down.
 pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error {
-    let Some(sqlstate) = sqlstate(&error) else {
-        let text = format!("{server}: the connection broke while {action}; the outcome is unknown");
-        return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(&error));
-    };
+    let Some(sqlstate) = sqlstate(&error) else { return connection_broke(server, action, &error) };
     let (kind, what) = match sqlstate.as_str() {
         "42501" => (ErrorKind::Denied, "permission denied; grant the privileges listed in docs/stores/postgres.md"),
         "42P01" | "3F000" | "42703" => (
@@ -103,10 +114,7 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
         ),
         "26000" | "0A000" | "42P05" => (ErrorKind::Unavailable, "a prepared statement is no longer valid"),
         sqlstate if ["57P", "08", "XX", "58"].iter().any(|class| sqlstate.starts_with(class)) => {
-            let text = format!(
-                "{server}: the server closed the connection while {action} ({sqlstate}); the outcome is unknown"
-            );
-            return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(&error));
+            return connection_closed(server, action, sqlstate, &error);
         }
         sqlstate if sqlstate.starts_with("53") => (ErrorKind::Unavailable, "the server is out of resources"),
         _ => (ErrorKind::Protocol, "unexpected response"),
@@ -116,9 +124,8 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
 
 /// The error of an attempt to connect.
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
-    let message = message(error);
-    let sqlstate = sqlstate(error);
-    let (kind, what) = match sqlstate.as_deref().map(|code| pooler_sqlstate(code, &message)) {
+    let text = message(error);
+    let known = match sqlstate(error).as_deref().map(|code| pooler_sqlstate(code, &text)) {
         Some(sqlstate) if sqlstate.starts_with("28") => {
             (ErrorKind::Denied, "the server rejected the user, password or certificate")
         }
@@ -127,19 +134,12 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
         Some("42501") => (ErrorKind::Denied, "this user may not connect to the database"),
         Some("53300") => (ErrorKind::Unavailable, "the server's connection limit is reached"),
         Some(sqlstate) if sqlstate.starts_with("57P") => (ErrorKind::Unavailable, "the server is not ready"),
-        Some(_) => (ErrorKind::Unavailable, "the server refused the connection"),
-        None if is_tls_error(error) => (ErrorKind::Denied, "the TLS handshake failed"),
-        None if matches!(error, sqlx::Error::Configuration(_)) => {
-            (ErrorKind::InvalidConfig, "invalid connection settings")
-        }
-        None if message.contains("unsupported authentication method") => {
+        None if text.contains("unsupported authentication method") => {
             (ErrorKind::Denied, "the server's login method is not supported; use a password or a certificate")
         }
-        None => (ErrorKind::Unavailable, "cannot connect"),
+        _ => return connect_error(server, error, None),
     };
-    // A server's message can quote the user's text.
-    let refusal = certificate_refusal(&message).filter(|_| sqlstate.is_none());
-    Error::refused(kind, format!("{server}: {what}: {}", refusal.unwrap_or(message)))
+    connect_error(server, error, Some(known))
 }
 
 /// PgBouncer reports every error as 08P01, so its message has to give the real code.
@@ -151,25 +151,6 @@ fn pooler_sqlstate<'a>(sqlstate: &'a str, message: &str) -> &'a str {
         "08P01" if starts(&["no such user", "login rejected", "password authentication failed"]) => "28000",
         "08P01" if message.ends_with(" authentication failed") => "28000",
         other => other,
-    }
-}
-
-/// True if TLS failed between the two sides. Failures of the handshake itself are reported as
-/// invalid data.
-fn is_tls_error(error: &sqlx::Error) -> bool {
-    match error {
-        sqlx::Error::Tls(_) => true,
-        sqlx::Error::Io(error) => error.kind() == std::io::ErrorKind::InvalidData,
-        _ => false,
-    }
-}
-
-/// The message of the client or the server, in one line. No statement of ours holds a secret, and
-/// no message about one does; details may quote values, and are left out.
-fn message(error: &sqlx::Error) -> String {
-    match error.as_database_error() {
-        Some(reported) => reported.message().to_owned(),
-        None => error.to_string(),
     }
 }
 
@@ -190,9 +171,4 @@ pub(crate) fn runtime_ended() -> Error {
 pub(crate) fn in_doubt(server: &str, action: &str) -> Error {
     let text = format!("{server}: the server closed the connection while {action}; the outcome is unknown");
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
-}
-
-/// The error of a reply that none of our statements produces.
-pub(crate) fn unexpected_reply(server: &str, action: &str) -> Error {
-    Error::unexpected_reply(format!("{server}: {action}: unexpected response"))
 }

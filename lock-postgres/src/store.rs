@@ -4,23 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::kit::sql::{Home, row_name_of};
-use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver,
-    HeldBy, LockName, LockStore, Publisher, RaiseOutcome, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space,
-    TokenRaiser, async_trait,
-};
-use sqlx::Row as _;
+use lock_core::{Error, Fact, Fault, Finding, Guarantees, LockStore as _, Realm, Result};
 
-use crate::batcher::Batcher;
-use crate::database::Database;
-use crate::pruner::Pruner;
-use crate::row_decoder::RowDecoder;
-use crate::statement::Value;
-use crate::statements::Statements;
-use crate::tables::SharesTable;
-use crate::wakeups::Wakeups;
-use crate::{diagnose, error, tables};
+use crate::admin::{diagnose, init};
+use crate::client::Client;
+use crate::client::connection::ConnectionKind;
+use crate::config::{Mode, PostgresConfig};
+use crate::fence::FenceCondition;
+use crate::protocol::outcome::RowDecoder;
+use crate::protocol::{Context, dialect};
 
 /// The PostgreSQL store, which keeps leases as table rows. Readers and permit holders each have their own
 /// row.
@@ -33,153 +25,125 @@ use crate::{diagnose, error, tables};
 ///
 /// The server may still execute an operation whose future was dropped. Its effect lasts at most one TTL.
 pub struct PostgresStore {
-    pub(crate) database: Arc<Database>,
-    pub(crate) statements: Arc<Statements>,
-    pub(crate) batcher: Batcher,
-    pub(crate) decoder: Arc<RowDecoder>,
-    pub(crate) pruner: Arc<Pruner>,
-    pub(crate) shares: SharesTable,
-    pub(crate) guarantees: Guarantees,
-    pub(crate) facts: Vec<Fact>,
-    pub(crate) wakeups: Wakeups,
+    context: Arc<Context>,
+    guarantees: Guarantees,
+    facts: Vec<Fact>,
 }
 
-/// Maximum number of immediate requests for a row that another transaction has locked. Whoever has
-/// locked the row of a lock is about to be granted it.
-const MAX_LOCKED_ROW_REQUESTS: u64 = 6;
-/// The same for shares: those who are granted theirs at the same time are not in the way.
-const MAX_SHARE_REQUESTS: u64 = 24;
-/// Longest pause between such requests, in milliseconds.
-const MAX_PAUSE_MS: u64 = 10;
-/// Retry interval for a row that stays locked: no lease says how long.
-const LOCKED_ROW_RETRY_INTERVAL: Duration = Duration::from_millis(25);
-
-#[async_trait]
-impl LockStore for PostgresStore {
-    fn guarantees(&self) -> Guarantees {
-        self.guarantees
-    }
-
-    fn facts(&self) -> Vec<Fact> {
-        self.facts.clone()
-    }
-
-    fn realm(&self) -> Realm {
-        self.decoder.realm.current()
-    }
-
-    async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        let limit = if claim.share().is_exclusive() { MAX_LOCKED_ROW_REQUESTS } else { MAX_SHARE_REQUESTS };
-        for tried in 0..limit {
-            if let Some(attempt) = self.request_once(claim).await? {
-                return Ok(attempt);
-            }
-            if tried > 1 {
-                tokio::time::sleep(Duration::from_millis(tried.min(MAX_PAUSE_MS))).await;
-            }
-        }
-        // Another request is about to be granted, or a transaction that is fenced by the last lease
-        // has not ended yet.
-        Ok(Attempt::Held(Contention::new(HeldBy::default(), LOCKED_ROW_RETRY_INTERVAL)))
-    }
-
-    async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
-        self.wait_for_release(claim, held).await
-    }
-
-    async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
-        self.renew_leases(batch.leases().collect()).await
-    }
-
-    async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        self.release_claim(claim, linger).await
-    }
-
-    fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
-        Some(self)
-    }
-
-    fn converter(&self) -> Option<&dyn Converter> {
-        self.has_shares().then_some(self as _)
-    }
-
-    fn publisher(&self) -> Option<&dyn Publisher> {
-        Some(self)
-    }
-
-    fn run_store(&self) -> Option<&dyn RunStore> {
-        Some(self)
-    }
-
-    fn hand_over(&self) -> Option<&dyn HandOver> {
-        Some(self)
-    }
-
-    async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.read_holders(name, space).await
-    }
-
-    async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
-        Ok(Vec::new())
-    }
-
-    async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        self.read_list(space, after, limit).await
-    }
-
-    async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        self.evict(name, seen, how).await
-    }
-
-    async fn new_realm(&self) -> Result<Realm> {
-        tables::new_realm(&self.database, &self.decoder.realm).await
-    }
-
-    async fn diagnose(&self) -> Result<Vec<Finding>> {
-        diagnose::findings(&self.database, &self.guarantees, &self.realm()).await
-    }
-}
-
-#[async_trait]
-impl TokenRaiser for PostgresStore {
-    async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
-        let number = i64::try_from(number).ok().filter(|number| *number < i64::MAX).ok_or_else(|| {
-            Error::refused(ErrorKind::Protocol, format!("token {number} is too large for the lease table"))
-        })?;
-        let values = [Value::Text(row_name_of(claim)), Value::text(claim.holder()), Value::Number(number)];
-        for home in Home::of(claim) {
-            let statement = match home {
-                Home::Name => &self.statements.raise,
-                Home::Share => &self.statements.shares.raise,
-            };
-            let reply = self.database.run(statement, &values).await?;
-            let raised = reply.rows.first().and_then(|row| row.try_get("raised").ok());
-            if raised.ok_or_else(|| error::unexpected_reply(&reply.server, statement.action))? {
-                return Ok(RaiseOutcome::Raised);
-            }
-        }
-        Ok(RaiseOutcome::Refused)
-    }
-
-    fn record_store(&self) -> Option<&dyn lock_core::RecordStore> {
-        None
-    }
-}
+lock_sql::impl_store!(PostgresStore);
 
 impl PostgresStore {
     /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
-    /// Returns true if there is a table of shares that this user may use.
-    pub(crate) fn has_shares(&self) -> bool {
-        self.shares == SharesTable::Ready
+    /// Connects, detects a pooler, checks the server and its data, and logs warnings for settings that
+    /// endanger locks.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, or tables that are
+    /// missing, from a newer version or for the other mode; [`Denied`](lock_core::ErrorKind::Denied) for
+    /// wrong credentials or missing privileges; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
+    /// [`TimedOut`](lock_core::ErrorKind::TimedOut) within the connect timeout.
+    ///
+    /// # Cancel safety
+    ///
+    /// Read-only, except that it may record a standby in the meta table, or start a new realm for copied data.
+    pub async fn connect(config: PostgresConfig) -> Result<PostgresStore> {
+        config.check()?;
+        if config.mode != Mode::Rows {
+            let text = "mode=advisory requires AdvisoryStore; use it, or connect by URL";
+            return Err(Error::invalid_config(text));
+        }
+        PostgresStore::over(Client::open(&config).await?).await
+    }
+
+    /// Creates a store that uses your application's pool. It reserves one connection for lock operations and
+    /// one for renewals, so that your queries cannot delay them. All runtimes share these two, and so do all
+    /// stores over this pool that have the same timeouts. They are opened with the pool's options and
+    /// `after_connect` hook, and closed when the last such store is dropped. Each store also opens one
+    /// connection outside the pool, for release notifications.
+    ///
+    /// Start `config` from [`PostgresConfig::default`]. Only the table and timeouts apply; hosts,
+    /// credentials, TLS and the connection count come from the pool, and setting them is an error. Requires
+    /// the `sqlx-pool` feature, which makes the `sqlx` version part of this crate's public API.
+    ///
+    /// ```no_run
+    /// # async fn connect(pool: sqlx::PgPool) -> lock_core::Result<()> {
+    /// use lock_postgres::{PostgresConfig, PostgresStore};
+    ///
+    /// let store = PostgresStore::from_pool(pool, PostgresConfig::default()).await?;
+    /// let locks = lock_core::Locks::new(store);
+    /// # drop(locks); Ok(()) }
+    /// ```
+    ///
+    /// # What the store cannot promise here
+    ///
+    /// - Leases are renewed only while the pool is open, so release your locks before closing it.
+    /// - A broken connection is replaced from the pool. If the pool is exhausted, the store waits up to the
+    ///   connect timeout and a held lock can be lost, so leave spare capacity.
+    ///
+    /// # Errors
+    ///
+    /// As for [`connect`](PostgresStore::connect); and
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if the application would have no connection left.
+    ///
+    /// # Cancel safety
+    ///
+    /// As for [`connect`](PostgresStore::connect).
+    #[cfg(feature = "sqlx-pool")]
+    pub async fn from_pool(pool: sqlx::PgPool, config: PostgresConfig) -> Result<PostgresStore> {
+        config.check()?;
+        PostgresStore::over(Client::borrow(&config, pool).await?).await
+    }
+
+    async fn over(client: Client) -> Result<PostgresStore> {
+        let (table, server) = diagnose::check(&client).await?;
+        let guarantees = server.guarantees(Mode::Rows);
+        let decoder = RowDecoder {
+            realm: table.realm_cache(),
+            retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()),
+            notifies: client.kind() == ConnectionKind::Direct,
+            poll_interval: client.config().poll_interval,
+        };
+        let shares_error = table.shares_error(client.config());
+        Ok(PostgresStore { context: dialect::context(client, decoder, shares_error), guarantees, facts: server.facts })
+    }
+
+    async fn start_realm(&self) -> Result<Realm> {
+        init::new_realm(&self.context.client, &self.context.decoder.realm).await
+    }
+
+    async fn findings(&self) -> Result<Vec<Finding>> {
+        diagnose::findings(&self.context.client, &self.guarantees, &self.realm()).await
+    }
+
+    /// Returns the condition that fences transactions in the same database.
+    pub fn fence_condition(&self) -> FenceCondition {
+        FenceCondition::of(&self.context.client.config().table)
+    }
+
+    /// Deletes, in small batches, the rows of names that have been unused for `idle`, and returns their
+    /// number. Some pruning also happens automatically as names are added, using
+    /// [`prune_after`](PostgresConfig::prune_after). Later tokens for these names are still higher than all
+    /// earlier ones.
+    ///
+    /// # Errors
+    ///
+    /// As for [`request`](lock_core::LockStore::request).
+    ///
+    /// # Cancel safety
+    ///
+    /// Rows that were already deleted stay deleted.
+    pub async fn prune(&self, idle: Duration) -> Result<u64> {
+        lock_sql::prune(&*self.context, idle).await
     }
 }
 
 impl fmt::Debug for PostgresStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PostgresStore")
-            .field("config", self.database.config())
+            .field("config", self.context.client.config())
             .field("realm", &self.realm())
             .finish_non_exhaustive()
     }

@@ -10,19 +10,20 @@ use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use crate::client::Client;
+use crate::client::connect::connect;
+use crate::client::connection::Connection;
+use crate::client::reply::StatementResult;
 use crate::config::MySqlConfig;
-use crate::connection::Connection;
-use crate::database::Database;
 use crate::error;
-use crate::primary::connect;
-use crate::reply::{StatementResult, bytes, number};
-use crate::statement::{Statement, Value};
+use crate::layout::record::{bytes, number};
+use crate::layout::statement::{Statement, Value};
 
 /// The locks of `GET_LOCK` that this process has: all on one connection, which a task in the
 /// background keeps, and which has them as long as it lives.
 #[derive(Clone)]
 pub(crate) struct NamedLocks {
-    database: Arc<Database>,
+    client: Arc<Client>,
     /// The statement that releases a lease row.
     release_row: Statement,
     state: Arc<Mutex<State>>,
@@ -65,8 +66,13 @@ const TAKEN: &str = "select name, if(state = 'held', holder, null) as holder fro
     where name in ({names}) and state not in ('free', 'shared') and expires_at > utc_timestamp(6)";
 
 impl NamedLocks {
-    pub(super) fn new(database: &Arc<Database>, release_row: &Statement) -> NamedLocks {
-        NamedLocks { database: database.clone(), release_row: release_row.clone(), state: Arc::default() }
+    pub(super) fn new(client: &Arc<Client>, release_row: &Statement) -> NamedLocks {
+        NamedLocks { client: client.clone(), release_row: release_row.clone(), state: Arc::default() }
+    }
+
+    /// The locks of the store that first requested this claim, because the server knows a holder by its connection.
+    pub(super) fn of<'c>(&self, claim: &'c Claim) -> &'c NamedLocks {
+        lock_sql::attachment(claim, || self.clone())
     }
 
     /// Takes the lock with the name of this claim, if it is free or the claim's own; returns whether
@@ -83,7 +89,7 @@ impl NamedLocks {
                 Some(held) => held.holder == wanted.holder,
                 None => {
                     let sql = format!("{}; {}", state.limit_silence(wanted.ttl), get_lock(&name, wanted.holder, 0));
-                    is_granted(state.run(locks.database.config(), &sql).await?.last())
+                    is_granted(state.run(locks.client.config(), &sql).await?.last())
                 }
             };
             if is_granted {
@@ -100,7 +106,7 @@ impl NamedLocks {
         let token = claim.token().unwrap_or(u64::MAX);
         let released = background()?.spawn(async move {
             let is_own = |one: &str, held: &HeldLock| one == name && held.holder == holder && held.token <= token;
-            locks.state.lock().await.unlock(locks.database.config(), is_own).await
+            locks.state.lock().await.unlock(locks.client.config(), is_own).await
         });
         released.await.unwrap_or_else(|_| Err(error::runtime_ended()))
     }
@@ -114,7 +120,7 @@ impl NamedLocks {
                 *state = State::default();
                 return;
             }
-            let followed = state.follow_primary(self.database.config()).await;
+            let followed = state.follow_primary(self.client.config()).await;
             let (held, lost) = (state.held.clone(), state.lost.clone());
             // The tables are used on other connections and without the mutex, since they can be locked.
             drop(state);
@@ -127,7 +133,7 @@ impl NamedLocks {
     async fn end_leases(&self, lost: Vec<(String, HeldLock)>) -> Result<()> {
         for lease in lost {
             let values = [Value::text(&lease.0), lease.1.holder.into(), Value::Number(lease.1.token)];
-            self.database.run(self.release_row.with(&values)).await?;
+            self.client.run(self.release_row.with(&values)).await?;
             self.state.lock().await.lost.retain(|other| *other != lease);
         }
         Ok(())
@@ -139,7 +145,7 @@ impl NamedLocks {
             return Ok(());
         }
         let names = seen.keys().map(|name| literal(name)).collect::<Vec<_>>().join(",");
-        let reply = self.database.run(Statement::new(ACTION, TAKEN.replace("{names}", &names)).with(&[])).await?;
+        let reply = self.client.run(Statement::new(ACTION, TAKEN.replace("{names}", &names)).with(&[])).await?;
         let taken = reply.rows().filter_map(|row| Some((bytes(row, "name")??, bytes(row, "holder")?)));
         let taken: HashMap<_, _> = taken.collect();
         let has_ended = |name: &str, held: &HeldLock| match taken.get(name.as_bytes()) {
@@ -149,7 +155,7 @@ impl NamedLocks {
             Some(None) => false,
             Some(Some(holder)) => **holder != held.holder.as_u128().to_be_bytes(),
         };
-        self.state.lock().await.unlock(self.database.config(), has_ended).await
+        self.state.lock().await.unlock(self.client.config(), has_ended).await
     }
 }
 
@@ -241,9 +247,7 @@ pub(super) fn marker(holder: &str) -> String {
 }
 
 pub(super) fn marker_of(holder: Holder) -> String {
-    let mut literal = String::new();
-    Value::from(holder).write_literal(&mut literal);
-    marker(&literal)
+    marker(&Value::from(holder).literal())
 }
 
 /// The name of a lock, as existing code gives it. Where the server does not accept the name, because of
@@ -259,9 +263,7 @@ pub(super) fn lock_name(name: &str) -> String {
 }
 
 fn literal(text: &str) -> String {
-    let mut literal = String::new();
-    Value::text(text).write_literal(&mut literal);
-    literal
+    Value::text(text).literal()
 }
 
 fn is_granted(result: Option<&StatementResult>) -> bool {

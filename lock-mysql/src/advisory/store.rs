@@ -8,11 +8,11 @@ use lock_core::{
     Space, TokenRaiser, async_trait,
 };
 
-use super::named_locks::{NamedLocks, lock_name, marker, marker_of};
-use crate::claim_state::ClaimState;
+use crate::advisory::named_locks::{NamedLocks, lock_name, marker, marker_of};
+use crate::client::reply::Reply;
 use crate::config::{Mode, MySqlConfig};
-use crate::reply::{Reply, number};
-use crate::statement::Statement;
+use crate::layout::record::number;
+use crate::layout::statement::Statement;
 use crate::store::MySqlStore;
 
 /// A MySQL and MariaDB store that also takes `GET_LOCK` locks, to exclude existing code that uses them.
@@ -51,11 +51,11 @@ impl AdvisoryStore {
     pub async fn connect(mut config: MySqlConfig) -> Result<AdvisoryStore> {
         config.mode = Mode::Rows;
         let rows = MySqlStore::connect(config).await?;
-        Ok(AdvisoryStore { named_locks: NamedLocks::new(&rows.database, &rows.statements.release), rows })
+        Ok(AdvisoryStore { named_locks: NamedLocks::new(&rows.context.client, &rows.context.statements.release), rows })
     }
 
     async fn ask(&self, action: &'static str, sql: &str) -> Result<Reply> {
-        self.rows.database.run(Statement::new(action, sql).with(&[])).await
+        self.rows.context.client.run(Statement::new(action, sql).with(&[])).await
     }
 
     /// The connection that has the lock of this name, of whatever program.
@@ -72,7 +72,7 @@ impl AdvisoryStore {
             if started.elapsed() > EVICTION_TIMEOUT {
                 return self.kill(name, holder, connection).await;
             }
-            tokio::time::sleep(self.rows.database.config().poll_interval).await;
+            tokio::time::sleep(self.rows.context.client.config().poll_interval).await;
         }
         Ok(())
     }
@@ -118,10 +118,10 @@ impl LockStore for AdvisoryStore {
         let attempt = self.rows.request(claim).await?;
         let Attempt::Granted(lease) = &attempt else { return Ok(attempt) };
         let token = lease.token.as_ref().map_or(0, FencingToken::number);
-        let refusal = match ClaimState::named_locks(claim, &self.named_locks).acquire(claim, token).await {
+        let refusal = match self.named_locks.of(claim).acquire(claim, token).await {
             Ok(true) => return Ok(attempt),
             Ok(false) => {
-                let interval = self.rows.database.config().poll_interval;
+                let interval = self.rows.context.client.config().poll_interval;
                 Ok(Attempt::Held(Contention::new(HeldBy::default(), interval)))
             }
             Err(error) => Err(error),
@@ -132,7 +132,7 @@ impl LockStore for AdvisoryStore {
 
     async fn wait(&self, claim: &Claim, _held: &Contention) -> Result<()> {
         loop {
-            tokio::time::sleep(self.rows.database.config().poll_interval).await;
+            tokio::time::sleep(self.rows.context.client.config().poll_interval).await;
             if self.connection_of(claim.name()).await?.is_none() {
                 return Ok(());
             }
@@ -145,7 +145,7 @@ impl LockStore for AdvisoryStore {
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        ClaimState::named_locks(claim, &self.named_locks).release(claim).await?;
+        self.named_locks.of(claim).release(claim).await?;
         self.rows.release(claim, linger).await
     }
 
@@ -168,10 +168,6 @@ impl LockStore for AdvisoryStore {
             return Ok(vec![HeldBy::default()]);
         }
         Ok(holders)
-    }
-
-    async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
-        Ok(Vec::new())
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use lock_core::{Claim, Holder, LockName, Result};
 use tokio::sync::oneshot;
 
-use crate::key::AdvisoryKey;
-use crate::row::Row;
+use crate::config::key_form::AdvisoryKey;
+use crate::layout::record::Row;
 
 /// A message to the task of a connection, with the channel for its reply.
 pub(super) enum Command {

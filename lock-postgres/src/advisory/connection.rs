@@ -6,13 +6,15 @@ use std::time::Duration;
 use lock_core::{Claim, Error, ErrorKind, LossReason, Result, Session};
 use tokio::sync::{mpsc, oneshot};
 
-use super::command::{Acquisition, Command, HeldHere, LockId, PendingAcquire, PendingHandOver, PendingRelease};
-use super::held_locks::HeldLocks;
-use super::statements::AdvisoryStatements;
-use super::task::Task;
-use crate::connection::Connection;
-use crate::key::AdvisoryKey;
-use crate::row::token_limit;
+use crate::advisory::command::{
+    Acquisition, Command, HeldHere, LockId, PendingAcquire, PendingHandOver, PendingRelease,
+};
+use crate::advisory::held_locks::HeldLocks;
+use crate::advisory::statements::AdvisoryStatements;
+use crate::advisory::task::Task;
+use crate::client::connection::Connection;
+use crate::config::key_form::AdvisoryKey;
+use crate::layout::record::token_limit;
 
 /// One connection that has advisory locks. It belongs to a task of its own, which runs one
 /// statement at a time, for all that came during the one before: a caller that is cancelled aborts

@@ -4,19 +4,20 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result};
-use sqlx::Row as _;
+use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result, Share};
+use lock_sql::Description;
 use sqlx::postgres::PgRow;
 use tokio::time::{Instant, timeout_at};
 
-use super::command::{Acquisition, LockId, PendingAcquire, PendingHandOver};
-use super::statements::AdvisoryStatements;
-use crate::connection::{Connection, ConnectionKind};
+use crate::advisory::command::{Acquisition, LockId, PendingAcquire, PendingHandOver};
+use crate::advisory::statements::AdvisoryStatements;
+use crate::client::commit::confirm_commit;
+use crate::client::connection::{Connection, ConnectionKind};
+use crate::client::reply::Reply;
+use crate::config::key_form::AdvisoryKey;
 use crate::error::{self, StepError};
-use crate::key::AdvisoryKey;
-use crate::replication::confirm_commit;
-use crate::row::{Row, to_micros};
-use crate::statement::{Statement, Value};
+use crate::layout::record::{Row, batch_values};
+use crate::layout::statement::{Statement, Value};
 
 /// The advisory locks of one connection, and the statements that change them: each for many locks.
 pub(super) struct HeldLocks {
@@ -77,10 +78,11 @@ impl HeldLocks {
     async fn lock_and_write(&mut self, requests: &[PendingAcquire]) -> Result<Vec<Acquisition>, StepError> {
         let statements = self.statements.clone();
         let (mut acquired, mut unwritten) = (vec![Acquisition::Held; requests.len()], Vec::new());
-        for row in self.run(&statements.acquire, &acquire_values(requests.iter())).await? {
-            let index = self.index_of(&statements.acquire, &row, requests.len())?;
-            match self.flag(&statements.acquire, &row, "written")? {
-                true => acquired[index] = self.granted(&statements.acquire, &row)?,
+        let reply = self.run(&statements.acquire, &acquire_values(requests.iter())).await?;
+        for row in &reply.rows {
+            let index = reply.entry(row, requests.len())?;
+            match reply.get(row, "written")? {
+                true => acquired[index] = granted(&reply, row)?,
                 false => unwritten.push(index),
             }
         }
@@ -88,9 +90,10 @@ impl HeldLocks {
             return Ok(acquired);
         }
         let values = acquire_values(unwritten.iter().map(|index| &requests[*index]));
-        for row in self.run(&statements.insert, &values).await? {
-            let index = self.index_of(&statements.insert, &row, unwritten.len())?;
-            acquired[unwritten[index]] = self.granted(&statements.insert, &row)?;
+        let reply = self.run(&statements.insert, &values).await?;
+        for row in &reply.rows {
+            let index = reply.entry(row, unwritten.len())?;
+            acquired[unwritten[index]] = granted(&reply, row)?;
         }
         // Another transaction has locked the rows of the others: that of a release, or one that is
         // fenced by the last lease.
@@ -106,9 +109,9 @@ impl HeldLocks {
             return Ok(Acquisition::Held);
         }
         let statements = self.statements.clone();
-        let rows = self.run(&statements.read_own_row, &[Value::text(lock.name), Value::text(lock.holder)]).await?;
-        match rows.first() {
-            Some(row) => Ok(self.granted(&statements.read_own_row, row)?),
+        let reply = self.run(&statements.read_own_row, &[Value::text(lock.name), Value::text(lock.holder)]).await?;
+        match reply.rows.first() {
+            Some(row) => granted(&reply, row),
             None => Ok(Acquisition::Held),
         }
     }
@@ -126,9 +129,10 @@ impl HeldLocks {
         let mut values = row_values(held.iter().map(|(_, one)| &one.to.claim));
         values.push(Value::Texts(held.iter().map(|(_, one)| one.from.holder.to_string()).collect()));
         let statement = &self.statements.clone().hand_over;
-        for row in self.run(statement, &values).await? {
-            let (index, PendingHandOver { to, .. }) = held[self.index_of(statement, &row, held.len())?];
-            passed[index] = self.granted(statement, &row)?;
+        let reply = self.run(statement, &values).await?;
+        for row in &reply.rows {
+            let (index, PendingHandOver { to, .. }) = held[reply.entry(row, held.len())?];
+            passed[index] = granted(&reply, row)?;
             self.held.insert(to.key, HeldLock { id: LockId::of(&to.claim, to.key), evicted: false });
         }
         Ok(passed)
@@ -155,9 +159,10 @@ impl HeldLocks {
         let statement = &self.statements.clone().release;
         // A row that is missing has a newer lease or another holder: then the lock was broken just now,
         // and the next heartbeat sees whether it goes on blocking.
-        for row in self.run(statement, &values).await? {
-            let index = held[self.index_of(statement, &row, held.len())?];
-            released[index] = match self.flag(statement, &row, "locked")? {
+        let reply = self.run(statement, &values).await?;
+        for row in &reply.rows {
+            let index = held[reply.entry(row, held.len())?];
+            released[index] = match reply.get(row, "locked")? {
                 true => Err(error::row_locked(&self.connection.server, statement.action)),
                 false => {
                     self.held.remove(&locks[index].0.key);
@@ -221,18 +226,18 @@ impl HeldLocks {
             Value::Texts(ids().map(|id| id.holder.to_string()).collect()),
         ];
         let mut evicted = HashMap::new();
-        for row in self.run(statement, &values).await? {
-            let unexpected = |_: sqlx::Error| self.unexpected_reply(statement);
-            let revoked: Option<bool> = row.try_get("revoked").map_err(unexpected)?;
-            let remaining: Option<i64> = row.try_get("remaining").map_err(unexpected)?;
+        let reply = self.run(statement, &values).await?;
+        for row in &reply.rows {
+            let revoked: Option<bool> = reply.get(row, "revoked")?;
+            let remaining: Option<i64> = reply.get(row, "remaining")?;
             let blocks = revoked == Some(true) && remaining > Some(0);
-            evicted.insert(keys[self.index_of(statement, &row, keys.len())?], blocks);
+            evicted.insert(keys[reply.entry(row, keys.len())?], blocks);
         }
         Ok(evicted)
     }
 
     /// Runs one statement, with a time limit.
-    async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Vec<PgRow>, StepError> {
+    async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
         let server = self.connection.server.clone();
         let deadline = Instant::now() + self.limit;
         let connection = &mut self.connection;
@@ -244,53 +249,33 @@ impl HeldLocks {
         };
         match timeout_at(deadline, running).await {
             // Without rows nothing was granted, and an unknown outcome would end all other locks.
-            Ok(Ok(Some(rows))) if rows.is_empty() => Ok(rows),
+            Ok(Ok(Some(rows))) if rows.is_empty() => Ok(Reply::new(&self.connection, statement, rows)),
             Ok(Ok(Some(rows))) => {
-                let confirmed = confirm_commit(&mut self.connection, ConnectionKind::Direct, statement, deadline).await;
-                confirmed.map(|()| rows).map_err(StepError::for_all)
+                confirm_commit(&mut self.connection, ConnectionKind::Direct, statement, deadline).await?;
+                Ok(Reply::new(&self.connection, statement, rows))
             }
             // This error closes the connection, whose locks exclude nobody on the new primary.
             Ok(Ok(None)) => {
                 let text = format!("{server}: the server is no longer the primary");
-                Err(StepError::for_all(Error::new(ErrorKind::Unavailable, Effect::Unknown, text)))
+                Err(StepError::from(Error::new(ErrorKind::Unavailable, Effect::Unknown, text)))
             }
             Ok(Err(failed)) => Err(StepError::classify(&server, statement.action, failed)),
             Err(_) => {
                 let what = format_args!("{server}: {}", statement.action);
-                Err(StepError::for_all(Error::no_answer(what, self.limit, Effect::Unknown)))
+                Err(StepError::from(Error::no_answer(what, self.limit, Effect::Unknown)))
             }
         }
     }
-
-    fn granted(&self, statement: &Statement, row: &PgRow) -> Result<Acquisition, StepError> {
-        let row = Row::read(row).ok_or_else(|| StepError::for_all(self.unexpected_reply(statement)))?;
-        Ok(Acquisition::Granted(Box::new(row), self.connection.system.clone()))
-    }
-
-    fn unexpected_reply(&self, statement: &Statement) -> Error {
-        error::unexpected_reply(&self.connection.server, statement.action)
-    }
-
-    fn flag(&self, statement: &Statement, row: &PgRow, name: &str) -> Result<bool, StepError> {
-        row.try_get(name).map_err(|_| StepError::for_all(self.unexpected_reply(statement)))
-    }
-
-    /// The position of the lock that this row is about: the column `entry` counts from 1.
-    fn index_of(&self, statement: &Statement, row: &PgRow, count: usize) -> Result<usize, StepError> {
-        let number: Option<i64> = row.try_get("entry").ok();
-        let index = number.and_then(|number| usize::try_from(number.checked_sub(1)?).ok());
-        index.filter(|index| *index < count).ok_or_else(|| StepError::for_all(self.unexpected_reply(statement)))
-    }
 }
 
-/// What is written into the rows of these claims: names, holders, TTLs and holder information.
+fn granted(reply: &Reply, row: &PgRow) -> Result<Acquisition> {
+    let row = Row::read(row).ok_or_else(|| reply.unexpected())?;
+    Ok(Acquisition::Granted(Box::new(row), reply.system.clone()))
+}
+
+/// The values for the rows of these claims, which show neither a share nor a value.
 fn row_values<'a>(claims: impl Iterator<Item = &'a Claim> + Clone) -> Vec<Value> {
-    vec![
-        Value::Texts(claims.clone().map(|claim| claim.name().to_string()).collect()),
-        Value::Texts(claims.clone().map(|claim| claim.holder().to_string()).collect()),
-        Value::Numbers(claims.clone().map(|claim| to_micros(claim.ttl())).collect()),
-        Value::Texts(claims.map(|claim| serde_json::to_string(claim.info()).unwrap_or_default()).collect()),
-    ]
+    batch_values(claims, |claim| Description::with(claim, Share::Lock, None))
 }
 
 fn acquire_values<'a>(requests: impl Iterator<Item = &'a PendingAcquire> + Clone) -> Vec<Value> {

@@ -1,27 +1,14 @@
-//! Advisory locks: the second mode, for programs that must exclude existing code that uses these.
+//! Advisory locks: the second mode, which excludes existing code that uses them.
 //!
-//! | file | contents |
-//! |---|---|
-//! | `store` | [`AdvisoryStore`], the contract |
-//! | `connect` | opening it |
-//! | `request`, `hand_over` | requesting locks, and passing them on |
-//! | `operator` | reading and breaking locks |
-//! | `claim_state` | the state kept with a claim |
-//! | `connections` | the connections that have locks, by TTL |
-//! | `connection`, `command`, `task`, `step`, `held_locks` | one such connection: its handle, its messages, its task, what that does in batches, its locks |
-//! | `statements` | the SQL |
+//! `store` sends each `command` through a `connection` to its `task`, which owns the `held_locks`.
 
-mod claim_state;
+mod admin;
+mod claim;
 mod command;
-mod connect;
 mod connection;
-mod connections;
-mod hand_over;
 mod held_locks;
-mod operator;
-mod request;
+mod sessions;
 mod statements;
-mod step;
 mod store;
 mod task;
 

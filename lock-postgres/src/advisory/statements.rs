@@ -1,8 +1,8 @@
 //! [`AdvisoryStatements`]: the SQL for advisory locks and their rows.
 
-use crate::columns::row_columns;
-use crate::statement::Statement;
-use crate::table::Table;
+use crate::config::table::Table;
+use crate::layout::record::row_columns;
+use crate::layout::statement::Statement;
 
 /// The statements for advisory locks and their rows. A row is written only by the holder of the
 /// lock, on the connection that has it. Rows decide nothing but the token, and say who holds the

@@ -6,20 +6,23 @@ use std::time::Duration;
 
 use lock_core::kit::Sessions;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, LockName,
-    LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, Space, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Clock, Contention, Converter, Effect, Error, ErrorKind, Eviction, Fact, FencingToken,
+    Finding, Guarantees, HandOver, HeldBy, Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch,
+    Result, Retention, Space, TokenRaiser, async_trait,
 };
 
-use super::claim_state::ClaimState;
-use super::connection::is_connection_lost;
-use super::connections::LockConnections;
-use super::statements::AdvisoryStatements;
-use crate::database::Database;
-use crate::key::KeyForm;
-use crate::realm_cache::RealmCache;
-use crate::row::Row;
-use crate::statement::Value;
-use crate::{diagnose, error, tables};
+use crate::admin::{diagnose, init};
+use crate::advisory::admin::Admin;
+use crate::advisory::claim::ClaimState;
+use crate::advisory::command::Acquisition;
+use crate::advisory::connection::{LockConnection, is_connection_lost};
+use crate::advisory::sessions::LockConnections;
+use crate::advisory::statements::AdvisoryStatements;
+use crate::client::Client;
+use crate::client::connection::ConnectionKind;
+use crate::config::key_form::KeyForm;
+use crate::config::{Mode, PostgresConfig};
+use crate::layout::record::Row;
 
 /// A PostgreSQL store that uses advisory locks, to exclude existing code that uses them.
 ///
@@ -33,14 +36,12 @@ use crate::{diagnose, error, tables};
 /// An operation that has started is completed by the connection's task. An abandoned lock is released with
 /// the next heartbeat.
 pub struct AdvisoryStore {
-    pub(super) database: Arc<Database>,
-    pub(super) form: KeyForm,
-    pub(super) statements: Arc<AdvisoryStatements>,
-    pub(super) connections: Arc<LockConnections>,
-    pub(super) sessions: Sessions<LockConnections>,
-    pub(super) guarantees: Guarantees,
-    pub(super) facts: Vec<Fact>,
-    pub(super) realm: RealmCache,
+    admin: Admin,
+    form: KeyForm,
+    connections: Arc<LockConnections>,
+    sessions: Sessions<LockConnections>,
+    guarantees: Guarantees,
+    facts: Vec<Fact>,
 }
 
 #[async_trait]
@@ -54,7 +55,7 @@ impl LockStore for AdvisoryStore {
     }
 
     fn realm(&self) -> Realm {
-        self.realm.current()
+        self.admin.realm.current()
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
@@ -102,11 +103,7 @@ impl LockStore for AdvisoryStore {
     }
 
     async fn inspect(&self, name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
-        Ok(self.read_settled_holder(name, self.form.key(name)?).await?.into_iter().collect())
-    }
-
-    async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
-        Ok(Vec::new())
+        Ok(self.admin.read_settled_holder(name, self.form.key(name)?).await?.into_iter().collect())
     }
 
     async fn list(
@@ -115,38 +112,160 @@ impl LockStore for AdvisoryStore {
         after: Option<&LockName>,
         limit: usize,
     ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        let after = after.map_or("", LockName::as_str);
-        let values = [Value::text(after), Value::Number(i64::try_from(limit).unwrap_or(i64::MAX))];
-        let reply = self.database.run(&self.statements.list, &values).await?;
-        let unexpected = || error::unexpected_reply(&reply.server, self.statements.list.action);
-        let named = reply.rows.iter().map(|row| Row::named(row).ok_or_else(unexpected));
-        named.map(|named| named.map(|(name, row)| (name, vec![self.held_by(&reply, &row)]))).collect()
+        self.admin.list(after, limit).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         let Some(holder) = seen.holder else { return Ok(None) };
-        self.evict(name, holder, how).await
+        self.admin.evict(name, holder, how).await
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        tables::new_realm(&self.database, &self.realm).await
+        init::new_realm(&self.admin.client, &self.admin.realm).await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
-        diagnose::findings(&self.database, &self.guarantees, &self.realm()).await
+        diagnose::findings(&self.admin.client, &self.guarantees, &self.realm()).await
     }
-}
-
-impl AdvisoryStore {
-    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
-    pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 }
 
 impl fmt::Debug for AdvisoryStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AdvisoryStore")
-            .field("config", self.database.config())
+            .field("config", self.admin.client.config())
             .field("realm", &self.realm())
             .finish_non_exhaustive()
+    }
+}
+
+/// Maximum number of connections that one request tries.
+const MAX_CONNECTIONS_TRIED: usize = 3;
+
+impl AdvisoryStore {
+    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
+
+    /// Connects and checks the server and tables. `clock` timestamps the sessions, and must be the clock
+    /// that the locks use.
+    ///
+    /// # Errors
+    ///
+    /// As [`PostgresStore::connect`](crate::PostgresStore::connect);
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) behind a pooler that shares connections, which
+    /// would pass held locks to other clients.
+    ///
+    /// # Cancel safety
+    ///
+    /// As for [`PostgresStore::connect`](crate::PostgresStore::connect).
+    pub async fn connect(config: PostgresConfig, clock: &Clock) -> Result<AdvisoryStore> {
+        config.check()?;
+        let Mode::Advisory(form) = config.mode else {
+            let text = "mode=rows requires PostgresStore; use it, or connect by URL";
+            return Err(Error::invalid_config(text));
+        };
+        let client = Client::open(&config).await?;
+        if client.kind() == ConnectionKind::Pooled {
+            let text = format!(
+                "{}: advisory locks are unsafe behind a pooler that shares connections between clients; connect \
+                 directly to the server, or use mode=rows",
+                config.location()
+            );
+            return Err(Error::invalid_config(text));
+        }
+        let (table, server) = diagnose::check(&client).await?;
+        let client = Arc::new(client);
+        let statements = Arc::new(AdvisoryStatements::new(&config.table));
+        Ok(AdvisoryStore {
+            guarantees: server.guarantees(config.mode),
+            connections: Arc::new(LockConnections::new(client.clone(), statements.clone(), clock.clone())),
+            sessions: Sessions::new(),
+            admin: Admin { client, statements, realm: table.realm_cache() },
+            facts: server.facts,
+            form,
+        })
+    }
+
+    /// Requests the lock of this claim.
+    async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        let key = self.form.key(claim.name())?;
+        // A connection that has ended unnoticed has no locks: the request is repeated on a new one.
+        for _ in 0..MAX_CONNECTIONS_TRIED {
+            let connection = self.connection_for(claim).await?;
+            match connection.acquire(claim, key).await {
+                None => {}
+                // The server has freed what that connection had.
+                Some(Err(error)) if is_connection_lost(&error) => {}
+                Some(Err(error)) => return Err(error),
+                Some(Ok(Acquisition::Granted(row, system))) => {
+                    ClaimState::of(claim).set_granted(true);
+                    return Ok(Attempt::Granted(self.lease(claim, connection, &row, &system)));
+                }
+                Some(Ok(Acquisition::Held)) => {
+                    let by = self
+                        .admin
+                        .read_holder(&self.admin.statements.contention, claim.name(), key)
+                        .await?
+                        .unwrap_or_default();
+                    return Ok(Attempt::Held(Contention::new(by, self.admin.client.config().poll_interval)));
+                }
+            }
+        }
+        let location = self.admin.client.config().location();
+        let text = format!("{location}: every connection opened for the lock closed immediately");
+        Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+    }
+
+    fn lease(&self, claim: &Claim, connection: LockConnection, row: &Row, system: &str) -> Lease {
+        let token = Some(FencingToken::new(self.admin.realm.update(system, &row.realm), row.token));
+        let retention = Retention::Since(row.up);
+        if claim.is_fixed() {
+            return Lease::new(claim.ttl(), token, retention);
+        }
+        let mut lease = Lease::on_session(connection.session, token, retention);
+        lease.ttl = lease.ttl.min(claim.ttl());
+        lease
+    }
+
+    async fn connection_for(&self, claim: &Claim) -> Result<LockConnection> {
+        let state = ClaimState::of(claim);
+        if let Some(connection) = state.connection().filter(LockConnection::is_open) {
+            return Ok(connection);
+        }
+        let connection = match claim.is_fixed() {
+            true => self.connections.open_single(claim.ttl()).await?,
+            false => (*self.sessions.for_claim(&self.connections, claim).await?).clone(),
+        };
+        if !claim.is_fixed() {
+            // Before its lock is requested, or a heartbeat would unlock it as unwanted.
+            connection.session.carry(claim);
+        }
+        state.set_connection(&connection);
+        Ok(connection)
+    }
+}
+
+#[async_trait]
+impl HandOver for AdvisoryStore {
+    async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
+        // A lease that is not renewed has a connection of its own, and each TTL has one.
+        if from.is_fixed() || to.is_fixed() || from.ttl() != to.ttl() {
+            return Ok(None);
+        }
+        let (giver, taker) = (ClaimState::of(from), ClaimState::of(to));
+        let Some(connection) = giver.connection() else { return Ok(None) };
+        // Before the lock is its own, or a heartbeat would unlock it as unwanted.
+        connection.session.carry(to);
+        taker.set_connection(&connection);
+        match connection.hand_over(from, to, self.form.key(to.name())?).await {
+            Some(Ok(Acquisition::Granted(row, system))) => {
+                giver.set_granted(false);
+                taker.set_granted(true);
+                Ok(Some(self.lease(to, connection, &row, &system)))
+            }
+            // The server frees what a connection had that has ended.
+            None | Some(Ok(Acquisition::Held)) => Ok(None),
+            Some(Err(error)) if is_connection_lost(&error) => Ok(None),
+            Some(Err(error)) => Err(error),
+        }
     }
 }

@@ -7,9 +7,9 @@ use lock_core::{Claim, Error, Holder, Result, Session};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::command::{Command, HeldHere, PendingAcquire, PendingRelease};
-use super::held_locks::HeldLocks;
-use super::step::Step;
+use crate::advisory::command::{Acquisition, Command, HeldHere, PendingAcquire, PendingHandOver, PendingRelease};
+use crate::advisory::held_locks::HeldLocks;
+use crate::error::StepError;
 
 /// The owner of one connection that has advisory locks. While a statement runs the next commands
 /// queue, and all of a kind go together with one statement.
@@ -98,17 +98,16 @@ impl Task {
     /// tried again.
     async fn execute_steps<S: Step>(&mut self, steps: Vec<S>) -> Result<(), Closed> {
         let mut parts = vec![steps];
-        while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
+        while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
             match S::execute(&part, &mut self.locks).await {
                 Ok(outcomes) => {
                     part.into_iter().zip(outcomes).try_for_each(|(step, outcome)| send(step.into_reply(), outcome))?;
                 }
-                Err(failed) if failed.may_concern_one_entry && part.len() > 1 => {
-                    let rest = part.split_off(part.len() / 2);
-                    parts.extend([rest, part]);
-                }
                 Err(failed) => {
-                    part.into_iter().try_for_each(|step| send(step.into_reply(), Err(failed.error.clone())))?;
+                    failed
+                        .bisect(part, &mut parts)
+                        .into_iter()
+                        .try_for_each(|step| send(step.into_reply(), Err(failed.error.clone())))?;
                 }
             }
         }
@@ -132,4 +131,53 @@ fn send<T>(reply: oneshot::Sender<Result<T>>, outcome: Result<T>) -> Result<(), 
 
 fn closed_if_in_doubt(error: Option<&Error>) -> Result<(), Closed> {
     if error.is_some_and(Error::may_have_taken_effect) { Err(Closed) } else { Ok(()) }
+}
+
+/// The outcome of each step of a batch, or the failure of the whole.
+type Outcomes<T> = Result<Vec<Result<T>>, StepError>;
+
+/// A command that one statement executes together with others of its kind.
+trait Step: Send + Sync + Sized {
+    type Outcome: Send;
+
+    fn execute(steps: &[Self], locks: &mut HeldLocks) -> impl Future<Output = Outcomes<Self::Outcome>> + Send;
+
+    /// The channel for its outcome.
+    fn into_reply(self) -> oneshot::Sender<Result<Self::Outcome>>;
+}
+
+impl Step for PendingAcquire {
+    type Outcome = Acquisition;
+
+    async fn execute(steps: &[Self], locks: &mut HeldLocks) -> Outcomes<Acquisition> {
+        Ok(locks.acquire(steps).await?.into_iter().map(Ok).collect())
+    }
+
+    fn into_reply(self) -> oneshot::Sender<Result<Acquisition>> {
+        self.reply
+    }
+}
+
+impl Step for PendingHandOver {
+    type Outcome = Acquisition;
+
+    async fn execute(steps: &[Self], locks: &mut HeldLocks) -> Outcomes<Acquisition> {
+        Ok(locks.hand_over(steps).await?.into_iter().map(Ok).collect())
+    }
+
+    fn into_reply(self) -> oneshot::Sender<Result<Acquisition>> {
+        self.to.reply
+    }
+}
+
+impl Step for PendingRelease {
+    type Outcome = bool;
+
+    async fn execute(steps: &[Self], locks: &mut HeldLocks) -> Outcomes<bool> {
+        locks.release(&steps.iter().map(|release| (&release.lock, release.token)).collect::<Vec<_>>()).await
+    }
+
+    fn into_reply(self) -> oneshot::Sender<Result<bool>> {
+        self.reply
+    }
 }

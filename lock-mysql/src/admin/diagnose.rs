@@ -1,0 +1,42 @@
+//! The diagnosis: the server, its replicas and the tables, read anew.
+
+use lock_core::kit::sql::connections_finding;
+use lock_core::{Finding, Guarantees, Realm, Result};
+
+use crate::admin::guarantees::ServerStatus;
+use crate::admin::{fence_rows, init};
+use crate::client::{Client, connect};
+
+/// The codes of the findings. Every answer has each of them.
+pub(crate) const FINDING_CODES: &[&str] =
+    &["version", "durability", "table", "replica", "quorum", "proxy", "connections", "clock", "guarantees", "realm"];
+
+/// The findings about the server and the tables, for a store that promised this when it was opened,
+/// and that knows the data as this realm.
+pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
+    let mut findings = Vec::new();
+    let realm = init::read(client).await;
+    match &realm {
+        Ok(_) => findings.push(table_finding(client).await),
+        Err(error) if error.is_retryable() => return Err(error.clone()),
+        Err(_) => {}
+    }
+    let (server, config) = (ServerStatus::read(client).await, client.config());
+    let outsiders = if config.hosts.len() > 1 { connect::outsiders(config).await } else { Vec::new() };
+    findings.extend(server.findings(&outsiders));
+    findings.push(connections_finding(config.connections, client.pools.is_borrowed()));
+    findings.push(Finding::guarantees(promised, &server.guarantees()));
+    Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, realm, known))
+}
+
+async fn table_finding(client: &Client) -> Finding {
+    match fence_rows::are_consistent(client).await {
+        Ok(true) => Finding::info("table", "the tables exist and are transactional"),
+        Ok(false) => Finding::error(
+            "table",
+            "the fence tables do not match the leases, as after an inconsistent dump, so they can admit a stale \
+             holder; run `leasehold init URL` to repair them",
+        ),
+        Err(error) => Finding::warning("table", format!("the fence tables could not be checked: {error}")),
+    }
+}

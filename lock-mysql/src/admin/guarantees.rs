@@ -1,0 +1,275 @@
+//! [`ServerStatus`]: the facts about a server, and the guarantees that follow from them.
+
+use std::time::{Duration, SystemTime};
+
+use lock_core::kit::ClockOffset;
+use lock_core::kit::sql::FailOver;
+use lock_core::{Fact, Fault, Faults, Finding, Guarantees};
+use lock_sql::AT_BEST;
+
+use crate::admin::replicas::Replicas;
+use crate::client::Client;
+use crate::client::failover::CLUSTER_VARIABLES;
+use crate::client::reply::Reply;
+use crate::client::variables::{Variables, named};
+use crate::error;
+use crate::layout::record::{number, text};
+
+/// The results of all probes. A failed probe leaves its field empty, and never prevents locking.
+#[derive(Debug, Default)]
+pub(crate) struct ServerStatus {
+    pub(crate) server: String,
+    pub(crate) variables: Variables,
+    pub(crate) replicas: Replicas,
+    pub(crate) failover: Option<FailOver>,
+    pub(crate) durable: Option<bool>,
+    /// True if a proxy sends reads to another server than writes.
+    pub(crate) is_split: Option<bool>,
+    pub(crate) clock: Option<ClockOffset>,
+}
+
+const DURABILITY: [&str; 5] =
+    ["innodb_flush_log_at_trx_commit", "innodb_flush_method", "innodb_doublewrite", "log_bin", "sync_binlog"];
+
+const CRASH_OR_POWER_LOSS: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss]);
+
+/// The server that a statement reaches, and its clock.
+const WHICH_SERVER: &str = "select concat_ws(' ', @@hostname, @@port, @@server_id) as which,
+    timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) as clock";
+
+impl ServerStatus {
+    pub(crate) async fn read(client: &Client) -> ServerStatus {
+        let names = [&DURABILITY[..], &CLUSTER_VARIABLES, &["binlog_format", "gtid_slave_pos", "version"]].concat();
+        let shown = client.probe(&format!("show global variables {}", named(&names))).await;
+        let variables = Variables::read(shown.iter().flat_map(Reply::rows));
+        let reader = client.probe(WHICH_SERVER).await;
+        let asked = SystemTime::now();
+        let writer = client.probe(&format!("start transaction; {WHICH_SERVER}; commit")).await;
+        let clock = writer.as_ref().and_then(|reply| number(reply.rows().next()?, "clock"));
+        let clock = clock.map(|micros| ClockOffset::of(Duration::from_micros(micros), asked));
+        let which = |reply: Option<Reply>| Some(text(reply?.rows().next()?, "which")??.to_owned());
+        ServerStatus {
+            server: shown.map_or_else(|| "mysql".to_owned(), |reply| reply.server.to_string()),
+            replicas: Replicas::read(client, &variables).await,
+            variables,
+            failover: client.config().failover,
+            durable: client.config().durable,
+            is_split: which(reader).zip(which(writer)).map(|(reader, writer)| reader != writer),
+            clock,
+        }
+    }
+
+    /// The facts on which the guarantees depend.
+    pub(crate) fn facts(&self) -> [Fact; 2] {
+        [self.durability().declared_durable(self.durable), self.replicas.fact(&self.variables, self.failover)]
+    }
+
+    /// The guarantees of a store on this server.
+    pub(crate) fn guarantees(&self) -> Guarantees {
+        AT_BEST.given(&self.facts())
+    }
+
+    /// Returns true if all writers use one server, so that a row lock can fence a transaction.
+    pub(crate) fn has_one_writer(&self) -> bool {
+        let variables = &self.variables;
+        matches!(self.failover, Some(FailOver::None | FailOver::Synchronous))
+            || variables.is_known() && !variables.is_on("wsrep_on") && !variables.is_multi_primary_group()
+    }
+
+    fn durability(&self) -> Fact {
+        const DECLARE: &str = "declare durable=true if the storage keeps every commit";
+        if !self.variables.is_known() {
+            let remedy = format!("permit SHOW VARIABLES, or {DECLARE}");
+            return Fact::unknown("durability", "the settings cannot be read", remedy).protects(CRASH_OR_POWER_LOSS);
+        }
+        let seen = DURABILITY.map(|name| format!("{name} {}", self.variables.get(name))).join(", ");
+        let lost = self.lost_by();
+        if lost.is_empty() {
+            return Fact::confirmed("durability", seen).protects(CRASH_OR_POWER_LOSS);
+        }
+        let remedy = format!(
+            "set innodb_flush_log_at_trx_commit to 1, innodb_flush_method to a method that syncs, innodb_doublewrite \
+             on and, with a binary log, sync_binlog to 1, or {DECLARE}"
+        );
+        let fact = Fact::refuted("durability", format!("{seen}: locks and tokens do not survive: {lost}"), remedy);
+        fact.protects(if self.durable == Some(false) { CRASH_OR_POWER_LOSS } else { lost })
+    }
+
+    /// The faults through which it can lose commits that were answered.
+    fn lost_by(&self) -> Faults {
+        let (mut lost, variables) = (Faults::NONE, &self.variables);
+        match variables.get("innodb_flush_log_at_trx_commit") {
+            "1" | "3" => {}
+            "2" => lost = lost | Fault::PowerLoss.into(),
+            _ => lost = lost | CRASH_OR_POWER_LOSS,
+        }
+        let is_log_lazy = variables.is_on("log_bin") && variables.number("sync_binlog") != Some(1);
+        let writes_once = ["off", "0", "detect_only"];
+        let is_unsynced = ["littlesync", "nosync"].contains(&variables.get("innodb_flush_method"));
+        let is_torn = writes_once.contains(&variables.get("innodb_doublewrite").to_lowercase().as_str());
+        if is_log_lazy || is_unsynced || is_torn {
+            lost = lost | Fault::PowerLoss.into();
+        }
+        lost
+    }
+
+    /// The findings about the server. `outsiders` are the other hosts that have left their cluster.
+    pub(crate) fn findings(&self, outsiders: &[String]) -> Vec<Finding> {
+        let [durability, replica] = self.facts().map(|fact| fact.finding());
+        let clock = self.clock.map_or_else(|| unknown("clock"), |clock| clock.finding());
+        let findings =
+            [self.version_finding(), durability, replica, self.quorum_finding(outsiders), self.proxy_finding(), clock];
+        findings.map(|finding| finding.about(&*self.server)).into()
+    }
+
+    fn version_finding(&self) -> Finding {
+        if !self.variables.is_known() {
+            return unknown("version");
+        }
+        let version = self.variables.get("version");
+        let mut numbers = version.split(['.', '-']).map(|part| part.parse::<u32>().unwrap_or(0));
+        let release = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
+        let (major, minor) = if self.variables.is_mariadb() { (10, 6) } else { (8, 0) };
+        match release >= (major, minor) {
+            true => Finding::info("version", version),
+            false => Finding::warning("version", format!("{version} is older than the required {major}.{minor}")),
+        }
+    }
+
+    fn quorum_finding(&self, outsiders: &[String]) -> Finding {
+        if !outsiders.is_empty() {
+            let text = format!("{} is skipped: {}; make it rejoin", outsiders.join(", "), error::OUTSIDE_CLUSTER);
+            return Finding::warning("quorum", text);
+        }
+        let galera_servers = self.replicas.counter("wsrep_cluster_size").and_then(|size| usize::try_from(size).ok());
+        match galera_servers.filter(|size| *size > 0 && self.variables.is_on("wsrep_on")) {
+            Some(servers) => Finding::quorum(servers),
+            None if self.variables.is_group() => Finding::info("quorum", "online in a group that has a majority"),
+            None => Finding::info("quorum", "a single server, not in a cluster or group"),
+        }
+    }
+
+    fn proxy_finding(&self) -> Finding {
+        match self.is_split {
+            None => unknown("proxy"),
+            Some(false) => Finding::info("proxy", "all statements go to one server"),
+            Some(true) => {
+                let text = "a proxy sends reads to another server, so lock status may be stale and waiters may wake late; \
+                     route all statements to the primary";
+                Finding::warning("proxy", text)
+            }
+        }
+    }
+}
+
+fn unknown(code: &'static str) -> Finding {
+    Finding::warning(code, "unknown: the probe failed")
+}
+
+#[cfg(test)]
+mod tests {
+    use lock_core::Severity;
+
+    use super::*;
+    use crate::admin::replicas::Threads;
+
+    /// A server with these settings and counters in place of the right ones.
+    fn server(settings: &[(&str, &str)]) -> ServerStatus {
+        let right = [
+            ("innodb_flush_log_at_trx_commit", "1"),
+            ("innodb_doublewrite", "ON"),
+            ("version", "10.11.6-MariaDB"),
+            ("slaves_connected", "0"),
+        ];
+        let shown = || Variables::of(right.iter().chain(settings));
+        let (counters, threads) = (Some(shown()), Some(Threads::default()));
+        ServerStatus {
+            variables: shown(),
+            replicas: Replicas { counters, threads, was_seen: Some(false), has_several_hosts: false },
+            is_split: Some(false),
+            clock: Some(ClockOffset::default()),
+            ..ServerStatus::default()
+        }
+    }
+
+    fn tokens(server: &ServerStatus) -> Faults {
+        server.guarantees().tokens_survive.unwrap()
+    }
+
+    /// The codes of the findings that are worse than a plain fact.
+    fn warnings(server: &ServerStatus) -> Vec<&'static str> {
+        let findings = server.findings(&[]).into_iter();
+        findings.filter(|finding| finding.severity > Severity::Info).map(|finding| finding.code).collect()
+    }
+
+    #[test]
+    fn a_server_alone_promises_all_and_is_enough_for_correctness() {
+        assert_eq!(server(&[]).guarantees(), AT_BEST);
+        assert!(AT_BEST.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
+        assert_eq!(warnings(&server(&[])), [] as [&str; 0]);
+    }
+
+    #[test]
+    fn a_server_that_could_take_over_takes_the_fail_over_away_unless_the_operator_knows_better() {
+        let replicated = server(&[("slaves_connected", "1")]);
+        assert!(!tokens(&replicated).contains(Fault::FailOver.into()));
+        assert_eq!(warnings(&replicated), ["replica"]);
+        let declared = ServerStatus { failover: Some(FailOver::Synchronous), ..replicated };
+        assert!(tokens(&declared).contains(Fault::FailOver.into()));
+        let denied = ServerStatus { failover: Some(FailOver::Asynchronous), ..server(&[]) };
+        assert!(!tokens(&denied).contains(Fault::FailOver.into()));
+    }
+
+    #[test]
+    fn a_failed_probe_costs_every_guarantee_that_it_could_have_refuted() {
+        type Denial = fn(&mut ServerStatus);
+        let fail_over = Faults::from(Fault::FailOver);
+        let denials: [(&str, Denial, Faults); 4] = [
+            ("8.4.2", |server| server.variables = Variables::default(), CRASH_OR_POWER_LOSS | fail_over),
+            ("10.11.6-MariaDB", |server| server.replicas.counters = None, fail_over),
+            ("8.4.2", |server| server.replicas.threads = None, fail_over),
+            ("8.4.2", |server| server.replicas.was_seen = None, fail_over),
+        ];
+        for (index, (version, deny, lost)) in denials.into_iter().enumerate() {
+            let mut server = server(&[("version", version)]);
+            assert_eq!(server.guarantees(), AT_BEST);
+            deny(&mut server);
+            assert_eq!(AT_BEST.tokens_survive.unwrap() - tokens(&server), lost, "{index}");
+        }
+    }
+
+    #[test]
+    fn an_even_number_of_galera_servers_is_found() {
+        for (servers, is_found) in [("0", false), ("2", true), ("3", false)] {
+            let server = server(&[("wsrep_on", "ON"), ("wsrep_cluster_size", servers)]);
+            assert_eq!(warnings(&server).contains(&"quorum"), is_found, "{servers:?}");
+        }
+    }
+
+    #[test]
+    fn what_is_not_synced_is_not_promised() {
+        let (power, crash) = (Faults::from(Fault::PowerLoss), Faults::of(&[Fault::Crash, Fault::PowerLoss]));
+        for (settings, lost) in [
+            (&[("innodb_flush_log_at_trx_commit", "2")][..], power),
+            (&[("innodb_flush_log_at_trx_commit", "0")], crash),
+            (&[("innodb_doublewrite", "OFF")], power),
+            (&[("innodb_flush_method", "nosync")], power),
+            (&[("log_bin", "ON"), ("sync_binlog", "0")], power),
+            (&[("log_bin", "ON"), ("sync_binlog", "1")], Faults::NONE),
+            (&[("log_bin", "OFF"), ("sync_binlog", "0")], Faults::NONE),
+        ] {
+            let server = server(settings);
+            assert_eq!(AT_BEST.tokens_survive.unwrap() - tokens(&server), lost, "{settings:?}");
+            assert_eq!(warnings(&server).len(), usize::from(!lost.is_empty()), "{settings:?}");
+        }
+    }
+
+    #[test]
+    fn an_old_server_is_found() {
+        for (version, is_supported) in
+            [("10.6.1-MariaDB", true), ("10.5.9-MariaDB-log", false), ("8.0.36", true), ("5.7.44", false)]
+        {
+            assert_eq!(warnings(&server(&[("version", version)])).is_empty(), is_supported, "{version}");
+        }
+    }
+}

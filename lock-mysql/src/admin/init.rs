@@ -1,0 +1,116 @@
+//! Checking and creating the tables, and starting a new realm.
+
+use std::time::Duration;
+
+use lock_core::{Effect, Error, ErrorKind, Realm, Result};
+use tokio::time::{sleep, timeout};
+
+use crate::admin::fence_rows;
+use crate::client::{Client, connect};
+use crate::config::MySqlConfig;
+use crate::error;
+use crate::layout::record::{number, text};
+use crate::layout::schema;
+use crate::layout::statement::{Statement, Value};
+use crate::protocol::Context;
+
+/// Time limit for creating the tables: a disk that is busy takes seconds for it.
+const INIT_TIMEOUT: Duration = Duration::from_secs(30);
+const INIT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The row of the table of one row, and the number of tables that are transactional.
+const META: &str = "select version, realm, (
+        select count(*) from information_schema.tables
+        where table_schema = convert($1 using utf8mb4) and engine = 'InnoDB'
+            and table_name in (convert($2 using utf8mb4), convert($3 using utf8mb4), convert($4 using utf8mb4),
+                convert($5 using utf8mb4), convert($6 using utf8mb4))
+        ) as transactional
+    from {m} where id = 1";
+
+/// Checks that the tables exist, and are those that this program needs; returns the realm.
+pub(crate) async fn read(client: &Client) -> Result<Realm> {
+    let table = &client.config().table;
+    let statement = Statement::new("inspecting the tables", META);
+    let values: Vec<_> = std::iter::once(Value::text(table.database())).chain(table.names().map(Value::text)).collect();
+    let reply = client.run(statement.with(&values)).await?;
+    let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
+    let Some(row) = reply.rows().next() else {
+        return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));
+    };
+    let unexpected = || reply.unexpected();
+    schema::check_version(table, number(row, "version").ok_or_else(unexpected)?)?;
+    let transactional: usize = number(row, "transactional").ok_or_else(unexpected)?;
+    if transactional < table.names().len() {
+        return Err(refuse(format!(
+            "some of the tables {table}, _shares, _fence, _shares_fence and _meta are missing, not InnoDB, or not \
+             accessible to this user; run `leasehold init URL`, and grant the privileges listed in \
+             docs/stores/mysql.md"
+        )));
+    }
+    Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
+}
+
+/// Creates any missing tables and repairs the fence tables, as `leasehold init` does. It is idempotent.
+///
+/// # Errors
+///
+/// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings or incompatible tables;
+/// [`Denied`](lock_core::ErrorKind::Denied) if this user may not create tables;
+/// [`Unavailable`](lock_core::ErrorKind::Unavailable) or [`TimedOut`](lock_core::ErrorKind::TimedOut).
+///
+/// # Cancel safety
+///
+/// Some of the tables may be created. Another call creates the rest.
+pub async fn init(config: MySqlConfig) -> Result<()> {
+    const ACTION: &str = "creating the tables";
+    config.check()?;
+    let config = MySqlConfig { response_timeout: INIT_TIMEOUT, ..config };
+    let mut connection = connect::connect(&config).await?;
+    let script = schema::script(&config.table);
+    let creating = async {
+        loop {
+            match connection.run(script.clone(), &mut Vec::new()).await {
+                // Another `init` is running, and the script can be repeated.
+                Err(failed) if error::is_row_locked(&failed) || error::is_conflict(&failed) => {
+                    sleep(INIT_RETRY_INTERVAL).await;
+                }
+                ended => return ended,
+            }
+        }
+    };
+    match timeout(INIT_TIMEOUT, creating).await {
+        Ok(Ok(())) => {}
+        Ok(Err(failed)) if error::is_denied(&failed) => {
+            let text = format!(
+                "{}: {ACTION}: permission denied; grant CREATE, REFERENCES, SELECT, INSERT, UPDATE and DELETE on the \
+                 database {}, or give the output of `leasehold init --print` to its owner",
+                connection.server,
+                config.table.database()
+            );
+            return Err(Error::refused(ErrorKind::Denied, text).with_source(failed));
+        }
+        Ok(Err(failed)) => return Err(error::classify(&connection.server, ACTION, &failed)),
+        Err(_) => {
+            let what = format_args!("{}: {ACTION}", connection.server);
+            return Err(Error::no_answer(what, INIT_TIMEOUT, Effect::Unknown));
+        }
+    }
+    let client = Client::dedicated(&config);
+    read(&client).await?;
+    fence_rows::repair(&client).await
+}
+
+/// Begins a new realm, and repairs what a restore may have done to the fence tables.
+pub(crate) async fn new_realm(cx: &Context) -> Result<Realm> {
+    let (realm, statement) = (Realm::fresh("mysql"), &cx.statements.new_realm);
+    let reply = cx.client.run(statement.with(&[Value::text(&realm)])).await?;
+    if !reply.changed() {
+        return Err(reply.unexpected());
+    }
+    cx.decoder.realm.update(realm.as_str());
+    if let Err(error) = fence_rows::repair(&cx.client).await {
+        tracing::warn!(target: "leasehold", store = "mysql", %error,
+            "the fence tables were not repaired; run `leasehold init URL` as their owner");
+    }
+    Ok(realm)
+}

@@ -1,0 +1,7 @@
+//! Creating the tables, and probing the server. Inspection, breaking and pruning are in `lock-sql`.
+
+pub(crate) mod diagnose;
+pub(crate) mod fence_rows;
+pub(crate) mod guarantees;
+pub(crate) mod init;
+pub(crate) mod replicas;

@@ -1,0 +1,166 @@
+//! [`send`]: sends steps as one message, and tells what became of each.
+
+use std::time::Duration;
+
+use lock_core::{Effect, Error, Result};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::client::connection::{Connection, Replies};
+use crate::client::pool::PooledConnection;
+use crate::client::reply::Reply;
+use crate::config::MySqlConfig;
+use crate::error;
+use crate::layout::statement::Step;
+
+/// The outcome of a step that the server answered.
+pub(crate) enum Outcome {
+    Done(Reply),
+    /// Another session kept a row or table locked for too long: nothing was changed.
+    RowLocked(Error),
+}
+
+impl Outcome {
+    /// Treats a locked row as an error.
+    pub(crate) fn done(self) -> Result<Reply> {
+        match self {
+            Outcome::Done(reply) => Ok(reply),
+            Outcome::RowLocked(error) => Err(error),
+        }
+    }
+}
+
+/// Maximum number of retries of a step that conflicted with another transaction and was rolled back.
+const MAX_CONFLICT_RETRIES: usize = 8;
+
+/// How long steps wait for a new primary after the old one has refused them.
+const SWITCH_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+const SWITCH_OVER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Sends steps, and returns the outcome of each, in their order. They travel in one message, and the
+/// server runs one after the other. After a step that failed, the rest is sent again without it.
+pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, steps: &[&Step]) -> Vec<Result<Outcome>> {
+    let mut outcomes: Vec<Result<Outcome>> = Vec::with_capacity(steps.len());
+    let (started, mut conflicts, mut is_switching) = (Instant::now(), 0, false);
+    // The error of an earlier attempt of the current step that may have taken effect.
+    let mut doubt: Option<Error> = None;
+    while outcomes.len() < steps.len() {
+        let done = outcomes.len();
+        let failure = match pooled.take().await {
+            Ok(connection) => send_once(pooled, config, connection, &steps[done..], &mut outcomes).await,
+            Err(error) if is_switching && error.is_retryable() => Some(Failure::NotPrimary(error)),
+            Err(error) => Some(Failure::Unanswered(error)),
+        };
+        if outcomes.len() > done {
+            (conflicts, doubt) = (0, None);
+        }
+        match failure {
+            None => {}
+            Some(Failure::Conflict(error)) if conflicts < MAX_CONFLICT_RETRIES => {
+                doubt = doubt.or(Some(error).filter(Error::may_have_taken_effect));
+                // The other one has its turn first.
+                sleep(Duration::from_millis(conflicts as u64)).await;
+                conflicts += 1;
+            }
+            Some(Failure::NotPrimary(_)) if started.elapsed() < SWITCH_OVER_TIMEOUT => {
+                if is_switching {
+                    sleep(SWITCH_OVER_INTERVAL).await;
+                }
+                is_switching = true;
+            }
+            Some(Failure::Conflict(error) | Failure::Refused(error)) => {
+                outcomes.push(Err(doubt.take().unwrap_or(error)))
+            }
+            Some(Failure::RowLocked(error)) => {
+                outcomes.push(doubt.take().map_or_else(|| Ok(Outcome::RowLocked(error.clone())), Err));
+                // Behind a locked table each further step would wait as long, after its caller has gone.
+                if started.elapsed() >= config.response_timeout {
+                    outcomes.resize_with(steps.len(), || Err(error.clone()));
+                }
+            }
+            Some(Failure::NotPrimary(error) | Failure::Unanswered(error)) => {
+                outcomes.extend(doubt.take().map(Err));
+                outcomes.resize_with(steps.len(), || Err(error.clone()));
+            }
+        }
+    }
+    outcomes
+}
+
+/// Why a message was not answered to its end.
+enum Failure {
+    /// One step conflicted with another transaction, and was rolled back.
+    Conflict(Error),
+    RowLocked(Error),
+    /// One step was refused.
+    Refused(Error),
+    /// The server is no longer the primary, and has not run the rest.
+    NotPrimary(Error),
+    /// There is no reply to the rest, or no connection for it.
+    Unanswered(Error),
+}
+
+/// Sends as many of these steps as fit in a message. `outcomes` gets those that were answered; the failure
+/// is that of the next one.
+async fn send_once(
+    pooled: &mut PooledConnection,
+    config: &MySqlConfig,
+    mut connection: Connection,
+    steps: &[&Step],
+    outcomes: &mut Vec<Result<Outcome>>,
+) -> Option<Failure> {
+    let (server, limit, mut replies) = (connection.server.clone(), config.response_timeout, Replies::default());
+    let steps = match connection.fitting(steps) {
+        Ok(steps) => steps,
+        Err(error) => {
+            pooled.put_back(connection);
+            return Some(Failure::Refused(error));
+        }
+    };
+    // This future owns the connection meanwhile: if it is dropped, the connection is closed.
+    let ended = timeout(limit, connection.run_steps(&config.table, steps, &mut replies)).await;
+    let (answered, is_unconfirmed) = replies.split(steps);
+    let next = steps.get(answered.len());
+    for (results, step) in answered.into_iter().zip(steps) {
+        outcomes.push(Ok(Outcome::Done(Reply { results, server: server.clone(), action: step.action })));
+    }
+    let Some(step) = next else {
+        if matches!(ended, Ok(Ok(()))) {
+            pooled.put_back(connection);
+        }
+        return None;
+    };
+    match ended {
+        Ok(Ok(())) => Some(Failure::Unanswered(error::unexpected_reply(&server, step.action))),
+        Ok(Err(failed)) if is_unconfirmed => {
+            Some(Failure::Unanswered(error::unconfirmed(&server, step.action, &failed)))
+        }
+        Ok(Err(failed)) if error::ends_connection(&failed) => {
+            pooled.close_idle();
+            let error = error::classify(&server, step.action, &failed);
+            Some(if error::is_not_primary(&failed) { Failure::NotPrimary(error) } else { Failure::Unanswered(error) })
+        }
+        Ok(Err(failed)) => {
+            if !step.is_transaction || roll_back(&mut connection, limit).await {
+                pooled.put_back(connection);
+            }
+            let error = error::classify(&server, step.action, &failed);
+            Some(match () {
+                () if error::is_conflict(&failed) => Failure::Conflict(error),
+                () if error::is_row_locked(&failed) => {
+                    Failure::RowLocked(error::locked(&server, step.action, &config.table))
+                }
+                () => Failure::Refused(error),
+            })
+        }
+        Err(_) => {
+            let what = format_args!("{server}: {}", step.action);
+            Some(Failure::Unanswered(Error::no_answer(what, limit, Effect::Unknown)))
+        }
+    }
+}
+
+/// Ends the transaction that a failed step has left open; returns false if the connection is of no
+/// more use.
+async fn roll_back(connection: &mut Connection, limit: Duration) -> bool {
+    matches!(timeout(limit, connection.run("rollback".to_owned(), &mut Vec::new())).await, Ok(Ok(())))
+}

@@ -1,0 +1,278 @@
+//! Opening and checking a connection to the primary.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use lock_core::kit::host_and_port;
+use lock_core::kit::sql::TlsMode;
+use lock_core::{Effect, Error, ErrorKind, Result, Tls, random};
+use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
+use sqlx::{ConnectOptions as _, Connection as _, MySqlConnection};
+use tokio::time::timeout;
+
+use crate::client::connection::{Connection, RawConnection, run};
+use crate::client::failover::{
+    CLUSTER_VARIABLES, IS_GROUP_MEMBER, PrimaryCheck, READ_ONLY, check_group_mode, check_writable,
+};
+use crate::client::login::Logins;
+use crate::client::variables::{Variables, named};
+use crate::config::MySqlConfig;
+use crate::error;
+use crate::layout::record::text;
+
+/// The settings of every session, whatever the defaults of the server and of the user are.
+///
+/// `sql_mode`: without the modes that change how a statement is read, or the order in which an update
+/// computes its columns. `innodb_lock_wait_timeout`: the time limit for a row, in seconds.
+/// `lock_wait_timeout`: that for a table; it expires before the client gives up, because a thread that waits
+/// for a table does not notice a closed connection.
+/// `completion_type`: a commit must not begin another transaction, or later grants stay uncommitted.
+/// `timestamp`: the server's own clock, which a session can replace. The last one is known to MariaDB
+/// alone.
+const SETTINGS: &str = "set @leasehold = '{mark}', session autocommit = 1,
+    session sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', session innodb_lock_wait_timeout = 1,
+    session time_zone = '+00:00', session timestamp = default, session unique_checks = 1,
+    session foreign_key_checks = 1,
+    session sql_safe_updates = 0, session sql_select_limit = 18446744073709551615,
+    session completion_type = 'NO_CHAIN', session sql_big_selects = 1, session lock_wait_timeout = {table_limit}
+    /*M! , session max_statement_time = {limit} */;
+    set session transaction isolation level read committed";
+
+/// The same for a server that logs statements, and could not log those of READ COMMITTED. All of ours
+/// are right at both levels.
+const STATEMENT_LOG_ISOLATION: &str = "set session transaction isolation level repeatable read";
+
+/// The variables that a new connection is checked by.
+const CHECKED: [&str; 9] = [
+    "autocommit",
+    "binlog_format",
+    "innodb_lock_wait_timeout",
+    "log_bin",
+    "max_allowed_packet",
+    "sql_log_bin",
+    "sql_mode",
+    "tx_isolation",
+    "transaction_isolation",
+];
+
+/// Connects to the primary among the servers, with the login that is right now. Each server has the
+/// whole connect time-out.
+pub(crate) async fn connect(config: &MySqlConfig) -> Result<Connection> {
+    let config = &*config.logged_in().await?;
+    let mut refusal = None;
+    for address in addresses(config) {
+        let limit = config.connect_timeout;
+        let connected = timeout(limit, connect_to(config, address)).await;
+        let late = || Error::no_answer(format_args!("{address}: connecting"), limit, Effect::None);
+        match connected.unwrap_or_else(|_| Err(late())) {
+            Ok(connection) => return Ok(connection),
+            // The refusal of a server that is up explains more than the silence of one that is down.
+            Err(error) if !error.is_retryable() => refusal = Some(error),
+            Err(error) => drop(refusal.get_or_insert(error)),
+        }
+    }
+    Err(refusal.unwrap_or_else(|| Error::invalid_config("no host is configured")))
+}
+
+/// Returns the configured servers that answer, but are outside their cluster or have no majority.
+pub(crate) async fn outsiders(config: &MySqlConfig) -> Vec<String> {
+    let Ok(config) = config.logged_in().await else { return Vec::new() };
+    let (config, limit) = (&*config, config.connect_timeout.min(MySqlConfig::DEFAULT_CONNECT_TIMEOUT));
+    let probes = addresses(config).into_iter().map(|address| async move {
+        let refusal = timeout(limit, connect_to(config, address)).await.ok()?.err()?;
+        refusal.to_string().contains(error::OUTSIDE_CLUSTER).then(|| address.to_string())
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
+async fn connect_to(config: &MySqlConfig, address: Address<'_>) -> Result<Connection> {
+    let server = address.to_string();
+    let options = connect_options(config, address)?;
+    let is_plain_socket = matches!(address, Address::Socket(_)) && config.tls_mode == TlsMode::Disable;
+    let (logins, mut refusal) = (Logins::of(config), None);
+    for (user, password) in logins.all() {
+        let options = password.into_iter().fold(options.clone().username(user), MySqlConnectOptions::password);
+        let mut client = MySqlConnection::connect_with(&options).await;
+        if is_plain_socket && client.as_ref().err().and_then(error::number) == Some(1045) {
+            // On a socket MySQL expects an uncached password in clear text, which sqlx sends only over TLS.
+            client = MySqlConnection::connect_with(&options.ssl_mode(MySqlSslMode::Preferred)).await;
+        }
+        match client {
+            Ok(client) => return open_session(RawConnection::Own(client), server, config).await,
+            Err(failed) if error::is_wrong_login(&failed) => refusal = refusal.or(Some(failed)),
+            Err(failed) => return Err(error::classify_connect(&server, &failed)),
+        }
+    }
+    let refusal = refusal.expect("BUG: there is a login to try");
+    Err(logins.explain(config, &error::classify_connect(&server, &refusal)))
+}
+
+/// Gives the session of a new connection its settings, and checks that they stay, and that the server
+/// may write.
+pub(crate) async fn open_session(
+    mut client: RawConnection,
+    server: String,
+    config: &MySqlConfig,
+) -> Result<Connection> {
+    let failure = |failure: sqlx::Error| error::classify_connect(&server, &failure);
+    let mark = random::hex128();
+    let limit = config.response_timeout.as_secs_f64();
+    let settings = SETTINGS.replace("{mark}", &mark).replace("{limit}", &limit.to_string());
+    let table_limit = config.response_timeout.as_secs().saturating_sub(1).max(1);
+    let settings = settings.replace("{table_limit}", &table_limit.to_string());
+    run(&mut client, settings, &mut Vec::new()).await.map_err(failure)?;
+    // In a message of its own: something between us and the server may give it to another session.
+    let names = named(&[&CHECKED[..], &READ_ONLY, &CLUSTER_VARIABLES].concat());
+    // Replicas filter logged statements by the selected database.
+    let check = format!("select @leasehold as mark; show session variables {names}; use {{database}}");
+    let mut results = Vec::new();
+    match run(&mut client, config.table.with_names(&check), &mut results).await {
+        // The database may not exist yet. The first statement that needs it reports that.
+        Err(failed) if matches!(error::number(&failed), Some(1044 | 1049)) => {}
+        checked => checked.map_err(failure)?,
+    }
+    let unexpected = || error::unexpected_reply(&server, "inspecting the server");
+    let [marked, shown, ..] = &results[..] else { return Err(unexpected()) };
+    let seen = marked.rows.first().and_then(|row| text(row, "mark")).ok_or_else(unexpected)?;
+    let variables = Variables::read(&shown.rows);
+    check_membership(&mut client, &server, &variables).await?;
+    check_group_mode(&server, &variables, config.failover)?;
+    check_session(&server, seen == Some(&*mark), &variables)?;
+    let logs_statements = variables.logs_statements();
+    if logs_statements {
+        run(&mut client, STATEMENT_LOG_ISOLATION.to_owned(), &mut Vec::new()).await.map_err(failure)?;
+    }
+    let max_allowed_packet = variables.get("max_allowed_packet").parse().unwrap_or(usize::MAX);
+    let (server, primary_check) = (Arc::from(server), PrimaryCheck::new(&variables));
+    Ok(Connection { client, server, logs_statements, primary_check, max_allowed_packet, may_prepare: true })
+}
+
+/// Refuses a cluster member that has not joined, or has no majority. Such a server can still be writable.
+async fn check_membership(client: &mut RawConnection, server: &str, variables: &Variables) -> Result<()> {
+    let mut results = Vec::new();
+    let probed = if variables.is_group() {
+        run(client, format!("select {IS_GROUP_MEMBER}"), &mut results).await.map(|()| true)
+    } else if variables.is_on("wsrep_on") {
+        let shown = run(client, format!("show global status {}", named(&["wsrep_ready"])), &mut results).await;
+        shown.map(|()| Variables::read(results.iter().flat_map(|result| &result.rows)).is_on("wsrep_ready"))
+    } else {
+        Ok(true)
+    };
+    match probed {
+        Ok(true) => Ok(()),
+        Err(failed) if !error::is_not_primary(&failed) => Err(error::classify_connect(server, &failed)),
+        _ => Err(Error::refused(ErrorKind::Unavailable, format!("{server}: {}", error::OUTSIDE_CLUSTER))),
+    }
+}
+
+/// Checks that a new connection leads to a server that may write, in a session that keeps its mark
+/// and its settings.
+fn check_session(server: &str, keeps_mark: bool, variables: &Variables) -> Result<()> {
+    check_writable(server, variables)?;
+    if variables.is_on("log_bin") && variables.get("sql_log_bin").eq_ignore_ascii_case("off") {
+        let text = format!("{server}: sql_log_bin is off, so replicas would miss all locks; turn it on for this user");
+        return Err(Error::invalid_config(text));
+    }
+    let isolation = [variables.get("transaction_isolation"), variables.get("tx_isolation")].concat();
+    let keeps_settings = keeps_mark
+        && variables.is_on("autocommit")
+        && variables.number("innodb_lock_wait_timeout") == Some(1)
+        && isolation.contains("READ-COMMITTED")
+        && variables.get("sql_mode").contains("STRICT_ALL_TABLES");
+    if !keeps_settings {
+        let text = format!(
+            "{server}: session settings are not preserved, as happens behind a pooler that shares sessions; connect \
+             directly to the server"
+        );
+        return Err(Error::invalid_config(text));
+    }
+    Ok(())
+}
+
+/// The address of a server.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Address<'a> {
+    Host(&'a str, u16),
+    Socket(&'a Path),
+}
+
+impl fmt::Display for Address<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Address::Host(host, port) => write!(f, "mysql {}", host_and_port(host, *port)),
+            Address::Socket(path) => write!(f, "mysql {}", path.display()),
+        }
+    }
+}
+
+/// The addresses of a configuration, in its order.
+pub(crate) fn addresses(config: &MySqlConfig) -> Vec<Address<'_>> {
+    let hosts = config.hosts.iter().map(|(host, port)| Address::Host(host, *port));
+    hosts.chain(config.socket.as_deref().map(Address::Socket)).collect()
+}
+
+/// The options of a connection to this server, without the login. The settings of its session come later, all at once.
+pub(crate) fn connect_options(config: &MySqlConfig, address: Address<'_>) -> Result<MySqlConnectOptions> {
+    let options = MySqlConnectOptions::new().set_names(false).timezone(None);
+    let mut options = options.pipes_as_concat(false).no_engine_substitution(false);
+    options = match address {
+        Address::Host(host, port) => options.host(host).port(port),
+        Address::Socket(path) => options.socket(path),
+    };
+    Ok(with_tls(options, config)?.disable_statement_logging())
+}
+
+/// Reads the files for each connection, so that renewed certificates are used.
+fn with_tls(mut options: MySqlConnectOptions, config: &MySqlConfig) -> Result<MySqlConnectOptions> {
+    let mode = match config.tls_mode {
+        TlsMode::Disable => return Ok(options.ssl_mode(MySqlSslMode::Disabled)),
+        TlsMode::VerifyFull => MySqlSslMode::VerifyIdentity,
+        TlsMode::VerifyCa => MySqlSslMode::VerifyCa,
+        _ if config.tls.ca.is_some() => MySqlSslMode::VerifyCa,
+        TlsMode::Require => MySqlSslMode::Required,
+        TlsMode::Allow | TlsMode::Prefer => MySqlSslMode::Preferred,
+    };
+    // Loading installs a crypto provider for the whole process, which sqlx needs only for `VerifyCa`.
+    if matches!(mode, MySqlSslMode::VerifyCa) || config.tls != Tls::default() {
+        let files = config.tls.load()?;
+        if let Some(ca) = files.ca {
+            options = options.ssl_ca_from_pem(ca.bytes().to_vec());
+        }
+        if let Some((certificate, key)) = files.identity {
+            options = options.ssl_client_cert_from_pem(certificate.bytes()).ssl_client_key_from_pem(key.bytes());
+        }
+    }
+    Ok(options.ssl_mode(mode))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_that_does_not_keep_what_is_set_is_refused_and_so_is_one_that_may_not_write() {
+        let right = [
+            ("autocommit", "ON"),
+            ("innodb_lock_wait_timeout", "1"),
+            ("read_only", "OFF"),
+            ("sql_mode", "STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION"),
+            ("transaction_isolation", "READ-COMMITTED"),
+        ];
+        let check = |keeps_mark, other: &[(&str, &str)]| {
+            check_session("server", keeps_mark, &Variables::of(right.iter().chain(other)))
+        };
+        check(true, &[]).unwrap();
+        for (keeps_mark, other, kind) in [
+            (false, &[][..], ErrorKind::InvalidConfig),
+            (true, &[("transaction_isolation", "REPEATABLE-READ")], ErrorKind::InvalidConfig),
+            (true, &[("innodb_lock_wait_timeout", "50")], ErrorKind::InvalidConfig),
+            (true, &[("sql_mode", "ANSI")], ErrorKind::InvalidConfig),
+            (true, &[("read_only", "ON")], ErrorKind::Unavailable),
+            (true, &[("innodb_read_only", "ON")], ErrorKind::Unavailable),
+        ] {
+            assert_eq!(check(keeps_mark, other).unwrap_err().kind(), kind, "{keeps_mark}, {other:?}");
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! [`PrimaryConnector`]: opens the connections of a store's pools.
+
+use std::sync::Arc;
+
+use lock_core::Result;
+use lock_core::kit::sql::Lent;
+use lock_core::kit::{self, Connector};
+use lock_sql::Lender;
+use sqlx::pool::PoolConnection;
+use sqlx::{Connection as _, MySqlConnection};
+use tokio::time::timeout;
+
+use crate::client::connect::{self, open_session};
+use crate::client::connection::{Connection, RawConnection, run};
+use crate::config::MySqlConfig;
+
+pub(crate) type PooledConnection = kit::PooledConnection<PrimaryConnector>;
+
+/// Connects to the primary, or borrows connections from the application's pool.
+#[derive(Clone, Debug)]
+pub(crate) struct PrimaryConnector {
+    pub(super) config: Arc<MySqlConfig>,
+    pub(super) lender: Option<Arc<Lender<sqlx::MySql>>>,
+}
+
+impl Connector for PrimaryConnector {
+    type Connection = Connection;
+
+    async fn connect(&self) -> Result<Connection> {
+        let Some(lender) = &self.lender else { return connect::connect(&self.config).await };
+        let open = |mut slot: PoolConnection<sqlx::MySql>| async move {
+            let failure = |failed| lender.error(&failed);
+            *slot = MySqlConnection::connect_with(&lender.pool.connect_options()).await.map_err(failure)?;
+            let mut client = RawConnection::Lent(Lent::new(slot));
+            run(&mut client, "set names utf8mb4".to_owned(), &mut Vec::new()).await.map_err(failure)?;
+            open_session(client, lender.server.clone(), &self.config).await
+        };
+        lender.lend(self.config.connect_timeout, open).await
+    }
+
+    async fn is_alive(&self, connection: &mut Connection) -> bool {
+        matches!(timeout(self.config.response_timeout, connection.client.ping()).await, Ok(Ok(())))
+    }
+}

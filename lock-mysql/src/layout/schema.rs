@@ -1,0 +1,96 @@
+//! The layout of the tables, and the script that creates them.
+
+use lock_core::{Error, Result};
+
+use crate::config::table::Table;
+
+/// The layout version of this program.
+pub(crate) const VERSION: u32 = 1;
+
+/// The script. Free rows stay until they are pruned, so that their tokens go on rising.
+///
+/// The tables of the fence repeat the name, token and holder of each lease; the server keeps them so.
+/// A transaction of the caller locks such a row, and whatever changes the token or the holder, or
+/// removes the lease, waits for it. A renewal and a release of a whole name change neither, and pass.
+/// An index of the leases would not do: at REPEATABLE READ its entries are locked with the gap before
+/// them, and so with the next grant of another name.
+///
+/// There is no index on `expires_at`, which each renewal would have to update.
+///
+/// Names are bytes, so that no collation takes two of them for one.
+///
+/// Replicas filter table definitions by the selected database. The realm is drawn when the script runs, and
+/// again before a missing lease table is created, because tokens then start over. `pruned_to = x'00'` marks a
+/// lease table that has never had a row.
+const SCHEMA: &str = "create database if not exists {database};
+create table if not exists {m} (
+    id tinyint unsigned not null primary key,
+    version int unsigned not null,
+    realm varbinary(64) not null,
+    floor bigint unsigned not null,
+    pruned_to varbinary(513) not null default '',
+    replica_seen datetime(6)
+) engine = InnoDB;
+update {m} set realm = {realm}, pruned_to = x'00' where id = 1 and not exists (
+    select 1 from information_schema.tables where table_schema = database() and table_name = '{name}');
+create table if not exists {t} (
+    name varbinary(513) not null primary key,
+    holder binary(16) not null,
+    state enum('free', 'held', 'vacant', 'shared') not null,
+    token bigint unsigned not null,
+    since datetime(6) not null,
+    expires_at datetime(6) not null,
+    info blob,
+    value mediumblob,
+    wanted_by binary(16),
+    wanted_until datetime(6),
+    unique key fence (name, token, holder)
+) engine = InnoDB row_format = dynamic default character set = ascii;
+create table if not exists {tf} (
+    name varbinary(513) not null,
+    token bigint unsigned not null,
+    holder binary(16) not null,
+    primary key (name, token, holder),
+    foreign key (name, token, holder) references {t} (name, token, holder) on update cascade on delete cascade
+) engine = InnoDB row_format = dynamic;
+create table if not exists {s} (
+    name varbinary(513) not null,
+    holder binary(16) not null,
+    state enum('held', 'vacant') not null,
+    token bigint unsigned not null,
+    most int unsigned not null,
+    since datetime(6) not null,
+    expires_at datetime(6) not null,
+    info blob,
+    value mediumblob,
+    primary key (name, holder),
+    unique key fence (name, token, holder)
+) engine = InnoDB row_format = dynamic default character set = ascii;
+create table if not exists {sf} (
+    name varbinary(513) not null,
+    token bigint unsigned not null,
+    holder binary(16) not null,
+    primary key (name, token, holder),
+    foreign key (name, token, holder) references {s} (name, token, holder) on update cascade on delete cascade
+) engine = InnoDB row_format = dynamic;
+insert ignore into {m} (id, version, realm, floor, pruned_to) values (1, {version}, {realm}, 0, x'00');
+";
+
+const FRESH_REALM: &str = "concat('mysql:', left(sha2(concat(rand(), rand(), utc_timestamp(6)), 256), 32))";
+
+/// The statements that create the tables. They are idempotent.
+pub(crate) fn script(table: &Table) -> String {
+    let script = SCHEMA.replace("{version}", &VERSION.to_string()).replace("{realm}", FRESH_REALM);
+    table.with_names(&script.replace("{name}", table.name()))
+}
+
+/// Refuses tables of another layout.
+pub(crate) fn check_version(table: &Table, found: u32) -> Result<()> {
+    match found == VERSION {
+        true => Ok(()),
+        false => Err(Error::invalid_config(format!(
+            "the table {table} has the layout {found}, but this version supports layout {VERSION}; use a \
+             matching version of leasehold, or another table"
+        ))),
+    }
+}

@@ -1,0 +1,130 @@
+//! The SQL that grants and converts shares.
+//!
+//! Whatever adds a holder to a name locks the name's row first, and raises its token. Each of these
+//! steps is one message with a transaction in it: no client is in between that could stand still
+//! while the row is locked. What is read after the lock is as it is then, at every isolation level,
+//! since the first read of a transaction makes its snapshot.
+//!
+//! A share that has ended counts until its row is removed. So does one whose holder's transaction is
+//! fenced by it: its row cannot be removed before.
+
+use crate::layout::record::row_columns;
+use crate::layout::statement::Statement;
+
+/// Locks the row of the name `$1`, and reads who has it besides `$2`: if it is `@taken` as a whole,
+/// the number of `@others` that have shares and their least limit, and if the claim has its own
+/// lease already, as `@whole` or `@shared`. Without a row all are 0 or null, and nothing is granted.
+const LOCK_NAME: &str = "set @taken = null, @marked = 0, @whole = 0, @shared = 0, @others = 0, @least = null,
+        @fenced = 0;
+    start transaction;
+    select state not in ('free', 'shared') and expires_at > utc_timestamp(6),
+            coalesce(wanted_by <> $2 and wanted_until > utc_timestamp(6), 0),
+            state = 'held' and holder = $2 and expires_at > utc_timestamp(6)
+        into @taken, @marked, @whole from {t} where name = $1 for update;
+    select coalesce(sum(holder <> $2), 0), min(if(holder <> $2, most, null)),
+            coalesce(sum(holder = $2 and state = 'held' and expires_at > utc_timestamp(6)), 0)
+        into @others, @least, @shared from {s} where name = $1";
+
+/// Returns the row of the name, that of the claim's share, and that of the share which ends first
+/// among the others.
+const SHOW_NAME: &str = concat!(
+    "select ",
+    row_columns!(),
+    ", 'name' as role, if(l.wanted_by <> $2, timestampdiff(microsecond, utc_timestamp(6), l.wanted_until), 0) as marked,
+      @fenced as fenced
+      from {m} m join {t} l on l.name = $1 where m.id = 1
+      union all
+      select ",
+    row_columns!(),
+    ", 'own', 0, 0 from {m} m join {s} l on l.name = $1 and l.holder = $2
+      where m.id = 1 and l.state = 'held' and l.expires_at > utc_timestamp(6)
+      union all
+      (select ",
+    row_columns!(),
+    ", 'other', 0, 0 from {m} m join {s} l on l.name = $1 and l.holder <> $2
+      where m.id = 1 order by l.expires_at limit 1)"
+);
+
+/// Grants a share of the limit `$6`, if the limits of all admit it and no other claim has a mark. A
+/// claim that has its lease is given it again, whatever that is of.
+pub(super) const GRANT: &str = "{lock_name};
+    set @granted = not @taken and not @marked and not @shared and @others < least($6, coalesce(@least, $6));
+    update {t} set
+            token = token + 1, state = 'shared', since = utc_timestamp(6), expires_at = {far}, info = null, value = null
+        where name = $1 and @granted and {name_is_unfenced};
+    {note_fence};
+    replace into {s} (name, holder, state, token, most, since, expires_at, info, value)
+        select $1, $2, 'held', token, $6, utc_timestamp(6), timestampadd(microsecond, $3, utc_timestamp(6)), $4, $5
+        from {t} where name = $1 and @granted;
+    insert into {sf} (name, token, holder)
+        select name, token, holder from {s} where name = $1 and holder = $2 and @granted;
+    {extend_own};
+    {show_name};
+    commit";
+
+/// Withdraws the grant if the name's row was skipped, because its last holder still fences a transaction.
+const NOTE_FENCE: &str = "set @fenced = @granted and row_count() = 0; set @granted = @granted and not @fenced";
+
+/// Extends the lease that the claim has already.
+const EXTEND_OWN: &str = "update {s} set expires_at = timestampadd(microsecond, $3, utc_timestamp(6)), value = $5
+        where name = $1 and holder = $2 and @shared;
+    update {t} set expires_at = timestampadd(microsecond, $3, utc_timestamp(6)), value = $5
+        where name = $1 and @whole";
+
+/// Grants a whole name that is, or was, shared, if nobody else has it. Otherwise a claim that waits
+/// (`$6` is its time, or 0) leaves or extends its mark, unless another has one. A share of the
+/// claim's own holder is in the way too, and is not extended.
+pub(super) const TAKE_OVER: &str = "{lock_name};
+    set @granted = not @taken and not @shared and not @others;
+    update {t} set
+            token = token + 1, state = 'held', holder = $2, since = utc_timestamp(6),
+            expires_at = timestampadd(microsecond, $3, utc_timestamp(6)), info = $4, value = $5,
+            wanted_by = if(wanted_by = $2, null, wanted_by)
+        where name = $1 and @granted and {name_is_unfenced};
+    {note_fence};
+    update {t} set wanted_by = $2, wanted_until = timestampadd(microsecond, $6, utc_timestamp(6))
+        where name = $1 and $6 > 0 and @others and not @taken and not @shared and not @marked;
+    set @shared = 0;
+    {extend_own};
+    {show_name};
+    commit";
+
+/// Removes the shares of a name that have ended. One that fences a transaction stays, and is returned.
+pub(super) const REMOVE_ENDED: &str =
+    "delete from {s} where name = $1 and expires_at <= utc_timestamp(6) and {share_is_unfenced};
+    select 1 from {s} where name = $1 and expires_at <= utc_timestamp(6) limit 1";
+
+/// Turns the lease of `$2` into a share, `$5` its limit, with the same token. The row's token rises,
+/// as with every new share. If the lease is such a share already, that is returned.
+pub(super) const DOWNGRADE: &str = "{lock_name};
+    set @whole = @whole and exists (select 1 from {t} where name = $1 and token = $6);
+    replace into {s} (name, holder, state, token, most, since, expires_at, info, value)
+        select name, holder, 'held', token, $5, since, timestampadd(microsecond, $3, utc_timestamp(6)), $4, value
+        from {t} where name = $1 and @whole;
+    insert into {sf} (name, token, holder)
+        select name, token, holder from {s} where name = $1 and holder = $2 and @whole;
+    update {t} set token = token + 1, state = 'shared', expires_at = {far}, info = null, value = null
+        where name = $1 and @whole;
+    {show_name};
+    commit";
+
+/// Turns the share of `$2` into the lease of the whole name, with a fresh token, if there is no other
+/// share. If the claim has the whole name already, that is returned.
+pub(super) const UPGRADE: &str = "{lock_name};
+    set @granted = @shared and not @others
+        and exists (select 1 from {s} where name = $1 and holder = $2 and token = $6);
+    update {t} set
+            token = token + 1, state = 'held', holder = $2, info = $4,
+            since = (select since from {s} where name = $1 and holder = $2),
+            value = (select value from {s} where name = $1 and holder = $2),
+            expires_at = timestampadd(microsecond, $3, utc_timestamp(6))
+        where name = $1 and @granted;
+    delete from {s} where name = $1 and holder = $2 and @granted;
+    {show_name};
+    commit";
+
+/// Inserts the parts that these statements share.
+pub(super) fn expand(action: &'static str, sql: &str) -> Statement {
+    let sql = sql.replace("{lock_name}", LOCK_NAME).replace("{show_name}", SHOW_NAME);
+    Statement::new(action, sql.replace("{extend_own}", EXTEND_OWN).replace("{note_fence}", NOTE_FENCE))
+}

@@ -1,0 +1,265 @@
+//! The SQL for the rows of names. Each step checks and acts at once.
+//!
+//! A single statement is a transaction of its own. What it changes it reads as it is now, and not as
+//! it was in a snapshot, at every isolation level. `utc_timestamp(6)` is the moment at which the
+//! statement began: later than its sending, so that no lease is shorter than its holder believes, and
+//! never later than now, so that no lease seems ended that has not. It is the server's own clock in
+//! UTC, whatever the time zone of the session is, and replicates under every format of the log.
+
+pub(crate) mod batches;
+mod grants;
+pub(crate) mod runs;
+mod shares;
+
+use lock_sql::{CommonStatements, LeaseStatements};
+
+use crate::layout::record::row_columns;
+use crate::layout::statement::{Statement, places};
+
+/// The statements of a store.
+pub(crate) struct Statements {
+    pub(crate) common: CommonStatements<Statement>,
+    pub(crate) request: Statement,
+    pub(crate) look: Statement,
+    pub(crate) commit_probe: Statement,
+    pub(crate) insert_free: Statement,
+    pub(crate) insert_and_request: Statement,
+    pub(crate) grant: Statement,
+    pub(crate) take_over: Statement,
+    pub(crate) remove_ended: Statement,
+    pub(crate) hand_over: Statement,
+    pub(crate) downgrade: Statement,
+    pub(crate) upgrade: Statement,
+    pub(crate) release: Statement,
+    pub(crate) release_share: Statement,
+    pub(crate) release_fenced_share: Statement,
+    pub(crate) release_lingering_share: Statement,
+    pub(crate) remove_mark: Statement,
+    pub(crate) new_realm: Statement,
+    /// Prunes the rows after those that any process visited last.
+    pub(crate) prune_next: Statement,
+}
+
+/// Grants a lock that is free, has expired, or is the claim's own. The reply says if it did, and by
+/// `last_insert_id` the token; it is of the realm `$6`, or nothing was granted. An update computes
+/// its columns from left to right.
+const REQUEST: &str = "update {t} set
+        token = last_insert_id(if(state = 'held' and holder = $2, token, token + 1)),
+        since = if(state = 'held' and holder = $2, since, utc_timestamp(6)),
+        holder = $2,
+        state = 'held',
+        expires_at = timestampadd(microsecond, $3, utc_timestamp(6)),
+        info = $4,
+        value = $5
+    where name = $1
+        and ((state = 'held' and holder = $2)
+            or (state = 'free' or expires_at <= utc_timestamp(6)) and {name_is_unfenced})
+        and (select realm from {m} where id = 1) = $6";
+
+/// Gives the lock of `$7` to `$2`, unless its token is above `$8`.
+const HAND_OVER: &str = "update {t} set
+        token = last_insert_id(token + 1),
+        since = utc_timestamp(6),
+        holder = $2,
+        expires_at = timestampadd(microsecond, $3, utc_timestamp(6)),
+        info = $4,
+        value = $5
+    where name = $1 and holder = $7 and token <= $8 and state = 'held' and expires_at > utc_timestamp(6)
+        and (select realm from {m} where id = 1) = $6 and {name_is_unfenced}";
+
+/// Succeeds only if the tables are not locked and the server can commit. A higher floor is harmless.
+const COMMIT_PROBE: &str = "start transaction;
+    update {t} set token = token where name = '';
+    update {s} set token = token where name = '';
+    update {m} set floor = floor + 1 where id = 1;
+    commit";
+
+/// The row of a name; only its realm, if there is none.
+const LOOK: &str = concat!("select ", row_columns!(), " from {m} m left join {t} l on l.name = $1 where m.id = 1");
+
+/// Inserts the first rows of these `{names}`, which nobody holds; `{wanted}` selects the same ones.
+/// Their token is that of the floor, below which are those of all rows that were removed. The floor is
+/// read under a lock that pruning waits for. If another process inserts the same row, that is as good.
+///
+/// `init` and pruning mark an empty table with `pruned_to = x'00'`, which sorts before every name. An empty
+/// table without that mark may have lost its tokens to `TRUNCATE` or `DELETE`, so the floor jumps past them.
+/// Fence rows that a `TRUNCATE` left get their leases back, or they would admit former holders forever.
+const INSERT_FREE: &str = "select pruned_to = x'00', pruned_to <> x'00' and not exists (select 1 from {t})
+        into @is_marked, @was_emptied from {m} where id = 1;
+    start transaction;
+    update {m} set floor = floor + @was_emptied * 1000000000000, pruned_to = ''
+        where id = if(@is_marked or @was_emptied, 1, 0);
+    insert ignore into {t} (name, holder, state, token, since, expires_at)
+        select name, holder, 'free', token, utc_timestamp(6), utc_timestamp(6) from {tf} where @was_emptied;
+    insert ignore into {t} (name, holder, state, token, since, expires_at)
+        select w.name, x'00000000000000000000000000000000', 'free', floor, utc_timestamp(6), utc_timestamp(6)
+        from {m} join ({wanted}) w
+        where id = 1 and not exists (select 1 from {t} l where l.name = w.name) lock in share mode;
+    insert ignore into {tf} (name, token, holder) select name, token, holder from {t} where name in ({names});
+    commit";
+
+/// The SQL that inserts the first rows of this number of names, which are its values.
+pub(crate) fn insert_free(count: usize) -> String {
+    let others: String = (2..=count).map(|number| format!(" union all select ${number}")).collect();
+    let wanted = format!("select $1 as name{others}");
+    INSERT_FREE.replace("{wanted}", &wanted).replace("{names}", &places(1..=count))
+}
+
+/// Releases a lock that is held, unless its token is above `$3`.
+const RELEASE: &str = "update {t} set state = 'free', value = null
+    where name = $1 and holder = $2 and token <= $3 and state = 'held' and expires_at > utc_timestamp(6)";
+
+/// Releases a lock that lingers for `$4` microseconds: a holder that does not exist (`$5`) has it
+/// meanwhile. The holder stays if it is fencing a transaction, which the change would wait for.
+const RELEASE_LINGERING: &str = "update {t} set
+        state = 'vacant', holder = if({name_is_unfenced}, $5, holder), value = null,
+        expires_at = timestampadd(microsecond, $4, utc_timestamp(6))
+    where name = $1 and holder = $2 and token <= $3 and state = 'held' and expires_at > utc_timestamp(6)";
+
+const PUBLISH: &str = "update {t} set value = $3
+    where name = $1 and holder = $2 and state = 'held' and expires_at > utc_timestamp(6)";
+
+/// Raises the token of a lease that is held and has not expired.
+const RAISE: &str = "update {t} set token = $3
+    where name = $1 and holder = $2 and state = 'held' and token <= $3 and expires_at > utc_timestamp(6)";
+
+/// The holders of a name, in both tables.
+const INSPECT: &str = concat!(
+    "select ",
+    row_columns!(),
+    " from {m} m join {t} l on l.name = $1
+      where m.id = 1 and l.state not in ('free', 'shared') and l.expires_at > utc_timestamp(6)
+      union all
+      select ",
+    row_columns!(),
+    " from {m} m join {s} l on l.name = $1 where m.id = 1 and l.expires_at > utc_timestamp(6) order by token"
+);
+
+/// The holders of the next `$2` names after `$1`, in both tables.
+const LIST: &str = concat!(
+    "select ",
+    row_columns!(),
+    " from (select n.name from {t} n where n.name > $1 and {of_space} and n.expires_at > utc_timestamp(6)
+              and (n.state not in ('free', 'shared') or n.state = 'shared' and exists (
+                  select 1 from {s} h where h.name = n.name and h.expires_at > utc_timestamp(6)))
+              order by n.name limit $2) n
+      join {m} m on m.id = 1 join {t} l on l.name = n.name
+      where l.state not in ('free', 'shared') and l.expires_at > utc_timestamp(6)
+      union all
+      select ",
+    row_columns!(),
+    " from (select n.name from {t} n where n.name > $1 and {of_space} and n.expires_at > utc_timestamp(6)
+              and (n.state not in ('free', 'shared') or n.state = 'shared' and exists (
+                  select 1 from {s} h where h.name = n.name and h.expires_at > utc_timestamp(6)))
+              order by n.name limit $2) n
+      join {m} m on m.id = 1 join {s} l on l.name = n.name
+      where l.expires_at > utc_timestamp(6)
+      order by name, token"
+);
+
+/// Uses up a token, and ends the lease of the holder `$2`, as `{change}` says. The row that is
+/// returned is that of the lease before. It waits for a transaction that is fenced by this lease.
+const EVICT: &str = concat!(
+    "start transaction;
+     select count(*) into @found from {t} where name = $1 for update;
+     select ",
+    row_columns!(),
+    " from {m} m join {t} l on l.name = $1 where m.id = 1 and l.holder = $2 and l.state not in ('free', 'shared')
+         and l.expires_at > utc_timestamp(6);
+     update {t} set token = token + 1, {change}, value = null
+         where name = $1 and holder = $2 and state not in ('free', 'shared') and expires_at > utc_timestamp(6);
+     commit"
+);
+
+const NEW_REALM: &str = "update {m} set realm = $1 where id = 1";
+
+/// One step of pruning: of the next `$2` rows in the order of names, removes those that nobody has
+/// locked for `$1` microseconds. The floor is raised to their tokens in the same transaction, so that
+/// no token is given twice. Whoever inserts a row waits for the floor, and so for this small step.
+///
+/// A shared name without shares is free. That takes three statements, since one that waits for a row
+/// goes on with the shares that there were when it began, and would miss that of the holder for whom
+/// it waited. The first one locks the shared names, and gives them an end: only this transaction sees
+/// such an end, and so the others do not touch a name that became shared meanwhile.
+const PRUNE: &str = "start transaction;
+    select {after} into @after from {m} where id = 1 for update;
+    select count(*), max(name) into @seen, @last
+        from (select name from {t} where name > @after order by name limit $2) n;
+    delete from {s} where name > @after and name <= @last and {is_idle};
+    update {t} set expires_at = since where name > @after and name <= @last and state = 'shared';
+    update {t} set state = 'free'
+        where name > @after and name <= @last and state = 'shared' and expires_at <> {far}
+            and not exists (select 1 from {s} h where h.name = {t}.name);
+    update {t} set expires_at = {far}
+        where name > @after and name <= @last and state = 'shared' and expires_at <> {far};
+    select coalesce(max(token), 0) into @highest from {t} where name > @after and name <= @last and {is_idle};
+    update {m} set floor = greatest(floor, @highest) where id = 1;
+    delete from {t} where name > @after and name <= @last and {is_idle} and token <= @highest;
+    set @removed = row_count(), @last = if(@seen < $2, '', @last);
+    select @removed as removed, @last as last;
+    select not exists (select 1 from {t}) into @is_empty;
+    update {m} set pruned_to = if(@is_empty and (@removed or pruned_to = x'00'), x'00', @last) where id = 1;
+    commit";
+
+/// The condition for a row whose last lease ended `$1` microseconds ago.
+const IS_IDLE: &str = "expires_at < timestampadd(microsecond, -$1, utc_timestamp(6))";
+
+impl Statements {
+    /// `catch_up` is the session setting with which run records are read.
+    pub(crate) fn new(catch_up: Option<(&str, &str)>) -> Statements {
+        Statements {
+            common: common(catch_up),
+            request: make("acquiring a lock", REQUEST).followed_by_read(),
+            look: make("acquiring a lock", LOOK),
+            commit_probe: make("acquiring a lock", COMMIT_PROBE),
+            insert_free: make("acquiring a shared lock", &insert_free(1)),
+            insert_and_request: make("acquiring a lock", &format!("{};{REQUEST}", insert_free(1))),
+            grant: grants::expand("acquiring a shared lock", grants::GRANT),
+            take_over: grants::expand("acquiring a lock", grants::TAKE_OVER),
+            remove_ended: make("removing expired shared locks", grants::REMOVE_ENDED),
+            hand_over: make("handing over a lock", HAND_OVER),
+            downgrade: grants::expand("converting a lease", grants::DOWNGRADE),
+            upgrade: grants::expand("converting a lease", grants::UPGRADE),
+            release: make("releasing a lock", RELEASE),
+            release_share: make("releasing a shared lock", shares::RELEASE),
+            release_fenced_share: make("releasing a shared lock", shares::RELEASE_FENCED),
+            release_lingering_share: make("releasing a shared lock", shares::RELEASE_LINGERING),
+            remove_mark: make("releasing a lock", shares::REMOVE_MARK),
+            new_realm: make("starting a new realm", NEW_REALM),
+            prune_next: prune("pruned_to"),
+        }
+    }
+}
+
+fn common(catch_up: Option<(&str, &str)>) -> CommonStatements<Statement> {
+    let of_lease = |publish, raise, evict: &str, [revoke, free]: [&str; 2]| LeaseStatements {
+        publish: make("publishing a value", publish),
+        raise: make("raising a token", raise),
+        revoke: make("breaking a lock", &evict.replace("{change}", revoke)),
+        free: make("breaking a lock", &evict.replace("{change}", free)),
+    };
+    let revoke_share = "update {s} set state = 'vacant', holder = $3, token = @used, value = null";
+    let list = |of_space| make("listing locks", &LIST.replace("{of_space}", of_space));
+    CommonStatements {
+        name: of_lease(PUBLISH, RAISE, EVICT, ["state = 'vacant', holder = $3", "state = 'free'"]),
+        share: of_lease(shares::PUBLISH, shares::RAISE, shares::EVICT, [revoke_share, "delete from {s}"]),
+        release_lingering: make("releasing a lock", RELEASE_LINGERING),
+        inspect: make("inspecting a lock", INSPECT),
+        list_locks: list("n.name >= ' '"),
+        list_permits: list("n.name < ' '"),
+        prune: vec![prune("$3")],
+        read_runs: vec![runs::read(runs::READ, catch_up)],
+        list_runs: runs::read(runs::LIST, catch_up),
+        insert_runs: runs::write(runs::INSERT),
+        update_runs: runs::write(runs::UPDATE),
+        delete_runs: runs::write(runs::DELETE),
+    }
+}
+
+fn make(action: &'static str, sql: &str) -> Statement {
+    Statement::new(action, sql.replace("{is_held}", shares::IS_HELD))
+}
+
+fn prune(after: &str) -> Statement {
+    make("removing old rows", &PRUNE.replace("{after}", after).replace("{is_idle}", IS_IDLE))
+}

@@ -1,0 +1,135 @@
+//! Requests of shares, and of locks where shares are in the way.
+
+use std::time::Duration;
+
+use lock_core::kit::sql::{Home, row_name_of};
+use lock_core::{Attempt, Claim, Contention, Error, HeldBy, Result};
+use lock_sql::{MARK_INTERVAL, note_mark, to_micros};
+
+use crate::client::batch::Outcome;
+use crate::client::reply::Reply;
+use crate::layout::record::{Row, grant_values, number, text};
+use crate::protocol::Context;
+use crate::protocol::outcome::busy;
+use crate::protocol::prune::{maybe_prune, prune_shares};
+
+/// The rows of a name after a claim was granted it, or not.
+#[derive(Default)]
+pub(crate) struct Standing {
+    name: Option<Row>,
+    /// The share of the claim.
+    own: Option<Row>,
+    /// The share that ends first among the others.
+    other: Option<Row>,
+    /// Time for which the mark of another claim lasts.
+    marked: Duration,
+    /// Only a fenced transaction of the last holder prevented the grant.
+    is_fenced: bool,
+}
+
+impl Standing {
+    /// The token of the claim, if it has the whole name.
+    pub(crate) fn whole_token(&self, claim: &Claim) -> Option<u64> {
+        self.name.as_ref().filter(|row| row.is_held_by(claim.holder())).map(|row| row.token)
+    }
+
+    /// The token of the claim, if it has a share.
+    pub(crate) fn share_token(&self) -> Option<u64> {
+        self.own.as_ref().map(|row| row.token)
+    }
+
+    /// True if a share that has ended is in the way, and its row is to be removed.
+    pub(crate) fn has_ended_share(&self) -> bool {
+        self.other.as_ref().is_some_and(|row| row.remaining.is_zero())
+    }
+}
+
+/// The answer to a request that waited too long for a lock in the server. The name counts as held only
+/// if the server works otherwise: a commit that hangs, or a locked table, says nothing about holders.
+pub(crate) async fn blocked(cx: &Context, error: Error) -> Result<Attempt> {
+    cx.client.run(cx.statements.commit_probe.with(&[])).await.map(|_| busy()).map_err(|_| error)
+}
+
+/// Requests a share, or a lock whose name has or had shares. `None`: the name had no row, shares
+/// that have ended, or a locked fence row. If this request `is_last`, a locked fence row counts as a holder.
+pub(crate) async fn request_share(cx: &Context, claim: &Claim, is_last: bool) -> Result<Option<Attempt>> {
+    let is_whole = Home::of(claim)[0] == Home::Name;
+    let marks = is_whole && claim.queues();
+    if marks {
+        note_mark(claim);
+    }
+    let (statement, last) = match is_whole {
+        true => (&cx.statements.take_over, if marks { to_micros(2 * MARK_INTERVAL) } else { 0 }),
+        false => (&cx.statements.grant, u64::from(claim.share().limit())),
+    };
+    let values = grant_values(claim, last.into());
+    let reply = match cx.client.try_run(statement.with(&values)).await? {
+        Outcome::Done(reply) => reply,
+        // The row is busy with other grants, which may leave room for this share.
+        Outcome::RowLocked(error) if !is_whole && !cx.logs_statements => return Err(error),
+        Outcome::RowLocked(error) => return blocked(cx, error).await.map(Some),
+    };
+    let standing = read_standing(cx, &reply)?;
+    // A lease that others can share must not be granted as an exclusive one.
+    let is_weaker = |own: &&Row| is_whole || claim.share().is_exclusive() && !own.share().is_exclusive();
+    if let Some(own) = standing.own.as_ref().filter(is_weaker) {
+        return Ok(Some(cx.decoder.held(own)));
+    }
+    if let Some(token) = standing.whole_token(claim).or(standing.share_token()) {
+        if standing.has_ended_share() {
+            prune_shares(cx, claim);
+        }
+        return Ok(Some(Attempt::Granted(cx.decoder.lease(claim, token))));
+    }
+    let Some(name) = &standing.name else {
+        cx.client.run(cx.statements.insert_free.with(&values[..1])).await?;
+        maybe_prune(cx, 1).await;
+        return Ok(None);
+    };
+    if name.is_taken() {
+        return Ok(Some(cx.decoder.held(name)));
+    }
+    if standing.has_ended_share() {
+        return remove_ended_shares(cx, claim).await.map(|removed| (!removed).then(busy));
+    }
+    if standing.is_fenced {
+        return Ok(is_last.then(busy));
+    }
+    let (by, remaining) = match &standing.other {
+        // A whole name is kept by shares alone.
+        Some(row) if is_whole || standing.marked.is_zero() => (cx.decoder.held_by(row), row.remaining),
+        // The mark of another claim, which holds nothing.
+        _ => (HeldBy::default(), standing.marked),
+    };
+    let retry_after = if marks { remaining.min(MARK_INTERVAL) } else { remaining };
+    Ok(Some(Attempt::Held(Contention::new(by, retry_after))))
+}
+
+/// Decodes the reply to a statement that changes who has a name.
+pub(crate) fn read_standing(cx: &Context, reply: &Reply) -> Result<Standing> {
+    let mut standing = Standing::default();
+    for (found, row) in reply.rows().zip(cx.decoder.rows(reply)?) {
+        match text(found, "role").flatten() {
+            Some("name") => {
+                standing.marked = Duration::from_micros(number(found, "marked").unwrap_or(0));
+                standing.is_fenced = number(found, "fenced") == Some(1_u8);
+                standing.name = Some(row);
+            }
+            Some("own") => standing.own = Some(row),
+            _ => standing.other = Some(row),
+        }
+    }
+    Ok(standing)
+}
+
+/// Removes the shares of a name that have ended; returns false if fenced transactions keep all of them.
+pub(crate) async fn remove_ended_shares(cx: &Context, claim: &Claim) -> Result<bool> {
+    let step = cx.statements.remove_ended.with(&[row_name_of(claim).into()]);
+    match cx.client.try_run(step).await? {
+        Outcome::Done(reply) => {
+            let has_removed = reply.results.first().is_some_and(|deleted| deleted.affected > 0);
+            Ok(has_removed || reply.rows().next().is_none())
+        }
+        Outcome::RowLocked(error) => blocked(cx, error).await.map(|_| false),
+    }
+}

@@ -1,0 +1,39 @@
+//! Converting leases: a writer's to a reader's, and back.
+
+use lock_core::kit::sql::row_name_of;
+use lock_core::{Claim, Lease, Result, Share};
+use lock_sql::{Description, to_micros};
+
+use crate::layout::statement::Value;
+use crate::protocol::Context;
+use crate::protocol::acquire::shared::{read_standing, remove_ended_shares};
+
+/// Maximum number of attempts: the second comes when shares that have ended were removed.
+const MAX_ATTEMPTS: usize = 2;
+
+pub(super) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
+    let statement = match to.is_exclusive() {
+        true => &cx.statements.upgrade,
+        false => &cx.statements.downgrade,
+    };
+    let values = [
+        row_name_of(claim).into(),
+        claim.holder().into(),
+        Value::Number(to_micros(claim.ttl())),
+        Description::with(claim, to, None).into(),
+        Value::Number(to.limit().into()),
+        Value::Number(token),
+    ];
+    for _ in 0..MAX_ATTEMPTS {
+        let reply = cx.client.run(statement.with(&values)).await?;
+        let standing = read_standing(cx, &reply)?;
+        let token = if to.is_exclusive() { standing.whole_token(claim) } else { standing.share_token() };
+        if let Some(token) = token {
+            return Ok(Some(cx.decoder.lease(claim, token)));
+        }
+        if !standing.has_ended_share() || !remove_ended_shares(cx, claim).await? {
+            break;
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,42 @@
+//! The lock operations that need more than one of `lock-sql`'s common statements.
+//!
+//! An exclusive holder is in the name's own row. Readers and permit holders each have a row in the shares table, so
+//! their renewals do not contend. The name's row then has the state `shared`, until it is next held exclusively.
+
+pub(crate) mod acquire;
+pub(crate) mod batch;
+pub(crate) mod convert;
+pub(crate) mod dialect;
+pub(crate) mod hand_over;
+pub(crate) mod outcome;
+pub(crate) mod prune;
+pub(crate) mod release;
+pub(crate) mod renew;
+pub(crate) mod wait;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use lock_core::{Attempt, Claim};
+use lock_sql::{Batches, Pruner};
+
+use crate::client::Client;
+use crate::layout::statements::Statements;
+use crate::protocol::outcome::RowDecoder;
+use crate::protocol::wait::Poller;
+
+/// The state that the lock operations share.
+pub(crate) struct Context {
+    pub(crate) client: Arc<Client>,
+    pub(crate) statements: Statements,
+    pub(crate) decoder: RowDecoder,
+    /// The server logs statements, so a request waits for a fenced transaction.
+    logs_statements: bool,
+    pruner: Pruner,
+    /// A task is removing expired shares.
+    is_removing_shares: Arc<AtomicBool>,
+    poller: Poller,
+    /// The reply `None` tells the caller to send its own statement.
+    requests: Batches<Claim, Option<Attempt>>,
+    releases: Batches<Claim, Option<bool>>,
+}

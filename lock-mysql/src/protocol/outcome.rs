@@ -1,0 +1,68 @@
+//! [`RowDecoder`]: derives leases and holders from rows.
+
+use std::time::Duration;
+
+use lock_core::{Attempt, Claim, Contention, FencingToken, HeldBy, Lease, Result, Retention};
+use lock_sql::KnownRealm;
+use sqlx::mysql::MySqlRow;
+
+use crate::client::reply::Reply;
+use crate::layout::record::{Row, text};
+
+/// Derives leases and holders from rows, with the realm that is read in the same statement.
+#[derive(Debug)]
+pub(crate) struct RowDecoder {
+    pub(crate) realm: KnownRealm,
+    /// The server keeps every commit, also through a power loss.
+    pub(crate) retains_all: bool,
+}
+
+impl RowDecoder {
+    /// The rows of a reply. A row of the table of one row alone, which says that a name has none,
+    /// is left out.
+    pub(crate) fn rows(&self, reply: &Reply) -> Result<Vec<Row>> {
+        let mut rows = Vec::new();
+        for row in reply.rows() {
+            rows.extend(self.read(row).ok_or_else(|| reply.unexpected())?);
+        }
+        Ok(rows)
+    }
+
+    pub(super) fn read(&self, row: &MySqlRow) -> Option<Option<Row>> {
+        self.realm.update(text(row, "realm")??);
+        Row::read(row)
+    }
+
+    /// The lease of this claim with this token.
+    pub(crate) fn lease(&self, claim: &Claim, token: u64) -> Lease {
+        // A server that may have forgotten leases has no vote, however long it has been up: it may
+        // be another one by now.
+        let retention = if self.retains_all { Retention::Complete } else { Retention::Since(Duration::ZERO) };
+        Lease::new(claim.ttl(), Some(self.token(token)), retention)
+    }
+
+    /// The answer that this holder is in the way.
+    pub(crate) fn held(&self, row: &Row) -> Attempt {
+        Attempt::Held(Contention::new(self.held_by(row), row.remaining))
+    }
+
+    pub(crate) fn token(&self, number: u64) -> FencingToken {
+        FencingToken::new(self.realm.current(), number)
+    }
+
+    /// The holder, for people.
+    pub(crate) fn held_by(&self, row: &Row) -> HeldBy {
+        let mut by = row.held_by();
+        by.token = Some(self.token(row.token));
+        by
+    }
+}
+
+/// Retry interval where another transaction keeps a row locked: no lease says how long.
+const ROW_LOCKED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The answer that another transaction keeps a row locked: it is about to be granted the name, or is
+/// fenced by the last lease of it.
+pub(crate) fn busy() -> Attempt {
+    Attempt::Held(Contention::new(HeldBy::default(), ROW_LOCKED_RETRY_INTERVAL))
+}

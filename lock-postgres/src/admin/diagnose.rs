@@ -1,0 +1,92 @@
+//! The diagnosis of both stores: the server, its standbys and the tables, read anew.
+
+use lock_core::kit::sql::connections_finding;
+use lock_core::{Finding, Guarantees, Realm, Result};
+use sqlx::Row as _;
+
+use crate::admin::guarantees::{ServerStatus, probe};
+use crate::admin::init::{self, TableInfo};
+use crate::client::Client;
+
+/// The codes of the findings of both stores. Every answer has each of them.
+pub(crate) const FINDING_CODES: &[&str] = &[
+    "version",
+    "fsync",
+    "synchronous-commit",
+    "table",
+    "access",
+    "standby",
+    "pooler",
+    "connections",
+    "clock",
+    "guarantees",
+    "realm",
+];
+
+/// Checks the tables and the server for a new store, and logs warnings.
+pub(crate) async fn check(client: &Client) -> Result<(TableInfo, ServerStatus)> {
+    let table = init::open(client).await?;
+    let server = ServerStatus::read(client, Some(&table)).await?;
+    lock_sql::log_warnings("postgres", &server.findings());
+    Ok((table, server))
+}
+
+/// The findings about the server and the tables, for a store that promised this when it was opened,
+/// and that knows the data as this realm.
+pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
+    let table = match init::read(client).await {
+        Err(error) if error.is_retryable() => return Err(error),
+        table => table,
+    };
+    let server = ServerStatus::read(client, table.as_ref().ok()).await?;
+    let mut findings = server.findings();
+    findings.push(commit_finding(client).await.about(&*server.server));
+    findings.push(access_finding(client).await.about(&*server.server));
+    findings.push(connections_finding(client.config().connections, client.pools.is_borrowed()));
+    findings.push(Finding::guarantees(promised, &server.guarantees(client.config().mode)));
+    Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, table.map(|table| table.realm), known))
+}
+
+/// The finding `synchronous-commit`: what transactions get that do not set it, as those of the program
+/// that locks. The store's own set it.
+async fn commit_finding(client: &Client) -> Finding {
+    const CODE: &str = "synchronous-commit";
+    match client.default_setting("synchronous_commit").await {
+        Ok(value) if value == "off" => {
+            let text = "off by default: a crash can lose writes that your application committed under a lock; turn it on \
+                 for your user or database (locks and tokens are not affected, because their transactions turn it \
+                 on)";
+            Finding::warning(CODE, text)
+        }
+        Ok(value) => Finding::info(CODE, value),
+        Err(error) => Finding::info(CODE, format!("unknown: {error}")),
+    }
+}
+
+/// The roles that may change the tables although nobody granted it on purpose: `PUBLIC`, and those of the
+/// owner's default privileges, unless the current user depends on them.
+const READ_ACCESS: &str = "select
+        string_agg(distinct case a.grantee when 0 then 'PUBLIC' else a.grantee::regrole::text end, ', ') as roles
+    from pg_class c, aclexplode(c.relacl) a
+    where c.oid in (to_regclass('{t}'), to_regclass('{m}'), to_regclass('{s}')) and not c.relrowsecurity
+        and a.privilege_type in ('INSERT', 'UPDATE', 'DELETE') and a.grantee <> c.relowner
+        and (a.grantee = 0 or (pg_has_role(c.relowner, 'usage') or not pg_has_role(a.grantee, 'usage')) and exists (
+            select from pg_default_acl d, aclexplode(d.defaclacl) g
+            where d.defaclrole = c.relowner and d.defaclobjtype = 'r' and d.defaclnamespace in (0, c.relnamespace)
+                and g.grantee = a.grantee))";
+
+async fn access_finding(client: &Client) -> Finding {
+    const CODE: &str = "access";
+    let sql = client.config().table.with_names(READ_ACCESS);
+    match probe::<Option<String>>(client, &sql, |row| row.try_get("roles")).await {
+        Ok(None) => Finding::info(CODE, "default privileges open the tables to no other role"),
+        Ok(Some(roles)) => {
+            let text = format!(
+                "{roles} can take or delete any lock, through public or default privileges; unless that is intended, \
+                 revoke them, or use a separate schema with table=SCHEMA.leasehold"
+            );
+            Finding::warning(CODE, text)
+        }
+        Err(cause) => Finding::info(CODE, format!("unknown: {cause}")),
+    }
+}

@@ -1,0 +1,248 @@
+//! [`ServerStatus`]: the settings and standbys of a server, and the guarantees that follow from
+//! them.
+
+use std::time::{Duration, SystemTime};
+
+use lock_core::kit::ClockOffset;
+use lock_core::{
+    Expiry, Fact, Fault, Faults, Finding, Guarantees, LeaseLimits, Offer, Offers, Result, Severity, WaitStyle,
+};
+use sqlx::Row as _;
+use sqlx::postgres::PgRow;
+
+use crate::admin::init::{SharesTable, TableInfo};
+use crate::admin::standbys::{READ_SENDERS, READ_SIGNS, Senders, Standbys, record_hidden_sign, record_standby};
+use crate::client::Client;
+use crate::client::connection::ConnectionKind;
+use crate::config::Mode;
+use crate::config::key_form::KeyForm;
+use crate::error;
+use crate::layout::statement::Statement;
+
+/// The settings and standbys of a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ServerStatus {
+    pub(crate) server: String,
+    /// The facts from which the guarantees follow.
+    pub(crate) facts: Vec<Fact>,
+    pub(crate) version: i32,
+    pub(crate) connection: ConnectionKind,
+    pub(crate) shares: SharesTable,
+    /// `None` if no lease ends by its clock.
+    pub(crate) clock: Option<ClockOffset>,
+}
+
+pub(crate) const AT_BEST: Guarantees = lock_sql::AT_BEST.waiting(WaitStyle::Notified);
+
+/// What needs no table of shares.
+const OFFERS_WITHOUT_SHARES: Offers = Offers::of(&[Offer::Publish, Offer::Linger]);
+
+const READ_STATUS: &str = "select current_setting('fsync') = 'on' as syncs,
+    current_setting('full_page_writes') = 'on' as whole_pages,
+    current_setting('synchronous_standby_names') as names,
+    current_setting('server_version_num')::integer as version,
+    (extract(epoch from clock_timestamp()) * 1000000)::bigint as clock";
+
+/// The oldest version on which the stores were tried, as `server_version_num`.
+const OLDEST_VERSION: i32 = 130_000;
+
+const ACTION: &str = "inspecting the server";
+
+impl ServerStatus {
+    /// Reads the status. `table` is `None` if the tables could not be read.
+    pub(crate) async fn read(client: &Client, table: Option<&TableInfo>) -> Result<ServerStatus> {
+        let asked = SystemTime::now();
+        let reply = client.run(&Statement::new(ACTION, READ_STATUS), &[]).await?;
+        let row = reply.first()?;
+        let config = client.config();
+        let micros: i64 = reply.get(row, "clock")?;
+        let clock = ClockOffset::of(Duration::from_micros(micros.unsigned_abs()), asked);
+        let standbys = Standbys {
+            setting: reply.get(row, "names")?,
+            hosts: config.hosts.len(),
+            was_seen: table.is_some_and(|table| table.has_seen_standby),
+            senders: probe(client, READ_SENDERS, Senders::decode).await,
+            signs: probe(client, READ_SIGNS, |row| row.try_get("signs")).await,
+        };
+        if standbys.senders.as_ref().is_ok_and(|senders| senders.connected > 0) {
+            record_standby(client).await;
+        } else if standbys.signs.iter().flatten().any(|sign| sign.starts_with("primary_conninfo")) {
+            record_hidden_sign(client).await;
+        }
+        let flag = |column: &str| reply.get::<bool>(row, column);
+        let facts = [
+            fsync_fact(flag("syncs")?, flag("whole_pages")?).declared_durable(config.durable),
+            table_fact(table.is_some_and(|table| table.is_logged)),
+            standbys.fact(config.failover),
+        ];
+        Ok(ServerStatus {
+            server: reply.server.to_string(),
+            facts: facts.map(|fact| fact.about(&*reply.server)).into(),
+            version: reply.get(row, "version")?,
+            connection: client.kind(),
+            shares: table.map_or(SharesTable::Missing, |table| table.shares),
+            clock: (config.mode == Mode::Rows).then_some(clock),
+        })
+    }
+
+    /// The guarantees of a store on this server.
+    pub(crate) fn guarantees(&self, mode: Mode) -> Guarantees {
+        let at_best = match mode {
+            Mode::Rows => {
+                let waiting =
+                    if self.connection == ConnectionKind::Direct { WaitStyle::Notified } else { WaitStyle::Polled };
+                let offers = if self.shares == SharesTable::Ready { Offers::ALL } else { OFFERS_WITHOUT_SHARES };
+                AT_BEST.waiting(waiting).offers(offers)
+            }
+            // An advisory lock lives in the server's memory, as long as the connection that has it.
+            Mode::Advisory(form) => AT_BEST
+                .records_survive(Faults::NONE)
+                .offers(Offers::NONE)
+                .run_records(false)
+                .holder_times(false)
+                .numeric_names(form == KeyForm::Raw)
+                .expiry(Expiry::Connection)
+                .waiting(WaitStyle::Polled)
+                .limits(LeaseLimits::NONE.ends_with_process()),
+        };
+        at_best.given(&self.facts)
+    }
+
+    /// The findings about the server and its table.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let mut findings = vec![self.version_finding().about(&*self.server)];
+        findings.extend(self.facts.iter().map(Fact::finding));
+        let table = findings.iter_mut().find(|finding| finding.code == "table" && finding.severity == Severity::Info);
+        if let Some((table, shares)) = table.zip(self.shares_finding()) {
+            *table = shares.about(&*self.server);
+        }
+        findings.extend([self.pooler_finding(), self.clock_finding()].map(|finding| finding.about(&*self.server)));
+        findings
+    }
+
+    fn version_finding(&self) -> Finding {
+        let version = format!("{}.{}", self.version / 10_000, self.version % 10_000);
+        match self.version < OLDEST_VERSION {
+            true => Finding::warning("version", format!("{version} is older than 13 and has not been tested")),
+            false => Finding::info("version", version),
+        }
+    }
+
+    fn shares_finding(&self) -> Option<Finding> {
+        let text = match self.shares {
+            SharesTable::Ready => return None,
+            SharesTable::Missing => {
+                "the table is from an earlier version, without read locks, semaphores and run records; run \
+                 `leasehold init URL` to add them"
+            }
+            SharesTable::Denied => {
+                "read locks, semaphores and run records are unavailable; grant this user the privileges on the \
+                 shares table listed in docs/stores/postgres.md"
+            }
+        };
+        Some(Finding::warning("table", text))
+    }
+
+    fn clock_finding(&self) -> Finding {
+        match self.clock {
+            Some(clock) => clock.finding(),
+            None => Finding::info("clock", "not relevant: advisory locks end with their connection"),
+        }
+    }
+
+    fn pooler_finding(&self) -> Finding {
+        match self.connection {
+            ConnectionKind::Direct => Finding::info("pooler", "no pooler that shares connections was detected"),
+            ConnectionKind::Pooled => {
+                let text = "a pooler is in use, so in any pool mode waiters poll instead of being notified of \
+                     releases; connect directly to the server";
+                Finding::warning("pooler", text)
+            }
+        }
+    }
+}
+
+fn fsync_fact(has_fsync: bool, has_full_page_writes: bool) -> Fact {
+    let on = |is_on| if is_on { "on" } else { "off" };
+    let seen = format!("fsync {}, full_page_writes {}", on(has_fsync), on(has_full_page_writes));
+    let fact = match has_fsync && has_full_page_writes {
+        true => Fact::confirmed("fsync", seen),
+        false => Fact::refuted(
+            "fsync",
+            format!("{seen}: a power loss can lose locks and tokens"),
+            "turn both on, or declare durable=true if the service's storage keeps every commit",
+        ),
+    };
+    fact.protects(Fault::PowerLoss)
+}
+
+fn table_fact(is_logged: bool) -> Fact {
+    let fact = match is_logged {
+        true => Fact::confirmed("table", "the table is WAL-logged"),
+        false => Fact::refuted(
+            "table",
+            "the table is unlogged, so a crash empties it and tokens restart",
+            "run alter table … set logged",
+        ),
+    };
+    fact.protects(AT_BEST.records_survive)
+}
+
+/// Runs a query that the server may refuse. The error is the reason.
+pub(crate) async fn probe<T>(client: &Client, sql: &str, decode: fn(&PgRow) -> sqlx::Result<T>) -> Result<T, String> {
+    let reply = client.run(&Statement::new(ACTION, sql), &[]).await.map_err(|failed| error::cause(&failed.error))?;
+    reply.rows.first().ok_or(sqlx::Error::RowNotFound).and_then(decode).map_err(|failed| failed.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use lock_core::Severity;
+
+    use super::*;
+
+    fn server() -> ServerStatus {
+        ServerStatus {
+            server: "here".to_owned(),
+            facts: vec![fsync_fact(true, true), table_fact(true)],
+            version: 150_000,
+            connection: ConnectionKind::Direct,
+            shares: SharesTable::Ready,
+            clock: None,
+        }
+    }
+
+    fn tokens(server: &ServerStatus) -> Faults {
+        server.guarantees(Mode::Rows).tokens_survive.unwrap()
+    }
+
+    /// The codes of the findings that are worse than a plain fact.
+    fn warnings(server: &ServerStatus) -> Vec<&'static str> {
+        let findings = server.findings().into_iter();
+        findings.filter(|finding| finding.severity > Severity::Info).map(|finding| finding.code).collect()
+    }
+
+    #[test]
+    fn a_server_alone_promises_all_and_is_enough_for_correctness() {
+        assert_eq!(server().guarantees(Mode::Rows), AT_BEST);
+        assert!(AT_BEST.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
+        assert_eq!(warnings(&server()), [] as [&str; 0]);
+    }
+
+    #[test]
+    fn what_is_not_synced_or_logged_is_not_promised() {
+        let lazy = ServerStatus { facts: vec![fsync_fact(false, true)], ..server() };
+        assert_eq!(AT_BEST.tokens_survive.unwrap() - tokens(&lazy), Fault::PowerLoss.into());
+        assert_eq!(warnings(&lazy), ["fsync"]);
+        let unlogged = ServerStatus { facts: vec![table_fact(false)], ..server() };
+        assert!(!tokens(&unlogged).contains(Fault::Crash.into()));
+        assert!(unlogged.guarantees(Mode::Rows).records_survive.is_empty());
+        assert_eq!(warnings(&unlogged), ["table"]);
+    }
+
+    #[test]
+    fn an_old_server_and_a_pooler_are_found() {
+        let old = ServerStatus { version: 120_017, connection: ConnectionKind::Pooled, ..server() };
+        assert_eq!(warnings(&old), ["version", "pooler"]);
+        assert!(old.findings()[0].text.starts_with("12.17 "), "{:?}", old.findings());
+    }
+}

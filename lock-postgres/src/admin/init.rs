@@ -1,0 +1,198 @@
+//! Checking and creating the tables, and starting a new realm.
+
+use lock_core::{Error, ErrorKind, Realm, Result};
+use sqlx::Row as _;
+
+use crate::admin::standbys::record_hidden_sign;
+use crate::client::Client;
+use crate::config::{Mode, PostgresConfig};
+use crate::error;
+use crate::layout::realm::{RealmId, origin};
+use crate::layout::schema;
+use crate::layout::statement::{Statement, Value};
+use crate::protocol::realm::RealmCache;
+
+/// `$2` is the table of leases, and `$3` that of shares, which this user may use or not. Layout 1 has no
+/// column `standby_seen`.
+const META: &str = "select m.version, m.mode, m.realm, to_jsonb(m) ->> 'standby_seen' is not null as standby_seen,
+    {origin} as origin,
+    (select c.relpersistence::text from pg_class c join pg_namespace n on n.oid = c.relnamespace
+     where n.nspname = $1 and c.relname = $2) as persistence,
+    (select has_table_privilege(c.oid, 'select') and has_table_privilege(c.oid, 'insert')
+         and has_table_privilege(c.oid, 'update') and has_table_privilege(c.oid, 'delete')
+     from pg_class c join pg_namespace n on n.oid = c.relnamespace
+     where n.nspname = $1 and c.relname = $3) as may_share,
+    coalesce((select c.relpersistence = 'p' from pg_class c join pg_namespace n on n.oid = c.relnamespace
+     where n.nspname = $1 and c.relname = $3), true) as shares_logged,
+    (row_security_active(to_regclass('{t}')) or row_security_active(to_regclass('{m}'))
+        or row_security_active(to_regclass('{s}'))) is true as has_row_security
+    from (select) as one left join {m} m on m.id = 1";
+
+/// The tables in which row-level security can hide rows from this user. A hidden reader would not keep a
+/// writer out.
+const FILTERED_TABLES: &str = "select t::text as name
+    from unnest(array[to_regclass('{t}'), to_regclass('{m}'), to_regclass('{s}')]) as t
+    where row_security_active(t) and (
+        select bool_or(p.polpermissive and pg_get_expr(p.polqual, p.polrelid) = 'true')
+            and bool_and(p.polpermissive or pg_get_expr(p.polqual, p.polrelid) = 'true')
+        from pg_policy p where p.polrelid = t and p.polcmd in ('*', 'r')
+            and exists (select from unnest(p.polroles) as r where r = 0 or pg_has_role(r, 'usage'))) is not true";
+
+/// Replaces the realm's ID with `$1`, if it is `$2` or `$2` is empty.
+const NEW_REALM: &str = "update {m} set realm = $1 where id = 1 and $2 in (realm, '') returning realm";
+
+/// The facts about the tables.
+#[derive(Debug)]
+pub(crate) struct TableInfo {
+    pub(crate) realm: Realm,
+    id: String,
+    system: String,
+    origin: u32,
+    /// Writes to them go to the server's log (WAL).
+    pub(crate) is_logged: bool,
+    pub(crate) has_seen_standby: bool,
+    pub(crate) shares: SharesTable,
+}
+
+impl TableInfo {
+    /// The error for an operation that needs the shares table, if that cannot be used.
+    pub(crate) fn shares_error(&self, config: &PostgresConfig) -> Option<Error> {
+        let (kind, remedy) = match self.shares {
+            SharesTable::Ready => return None,
+            SharesTable::Missing => (ErrorKind::InvalidConfig, "run `leasehold init URL`"),
+            SharesTable::Denied => (ErrorKind::Denied, "grant select, insert, update, delete on it"),
+        };
+        let (place, table) = (config.location(), &config.table);
+        Some(Error::refused(kind, format!("{place}: run records need the table {table}_shares; {remedy}")))
+    }
+
+    pub(crate) fn realm_cache(&self) -> RealmCache {
+        RealmCache::new(self.realm.clone(), self.origin)
+    }
+
+    /// Writes a new ID, if the current one is `expected` or that is empty. Returns it if it was written.
+    async fn replace_id(&self, client: &Client, expected: &str) -> Result<Option<String>> {
+        let id = RealmId::fresh(&self.id, &self.system, self.origin).to_string();
+        let statement = Statement::write(NEW_REALM_ACTION, &client.config().table, NEW_REALM);
+        let reply = client.run(&statement, &[Value::text(&id), Value::text(expected)]).await?;
+        Ok((!reply.rows.is_empty()).then_some(id))
+    }
+}
+
+const NEW_REALM_ACTION: &str = "starting a new realm";
+
+/// As [`read`], but starts a new realm first if the data is a copy, whose tokens the original also issues.
+pub(crate) async fn open(client: &Client) -> Result<TableInfo> {
+    let table = read(client).await?;
+    if !RealmId::has_moved(&table.id, &table.system, table.origin) {
+        return Ok(table);
+    }
+    if table.replace_id(client, &table.id).await?.is_some() {
+        let text = "the lock tables were restored, copied or upgraded, so a new realm began; fences must adopt it";
+        tracing::warn!(target: "leasehold", store = "postgres", "{text}");
+    }
+    read(client).await
+}
+
+/// Starts a new realm.
+pub(crate) async fn new_realm(client: &Client, cache: &RealmCache) -> Result<Realm> {
+    let table = read(client).await?;
+    match table.replace_id(client, "").await? {
+        Some(id) => Ok(cache.update(&table.system, &id)),
+        None => Err(error::unexpected_reply(&client.config().location(), NEW_REALM_ACTION)),
+    }
+}
+
+/// The state of the table of shares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SharesTable {
+    /// It is there, or the mode needs none.
+    Ready,
+    /// The tables are of an earlier version.
+    Missing,
+    /// This user lacks rights on it.
+    Denied,
+}
+
+/// Checks that the tables exist, and are those that this configuration needs.
+pub(crate) async fn read(client: &Client) -> Result<TableInfo> {
+    let (table, mode) = (&client.config().table, client.config().mode);
+    let statement = Statement::new("inspecting the tables", table.with_names(&META.replace("{origin}", &origin())));
+    let values = [table.schema().to_owned(), table.name().to_owned(), table.shares_name()].map(Value::Text);
+    let reply = client.run(&statement, &values).await?;
+    let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
+    let row = reply.first()?;
+    if reply.get(row, "has_row_security")? {
+        let filtered = Statement::new(statement.action, table.with_names(FILTERED_TABLES));
+        if let Some(filtered) = client.run(&filtered, &[]).await?.rows.first() {
+            let name: String = filtered.try_get("name").map_err(|_| reply.unexpected())?;
+            let text = format!(
+                "{}: row-level security hides rows of {name} from this user; disable it, or run `create policy \
+                 leasehold on {name} to USER using (true)`",
+                reply.server
+            );
+            return Err(Error::refused(ErrorKind::Denied, text));
+        }
+    }
+    let Some(version) = reply.get::<Option<i32>>(row, "version")? else {
+        return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));
+    };
+    let text = |column: &str| reply.get::<String>(row, column);
+    if let Some(mismatch) = schema::mismatch(table, mode, version, &text("mode")?) {
+        return Err(refuse(mismatch));
+    }
+    let persistence: Option<String> = reply.get(row, "persistence")?;
+    let Some(persistence) = persistence else {
+        return Err(refuse(format!("the table {table} is missing; run `leasehold init URL`")));
+    };
+    let origin = row.try_get::<i64, _>("origin").ok().and_then(|origin| u32::try_from(origin).ok());
+    let (id, origin) = (text("realm")?, origin.ok_or_else(|| reply.unexpected())?);
+    Ok(TableInfo {
+        realm: Realm::new(RealmId::realm_text(&id, &reply.system, origin)),
+        id,
+        system: reply.system.to_string(),
+        origin,
+        has_seen_standby: reply.get(row, "standby_seen")?,
+        is_logged: persistence == "p" && reply.get(row, "shares_logged")?,
+        shares: match (mode, reply.get::<Option<bool>>(row, "may_share")?) {
+            (Mode::Advisory(_), _) | (Mode::Rows, Some(true)) => SharesTable::Ready,
+            (Mode::Rows, Some(false)) => SharesTable::Denied,
+            (Mode::Rows, None) => SharesTable::Missing,
+        },
+    })
+}
+
+/// Creates any missing tables, as `leasehold init` does. It is idempotent, and waits up to a minute for
+/// concurrent calls.
+///
+/// # Errors
+///
+/// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, or tables from a newer
+/// version or for the other mode; [`Denied`](lock_core::ErrorKind::Denied) if this user may not create
+/// tables; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
+/// [`TimedOut`](lock_core::ErrorKind::TimedOut).
+///
+/// # Cancel safety
+///
+/// The tables are created atomically.
+pub async fn init(config: PostgresConfig) -> Result<()> {
+    config.check()?;
+    let client = Client::open(&config).await?;
+    let created = client.script("creating the tables", &schema::script(&config), schema::QUEUE_TIMEOUT).await;
+    created.map_err(|failed| match failed.kind() {
+        ErrorKind::Denied => {
+            let text = format!(
+                "{}: creating the table {}: {}; init needs CREATE on the schema, or on the database if the schema is \
+                 missing, and must own existing tables; choose another schema with table=SCHEMA.leasehold",
+                client.config().location(),
+                config.table,
+                error::cause(&failed)
+            );
+            Error::refused(ErrorKind::Denied, text)
+        }
+        _ => failed,
+    })?;
+    open(&client).await?;
+    record_hidden_sign(&client).await;
+    Ok(())
+}

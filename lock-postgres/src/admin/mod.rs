@@ -1,0 +1,6 @@
+//! Creating the tables, and probing the server. Inspection, breaking and pruning are in `lock-sql`.
+
+pub(crate) mod diagnose;
+pub(crate) mod guarantees;
+pub(crate) mod init;
+pub(crate) mod standbys;

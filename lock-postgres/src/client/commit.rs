@@ -1,0 +1,121 @@
+//! [`confirm_commit`]: checks that the synchronous standbys have a commit.
+//!
+//! A commit whose wait for them is cancelled succeeds with only a warning, which sqlx does not expose.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::{Effect, Error, ErrorKind, Result};
+use sqlx::Row as _;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::client::connection::{Connection, ConnectionKind};
+use crate::error;
+use crate::layout::statement::{Statement, Value};
+
+/// Counts the standbys that have flushed the WAL up to `$1`, or up to its current end if `$1` is empty.
+const READ_PROGRESS: &str = "with t as materialized (
+        select coalesce(nullif($1, '')::pg_lsn, pg_current_wal_flush_lsn()) as lsn)
+    select current_setting('synchronous_standby_names') as setting, (select lsn::text from t) as target,
+        count(*) filter (where sync_state in ('sync', 'quorum') and flush_lsn >= (select lsn from t)) as flushed,
+        count(*) filter (where sync_state is null) as hidden
+    from pg_stat_replication";
+
+const MAX_PAUSE: Duration = Duration::from_millis(50);
+
+/// Waits until the standbys have what `statement` wrote or saw. It does nothing for a read, or on a server
+/// without a synchronous standby.
+///
+/// A request that was not granted is confirmed too, because the lease in its way may be a commit that hangs.
+pub(crate) async fn confirm_commit(
+    connection: &mut Connection,
+    kind: ConnectionKind,
+    statement: &Statement,
+    deadline: Instant,
+) -> Result<()> {
+    let is_synchronous = connection.backend.check.state.has_synchronous_standby;
+    let Some(barrier) = statement.barrier.as_ref().filter(|_| is_synchronous) else { return Ok(()) };
+    let confirmed = timeout_at(deadline, Box::pin(wait_for_standbys(connection, kind, barrier))).await;
+    let unconfirmed = |kind| {
+        let text = "the synchronous standby did not confirm the commit; the outcome is unknown";
+        Error::new(kind, Effect::Unknown, format!("{}: {}: {text}", connection.server, statement.action))
+    };
+    match confirmed {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(failed)) => Err(unconfirmed(ErrorKind::Unavailable).with_source(failed.to_string())),
+        Err(_) => Err(unconfirmed(ErrorKind::TimedOut)),
+    }
+}
+
+async fn wait_for_standbys(connection: &mut Connection, kind: ConnectionKind, barrier: &Arc<str>) -> sqlx::Result<()> {
+    const ACTION: &str = "confirming a commit";
+    let progress = Statement::new(ACTION, READ_PROGRESS);
+    let (mut target, mut pause) = (String::new(), Duration::ZERO);
+    loop {
+        let rows = match connection.run(kind, &progress, &[Value::Text(target)]).await {
+            Err(failed) if error::sqlstate(&failed).as_deref() == Some("42501") => break,
+            rows => rows?,
+        };
+        let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
+        let required = SynchronousSetting::parse(row.try_get("setting")?).required;
+        if row.try_get::<i64, _>("flushed")? >= required {
+            return Ok(());
+        }
+        if row.try_get::<i64, _>("hidden")? >= required {
+            break;
+        }
+        target = row.try_get("target")?;
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        pause = (pause * 2).clamp(Duration::from_millis(1), MAX_PAUSE);
+    }
+    // This role cannot see the standbys' progress. A later commit waits for everything before it.
+    connection.run(kind, &Statement::new(ACTION, barrier.clone()), &[]).await.map(drop)
+}
+
+/// The numbers in `synchronous_standby_names`, which is `[FIRST | ANY] n (names)`, `names` or empty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SynchronousSetting {
+    /// How many standbys a commit waits for.
+    pub(crate) required: i64,
+    /// How many standbys it names, without `*`.
+    pub(crate) named: i64,
+}
+
+impl SynchronousSetting {
+    /// Parses a value that the server has accepted.
+    pub(crate) fn parse(setting: &str) -> SynchronousSetting {
+        // Quoted names can contain commas and parentheses.
+        let plain: Vec<_> = setting.split('"').step_by(2).collect();
+        let plain = plain.join("name");
+        let (required, names) = match plain.split_once('(') {
+            Some((head, names)) => {
+                (head.trim_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(i64::MAX), names)
+            }
+            None => (i64::from(!plain.trim().is_empty()), plain.as_str()),
+        };
+        let names = names.split([',', ')']).map(str::trim).filter(|name| !["", "*"].contains(name));
+        SynchronousSetting { required, named: names.map(|_| 1).sum() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_form_is_parsed() {
+        for (setting, required, named) in [
+            ("", 0, 0),
+            ("*", 1, 0),
+            ("2, 3", 1, 2),
+            ("2(a,*)", 2, 1),
+            ("first 12 (a, b)", 12, 2),
+            ("ANY 1 (\"a,b\", \"c\"\")\")", 1, 2),
+            ("\"3 (a\"", 1, 1),
+        ] {
+            assert_eq!(SynchronousSetting::parse(setting), SynchronousSetting { required, named }, "{setting}");
+        }
+    }
+}

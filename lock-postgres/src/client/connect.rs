@@ -1,0 +1,414 @@
+//! Opening and checking a connection to the primary.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use lock_core::kit::sql::TlsMode;
+use lock_core::{Effect, Error, ErrorKind, Result, random};
+use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::{ConnectOptions as _, Connection as _, PgConnection, Row as _};
+use tokio::time::{Instant, timeout};
+
+use crate::client::connection::{
+    Backend, Connection, ConnectionKind, RawConnection, SEARCH_PATH, SETTINGS, set_local, set_session,
+};
+use crate::client::failover::{CurrentPrimary, PrimaryCheck, STARTED, ServerState};
+use crate::client::tls::Endpoint;
+use crate::config::{DEFAULT_PORT, PostgresConfig};
+use crate::error;
+
+const SERVER_CHECK: &str = "select current_setting('leasehold.connection', true) as mark, pg_backend_pid() as pid, \
+     current_setting('server_encoding') as encoding, current_setting('transaction_isolation') as isolation, \
+     has_function_privilege('pg_control_system()', 'execute') as may_ask, \
+     has_table_privilege('pg_db_role_setting', 'select') as may_read_defaults, \
+     ceil(date_part('epoch', clock_timestamp()))::bigint as clock";
+
+/// Connects to the primary among the hosts, with the login that is right now. The last known primary is
+/// tried first. Each host has the whole connect time-out.
+pub(crate) async fn connect(
+    config: &PostgresConfig,
+    kind: ConnectionKind,
+    primary: &Arc<CurrentPrimary>,
+) -> Result<Connection> {
+    let config = &*config.logged_in().await?;
+    let (mut refusal, known) = (None, primary.host());
+    let mut hosts: Vec<_> = (0..config.hosts.len()).map(|position| (position, Host::at(config, position))).collect();
+    hosts.sort_by_key(|(position, _)| *position != known);
+    for (position, host) in hosts {
+        match connect_to_host(config, host, kind).await {
+            Ok(mut connection) => match timeout(config.connect_timeout, connection.register(primary, position)).await {
+                Ok(()) => return Ok(connection),
+                Err(_) => drop(refusal.get_or_insert_with(|| too_late(config, host))),
+            },
+            // The refusal of a host that is up explains more than the silence of one that is down.
+            Err(error) if is_final(&error) => refusal = Some(error),
+            Err(error) => drop(refusal.get_or_insert(error)),
+        }
+    }
+    Err(refusal.unwrap_or_else(|| Error::invalid_config("no host is configured")))
+}
+
+/// Detects whether a pooler that shares connections is in the way. If none is, the connection that
+/// found it out is of use.
+pub(crate) async fn detect_pooler(
+    config: &PostgresConfig,
+    primary: &Arc<CurrentPrimary>,
+) -> Result<(ConnectionKind, Option<Connection>)> {
+    match connect(config, ConnectionKind::Direct, primary).await {
+        Ok(connection) => Ok((ConnectionKind::Direct, Some(connection))),
+        Err(error) if error.kind() == ErrorKind::TooWeak => Ok((ConnectionKind::Pooled, None)),
+        Err(error) => Err(error),
+    }
+}
+
+/// True if another address of the same name would refuse for the same reason.
+fn is_final(error: &Error) -> bool {
+    !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::TimedOut)
+}
+
+fn location(config: &PostgresConfig, host: Host<'_>) -> String {
+    let database = config.database.as_deref().unwrap_or_default();
+    format!("postgres {}:{}/{database}", host.name, host.port)
+}
+
+async fn connect_to_host(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind) -> Result<Connection> {
+    let limit = config.connect_timeout;
+    let deadline = Instant::now() + limit;
+    let addresses = timeout(limit, resolve(host)).await.unwrap_or_default();
+    let connected = connect_to_addresses(config, host, kind, &addresses, deadline).await;
+    connected.map_err(|failure| failure.unwrap_or_else(|| too_late(config, host)))
+}
+
+fn too_late(config: &PostgresConfig, host: Host<'_>) -> Error {
+    Error::no_answer(format_args!("{}: connecting", location(config, host)), config.connect_timeout, Effect::None)
+}
+
+/// The addresses of a host whose name has several; else none.
+async fn resolve(host: Host<'_>) -> Vec<SocketAddr> {
+    if host.is_socket() || host.address.is_some() {
+        return Vec::new();
+    }
+    // For a name that cannot be resolved, the client reports the error when it connects.
+    let found = tokio::net::lookup_host((host.name, host.port)).await;
+    let found: Vec<_> = found.map(Iterator::collect).unwrap_or_default();
+    if found.len() > 1 { found } else { Vec::new() }
+}
+
+/// Connects to the addresses in turn, each with an equal share of the remaining time, until one is
+/// the primary's. `Err(None)`: none answered.
+async fn connect_to_addresses(
+    config: &PostgresConfig,
+    host: Host<'_>,
+    kind: ConnectionKind,
+    addresses: &[SocketAddr],
+    deadline: Instant,
+) -> Result<Connection, Option<Error>> {
+    let mut failure = None;
+    for number in 0..addresses.len().max(1) {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let share = remaining / u32::try_from(addresses.len().max(1) - number).unwrap_or(u32::MAX);
+        // The client itself connects to the first address of a name.
+        let address = addresses.get(number).copied().filter(|_| number > 0);
+        let host = Host { address: address.or(host.address), ..host };
+        match timeout(share, connect_by_ssl_mode(config, host, kind)).await {
+            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Err(error)) if is_final(&error) => return Err(Some(error)),
+            Ok(Err(error)) => drop(failure.get_or_insert(error)),
+            Err(_) => {}
+        }
+    }
+    Err(failure)
+}
+
+/// Connects as `sslmode` demands. With `allow` and `prefer`, libpq tries the other kind of connection if
+/// `pg_hba.conf` rejects the first, which sqlx does not.
+async fn connect_by_ssl_mode(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind) -> Result<Connection> {
+    let mark = random::hex128();
+    let server = location(config, host);
+    let mut endpoint = endpoint(config, host, kind, &mark)?;
+    let mut client = open_client(&endpoint).await;
+    if let Err(failure) = &client
+        && error::sqlstate(failure).as_deref() == Some("28000")
+    {
+        let is_tls_rejected = failure.to_string().contains("SSL") && config.tls.ca.is_none();
+        match endpoint.options.get_ssl_mode() {
+            PgSslMode::Allow => {
+                endpoint = endpoint.with_ssl_mode(PgSslMode::Require);
+                client = open_client(&endpoint).await;
+            }
+            PgSslMode::Prefer if is_tls_rejected => {
+                endpoint = endpoint.with_ssl_mode(PgSslMode::Disable);
+                client = open_client(&endpoint).await;
+            }
+            _ => {}
+        }
+    }
+    match client {
+        Ok(client) => check_server(config, RawConnection::Own(client), endpoint, &server, kind, &mark).await,
+        // A pooler refuses settings that it does not pass on.
+        Err(failure) if kind == ConnectionKind::Direct && error::is_unknown_setting(&failure) => {
+            Err(pooler_error(&server))
+        }
+        Err(failure)
+            if error::sqlstate(&failure).as_deref() == Some("28P01")
+                && config.password_for(host.name, host.port).is_none() =>
+        {
+            let text = format!(
+                "{server}: no password for the user {:?}; set it in the URL, PGPASSWORD or a matching line of ~/.pgpass",
+                endpoint.options.get_username()
+            );
+            Err(Error::refused(ErrorKind::Denied, text))
+        }
+        Err(failure) => Err(error::classify_connect(&server, &failure)),
+    }
+}
+
+async fn open_client(endpoint: &Endpoint) -> sqlx::Result<PgConnection> {
+    endpoint.open(|options| async move { PgConnection::connect_with(&options).await }).await
+}
+
+/// Checks that a new connection leads to the primary, in the way that was expected.
+pub(crate) async fn check_server(
+    config: &PostgresConfig,
+    mut client: RawConnection,
+    endpoint: Endpoint,
+    server: &str,
+    kind: ConnectionKind,
+    mark: &str,
+) -> Result<Connection> {
+    let failure = |failure: sqlx::Error| error::classify_connect(server, &failure);
+    let unexpected = |_: sqlx::Error| error::unexpected_reply(server, "inspecting the server");
+    let sql = format!("{}; {SERVER_CHECK}", set_local(SEARCH_PATH));
+    let row = sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).fetch_one(&mut *client).await.map_err(failure)?;
+    let seen: Option<String> = row.try_get("mark").map_err(unexpected)?;
+    let isolation: String = row.try_get("isolation").map_err(unexpected)?;
+    if kind == ConnectionKind::Direct && (seen.as_deref() != Some(mark) || isolation != "read committed") {
+        return Err(pooler_error(server));
+    }
+    let encoding: String = row.try_get("encoding").map_err(unexpected)?;
+    if encoding != "UTF8" {
+        let text = format!("{server}: the database encoding is {encoding}, but lock names need UTF8");
+        return Err(Error::invalid_config(text));
+    }
+    let may = |column: &str| row.try_get::<bool, _>(column).map_err(unexpected);
+    let sql = format!("{}; {}", set_local(SEARCH_PATH), ServerState::query(may("may_read_defaults")?));
+    let system = if may("may_ask")? { "(select system_identifier::text from pg_control_system())" } else { "''" };
+    let first = sqlx::raw_sql(sqlx::AssertSqlSafe(format!("{sql}, {system} as system")));
+    let found = first.fetch_one(&mut *client).await.map_err(failure)?;
+    let state = ServerState::decode(&found).map_err(unexpected)?;
+    if state.is_read_only {
+        let text = format!("{server}: the server is a read-only standby, or default_transaction_read_only is on");
+        return Err(Error::refused(ErrorKind::Unavailable, text));
+    }
+    let system: String = found.try_get("system").map_err(unexpected)?;
+    let (pid, clock): (i32, i64) = (row.try_get("pid").map_err(unexpected)?, row.try_get("clock").map_err(unexpected)?);
+    let tag = format!("/* leasehold {mark} */");
+    let condition = match kind {
+        // The times rule out a reused process ID.
+        ConnectionKind::Direct => {
+            format!("pid = {pid} and backend_start <= to_timestamp({clock}) and {STARTED} = {}", state.started)
+        }
+        ConnectionKind::Pooled => format!("starts_with(query, '{tag}')"),
+    };
+    let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), state };
+    let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition);
+    Ok(Connection { client, system: Arc::from(system), server: Arc::from(server), endpoint, backend })
+}
+
+/// The error if settings did not reach the server. [`detect_pooler`] knows it by its kind.
+fn pooler_error(server: &str) -> Error {
+    Error::refused(ErrorKind::TooWeak, format!("{server}: connected through a pooler that shares connections"))
+}
+
+/// One of the configured hosts.
+#[derive(Clone, Copy)]
+pub(crate) struct Host<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) port: u16,
+    /// Its `hostaddr`.
+    pub(crate) address: Option<SocketAddr>,
+}
+
+impl Host<'_> {
+    pub(crate) fn at(config: &PostgresConfig, position: usize) -> Host<'_> {
+        let (name, port) = &config.hosts[position];
+        let port = port.unwrap_or(DEFAULT_PORT);
+        let address = config.libpq.of_host("hostaddr", position).and_then(|address| address.parse().ok());
+        Host { name, port, address: address.map(|address| SocketAddr::new(address, port)) }
+    }
+
+    pub(crate) fn is_socket(&self) -> bool {
+        self.address.is_none() && self.name.starts_with(['/', '@'])
+    }
+}
+
+/// The settings of a direct connection. A plan that was prepared while a table was empty must be
+/// right for a large one too, and the server must notice when this process is gone.
+const DIRECT_SETTINGS: [(&str, &str); 8] = [
+    ("default_transaction_isolation", "read committed"),
+    // Else a statement for a few entries seems cheaper with a plan of its own, and is planned anew each
+    // time, which costs more than all that it does.
+    ("plan_cache_mode", "force_generic_plan"),
+    ("enable_seqscan", "off"),
+    ("enable_hashjoin", "off"),
+    ("enable_mergejoin", "off"),
+    // A disabled plan type costs so much on paper that the server would compile the statement
+    // first.
+    ("jit", "off"),
+    ("tcp_keepalives_idle", "15"),
+    ("tcp_user_timeout", "30000"),
+];
+
+/// The setting by which a connection is known as direct: only this program gives it.
+pub(crate) const MARK_SETTING: &str = "leasehold.connection";
+
+/// How to connect to this host. A direct connection carries `mark`.
+pub(crate) fn endpoint(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind, mark: &str) -> Result<Endpoint> {
+    let options = of_host(config, host)?.ssl_mode(ssl_mode(config, host)?);
+    let options = match kind {
+        ConnectionKind::Pooled => options.extra_float_digits(None).statement_cache_capacity(0),
+        ConnectionKind::Direct => {
+            let statement_timeout = statement_timeout(config);
+            options
+                .options(SETTINGS)
+                .options(DIRECT_SETTINGS)
+                .options([("statement_timeout", statement_timeout.as_str()), (MARK_SETTING, mark)])
+        }
+    };
+    Ok(Endpoint {
+        options: options.disable_statement_logging(),
+        address: host.address,
+        tls: Some(config.tls.clone()),
+        needs_tls13: config.libpq.get("ssl_min_protocol_version").is_some_and(|least| least.ends_with("1.3")),
+    })
+}
+
+fn statement_timeout(config: &PostgresConfig) -> String {
+    format!("{}ms", config.response_timeout.as_millis())
+}
+
+/// The statements that give one transaction behind a pooler its settings.
+pub(crate) fn pooled_settings(config: &PostgresConfig) -> String {
+    let statement_timeout = statement_timeout(config);
+    let all = SETTINGS.into_iter().chain([("statement_timeout", statement_timeout.as_str())]);
+    format!("set transaction isolation level read committed; {}", all.map(set_local).collect::<Vec<_>>().join("; "))
+}
+
+/// The statements that give an open connection the settings of a direct one.
+pub(crate) fn direct_settings(config: &PostgresConfig, mark: &str) -> String {
+    let statement_timeout = statement_timeout(config);
+    let others = [("statement_timeout", statement_timeout.as_str()), (MARK_SETTING, mark)];
+    let all = SETTINGS.into_iter().chain(DIRECT_SETTINGS).chain(others);
+    all.map(set_session).collect::<Vec<_>>().join("; ")
+}
+
+fn of_host(config: &PostgresConfig, host: Host<'_>) -> Result<PgConnectOptions> {
+    // sqlx takes unparsed `options` only from a URL, and from PGOPTIONS. `password=` keeps it from reading the
+    // password file.
+    let is_new = |text: &&str| std::env::var("PGOPTIONS").ok().as_deref() != Some(*text);
+    let url = lock_core::StoreUrl::new("postgres").with_key("password", "");
+    let url =
+        config.libpq.get("options").filter(is_new).into_iter().fold(url, |url, text| url.with_key("options", text));
+    let options: PgConnectOptions =
+        url.reveal().parse().map_err(|error| Error::invalid_config(format!("options= is invalid: {error}")))?;
+    let mut options = options.host(host.name).port(host.port);
+    match (host.address, host.name.strip_prefix('@')) {
+        (Some(address), _) if host.name.starts_with(['/', '@']) => options = options.host(&address.ip().to_string()),
+        (None, Some(name)) => options = options.socket(format!("\0{name}")),
+        _ => {}
+    }
+    options = with_login(options, config);
+    if let Some(password) = config.password_for(host.name, host.port) {
+        options = options.password(&password);
+    }
+    let database = config.database.clone().unwrap_or_else(|| options.get_username().to_owned());
+    Ok(options.database(&database).application_name(&config.application_name()))
+}
+
+/// With the user and the password of the configuration, if it has them.
+pub(crate) fn with_login(mut options: PgConnectOptions, config: &PostgresConfig) -> PgConnectOptions {
+    if let Some(user) = &config.user {
+        options = options.username(user);
+    }
+    if let Some(password) = &config.password {
+        options = options.password(password);
+    }
+    options
+}
+
+fn ssl_mode(config: &PostgresConfig, host: Host<'_>) -> Result<PgSslMode> {
+    if host.is_socket() && config.libpq.get("channel_binding") == Some("require") {
+        let text = format!("channel_binding=require needs TLS, which the socket in {} lacks; remove it", host.name);
+        return Err(Error::invalid_config(text));
+    }
+    // As in libpq, a socket never uses TLS.
+    Ok(match if host.is_socket() { TlsMode::Disable } else { config.tls_mode.unwrap_or(TlsMode::Prefer) } {
+        TlsMode::Disable => PgSslMode::Disable,
+        TlsMode::Allow => PgSslMode::Allow,
+        TlsMode::Prefer => PgSslMode::Prefer,
+        TlsMode::Require => PgSslMode::Require,
+        TlsMode::VerifyCa => PgSslMode::VerifyCa,
+        TlsMode::VerifyFull => PgSslMode::VerifyFull,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+    use std::path::Path;
+    use std::process::{Command, Stdio};
+    use std::time::Duration;
+
+    use lock_testkit::PostgresServer;
+
+    use super::*;
+
+    /// A certificate for 127.0.0.1, and its key, which only servers may read.
+    fn certify(folder: &Path) {
+        let words = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -days 2 -subj /CN=here \
+                     -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE";
+        let mut openssl = Command::new("openssl");
+        let made = openssl.args(words.split_whitespace()).current_dir(folder).stderr(Stdio::null()).status();
+        assert!(made.is_ok_and(|status| status.success()), "openssl; ./test.sh installs what the tests need");
+        let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+        std::fs::set_permissions(folder, open).unwrap();
+        PostgresServer::give_to_server_user(&folder.join("key.pem"));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn an_address_that_is_silent_takes_its_part_of_the_time_and_no_more() {
+        let folder = tempfile::tempdir().unwrap();
+        certify(folder.path());
+        let file = |name: &str| folder.path().join(name).display().to_string();
+        let (cert, key) = (file("cert.pem"), file("key.pem"));
+        let server =
+            PostgresServer::start(&["ssl=on", &format!("ssl_cert_file={cert}"), &format!("ssl_key_file={key}")]);
+        // It takes connections, and answers nothing.
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let silent = silent.local_addr().unwrap();
+        let addresses = [silent, SocketAddr::from(([127, 0, 0, 1], server.port()))];
+        let uses_tls =
+            "select ssl from pg_stat_ssl join pg_stat_activity using (pid) where application_name like 'lease%'";
+        for (mode, has_tls) in [("disable", "f"), ("require", "t"), ("verify-full", "t")] {
+            let root = if has_tls == "t" { format!("&sslrootcert={cert}") } else { String::new() };
+            let url = format!("postgres://postgres@{silent}/postgres?sslmode={mode}{root}");
+            let config = PostgresConfig::from_url(&url.parse().unwrap()).unwrap();
+            let deadline = Instant::now() + 2 * Duration::from_secs(5);
+            let connected =
+                connect_to_addresses(&config, Host::at(&config, 0), ConnectionKind::Direct, &addresses, deadline).await;
+            let mut connection = connected.map_err(|error| format!("{mode}: {error:?}")).unwrap();
+            assert_eq!(server.psql(uses_tls), has_tls, "{mode}");
+            connection.client.ping().await.unwrap();
+            drop(connection);
+            lock_testkit::until("its end", || server.psql(uses_tls).is_empty().then_some(()));
+        }
+        // All are silent: then that is the answer.
+        let config =
+            PostgresConfig::from_url(&format!("postgres://postgres@{silent}/postgres").parse().unwrap()).unwrap();
+        let deadline = Instant::now() + Duration::from_millis(200);
+        let none =
+            connect_to_addresses(&config, Host::at(&config, 0), ConnectionKind::Direct, &[silent, silent], deadline)
+                .await;
+        assert!(none.is_err_and(|error| error.is_none()));
+    }
+}

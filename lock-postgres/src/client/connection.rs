@@ -1,0 +1,161 @@
+//! [`Connection`]: one connection to the primary.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::kit::sql;
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, PgConnection, Postgres};
+use tokio::time::Instant;
+
+use crate::client::failover::{CurrentPrimary, PrimaryCheck};
+use crate::client::tls::Endpoint;
+use crate::layout::statement::{Statement, Value};
+
+/// The way in which steps go over a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectionKind {
+    /// A server connection of its own: it keeps its settings and its prepared statements.
+    Direct,
+    /// A pooler may route each transaction to another server connection: each step is one
+    /// self-contained message.
+    Pooled,
+}
+
+/// The client's side of a connection.
+pub(crate) type RawConnection = sql::Client<PgConnection, PoolConnection<Postgres>>;
+
+/// One connection to the primary.
+pub(crate) struct Connection {
+    pub(crate) client: RawConnection,
+    /// The system identifier from `pg_control_system()`; empty if this user may not read it.
+    pub(crate) system: Arc<str>,
+    /// The server and the database, for messages.
+    pub(crate) server: Arc<str>,
+    /// How it was opened, for a second connection that listens.
+    pub(crate) endpoint: Endpoint,
+    pub(crate) backend: Backend,
+}
+
+/// The server's side of a connection.
+pub(crate) struct Backend {
+    pub(crate) check: PrimaryCheck,
+    checked: Instant,
+    /// The start of each message through a pooler.
+    preamble: String,
+    /// Finds it in `pg_stat_activity`.
+    condition: String,
+    is_busy: bool,
+}
+
+impl Backend {
+    pub(crate) fn new(check: PrimaryCheck, preamble: String, condition: String) -> Backend {
+        Backend { check, checked: Instant::now(), preamble, condition, is_busy: false }
+    }
+}
+
+impl Drop for Backend {
+    fn drop(&mut self) {
+        // A commit that waits for a standby notices neither a timeout nor a closed connection.
+        if self.is_busy {
+            self.check.primary.abandon(std::mem::take(&mut self.condition));
+        }
+    }
+}
+
+/// How long a connection is used before it asks again whether its server is the primary.
+const PRIMARY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The search path of all statements: only the system catalog, so that no function or operator of
+/// the same name in another schema of the user's path is called instead, one that puts the clock
+/// forward, say. The temporary schema, which is otherwise searched first, comes last.
+pub(crate) const SEARCH_PATH: (&str, &str) = ("search_path", "pg_catalog,pg_temp");
+
+/// The settings of every step, whatever the defaults of the database and of the user are.
+///
+/// `synchronous_commit`: a grant is on the disk before it is answered. `lock_timeout` limits the
+/// wait for a row.
+pub(crate) const SETTINGS: [(&str, &str); 4] =
+    [SEARCH_PATH, ("synchronous_commit", "on"), ("lock_timeout", "1s"), ("idle_in_transaction_session_timeout", "10s")];
+
+/// The statement that sets this for the rest of a transaction.
+pub(crate) fn set_local(setting: (&str, &str)) -> String {
+    format!("set local {}", assignment(setting))
+}
+
+/// The statement that sets this for the rest of a session.
+pub(crate) fn set_session(setting: (&str, &str)) -> String {
+    format!("set session {}", assignment(setting))
+}
+
+fn assignment((name, value): (&str, &str)) -> String {
+    let words: Vec<_> = value.split(',').map(|word| format!("'{word}'")).collect();
+    format!("{name} = {}", words.join(", "))
+}
+
+impl Connection {
+    /// Makes the server of this new connection the store's primary, and terminates the backends that earlier
+    /// connections abandoned.
+    pub(crate) async fn register(&mut self, primary: &Arc<CurrentPrimary>, host: usize) {
+        self.backend.check.primary = primary.clone();
+        let abandoned = primary.reached(host, self.backend.check.state.started);
+        if abandoned.is_empty() {
+            return;
+        }
+        let sql = format!(
+            "{}; select pg_terminate_backend(pid) from pg_stat_activity where state = 'active' and ({})",
+            set_local(SEARCH_PATH),
+            abandoned.join(" or ")
+        );
+        if let Err(error) = sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut *self.client).await {
+            tracing::debug!(target: "leasehold", store = "postgres", %error, "could not terminate abandoned backends");
+        }
+    }
+
+    /// Returns whether the server is still the writable primary. It has no time limit.
+    pub(crate) async fn is_primary(&mut self) -> Result<bool, sqlx::Error> {
+        let Backend { check, checked, .. } = &mut self.backend;
+        if !check.is_current() || checked.elapsed() < PRIMARY_CHECK_INTERVAL {
+            return Ok(check.is_current());
+        }
+        let row = sqlx::raw_sql(AssertSqlSafe(check.sql.clone())).fetch_one(&mut *self.client).await?;
+        let is_primary = check.update(&row)?;
+        if is_primary {
+            *checked = Instant::now();
+        }
+        Ok(is_primary)
+    }
+
+    /// Runs one statement, without a time limit.
+    pub(crate) async fn run(
+        &mut self,
+        kind: ConnectionKind,
+        statement: &Statement,
+        values: &[Value],
+    ) -> Result<Vec<PgRow>, sqlx::Error> {
+        self.backend.is_busy = true;
+        let rows = match kind {
+            ConnectionKind::Direct => {
+                let mut query = sqlx::query(AssertSqlSafe(statement.sql.clone()));
+                for value in values {
+                    query = match value {
+                        Value::Text(text) => query.bind(text),
+                        Value::Number(number) => query.bind(number),
+                        Value::Texts(texts) => query.bind(texts),
+                        Value::Numbers(numbers) => query.bind(numbers),
+                    };
+                }
+                query.fetch_all(&mut *self.client).await
+            }
+            ConnectionKind::Pooled => {
+                // One message is one transaction, and one transaction is on one server connection.
+                // The settings are local to it.
+                let text = format!("{}; {}", self.backend.preamble, statement.inlined(values));
+                sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(&mut *self.client).await
+            }
+        };
+        self.backend.is_busy = false;
+        rows
+    }
+}

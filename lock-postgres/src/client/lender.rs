@@ -1,0 +1,95 @@
+//! Connections that are borrowed from the application's pool.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::kit::sql::Lent;
+use lock_core::{Effect, Error, Result, random};
+use lock_sql::Lender;
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{AssertSqlSafe, Connection as _, PgConnection, Row as _};
+use tokio::time::timeout;
+
+use crate::client::connect::{MARK_SETTING, check_server, direct_settings};
+use crate::client::connection::{Connection, ConnectionKind, RawConnection};
+use crate::client::failover::CurrentPrimary;
+use crate::client::tls::Endpoint;
+use crate::config::PostgresConfig;
+use crate::error;
+
+pub(crate) type PgLender = Lender<sqlx::Postgres>;
+
+/// Inside a transaction, the two times differ. sqlx does not know of a transaction whose `begin()` was cancelled.
+const IS_IDLE: &str = "select pg_catalog.now() operator(pg_catalog.=) pg_catalog.statement_timestamp()";
+
+/// How long to wait for a replaced connection to close. It cannot while its runtime is idle.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
+
+pub(super) fn new(pool: sqlx::PgPool) -> PgLender {
+    let options = pool.connect_options();
+    let (host, port) = (options.get_host(), options.get_port());
+    let server = format!("postgres {host}:{port}/{}", options.get_database().unwrap_or_default());
+    Lender { pool, server, classify: error::classify_connect }
+}
+
+/// The options of the pool's next connection, including the current login.
+pub(super) fn options(lender: &PgLender) -> PgConnectOptions {
+    PgConnectOptions::clone(&lender.pool.connect_options())
+}
+
+/// Takes a slot of the pool, and fills it with a new connection to the primary, made with the pool's options and hooks.
+pub(super) async fn lend(
+    lender: &PgLender,
+    config: &PostgresConfig,
+    kind: ConnectionKind,
+    primary: &Arc<CurrentPrimary>,
+) -> Result<Connection> {
+    let open = |mut slot: PoolConnection<sqlx::Postgres>| async move {
+        let failure = |failed| lender.error(&failed);
+        let opener = lender.pool.options().clone().max_connections(1).min_connections(0);
+        let opener = opener.idle_timeout(None).max_lifetime(None).connect_lazy_with(options(lender));
+        let new = opener.acquire().await.map_err(failure)?.detach();
+        drop(timeout(CLOSE_TIMEOUT, std::mem::replace(&mut *slot, new).close()).await);
+        let mut client = RawConnection::Lent(Lent::new(slot));
+        let is_idle = sqlx::raw_sql(IS_IDLE).fetch_one(&mut *client).await.and_then(|row| row.try_get::<bool, _>(0));
+        if !is_idle.map_err(failure)? {
+            let text = "the pool's after_connect hook leaves a transaction open; commit it there";
+            return Err(Error::invalid_config(format!("{}: {text}", lender.server)));
+        }
+        let mark = random::hex128();
+        if kind == ConnectionKind::Direct {
+            sqlx::raw_sql(AssertSqlSafe(direct_settings(config, &mark)))
+                .execute(&mut *client)
+                .await
+                .map_err(failure)?;
+        }
+        let endpoint = Endpoint::of_pool(options(lender));
+        let mut connection = check_server(config, client, endpoint, &lender.server, kind, &mark).await?;
+        connection.register(primary, 0).await;
+        Ok(connection)
+    };
+    lender.lend(config.connect_timeout, open).await
+}
+
+/// True if a pooler that shares connections between transactions is between the pool and the
+/// server. It opens a connection beside the pool to find out, and closes it.
+pub(crate) async fn has_pooler(lender: &PgLender, config: &PostgresConfig) -> Result<bool> {
+    let mark = random::hex128();
+    let options = options(lender).application_name(&config.application_name()).options([(MARK_SETTING, &mark)]);
+    let detecting = async {
+        let mut client = match PgConnection::connect_with(&options).await {
+            Err(failed) if error::is_unknown_setting(&failed) => return Ok(true),
+            client => client?,
+        };
+        let text = format!("select pg_catalog.current_setting('{MARK_SETTING}', true)");
+        let row = sqlx::raw_sql(AssertSqlSafe(text)).fetch_one(&mut client).await?;
+        client.close().await?;
+        Ok(row.try_get::<Option<String>, _>(0)? != Some(mark))
+    };
+    let limit = config.connect_timeout;
+    match timeout(limit, detecting).await {
+        Ok(found) => found.map_err(|failed| lender.error(&failed)),
+        Err(_) => Err(Error::no_answer(format_args!("{}: connecting", lender.server), limit, Effect::None)),
+    }
+}

@@ -1,0 +1,175 @@
+//! [`Pool`]: the connections of one runtime to the primary, and statements over them.
+
+use std::sync::Arc;
+
+use lock_core::kit::{self, ConnectionPool, Connector};
+use lock_core::{Effect, Error, Result};
+use sqlx::postgres::PgConnectOptions;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::client::commit::confirm_commit;
+use crate::client::connect::{self, with_login};
+use crate::client::connection::{Connection, ConnectionKind};
+use crate::client::failover::CurrentPrimary;
+use crate::client::lender::{self, PgLender};
+use crate::client::reply::Reply;
+use crate::config::PostgresConfig;
+use crate::error::{self, StepError};
+use crate::layout::statement::{Statement, Value};
+
+/// Connections of one runtime to the primary.
+pub(crate) type Pool = ConnectionPool<PrimaryConnector>;
+
+/// One connection of a [`Pool`], for the statements of one caller.
+pub(crate) type PooledConnection = kit::PooledConnection<PrimaryConnector>;
+
+/// Connects to the primary, or borrows connections of the program.
+#[derive(Clone, Debug)]
+pub(crate) struct PrimaryConnector {
+    pub(crate) config: Arc<PostgresConfig>,
+    pub(crate) kind: ConnectionKind,
+    pub(super) primary: Arc<CurrentPrimary>,
+    pub(super) lender: Option<Arc<PgLender>>,
+}
+
+impl PrimaryConnector {
+    /// These options with the login that is right now.
+    pub(crate) async fn with_current_login(&self, options: PgConnectOptions) -> Result<PgConnectOptions> {
+        if let Some(lender) = &self.lender {
+            return Ok(lender::options(lender).application_name(&self.config.application_name()));
+        }
+        Ok(with_login(options, &*self.config.logged_in().await?))
+    }
+}
+
+impl Connector for PrimaryConnector {
+    type Connection = Connection;
+
+    async fn connect(&self) -> Result<Connection> {
+        match &self.lender {
+            Some(lender) => lender::lend(lender, &self.config, self.kind, &self.primary).await,
+            None => connect::connect(&self.config, self.kind, &self.primary).await,
+        }
+    }
+
+    async fn is_alive(&self, connection: &mut Connection) -> bool {
+        matches!(timeout(self.config.response_timeout, connection.is_primary()).await, Ok(Ok(true)))
+    }
+}
+
+/// Maximum number of retries of a statement that conflicted with another transaction and was rolled
+/// back.
+const MAX_CONFLICT_RETRIES: usize = 5;
+
+/// Runs statements.
+pub(crate) trait RunStatement {
+    /// Runs a statement. It is sent again if it conflicted with another transaction and was rolled
+    /// back, if the server has become read-only, or if it had ended the connection while it was idle.
+    async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError>;
+}
+
+impl RunStatement for PooledConnection {
+    async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
+        let (mut conflicts, mut termination, mut has_moved) = (0, None, false);
+        loop {
+            // This future owns the connection meanwhile: if it is dropped, the connection is
+            // closed.
+            let (mut connection, was_idle) = match take_primary(self).await {
+                Ok(taken) => taken,
+                // The statement that was sent before may have been executed.
+                Err(error) => return Err(termination.unwrap_or_else(|| StepError::from(error))),
+            };
+            let PrimaryConnector { config, kind, .. } = self.connector();
+            let (kind, limit) = (*kind, config.response_timeout);
+            let deadline = Instant::now() + limit;
+            match timeout_at(deadline, connection.run(kind, statement, values)).await {
+                Ok(Ok(rows)) => {
+                    confirm_commit(&mut connection, kind, statement, deadline).await?;
+                    let reply = Reply { was_resent: termination.is_some(), ..Reply::new(&connection, statement, rows) };
+                    self.put_back(connection);
+                    return Ok(reply);
+                }
+                Ok(Err(failed)) if error::is_serialization_conflict(&failed) && conflicts < MAX_CONFLICT_RETRIES => {
+                    conflicts += 1;
+                    self.put_back(connection);
+                }
+                Ok(Err(failed)) if error::is_read_only(&failed) && !has_moved => {
+                    has_moved = true;
+                    connection.backend.check.demote();
+                    self.close_idle();
+                }
+                Ok(Err(failed)) if was_idle && error::is_termination_notice(&failed) => {
+                    termination = Some(StepError::classify(&connection.server, statement.action, failed));
+                    self.close_idle();
+                }
+                Ok(Err(failed)) => return Err(fail(self, connection, statement, failed)),
+                Err(_) => {
+                    let what = format_args!("{}: {}", connection.server, statement.action);
+                    return Err(StepError::from(Error::no_answer(what, limit, Effect::Unknown)));
+                }
+            }
+        }
+    }
+}
+
+/// Takes the connection out, or replaces it if its server is no longer the primary. Also returns whether it
+/// was idle.
+pub(crate) async fn take_primary(pooled: &mut PooledConnection) -> Result<(Connection, bool)> {
+    let was_idle = pooled.is_reused();
+    let mut connection = pooled.take().await?;
+    if pooled.connector().is_alive(&mut connection).await {
+        return Ok((connection, was_idle));
+    }
+    drop(connection);
+    pooled.close_idle();
+    Ok((pooled.take().await?, false))
+}
+
+/// The error of a statement. The connection is kept unless it is of no more use.
+fn fail(
+    pooled: &mut PooledConnection,
+    connection: Connection,
+    statement: &Statement,
+    failed: sqlx::Error,
+) -> StepError {
+    let server = connection.server.clone();
+    if error::ends_connection(&failed) {
+        // The idle connections lead to the same server.
+        pooled.close_idle();
+    } else {
+        pooled.put_back(connection);
+    }
+    StepError::classify(&server, statement.action, failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use lock_testkit::{PostgresServer, until};
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn connections_of_a_burst_are_closed_when_nobody_used_them_for_a_while() {
+        let server = PostgresServer::start(&[]);
+        let config = Arc::new(PostgresConfig::from_url(&server.url().parse().unwrap()).unwrap());
+        let connector =
+            PrimaryConnector { config, kind: ConnectionKind::Direct, primary: Arc::default(), lender: None };
+        let pool = Pool::new(connector, 4, Duration::from_millis(300));
+        let mut acquired = Vec::new();
+        for _ in 0..4 {
+            acquired.push(pool.acquire().await.unwrap());
+        }
+        let count = "select count(*) from pg_stat_activity where application_name like 'leasehold%'";
+        assert_eq!(server.psql(count), "4");
+        let mut used = acquired.pop().unwrap();
+        drop(acquired);
+        until("the end of those that nobody uses", || (server.psql(count) == "1").then_some(()));
+        let reply = used.run(&Statement::new("asking", "select 1::bigint as one"), &[]).await;
+        assert!(reply.is_ok());
+        drop(used);
+        until("the end of the last", || (server.psql(count) == "0").then_some(()));
+        assert!(pool.acquire().await.unwrap().run(&Statement::new("asking", "select 1"), &[]).await.is_ok());
+    }
+}

@@ -1,0 +1,84 @@
+//! [`Reply`]: the server's reply to a statement.
+
+use std::sync::Arc;
+
+use lock_core::{Error, Result};
+use lock_sql::Response;
+use sqlx::Row as _;
+use sqlx::postgres::PgRow;
+
+use crate::client::connection::Connection;
+use crate::error;
+use crate::layout::statement::Statement;
+
+/// The reply to a statement.
+pub(crate) struct Reply {
+    pub(crate) rows: Vec<PgRow>,
+    pub(crate) system: Arc<str>,
+    pub(crate) server: Arc<str>,
+    pub(super) action: &'static str,
+    /// The statement was first sent on a connection that the server then closed.
+    pub(super) was_resent: bool,
+}
+
+impl Reply {
+    pub(crate) fn new(connection: &Connection, statement: &Statement, rows: Vec<PgRow>) -> Reply {
+        let (system, server) = (connection.system.clone(), connection.server.clone());
+        Reply { rows, system, server, action: statement.action, was_resent: false }
+    }
+
+    pub(crate) fn unexpected(&self) -> Error {
+        error::unexpected_reply(&self.server, self.action)
+    }
+
+    /// The first row, which must exist.
+    pub(crate) fn first(&self) -> Result<&PgRow> {
+        self.rows.first().ok_or_else(|| self.unexpected())
+    }
+
+    pub(crate) fn get<'r, T: sqlx::Decode<'r, sqlx::Postgres> + sqlx::Type<sqlx::Postgres>>(
+        &self,
+        row: &'r PgRow,
+        column: &str,
+    ) -> Result<T> {
+        row.try_get(column).map_err(|_| self.unexpected())
+    }
+
+    /// The index, in a batch of `count`, of the entry that `row` is about. The column `entry` counts from 1.
+    pub(crate) fn entry(&self, row: &PgRow, count: usize) -> Result<usize> {
+        let number = usize::try_from(self.get::<i64>(row, "entry")?).ok();
+        number.and_then(|number| number.checked_sub(1)).filter(|index| *index < count).ok_or_else(|| self.unexpected())
+    }
+
+    /// Checks that a missing row means that nothing was changed. After a resend, the first attempt may have changed it.
+    pub(crate) fn found_nothing(&self) -> Result<()> {
+        if self.was_resent { Err(error::in_doubt(&self.server, self.action)) } else { Ok(()) }
+    }
+}
+
+impl Response for Reply {
+    type Row = PgRow;
+
+    fn rows(&self) -> impl Iterator<Item = &PgRow> {
+        self.rows.iter()
+    }
+
+    fn text<'r>(&self, row: &'r PgRow, column: &str) -> Option<&'r str> {
+        row.try_get(column).ok()
+    }
+
+    fn number(&self, row: &PgRow, column: &str) -> Option<i64> {
+        row.try_get(column).ok()
+    }
+
+    fn changed(&self) -> Result<bool> {
+        match self.rows.first() {
+            Some(row) => self.get(row, "changed"),
+            None => self.found_nothing().map(|()| false),
+        }
+    }
+
+    fn unexpected(&self) -> Error {
+        Reply::unexpected(self)
+    }
+}

@@ -1,0 +1,130 @@
+//! [`Statement`]: one statement, for both forms of the protocol.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use lock_core::Holder;
+use lock_core::kit::sql::with_literals;
+
+use crate::config::table::Table;
+
+/// One statement, with the parameters `$1`, `$2`, …
+#[derive(Clone, Debug)]
+pub(crate) struct Statement {
+    /// The action, for messages.
+    pub(crate) action: &'static str,
+    pub(crate) sql: Arc<str>,
+    /// Set if the reply counts only once the synchronous standbys have caught up: a harmless write, whose
+    /// commit waits for them.
+    pub(crate) barrier: Option<Arc<str>>,
+}
+
+/// The value of a parameter.
+#[derive(Clone, Debug)]
+pub(crate) enum Value {
+    Text(String),
+    Number(i64),
+    Texts(Vec<String>),
+    Numbers(Vec<i64>),
+}
+
+impl Statement {
+    pub(crate) fn new(action: &'static str, sql: impl Into<Arc<str>>) -> Statement {
+        Statement { action, sql: sql.into(), barrier: None }
+    }
+
+    /// A statement that changes a lease in `table`, or decides a request.
+    pub(crate) fn write(action: &'static str, table: &Table, sql: &str) -> Statement {
+        // A row lock is WAL-logged, and this one blocks no other statement.
+        let barrier = table.with_names("select 1 from {m} where id = 1 for key share");
+        Statement { barrier: Some(barrier.into()), ..Statement::new(action, table.with_names(sql)) }
+    }
+
+    /// The statement with its values as literals, for the protocol without parameters. Texts are
+    /// hexadecimal digits, so that nothing in them is ever read as SQL, whatever the server's
+    /// settings for strings are.
+    pub(crate) fn inlined(&self, values: &[Value]) -> String {
+        with_literals(&self.sql, |index, text| values[index].write_literal(text))
+    }
+}
+
+impl Value {
+    pub(crate) fn text(text: impl ToString) -> Value {
+        Value::Text(text.to_string())
+    }
+
+    fn write_literal(&self, sql: &mut String) {
+        match self {
+            Value::Text(text) => write_text(text, sql),
+            Value::Number(number) => write_number(*number, sql),
+            Value::Texts(texts) => write_array(texts, "text", sql, |text, sql| write_text(text, sql)),
+            Value::Numbers(numbers) => write_array(numbers, "bigint", sql, |number, sql| write_number(*number, sql)),
+        }
+    }
+}
+
+impl From<String> for Value {
+    fn from(text: String) -> Value {
+        Value::Text(text)
+    }
+}
+
+impl From<Holder> for Value {
+    fn from(holder: Holder) -> Value {
+        Value::text(holder)
+    }
+}
+
+impl From<u64> for Value {
+    /// Saturates, because no token or count in a table is greater than a `bigint`.
+    fn from(number: u64) -> Value {
+        Value::Number(i64::try_from(number).unwrap_or(i64::MAX))
+    }
+}
+
+impl Default for Value {
+    fn default() -> Value {
+        Value::Text(String::new())
+    }
+}
+
+fn write_text(text: &str, sql: &mut String) {
+    sql.push_str("convert_from(decode('");
+    for byte in text.bytes() {
+        let _ = write!(sql, "{byte:02x}");
+    }
+    sql.push_str("','hex'),'UTF8')");
+}
+
+fn write_number(number: i64, sql: &mut String) {
+    let _ = write!(sql, "({number})::bigint");
+}
+
+fn write_array<T>(all: &[T], kind: &str, sql: &mut String, write_literal: impl Fn(&T, &mut String)) {
+    sql.push_str("array[");
+    for (at, one) in all.iter().enumerate() {
+        if at > 0 {
+            sql.push(',');
+        }
+        write_literal(one, sql);
+    }
+    let _ = write!(sql, "]::{kind}[]");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_spelled_as_digits_and_nothing_else() {
+        let statement = Statement::new("", "select $1, $2, $10");
+        let mut values = vec![Value::text("'; drop $1"), Value::Number(-7)];
+        values.extend((0..7).map(Value::Number));
+        values.push(Value::Texts(vec!["a".to_owned(), "'".to_owned()]));
+        assert_eq!(
+            statement.inlined(&values),
+            "select convert_from(decode('273b2064726f70202431','hex'),'UTF8'), (-7)::bigint, \
+             array[convert_from(decode('61','hex'),'UTF8'),convert_from(decode('27','hex'),'UTF8')]::text[]"
+        );
+    }
+}

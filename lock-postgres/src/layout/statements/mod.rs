@@ -1,0 +1,351 @@
+//! The SQL for lease rows. Each statement checks and acts in one step.
+//!
+//! Each runs in a transaction of its own, READ COMMITTED: a statement that waited for a row
+//! evaluates its conditions again on the new version. No statement that grants waits. Times are
+//! those of the server's clock at the moment when the row is read: `now()` would be the start of
+//! the transaction.
+
+mod grants;
+mod runs;
+mod shares;
+
+use lock_sql::{CommonStatements, LeaseStatements};
+
+use crate::config::table::Table;
+use crate::layout::record::row_columns;
+use crate::layout::statement::Statement;
+
+/// The statements for one table.
+pub(crate) struct Statements {
+    pub(crate) common: CommonStatements<Statement>,
+    pub(crate) request: SingleOrBatch,
+    pub(crate) insert: SingleOrBatch,
+    pub(crate) release: SingleOrBatch,
+    pub(crate) take_over: Statement,
+    pub(crate) grant: Statement,
+    pub(crate) insert_free: Statement,
+    pub(crate) mark: Statement,
+    pub(crate) hand_over: Statement,
+    pub(crate) register_waiter: Statement,
+    pub(crate) register_share_waiter: Statement,
+    pub(crate) renew: Statement,
+    pub(crate) renew_shares: Statement,
+    pub(crate) release_shares: Statement,
+    pub(crate) downgrade: Statement,
+    pub(crate) upgrade: Statement,
+    pub(crate) announce: Statement,
+    /// Prunes the rows after those that any process visited last.
+    pub(crate) prune_next: Vec<Statement>,
+}
+
+/// A statement for one claim, which costs the server less, and its equivalent for a batch.
+pub(crate) struct SingleOrBatch {
+    pub(crate) single: Statement,
+    pub(crate) batch: Statement,
+}
+
+/// The source of claims: `$1` the names, `$2` the holders, `$3` the TTLs, `$4` the holder
+/// information.
+const SINGLE_CLAIM: &str = "not materialized (
+         select $1::text as name, $2::text as holder, $3::bigint as ttl, $4::text as info, 1::bigint as entry)";
+const CLAIM_BATCH: &str = "materialized (
+         select * from unnest($1::text[], $2::text[], $3::bigint[], $4::text[])
+             with ordinality as w(name, holder, ttl, info, entry))";
+
+/// Grants a lock that is free, has expired, or is the claim's own; else returns the row of its
+/// holder. Nothing is returned for a name that has no row yet. Rows that another transaction has
+/// locked are skipped: a statement that waits could be granted after its caller gave up. The claims
+/// of a batch have different names.
+const REQUEST: &str = concat!(
+    "with w as {claims},
+     c as materialized (
+         select w.* from w join {t} l on l.name = w.name
+         where l.holder is null or l.holder = w.holder or l.expires_at <= clock_timestamp()
+         for update of l skip locked),
+     u as (
+         update {t} l set
+             holder = c.holder,
+             token = case when l.holder = c.holder then l.token else l.token + 1 end,
+             since = case when l.holder = c.holder then l.since else clock_timestamp() end,
+             waited_for = case when l.holder = c.holder then l.waited_for else false end,
+             info = c.info,
+             revoked = false,
+             expires_at = clock_timestamp() + c.ttl * interval '1 microsecond'
+         from c where l.name = c.name
+         returning l.*, c.entry)
+     select l.entry, true as granted, ",
+    row_columns!(),
+    " from u l, {m} m where m.id = 1
+     union all
+     select w.entry, false as granted, ",
+    row_columns!(),
+    " from w join {t} l on l.name = w.name, {m} m where m.id = 1 and w.entry not in (select u.entry from u)"
+);
+
+/// Inserts the first row of a name. Its token is above those of all rows that were removed. The
+/// floor is read under a lock that pruning waits for, and only if there is no row; a plain upsert
+/// could insert too low a token. Rows are inserted in the order of their names, so that two
+/// statements cannot deadlock.
+const INSERT: &str = concat!(
+    "with w as {claims},
+     i as (
+         insert into {t} (name, holder, token, since, expires_at, info)
+         select w.name, w.holder, f.floor + 1, clock_timestamp(),
+             clock_timestamp() + w.ttl * interval '1 microsecond', w.info
+         from w, (select floor from {m} where id = 1 for share) f
+         where not exists (select from {t} l where l.name = w.name)
+         order by w.name
+         on conflict do nothing
+         returning *)
+     select w.entry, true as granted, ",
+    row_columns!(),
+    " from i l join w on w.name = l.name, {m} m where m.id = 1"
+);
+
+/// Gives the lock of `$2` to `$3`. Those who wait for a release of the one wait for that of the other. A
+/// row that another transaction has locked is left out: a statement that waits could be granted after
+/// its caller gave up.
+const HAND_OVER: &str = concat!(
+    "with c as materialized (
+         select l.name from {t} l where l.name = $1 and l.holder = $2 and l.token <= $6
+             and l.expires_at > clock_timestamp()
+         for update of l skip locked),
+     u as (
+         update {t} l set
+             holder = $3,
+             token = l.token + 1,
+             since = clock_timestamp(),
+             info = $5,
+             revoked = false,
+             expires_at = clock_timestamp() + $4 * interval '1 microsecond'
+         from c where l.name = c.name
+         returning l.*)
+     select true as granted, ",
+    row_columns!(),
+    " from u l, {m} m where m.id = 1"
+);
+
+/// Registers a waiter on the lease that was seen; returns whether one is registered now. If so, the
+/// lock has not been released yet, and the release will send a notification.
+///
+/// It skips a locked row, behind which it would block the connection for all other names.
+const REGISTER_WAITER: &str = "with h as materialized (
+        select name, waited_for from {t} where name = $1 and holder = $2 and expires_at > clock_timestamp()),
+    c as materialized (
+        select l.name from {t} l join h on h.name = l.name
+        where l.holder = $2 and not h.waited_for for no key update of l skip locked),
+    u as (update {t} l set waited_for = true from c where l.name = c.name returning 1)
+    select exists (select from u) or exists (select from h where waited_for) as announced,
+        exists (select from h) as held";
+
+/// Renews leases that are held and have not expired. A row that another transaction has locked is
+/// left out, so that it does not delay the others: it is neither renewed nor lost, and asked for again.
+/// A batch has hundreds of entries, of which the server expects ten: a join of two lists of them would take
+/// the square of their number.
+const RENEW: &str = "with w as materialized (
+        select * from unnest($1::text[], $2::text[], $3::bigint[]) with ordinality as w(name, holder, ttl, entry)),
+    c as materialized (
+        select w.* from w join {t} l on l.name = w.name and l.holder = w.holder
+        where l.expires_at > clock_timestamp()
+        for no key update of l skip locked),
+    u as (
+        update {t} l set expires_at = clock_timestamp() + c.ttl * interval '1 microsecond'
+        from c where l.name = c.name and l.holder = c.holder
+        returning c.entry)
+    select u.entry, true as renewed, false as locked from u
+    union all
+    select w.entry, false, exists (
+        select from {t} l where l.name = w.name and l.holder = w.holder and l.expires_at > clock_timestamp())
+    from w where w.entry not in (select u.entry from u)";
+
+/// Releases a lock. It sends a notification only if a waiter is registered: all notifications of a
+/// server go through one queue. Like every release, it leaves a newer lease of the same holder alone.
+const RELEASE: &str = "update {t} set holder = null, info = null, revoked = false
+    where name = $1 and holder = $2 and token <= $3
+    returning 1::bigint as entry, expires_at > clock_timestamp() as held, false as locked,
+        case when waited_for then pg_notify({channel}, $1) end";
+
+/// The same for a batch. A row that another transaction has locked is left out, so that it does not
+/// delay the others.
+const RELEASE_BATCH: &str = "with w as materialized (
+        select * from unnest($1::text[], $2::text[], $3::bigint[]) with ordinality as w(name, holder, token, entry)),
+    c as materialized (
+        select w.* from w join {t} l on l.name = w.name and l.holder = w.holder and l.token <= w.token
+        for no key update of l skip locked),
+    u as (
+        update {t} l set holder = null, info = null, revoked = false
+        from c where l.name = c.name and l.holder = c.holder
+        returning c.entry, l.name, l.expires_at > clock_timestamp() as held, l.waited_for)
+    select u.entry, u.held, case when u.waited_for then pg_notify({channel}, u.name) end, false as locked from u
+    union all
+    select w.entry, null, null, true from w join {t} l on l.name = w.name and l.holder = w.holder
+    where l.token <= w.token and w.entry not in (select u.entry from u)";
+
+/// Releases a lock that lingers for `$4` microseconds if it was held: a holder that does not exist
+/// (`$5`) has it meanwhile. Waiters are notified, since its end has changed.
+const RELEASE_LINGERING: &str = "with o as materialized (
+        select l.name, l.expires_at > clock_timestamp() as held, l.waited_for from {t} l
+        where l.name = $1 and l.holder = $2 and l.token <= $3 for no key update),
+    u as (
+        update {t} l set
+            holder = case when o.held then $5 end,
+            info = case when o.held then l.info end,
+            revoked = o.held,
+            waited_for = false,
+            expires_at = case when o.held then clock_timestamp() + $4 * interval '1 microsecond' else l.expires_at end
+        from o where l.name = o.name)
+    select held as changed, case when waited_for then pg_notify({channel}, $1) end from o";
+
+/// Replaces the description of a holder, with the value in it. Its release is announced from then
+/// on, to those who observe it.
+const PUBLISH: &str = "with u as (
+        update {t} set info = $3, waited_for = true
+        where name = $1 and holder = $2 and not revoked and expires_at > clock_timestamp() returning 1)
+    select exists (select from u) as changed, case when exists (select from u) then pg_notify({channel}, $1) end";
+
+/// Tells observers of a new holder, and has them told of its release.
+const ANNOUNCE: &str = "with u as (
+        update {t} set waited_for = true where name = $1 and holder = $2 returning 1)
+    select pg_notify({channel}, $1) from u";
+
+/// Raises the token of a lease that is held and has not expired.
+const RAISE: &str = "with u as (
+        update {t} set token = greatest(token, $3)
+        where name = $1 and holder = $2 and token <= $3 and expires_at > clock_timestamp() returning 1)
+    select exists (select from u) as changed";
+
+const INSPECT: &str = concat!(
+    "select ",
+    row_columns!(),
+    " from {t} l, {m} m where m.id = 1 and l.name = $1 and l.holder is not null and l.expires_at > clock_timestamp()"
+);
+
+const LIST: &str = concat!(
+    "select l.name, ",
+    row_columns!(),
+    " from {t} l, {m} m where m.id = 1 and l.name > $1 and l.holder is not null and l.expires_at > clock_timestamp()
+     order by l.name limit $2"
+);
+
+/// Uses up a token and puts a holder that does not exist in the row, until the lease would have
+/// ended. It waits for a transaction that is fenced by this lease.
+const REVOKE: &str = concat!(
+    "with o as materialized (
+         select * from {t} where name = $1 and holder = $2 and expires_at > clock_timestamp() for update),
+     u as (
+         update {t} l set holder = $3, token = l.token + 1, revoked = true from o where l.name = o.name
+         returning l.token)
+     select true as changed, u.token as used, ",
+    row_columns!(),
+    " from o l, u, {m} m where m.id = 1"
+);
+
+/// Uses up a token and frees the name.
+const FREE: &str = concat!(
+    "with o as materialized (
+         select * from {t} where name = $1 and holder = $2 and expires_at > clock_timestamp() for update),
+     u as (
+         update {t} l set holder = null, info = null, revoked = false, token = l.token + 1 from o where l.name = o.name
+         returning l.token)
+     select true as changed, u.token as used, case when l.waited_for then pg_notify({channel}, $1) end, ",
+    row_columns!(),
+    " from o l, u, {m} m where m.id = 1"
+);
+
+/// One step of pruning: of the next `$2` rows in the order of names, removes those that nobody has
+/// locked for `$1` microseconds. The floor is raised to their tokens in the same transaction, so
+/// that no token is given twice. A row that another transaction has locked stays. A statement that
+/// reads the floor waits only for this small step.
+const PRUNE: &str = "with w as materialized (
+        select l.name from {t} l where l.name > {after} order by l.name limit $2),
+    c as materialized (
+        select l.name, l.token from w join {t} l on l.name = w.name
+        where l.expires_at < clock_timestamp() - $1 * interval '1 microsecond'
+        for update of l skip locked),
+    s as (select case when count(*) < $2 then '' else max(name) end as last from w),
+    f as (
+        update {m} m set floor = greatest(m.floor, (select max(token) from c)), pruned_to = {pruned_to}
+        from s where m.id = 1 and {if_needed}
+        returning m.floor),
+    d as (
+        delete from {t} l using c, f where l.name = c.name and l.token <= f.floor returning 1)
+    select s.last, (select count(*) from d) as removed from s";
+
+impl Statements {
+    /// Without `has_shares`, inspection and pruning leave the shares table out.
+    pub(crate) fn new(table: &Table, has_shares: bool) -> Statements {
+        let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
+        let write = |action, sql: &str| Statement::write(action, table, sql);
+        let of_claims = |sql: &str| {
+            let [single, batch] =
+                [SINGLE_CLAIM, CLAIM_BATCH].map(|claims| write("acquiring a lock", &sql.replace("{claims}", claims)));
+            SingleOrBatch { single, batch }
+        };
+        Statements {
+            common: common(table, has_shares),
+            request: of_claims(REQUEST),
+            insert: of_claims(INSERT),
+            release: SingleOrBatch {
+                single: write("releasing a lock", RELEASE),
+                batch: write("releasing a lock", RELEASE_BATCH),
+            },
+            take_over: write("acquiring a lock", grants::TAKE_OVER),
+            grant: write("acquiring a shared lock", &grants::GRANT.replace("{is_asking}", grants::IS_ASKING)),
+            insert_free: make("acquiring a shared lock", grants::INSERT_FREE),
+            mark: make("waiting for a lock", grants::MARK),
+            hand_over: write("handing over a lock", HAND_OVER),
+            register_waiter: make("waiting for a lock", REGISTER_WAITER),
+            register_share_waiter: make("waiting for a lock", shares::REGISTER_WAITER),
+            renew: write("renewing", RENEW),
+            renew_shares: write("renewing", shares::RENEW),
+            release_shares: write("releasing a shared lock", shares::RELEASE),
+            downgrade: write("converting a lease", grants::DOWNGRADE),
+            upgrade: write("converting a lease", grants::UPGRADE),
+            announce: make("publishing a value", ANNOUNCE),
+            prune_next: prune(table, has_shares, ["(select pruned_to from {m} where id = 1)", "s.last", "true"]),
+        }
+    }
+}
+
+fn common(table: &Table, has_shares: bool) -> CommonStatements<Statement> {
+    const READING: &str = "reading run records";
+    let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
+    let write = |action, sql: &str| Statement::write(action, table, sql);
+    let of_lease = |[publish, raise, revoke, free]: [&str; 4]| LeaseStatements {
+        publish: write("publishing a value", publish),
+        raise: write("raising a token", raise),
+        revoke: write("breaking a lock", revoke),
+        free: write("breaking a lock", free),
+    };
+    let list = |of_space| {
+        make("listing locks", &(if has_shares { shares::LIST } else { LIST }).replace("{of_space}", of_space))
+    };
+    let write_runs = |sql: &str| {
+        let sql = sql.replace("{may_write}", runs::MAY_WRITE);
+        write("writing run records", &format!("with u as ({sql}) select exists (select from u) as changed"))
+    };
+    CommonStatements {
+        name: of_lease([PUBLISH, RAISE, REVOKE, FREE]),
+        share: of_lease([shares::PUBLISH, shares::RAISE, shares::REVOKE, shares::FREE]),
+        release_lingering: write("releasing a lock", RELEASE_LINGERING),
+        inspect: make("inspecting a lock", if has_shares { shares::INSPECT } else { INSPECT }),
+        list_locks: list("l.name >= ' '"),
+        list_permits: list("l.name < ' '"),
+        prune: prune(table, has_shares, ["$3", "m.pruned_to", "exists (select from c)"]),
+        // A record may come from a write with an unknown outcome, which its writer is now checking, so it waits for
+        // the standbys. The first read does not, so that `status` of a plain lock works while they are down.
+        read_runs: vec![make(READING, runs::READ), write(READING, runs::READ)],
+        list_runs: make(READING, runs::LIST),
+        insert_runs: write_runs(runs::CREATE),
+        update_runs: write_runs(runs::REPLACE),
+        delete_runs: write_runs(runs::DELETE),
+    }
+}
+
+fn prune(table: &Table, has_shares: bool, [after, pruned_to, if_needed]: [&str; 3]) -> Vec<Statement> {
+    let make = |sql: &str| {
+        let sql = sql.replace("{after}", after).replace("{pruned_to}", pruned_to).replace("{if_needed}", if_needed);
+        Statement::new("removing old rows", table.with_names(&sql))
+    };
+    has_shares.then_some(shares::PRUNE).into_iter().chain([PRUNE]).map(make).collect()
+}

@@ -1,0 +1,108 @@
+//! Batches of lock requests.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+
+use lock_core::kit::PendingOp;
+use lock_core::{Attempt, Claim, Result};
+use lock_sql::{Description, acquire_for};
+
+use crate::client::pool::{PooledConnection, RunStatement as _};
+use crate::error::StepError;
+use crate::layout::record::{batch_values, claim_values};
+use crate::layout::statements::SingleOrBatch;
+use crate::protocol::Context;
+use crate::protocol::outcome::ObservedRow;
+use crate::protocol::prune::maybe_prune;
+
+type Request = PendingOp<Claim, Option<Attempt>>;
+
+/// A request with a longer value is sent alone, after the others, so that it cannot make them time out.
+const MAX_BATCHED_VALUE_BYTES: usize = 64 * 1024;
+
+/// Requests these locks, and inserts the missing rows.
+pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
+    let Some((mut connection, requests)) = acquire_for(&cx.client.pools, batch).await else { return };
+    let by_name = group_by(requests, |claim| claim.name().clone());
+    let mut missing = request(&cx, &mut connection, &cx.statements.request, by_name).await;
+    missing.iter_mut().for_each(|same_name| same_name.retain(|pending| pending.reply.is_wanted()));
+    missing.retain(|same_name| !same_name.is_empty());
+    if missing.is_empty() {
+        return;
+    }
+    let count = missing.len();
+    let lost = request(&cx, &mut connection, &cx.statements.insert, missing).await;
+    let added = count - lost.len();
+    // Another transaction inserted these rows first.
+    lost.into_iter().flatten().for_each(|pending| pending.reply.send(Ok(None)));
+    // The next batch does not wait for this.
+    tokio::spawn(async move { maybe_prune(&cx, &mut connection, added).await });
+}
+
+/// Groups requests by `key`, in the order of their arrival.
+pub(super) fn group_by<Key: Eq + Hash>(batch: Vec<Request>, key: impl Fn(&Claim) -> Key) -> Vec<Vec<Request>> {
+    let (mut positions, mut groups) = (HashMap::new(), Vec::<Vec<Request>>::new());
+    for pending in batch {
+        let position = *positions.entry(key(&pending.op)).or_insert(groups.len());
+        match groups.get_mut(position) {
+            Some(group) => group.push(pending),
+            None => groups.push(vec![pending]),
+        }
+    }
+    groups
+}
+
+/// Runs the statement for each name, answers the callers, and returns the names that have no row.
+///
+/// Only the first request for a name is sent. The row that it saw also answers the others.
+async fn request(
+    cx: &Context,
+    connection: &mut PooledConnection,
+    statement: &SingleOrBatch,
+    groups: Vec<Vec<Request>>,
+) -> Vec<Vec<Request>> {
+    let is_large = |claim: &Claim| claim.value().is_some_and(|value| value.len() > MAX_BATCHED_VALUE_BYTES);
+    let (large, small): (Vec<_>, Vec<_>) = groups.into_iter().partition(|same_name| is_large(&same_name[0].op));
+    let parts = large.into_iter().map(|same_name| vec![same_name]).chain([small]);
+    let (mut parts, mut missing): (Vec<_>, _) = (parts.filter(|part| !part.is_empty()).collect(), Vec::new());
+    while let Some(part) = parts.pop() {
+        let claims: Vec<_> = part.iter().map(|same_name| same_name[0].op.clone()).collect();
+        match run(cx, connection, statement, &claims).await {
+            Ok(rows) => {
+                for (same_name, row) in part.into_iter().zip(rows) {
+                    let Some(row) = row else {
+                        missing.push(same_name);
+                        continue;
+                    };
+                    for PendingOp { op, reply, .. } in same_name {
+                        reply.send(Ok(cx.decoder.attempt(&op, &row)));
+                    }
+                }
+            }
+            Err(failed) => PendingOp::reject_all(failed.bisect(part, &mut parts).into_iter().flatten(), &failed.error),
+        }
+    }
+    missing
+}
+
+/// Returns the row of each claim's name after the request. The names must differ.
+async fn run(
+    cx: &Context,
+    connection: &mut PooledConnection,
+    statement: &SingleOrBatch,
+    claims: &[Claim],
+) -> Result<Vec<Option<ObservedRow>>, StepError> {
+    let reply = match claims {
+        [claim] => connection.run(&statement.single, &claim_values(claim)).await?,
+        claims => {
+            let values = batch_values(claims.iter(), Description::of);
+            connection.run(&statement.batch, &values).await?
+        }
+    };
+    let mut rows: Vec<_> = claims.iter().map(|_| None).collect();
+    for row in &reply.rows {
+        rows[reply.entry(row, claims.len())?] = Some(cx.decoder.decode(&reply, row)?);
+    }
+    Ok(rows)
+}

@@ -1,0 +1,55 @@
+//! The lock operations that need more than one of `lock-sql`'s common statements.
+//!
+//! An exclusive holder is in the name's own row. Readers and permit holders each have a row in the shares table, so
+//! their renewals do not contend. While they exist, the name's row has a placeholder holder and never expires, so
+//! that every statement for locks finds it held, including those of releases that know no shares.
+
+pub(crate) mod acquire;
+pub(crate) mod convert;
+pub(crate) mod dialect;
+pub(crate) mod hand_over;
+pub(crate) mod outcome;
+pub(crate) mod prune;
+pub(crate) mod publish;
+pub(crate) mod realm;
+pub(crate) mod release;
+pub(crate) mod renew;
+pub(crate) mod wait;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::runtime::PerRuntime;
+use lock_core::{Attempt, Claim, Error};
+use lock_sql::{Batches, Pruner};
+use tokio::sync::Semaphore;
+
+use crate::client::Client;
+use crate::client::watch::Wakeups;
+use crate::layout::statements::Statements;
+use crate::protocol::outcome::RowDecoder;
+
+/// The state that the lock operations share.
+pub(crate) struct Context {
+    pub(crate) client: Arc<Client>,
+    statements: Statements,
+    pub(crate) decoder: RowDecoder,
+    /// Why the shares table cannot be used.
+    shares_error: Option<Error>,
+    pruner: Pruner,
+    wakeups: Wakeups,
+    /// The reply `None` means that another transaction is changing the name.
+    requests: Batches<Claim, Option<Attempt>>,
+    share_requests: Batches<Claim, Option<Attempt>>,
+    /// Limits share requests to half of the connections, which leaves the rest for other operations.
+    share_slots: PerRuntime<Semaphore>,
+    /// Each claim comes with the time for which its name stays blocked. The reply is whether it was held.
+    releases: Batches<(Claim, Duration), bool>,
+    share_releases: Batches<(Claim, Duration), bool>,
+}
+
+/// The pauses between attempts to change a locked row, one second in total. Waiting in the server would block the
+/// connection for all other names.
+pub(crate) fn locked_row_pauses() -> impl Iterator<Item = Duration> + Send {
+    (1..=20).map(|tried| Duration::from_millis(5 * tried))
+}

@@ -1,0 +1,61 @@
+//! The errors that do not depend on a server's error codes.
+
+use std::fmt;
+
+use lock_core::kit::certificate_refusal;
+use lock_core::{Effect, Error, ErrorKind, Sequencer};
+
+/// The client's or the server's message, in one line. No statement contains a secret. The server's details are left
+/// out, because they can quote values.
+pub fn message(error: &sqlx::Error) -> String {
+    let text = error.as_database_error().map_or_else(|| error.to_string(), |reported| reported.message().to_owned());
+    text.replace(['\n', '\r'], " ")
+}
+
+/// The error of a connection attempt. `known` is its kind and cause, if the dialect recognises it.
+pub fn connect_error(server: &str, error: &sqlx::Error, known: Option<(ErrorKind, &str)>) -> Error {
+    let is_reported = error.as_database_error().is_some();
+    let (kind, what) = known.unwrap_or(match error {
+        _ if is_reported => (ErrorKind::Unavailable, "the server refused the connection"),
+        _ if is_tls_error(error) => (ErrorKind::Denied, "the TLS handshake failed"),
+        sqlx::Error::Configuration(_) => (ErrorKind::InvalidConfig, "invalid connection settings"),
+        _ => (ErrorKind::Unavailable, "cannot connect"),
+    });
+    let text = message(error);
+    // A server's message can quote the user's text.
+    let refusal = certificate_refusal(&text).filter(|_| !is_reported);
+    Error::refused(kind, format!("{server}: {what}: {}", refusal.unwrap_or(text)))
+}
+
+/// sqlx reports a failed handshake as invalid data.
+fn is_tls_error(error: &sqlx::Error) -> bool {
+    match error {
+        sqlx::Error::Tls(_) => true,
+        sqlx::Error::Io(error) => error.kind() == std::io::ErrorKind::InvalidData,
+        _ => false,
+    }
+}
+
+/// The error of a statement whose connection broke without a message from the server.
+pub fn connection_broke(server: &str, action: &str, error: &sqlx::Error) -> Error {
+    let text = format!("{server}: the connection broke while {action}; the outcome is unknown");
+    Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(error))
+}
+
+/// The error of a statement whose connection the server closed with the error `code`.
+pub fn connection_closed(server: &str, action: &str, code: impl fmt::Display, error: &sqlx::Error) -> Error {
+    let text = format!("{server}: the server closed the connection while {action} ({code}); the outcome is unknown");
+    Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(error))
+}
+
+/// The error of a reply that the statement cannot have produced.
+pub fn unexpected_reply(server: &str, action: &str) -> Error {
+    Error::unexpected_reply(format!("{server}: {action}: unexpected response"))
+}
+
+/// The error of a transaction that a fence does not admit.
+pub fn fenced(holder: &Sequencer) -> Error {
+    let (name, token) = (holder.name(), holder.token().number());
+    let text = format!("\"{name}\" is no longer held with token {token}; roll back the transaction");
+    Error::new(ErrorKind::Fenced, Effect::None, text)
+}
