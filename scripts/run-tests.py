@@ -26,9 +26,9 @@ STORES = ["consul", "etcd", "mysql", "postgres", "redis", "sqlite", "zk"]
 CARGO_TEST = ["cargo", "test", "--workspace", "--all-features", "--locked"]
 
 # Packages whose tests name the store that they use.
-CROSS_STORE = {"leasehold", "lock-cli", "stores"}
+CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
 # The slowest programs start first, so that none is left running alone at the end.
-SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "lock-postgres", "lock-mysql"]
+SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "lock-sql", "lock-postgres", "lock-mysql"]
 # These load the whole machine, and run alone.
 EXCLUSIVE = {"stores/load", "stores/histories", "models/search", "models/places", "semver", "install", "macos", "windows"}
 

@@ -88,11 +88,6 @@ impl Table {
         let count = format!("select count(*) from information_schema.processlist where {of} and {which}");
         self.server.sql(&count).parse().unwrap()
     }
-
-    /// Ends the connections of its user, as an operator or a time limit does.
-    pub(crate) fn end_connections(&self) {
-        self.server.sql(&format!("kill hard user {}@'127.0.0.1'", self.name));
-    }
 }
 
 pub(crate) async fn init(url: &str) -> Result<()> {

@@ -8,8 +8,6 @@ use sqlx::{Connection, MySqlConnection};
 
 use crate::fixture::{LONG, Table, grant, init, locks, name, open, request, until};
 
-const WEEK: Duration = Duration::from_secs(7 * 86_400);
-
 /// Inserts this many rows of names that nobody has locked for eight days.
 fn insert_old_rows(table: &Table, rows: usize) {
     table.server.sql(&format!(
@@ -22,40 +20,6 @@ fn insert_old_rows(table: &Table, rows: usize) {
 
 fn count_old_rows(table: &Table) -> usize {
     table.server.sql(&format!("select count(*) from {} where name like 'old %'", table.name)).parse().unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_old_rows_are_removed_in_steps_and_no_token_comes_again() {
-    const MANY: usize = 20_000;
-    let table = Table::new().await;
-    let store = table.open().await;
-    let held = Claim::new(name("old and held"), LONG);
-    // First: a new name may remove some old rows.
-    let token = grant(&*store, &held).await;
-    insert_old_rows(&table, MANY);
-    assert_eq!(store.prune(WEEK).await.unwrap(), MANY as u64);
-    assert_eq!(count_old_rows(&table), 1, "what is held stays");
-    assert_eq!(grant(&*store, &held).await, token);
-    let next = grant(&*store, &Claim::new(name("old 3"), LONG)).await;
-    assert!(next.number() > MANY as u64, "{next} was given before");
-    assert_eq!(store.prune(WEEK).await.unwrap(), 0);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn processes_that_live_for_a_few_locks_remove_old_rows_too() {
-    let table = Table::new().await;
-    insert_old_rows(&table, 2_500);
-    let mut process = 0;
-    // Each new name triggers a step with a chance of one in a hundred.
-    while count_old_rows(&table) == 2_500 {
-        process += 1;
-        assert!(process < 50, "nothing was removed");
-        let locks = locks(&table.open().await);
-        let mut guards = tokio::task::JoinSet::new();
-        (0..100).for_each(|number| drop(guards.spawn(locks.lock(format!("{process} {number}")).acquire())));
-        drop(guards.join_all().await);
-        locks.close().await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-pub(crate) use lock_conformance::steps::{codes, grant, grant_eventually, name, patient, request, warnings};
+pub(crate) use lock_conformance::steps::{codes, grant, grant_eventually, name, patient, warnings};
 use lock_core::{Clock, LockStore, Locks, Registry, Result};
 use lock_postgres::{PostgresConfig, PostgresDriver, PostgresStore};
 use lock_testkit::{PostgresServer, WAIT_TIMEOUT};

@@ -1,14 +1,10 @@
 //! Pruning: removing the rows of names that nobody locks any more.
 
 use std::sync::Mutex;
-use std::time::Duration;
 
-use lock_core::Claim;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::fixture::{LONG, Table, grant, name, open, try_open, until};
-
-const WEEK: Duration = Duration::from_secs(7 * 86_400);
+use crate::fixture::{Table, open, try_open, until};
 
 /// Inserts this many rows of names that nobody has locked for eight days.
 fn insert_old_rows(table: &Table, rows: usize) {
@@ -21,40 +17,6 @@ fn insert_old_rows(table: &Table, rows: usize) {
 
 fn count_old_rows(table: &Table) -> usize {
     table.server.psql(&format!("select count(*) from {} where name like 'old %'", table.name)).parse().unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_old_rows_are_removed_in_steps_and_no_token_comes_again() {
-    const MANY: usize = 20_000;
-    let table = Table::new().await;
-    let store = table.open().await;
-    let held = Claim::new(name("old and held"), LONG);
-    // First: a new name may remove some old rows.
-    let token = grant(&*store, &held).await;
-    insert_old_rows(&table, MANY);
-    assert_eq!(store.prune(WEEK).await.unwrap(), MANY as u64);
-    assert_eq!(count_old_rows(&table), 1, "what is held stays");
-    assert_eq!(grant(&*store, &held).await, token);
-    let next = grant(&*store, &Claim::new(name("old 3"), LONG)).await;
-    assert!(next.number() > MANY as u64, "{next} was given before");
-    assert_eq!(store.prune(WEEK).await.unwrap(), 0);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn processes_that_live_for_a_few_locks_remove_old_rows_too() {
-    let table = Table::new().await;
-    insert_old_rows(&table, 2_500);
-    // Each new name triggers a step with a chance of one in a hundred.
-    for process in 0..20 {
-        let store = table.open().await;
-        let locks = crate::fixture::locks(&store);
-        let mut guards = tokio::task::JoinSet::new();
-        (0..100).for_each(|number| drop(guards.spawn(locks.lock(format!("{process} {number}")).acquire())));
-        drop(guards.join_all().await);
-        locks.close().await;
-    }
-    until("the end of old rows", || count_old_rows(&table) < 2_500).await;
-    assert!(grant(&*table.open().await, &Claim::new(name("old 1"), LONG)).await.number() > 0);
 }
 
 /// The log of all tests of this program.

@@ -1,38 +1,36 @@
 //! Servers that crash or pause, and replies that are lost.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lock_conformance::contention::{Crowd, Load};
+use lock_conformance::steps::{grant, grant_eventually, name, request};
 use lock_conformance::{KillableServers, ServerControls};
-use lock_core::{Attempt, Claim, ErrorKind, LockStore, Locks, Registry, ReleaseOutcome, Share};
-use lock_mysql::MySqlDriver;
-use lock_testkit::{MariaDb, Proxy};
+use lock_core::{Attempt, Claim, ErrorKind, Locks, ReleaseOutcome, Share};
+use lock_testkit::{MariaDb, PostgresServer, Proxy};
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, init, locks, name, open, request, try_open};
+use crate::fixture::{LONG, Table, init, locks, on_both_servers, open, registry, try_open};
+use crate::server::Server;
 
 /// Far longer than the time-outs of these tests.
 const MAX_DURATION: Duration = Duration::from_secs(20);
 const SHORT_TIMEOUTS: &str = "connect_timeout=500ms&response_timeout=500ms";
 
-#[test]
-fn what_is_promised_of_a_crash_and_a_pause_is_kept() {
+fn what_is_promised_of_a_crash_and_a_pause_is_kept<S: Server>() {
     let controls = ServerControls {
-        start: || MariaDb::start(&[]),
-        restart: MariaDb::restart,
-        pause: MariaDb::pause,
-        resume: MariaDb::resume,
-        url: |server, number| format!("{}?table=t{number}", server.url()),
+        start: S::start,
+        restart: S::restart,
+        pause: S::pause,
+        resume: S::resume,
+        url: |server: &S, number| format!("{}?table=t{number}", server.url()),
     };
-    let servers = KillableServers::new(Registry::new().with(MySqlDriver), controls);
+    let servers = KillableServers::new(registry(), controls);
     servers.expect_passed("crash", 2);
     servers.expect_passed("a_pause", 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_server_is_an_error_within_the_time_outs() {
-    let mut server = MariaDb::start(&[]);
-    init(&server.url()).await.unwrap();
+async fn a_dead_server_is_an_error_within_the_time_outs<S: Server>() {
+    let mut server = S::start();
+    init(&server.url()).await;
     let url = format!("{}?{SHORT_TIMEOUTS}", server.url());
     let store = open(&url).await;
     server.kill();
@@ -47,10 +45,9 @@ async fn a_dead_server_is_an_error_within_the_time_outs() {
     assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_a_paused_server_applies_later_leaves_no_lock() {
-    let server = MariaDb::start(&[]);
-    init(&server.url()).await.unwrap();
+async fn a_request_that_a_paused_server_applies_later_leaves_no_lock<S: Server>() {
+    let server = S::start();
+    init(&server.url()).await;
     let store = open(&format!("{}?{SHORT_TIMEOUTS}", server.url())).await;
     let locks = Locks::builder_of(store.clone()).ttl(LONG).call_timeout(Duration::from_secs(1)).build();
     // Opens the connection, and inserts the row.
@@ -63,9 +60,8 @@ async fn a_request_that_a_paused_server_applies_later_leaves_no_lock() {
     grant_eventually(&*open(&server.url()).await, &Claim::new(name("job"), LONG)).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_reply_is_unknown_and_the_same_holder_asks_again() {
-    let table = Table::new().await;
+async fn a_lost_reply_is_unknown_and_the_same_holder_asks_again<S: Server>() {
+    let table = Table::<S>::new().await;
     let proxy = Proxy::to(table.server.port());
     let store = table.open_through(&proxy, &format!("&{SHORT_TIMEOUTS}")).await;
     let (first, claim) = (Claim::new(name("first"), LONG), Claim::new(name("job"), LONG));
@@ -79,9 +75,8 @@ async fn a_lost_reply_is_unknown_and_the_same_holder_asks_again() {
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_that_is_cut_off_is_told_in_time() {
-    let table = Table::new().await;
+async fn a_holder_that_is_cut_off_is_told_in_time<S: Server>() {
+    let table = Table::<S>::new().await;
     let proxy = Proxy::to(table.server.port());
     let near = table.open_through(&proxy, &format!("&{SHORT_TIMEOUTS}")).await;
     let far = table.open().await;
@@ -94,10 +89,9 @@ async fn a_holder_that_is_cut_off_is_told_in_time() {
     assert!(next.is_valid());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_clock_that_is_set_forward_makes_two_holders_and_the_fence_tells_them_apart() {
-    let server = MariaDb::start_with_clock();
-    init(&server.url()).await.unwrap();
+async fn a_server_clock_that_is_set_forward_makes_two_holders_and_the_fence_tells_them_apart<S: Server>() {
+    let server = S::start_with_clock();
+    init(&server.url()).await;
     let store = open(&server.url()).await;
     let held = locks(&store).lock("job").acquire().await.unwrap();
     assert!(matches!(store.request(&Claim::new(name("job"), LONG)).await.unwrap(), Attempt::Held(_)));
@@ -110,10 +104,9 @@ async fn a_server_clock_that_is_set_forward_makes_two_holders_and_the_fence_tell
     assert!(held.renew().await.is_err() && !held.is_valid(), "and learns with its next renewal");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_clock_that_is_set_back_keeps_a_lease_for_longer_and_never_for_less() {
-    let server = MariaDb::start_with_clock();
-    init(&server.url()).await.unwrap();
+async fn a_server_clock_that_is_set_back_keeps_a_lease_for_longer_and_never_for_less<S: Server>() {
+    let server = S::start_with_clock();
+    init(&server.url()).await;
     let store = open(&server.url()).await;
     let claim = Claim::new(name("job"), Duration::from_secs(1));
     let token = grant(&*store, &claim).await;
@@ -127,15 +120,14 @@ async fn a_server_clock_that_is_set_back_keeps_a_lease_for_longer_and_never_for_
     assert!(grant_eventually(&*store, &next).await > token);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_frees_no_lease() {
-    let mut server = MariaDb::start(&[]);
-    init(&server.url()).await.unwrap();
+async fn a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_frees_no_lease<S: Server>() {
+    let mut server = S::start();
+    init(&server.url()).await;
     // Held throughout, and not renewed: the record must survive every crash.
     let keeper = open(&server.url()).await;
     let held = Claim::new(name("held"), LONG);
     let token = grant(&*keeper, &held).await;
-    let mut stores: Vec<Arc<dyn LockStore>> = Vec::new();
+    let mut stores = Vec::new();
     for _ in 0..8 {
         stores.push(open(&format!("{}?{SHORT_TIMEOUTS}&connections=2", server.url())).await);
     }
@@ -151,4 +143,34 @@ async fn a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_
     load.go_on(Duration::from_millis(700), 6).await;
     assert_eq!(load.end().await.check(), Ok(()));
     assert_eq!(grant(&*keeper, &held).await, token, "the holder itself still has it");
+}
+
+#[test]
+fn what_is_promised_of_a_crash_and_a_pause_is_kept_on_postgres() {
+    what_is_promised_of_a_crash_and_a_pause_is_kept::<PostgresServer>();
+}
+
+#[test]
+fn what_is_promised_of_a_crash_and_a_pause_is_kept_on_mysql() {
+    what_is_promised_of_a_crash_and_a_pause_is_kept::<MariaDb>();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
+async fn crashes_under_load_on_postgres() {
+    a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_frees_no_lease::<PostgresServer>().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn crashes_under_load_on_mysql() {
+    a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_frees_no_lease::<MariaDb>().await;
+}
+
+on_both_servers! {
+    a_dead_server_is_an_error_within_the_time_outs,
+    a_request_that_a_paused_server_applies_later_leaves_no_lock,
+    a_lost_reply_is_unknown_and_the_same_holder_asks_again,
+    a_holder_that_is_cut_off_is_told_in_time,
+    a_server_clock_that_is_set_forward_makes_two_holders_and_the_fence_tells_them_apart,
+    a_server_clock_that_is_set_back_keeps_a_lease_for_longer_and_never_for_less,
 }

@@ -1,0 +1,104 @@
+//! Tables and stores on either server.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use lock_conformance::steps::patient;
+use lock_core::{Clock, LockStore, Locks, Registry, Result};
+use lock_mysql::MySqlDriver;
+use lock_postgres::PostgresDriver;
+use lock_testkit::{Proxy, WAIT_TIMEOUT};
+
+use crate::server::Server;
+
+/// Far longer than any test: a test that passes did not wait for the end of such a lease.
+pub(crate) const LONG: Duration = Duration::from_secs(600);
+
+/// Runs each scenario as a test in a module `postgres`, and in a module `mysql`. `./test.sh STORE` selects by that name.
+macro_rules! on_both_servers {
+    ($($(#[$attribute:meta])* $scenario:ident,)*) => {
+        on_both_servers!(@ postgres PostgresServer $($(#[$attribute])* $scenario)*);
+        on_both_servers!(@ mysql MariaDb $($(#[$attribute])* $scenario)*);
+    };
+    (@ $store:ident $server:ident $($(#[$attribute:meta])* $scenario:ident)*) => {
+        mod $store {
+            $(
+                #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+                $(#[$attribute])*
+                async fn $scenario() {
+                    super::$scenario::<lock_testkit::$server>().await;
+                }
+            )*
+        }
+    };
+}
+pub(crate) use on_both_servers;
+
+/// The tables of one test, on the shared server.
+pub(crate) struct Table<S> {
+    pub(crate) server: Arc<S>,
+    /// Their name, and that of their user.
+    pub(crate) name: String,
+}
+
+impl<S: Server> Table<S> {
+    pub(crate) async fn new() -> Table<S> {
+        static TABLES: AtomicU32 = AtomicU32::new(0);
+        let table = Table { server: S::shared(), name: format!("t{}", TABLES.fetch_add(1, Ordering::Relaxed)) };
+        init(&format!("{}?table={}", table.server.url(), table.name)).await;
+        table.server.add_user(&table.name);
+        table
+    }
+
+    /// The URL for its user, with more parameters.
+    pub(crate) fn url(&self, parameters: &str) -> String {
+        let url = self.server.url().replace(&format!("{}@", S::ADMIN), &format!("{}@", self.name));
+        format!("{url}?table={}{parameters}", self.name)
+    }
+
+    pub(crate) async fn open(&self) -> Arc<dyn LockStore> {
+        open(&self.url("")).await
+    }
+
+    /// Opens a store that reaches the server through a proxy.
+    pub(crate) async fn open_through(&self, proxy: &Proxy, keys: &str) -> Arc<dyn LockStore> {
+        let own = format!(":{}/", self.server.port());
+        open(&self.url(keys).replace(&own, &format!(":{}/", proxy.port()))).await
+    }
+}
+
+pub(crate) fn registry() -> Registry {
+    Registry::new().with(PostgresDriver).with(MySqlDriver)
+}
+
+pub(crate) async fn init(url: &str) {
+    registry().init(&patient(url).unwrap()).await.unwrap();
+}
+
+pub(crate) async fn try_open(url: &str) -> Result<Arc<dyn LockStore>> {
+    registry().open(&patient(url)?, &Clock::system()).await
+}
+
+pub(crate) async fn open(url: &str) -> Arc<dyn LockStore> {
+    let started = Instant::now();
+    loop {
+        match try_open(url).await {
+            Ok(store) => return store,
+            Err(error) => assert!(error.is_retryable() && started.elapsed() < WAIT_TIMEOUT, "{error:?}"),
+        }
+    }
+}
+
+pub(crate) fn locks(store: &Arc<dyn LockStore>) -> Locks {
+    Locks::builder_of(store.clone()).ttl(LONG).build()
+}
+
+/// Polls until `holds` is true.
+pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !holds() {
+        assert!(started.elapsed() < WAIT_TIMEOUT, "{what}: not within {WAIT_TIMEOUT:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}

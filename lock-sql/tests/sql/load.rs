@@ -1,0 +1,168 @@
+//! Many concurrent calls, over a slow network.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use lock_conformance::steps::name;
+use lock_core::{Attempt, Claim, LockStore, Locks, ReleaseOutcome};
+use lock_testkit::Proxy;
+use tokio::task::JoinSet;
+
+use crate::fixture::{LONG, Table, locks, on_both_servers, open};
+use crate::server::Server;
+
+async fn renewals_wait_for_nobody_however_many_ask<S: Server>() {
+    const TTL: Duration = Duration::from_secs(3);
+    let table = Table::<S>::new().await;
+    let proxy = Proxy::to(table.server.port());
+    proxy.delay(Duration::from_millis(20));
+    let locks = Locks::builder_of(table.open_through(&proxy, "").await).ttl(TTL).build();
+    let mut held = Vec::new();
+    for number in 0..50 {
+        held.push(locks.lock(format!("held {number}")).acquire().await.unwrap());
+    }
+    let over = Arc::new(AtomicBool::new(false));
+    let mut tasks = JoinSet::new();
+    for number in 0..1_000 {
+        let (locks, over) = (locks.clone(), over.clone());
+        tasks.spawn(async move {
+            let mut failed = 0;
+            while !over.load(Ordering::Relaxed) {
+                match locks.lock(format!("held {}", number % 50)).try_acquire().await {
+                    Ok(attempt) => assert!(attempt.is_none(), "it is held"),
+                    Err(_) => failed += 1,
+                }
+            }
+            failed
+        });
+    }
+    // By then each lease was renewed at least once, or is lost.
+    tokio::time::sleep(TTL * 3 / 2).await;
+    let lost = held.iter().filter(|guard| !guard.is_valid()).count();
+    over.store(true, Ordering::Relaxed);
+    let failed: usize = tasks.join_all().await.into_iter().sum();
+    assert_eq!((lost, failed), (0, 0), "lost, and questions without an answer, at a server that is well");
+}
+
+async fn all_of_many_that_are_given_back_at_once_are_given_back<S: Server>() {
+    const MANY: usize = 2_000;
+    let table = Table::<S>::new().await;
+    let proxy = Proxy::to(table.server.port());
+    let store = table.open_through(&proxy, "").await;
+    let locks = locks(&store);
+    let mut requests = JoinSet::new();
+    for number in 0..MANY {
+        requests.spawn(locks.lock(format!("job {number}")).acquire());
+        if requests.len() == 100 {
+            drop(requests.join_next().await.unwrap().unwrap().unwrap());
+        }
+    }
+    let guards: Vec<_> = requests.join_all().await.into_iter().map(Result::unwrap).collect();
+    // The guards before were released when they were dropped.
+    locks.close().await;
+    let held = format!("select count(*) from {} where {}", table.name, S::IS_HELD);
+    assert_eq!(table.server.sql(&held), guards.len().to_string());
+    let claims: Vec<_> = (0..MANY).map(|number| Claim::new(name(&format!("claim {number}")), LONG)).collect();
+    for attempt in request_all(&store, &claims).await {
+        assert!(matches!(attempt.unwrap(), Attempt::Granted(_)));
+    }
+    proxy.delay(Duration::from_millis(20));
+    let mut released = JoinSet::new();
+    for claim in claims {
+        let store = store.clone();
+        released.spawn(async move { store.release(&claim, Duration::ZERO).await });
+    }
+    let released = released.join_all().await;
+    let failed = released.iter().filter(|released| !matches!(released, Ok(ReleaseOutcome::Held))).count();
+    assert_eq!(failed, 0, "of {MANY}");
+}
+
+/// Requests all of these concurrently.
+async fn request_all(store: &Arc<dyn LockStore>, claims: &[Claim]) -> Vec<lock_core::Result<Attempt>> {
+    let requests = claims.iter().map(|claim| {
+        let (store, claim) = (store.clone(), claim.clone());
+        tokio::spawn(async move { store.request(&claim).await })
+    });
+    let mut attempts = Vec::new();
+    for request in requests.collect::<Vec<_>>() {
+        attempts.push(request.await.unwrap());
+    }
+    attempts
+}
+
+async fn of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_who_it_is<S: Server>() {
+    let table = Table::<S>::new().await;
+    let (_pooler, urls) = table.server.routes(&table.url(""));
+    let mut stores = Vec::new();
+    for url in urls {
+        stores.push(open(&url).await);
+    }
+    // In the first turn there is no row yet.
+    for (turn, store) in (1..=4).zip(stores.iter().cycle()) {
+        let claims: Vec<_> = (0..40).map(|number| Claim::new(name(&format!("job {}", number % 2)), LONG)).collect();
+        let attempts = request_all(store, &claims).await;
+        let mut holders = Vec::new();
+        for (claim, attempt) in claims.iter().zip(&attempts) {
+            if let Attempt::Granted(lease) = attempt.as_ref().unwrap() {
+                assert_eq!(lease.token.as_ref().unwrap().number(), turn);
+                holders.push(claim.holder());
+            }
+        }
+        assert_eq!(holders.len(), 2, "two names");
+        for attempt in &attempts {
+            if let Attempt::Held(held) = attempt.as_ref().unwrap() {
+                assert!(holders.contains(&held.by.holder.unwrap()));
+            }
+        }
+        // A second request of every claim changes nothing.
+        for (claim, attempt) in claims.iter().zip(request_all(store, &claims).await) {
+            assert_eq!(matches!(attempt.unwrap(), Attempt::Granted(_)), holders.contains(&claim.holder()));
+        }
+        let mut released = JoinSet::new();
+        for claim in claims {
+            let store = store.clone();
+            released.spawn(async move { store.release(&claim, Duration::ZERO).await.unwrap() });
+        }
+        let held = released.join_all().await.into_iter().filter(|found| *found == ReleaseOutcome::Held).count();
+        assert_eq!(held, 2);
+    }
+}
+
+async fn a_caller_that_is_not_polled_keeps_nobody_else_from_the_server<S: Server>() {
+    for keys in ["", "&connections=2"] {
+        leave_a_request_unpolled::<S>(keys).await;
+    }
+}
+
+async fn leave_a_request_unpolled<S: Server>(keys: &str) {
+    let table = Table::<S>::new().await;
+    let store = open(&table.url(keys)).await;
+    let (idle, claim) = (Claim::new(name("idle"), LONG), Claim::new(name("job"), LONG));
+    // On a busy machine the answer may be there before the first poll has ended.
+    let unpolled = loop {
+        let mut call = Box::pin(store.request(&idle));
+        tokio::select! {
+            biased;
+            _ = &mut call => {}
+            () = std::future::ready(()) => break call,
+        }
+    };
+    for _ in 0..20 {
+        let attempt = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, store.request(&claim)).await;
+        assert!(matches!(attempt.expect("it is served").unwrap(), Attempt::Granted(_)));
+        assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+    }
+    assert!(matches!(unpolled.await.unwrap(), Attempt::Granted(_)));
+}
+
+on_both_servers! {
+    #[ignore = "full tier"]
+    renewals_wait_for_nobody_however_many_ask,
+    #[ignore = "full tier"]
+    all_of_many_that_are_given_back_at_once_are_given_back,
+    #[ignore = "full tier"]
+    of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_who_it_is,
+    #[ignore = "full tier"]
+    a_caller_that_is_not_polled_keeps_nobody_else_from_the_server,
+}
