@@ -23,6 +23,7 @@ pub(crate) const VERSION: u32 = 1;
 /// again before a missing lease table is created, because tokens then start over. `pruned_to = x'00'` marks a
 /// lease table that has never had a row.
 const SCHEMA: &str = "create database if not exists {database};
+use {database};
 create table if not exists {m} (
     id tinyint unsigned not null primary key,
     version int unsigned not null,
