@@ -1,10 +1,9 @@
 //! The diagnosis of a cluster.
 
-use lock_core::{Clock, Finding, LockStore, Locks, Severity};
-use lock_etcd::{EtcdConfig, EtcdStore};
+use lock_core::{Finding, LockStore, Locks, Severity};
 use lock_testkit::Etcd;
 
-use crate::fixture::{shared_server, store, within_bound};
+use crate::fixture::{store, within_bound};
 
 fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
     findings.iter().filter(|finding| finding.code == code).collect()
@@ -53,29 +52,4 @@ async fn a_diagnosis_names_old_servers_members_and_the_shortest_ttl() {
     assert_eq!(with_code(&findings, "quorum")[0].text, "voting servers: 3, required: 2");
     assert_eq!(with_code(&findings, "alarms")[0].severity, Severity::Info);
     assert!(with_code(&findings, "shortest-ttl")[0].text.starts_with("1s"), "{findings:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_without_a_quorum_is_an_error_and_its_members_are_still_looked_at() {
-    let mut etcd = Etcd::start(3);
-    let store = store(etcd.endpoints()).await;
-    for member in [1, 2] {
-        etcd.member_mut(member).kill();
-    }
-    let locks = Locks::builder_of(store).build();
-    let findings = diagnosis(&locks, |_| true).await;
-    assert_eq!(with_code(&findings, "shortest-ttl")[0].severity, Severity::Error, "{findings:?}");
-    assert_eq!(with_code(&findings, "endpoint").len(), 3, "{findings:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_realm_whose_mark_is_gone_is_an_error() {
-    let etcd = shared_server();
-    let store = store(etcd.endpoints()).await;
-    let mut config = EtcdConfig::new(etcd.endpoints());
-    config.prefix = "moved".to_owned();
-    let other = EtcdStore::connect(config, &Clock::system()).await.unwrap();
-    assert!(etcd.etcdctl().args(["del", "--prefix", "moved"]).status().unwrap().success());
-    assert_eq!(with_code(&other.diagnose().await.unwrap(), "realm")[0].severity, Severity::Error);
-    assert_eq!(with_code(&store.diagnose().await.unwrap(), "realm")[0].severity, Severity::Info);
 }

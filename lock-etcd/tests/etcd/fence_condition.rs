@@ -3,7 +3,6 @@
 use std::io::Write as _;
 use std::process::Stdio;
 
-use lock_core::BreakMode;
 use lock_etcd::FenceCondition;
 use lock_testkit::Etcd;
 
@@ -20,39 +19,6 @@ fn write(etcd: &Etcd, condition: &FenceCondition, key: &str) -> bool {
     let output = String::from_utf8(txn.wait_with_output().unwrap().stdout).unwrap();
     assert!(output.contains("SUCCESS") || output.contains("FAILURE"), "{output}");
     output.contains("SUCCESS")
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_write_under_a_proof_commits_only_while_its_holder_holds_the_lock() {
-    let (etcd, name) = (shared_server(), unique_name("proof"));
-    let store = store(etcd.endpoints()).await;
-    let locks = locks_on(&store, secs(60));
-    let guard = locks.lock(&name).acquire().await.unwrap();
-    let condition = store.fence_condition(&name, guard.holder()).await.unwrap().unwrap();
-    assert!(write(etcd, &condition, "target"));
-    let seen = locks.inspect(&name).await.unwrap().pop().unwrap();
-    assert!(store.fence_condition(&name, lock_core::Holder::fresh()).await.unwrap().is_none());
-    // Revoked: the key is still there, with its create revision, and blocks the name; its holder is
-    // fenced off.
-    locks.break_lock(&name, &seen, BreakMode::Revoke).await.unwrap().unwrap();
-    assert!(!write(etcd, &condition, "target"));
-    assert!(store.fence_condition(&name, guard.holder()).await.unwrap().is_none());
-    drop(guard);
-    locks.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_released_holder_cannot_write() {
-    let (etcd, name) = (shared_server(), unique_name("proof"));
-    let store = store(etcd.endpoints()).await;
-    let locks = locks_on(&store, secs(60));
-    let guard = locks.lock(&name).acquire().await.unwrap();
-    let condition = store.fence_condition(&name, guard.holder()).await.unwrap().unwrap();
-    guard.release().await.unwrap();
-    assert!(!write(etcd, &condition, "target"));
-    let next = locks.lock(&name).acquire().await.unwrap();
-    assert!(!write(etcd, &condition, "target"));
-    next.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

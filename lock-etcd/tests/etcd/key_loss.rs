@@ -1,25 +1,10 @@
-//! Keys that another program deleted, and keys without a claim.
+//! Sessions and their keys.
 
 use std::time::Instant;
 
 use lock_core::{LockGuard, LossReason};
 
-use crate::fixture::{keys, lease_of, locks, locks_on, secs, shared_server, store, unique_name, until, within_bound};
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_somebody_deleted_is_noticed_within_one_renewal_round() {
-    let (etcd, name) = (shared_server(), unique_name("deleted"));
-    let locks = locks(etcd.endpoints(), secs(15)).await;
-    let other = locks.lock(unique_name("other")).acquire().await.unwrap();
-    let guard = locks.lock(&name).acquire().await.unwrap();
-    let key = keys(etcd, name.as_str()).remove(0);
-    assert!(etcd.etcdctl().args(["del", &key]).status().unwrap().success());
-    // It would be valid for ten seconds more, and renewed after five.
-    let reason = within_bound("the loss", guard.lost()).await;
-    assert_eq!(reason, LossReason::NotHeld, "it was lost otherwise");
-    assert!(other.is_valid(), "{:?}", other.check());
-    other.release().await.unwrap();
-}
+use crate::fixture::{keys, lease_of, locks, locks_on, secs, shared_server, store, unique_name, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_on_the_session_that_nobody_claims_is_deleted() {

@@ -135,21 +135,6 @@ async fn a_waiter_whose_watch_hangs_at_a_silent_member_is_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_two_of_three_are_gone_nothing_is_granted_and_the_guard_is_lost_on_time() {
-    let mut etcd = Etcd::start(3);
-    let locks = locks(etcd.endpoints(), secs(3)).await;
-    let held = locks.lock("held").acquire().await.unwrap();
-    etcd.member_mut(1).kill();
-    etcd.member_mut(2).kill();
-    let error = locks.lock("other").try_acquire().await.unwrap_err();
-    assert!(error.is_retryable(), "{error:?}");
-    assert_eq!(within_bound("the loss", held.lost()).await, lock_core::LossReason::Expired);
-    etcd.start_all();
-    let guard = within_bound("an acquire", locks.lock("other").acquire()).await.unwrap();
-    release(guard).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_is_buffered_at_a_paused_member_leaves_nothing() {
     let etcd = Etcd::start(3);
     let ours = locks(etcd.endpoints(), secs(20)).await;

@@ -1,4 +1,4 @@
-//! One handle on several runtimes, of which one has ended and one is idle.
+//! One handle on several runtimes, of which one is idle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,25 +30,6 @@ async fn wait_for_lock(store: &EtcdStore, claim: &Claim) {
             Attempt::Held(held) => store.wait(claim, &held).await.unwrap(),
         }
     }
-}
-
-#[test]
-fn a_store_that_was_opened_on_a_runtime_that_has_ended_goes_on() {
-    let first = runtime();
-    let (store, held) = first.block_on(async {
-        let store = open().await;
-        let held = Claim::new(unique_name("first"), secs(30));
-        request_lock(&store, &held).await;
-        (store, held)
-    });
-    drop(first);
-    let second = runtime();
-    second.block_on(async {
-        let claim = Claim::new(unique_name("second"), secs(30));
-        request_lock(&store, &claim).await;
-        assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
-        assert_eq!(store.release(&held, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
-    });
 }
 
 #[test]

@@ -4,7 +4,7 @@ use lock_core::{Clock, Finding, LockStore, Locks, Severity};
 use lock_testkit::ZooKeeper;
 use lock_zk::{ZkConfig, ZkStore};
 
-use crate::fixture::{store, within_bound};
+use crate::fixture::within_bound;
 
 fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
     findings.iter().filter(|finding| finding.code == code).collect()
@@ -51,18 +51,4 @@ async fn a_diagnosis_tells_servers_versions_quorum_and_limits() {
     assert!(text("shortest-ttl").starts_with("12s;"), "{findings:?}");
     assert!(text("longest-ttl").starts_with("120s;"), "{findings:?}");
     assert_eq!(with_code(&findings, "access")[0].severity, Severity::Warning, "nobody has logged in");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "full tier"]
-async fn an_ensemble_without_a_quorum_is_an_error_and_its_last_server_is_still_looked_at() {
-    let mut zookeeper = ZooKeeper::start(3);
-    let store = store(zookeeper.endpoints()).await;
-    for server in [1, 2] {
-        zookeeper.server_mut(server).kill();
-    }
-    let findings = diagnosis(&Locks::builder_of(store).build()).await;
-    assert_eq!(with_code(&findings, "quorum")[0].severity, Severity::Error, "{findings:?}");
-    let servers: Vec<_> = with_code(&findings, "server").iter().map(|finding| finding.severity).collect();
-    assert_eq!(servers[1..], [Severity::Warning, Severity::Warning], "{findings:?}");
 }

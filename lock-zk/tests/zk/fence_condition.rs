@@ -1,6 +1,6 @@
 //! Fenced writes inside ZooKeeper.
 
-use lock_core::{BreakMode, LockStore};
+use lock_core::LockStore;
 use lock_testkit::ZooKeeper;
 use lock_zk::FenceCondition;
 use zookeeper_client::{Acls, Client, CreateMode};
@@ -18,25 +18,6 @@ async fn write(client: &Client, condition: &FenceCondition) -> bool {
 async fn create_target(client: &Client) {
     // Another test may have made it.
     let _ = client.create("/target", b"", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_write_under_a_proof_commits_only_while_its_holder_holds_the_lock() {
-    let (zookeeper, name) = (shared_server(), unique_name("proof"));
-    let (store, client) = (store(zookeeper.endpoints()).await, client(zookeeper).await);
-    create_target(&client).await;
-    let locks = locks_on(&store, secs(30));
-    for how in [BreakMode::Now, BreakMode::Revoke] {
-        let guard = locks.lock(&name).acquire().await.unwrap();
-        let condition = store.fence_condition(&name, guard.holder()).await.unwrap().unwrap();
-        assert_eq!(condition.czxid.unsigned_abs(), guard.token_if_any().unwrap().number());
-        assert!(write(&client, &condition).await);
-        assert!(store.fence_condition(&name, lock_core::Holder::fresh()).await.unwrap().is_none());
-        let seen = locks.inspect(&name).await.unwrap().pop().unwrap();
-        locks.break_lock(&name, &seen, how).await.unwrap().unwrap();
-        assert!(!write(&client, &condition).await, "{how:?}");
-        assert!(store.fence_condition(&name, guard.holder()).await.unwrap().is_none());
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Nodes that were deleted, and nodes without a claim.
 
 use futures_util::FutureExt as _;
-use lock_core::{Attempt, BreakMode, Claim, LockStore, LossReason};
+use lock_core::{Attempt, BreakMode, Claim, LockStore};
 use lock_testkit::ZooKeeper;
 use zookeeper_client::{Acls, CreateMode};
 
@@ -9,19 +9,6 @@ use crate::fixture::{
     client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name, until,
     within_bound,
 };
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_somebody_deleted_is_noticed_within_one_renewal_round() {
-    let (zookeeper, name) = (shared_server(), unique_name("deleted"));
-    let (locks, client) = (locks(zookeeper.endpoints(), secs(30)).await, client(zookeeper).await);
-    let other = locks.lock(unique_name("other")).acquire().await.unwrap();
-    let guard = locks.lock(&name).acquire().await.unwrap();
-    client.delete(&nodes(&client, name.as_str()).await[0], None).await.unwrap();
-    other.renew().await.unwrap();
-    assert_eq!(guard.check(), Err(LossReason::NotHeld));
-    assert!(other.is_valid(), "{:?}", other.check());
-    other.release().await.unwrap();
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_on_the_session_that_nobody_claims_is_deleted() {

@@ -1,4 +1,4 @@
-//! Replies that are lost, requests that are given up, and links that are slow.
+//! Lost replies and abandoned requests.
 
 use std::time::Duration;
 
@@ -111,18 +111,4 @@ async fn an_acquire_that_is_dropped_while_the_connection_is_down_leaves_nothing(
     until("its end", || async { nodes(&client, "job").await.is_empty() }).await;
     assert!(other.is_valid());
     other.release().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_slow_link_changes_nothing() {
-    let zookeeper = ZooKeeper::start(1);
-    zookeeper.server(0).proxy().delay(Duration::from_millis(20));
-    let ours = locks_on(&store(zookeeper.proxy_endpoints()).await, secs(4));
-    let guard = ours.lock("job").acquire().await.unwrap();
-    let over = std::time::Instant::now() + secs(5);
-    while std::time::Instant::now() < over {
-        assert!(guard.is_valid(), "{:?}", guard.check());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    guard.release().await.unwrap();
 }

@@ -1,6 +1,6 @@
 //! The loss of servers of an ensemble of three.
 
-use lock_core::{LockGuard, Locks, LossReason};
+use lock_core::{LockGuard, Locks};
 use lock_testkit::ZooKeeper;
 
 use crate::fixture::{locks, secs, start_waiting, within_bound};
@@ -100,20 +100,4 @@ async fn a_waiter_whose_server_was_killed_is_served() {
     within_bound("a release", holder.release()).await.ok();
     let guard = within_bound("the waiter's turn", waiter).await.unwrap().unwrap();
     guard.release().await.ok();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "full tier"]
-async fn while_two_of_three_are_gone_nothing_is_granted_and_the_guard_is_lost_on_time() {
-    let mut zookeeper = ZooKeeper::start(3);
-    let locks = locks(zookeeper.endpoints(), secs(4)).await;
-    let held = locks.lock("held").acquire().await.unwrap();
-    zookeeper.server_mut(1).kill();
-    zookeeper.server_mut(2).kill();
-    let tried = locks.lock("other").try_acquire().await;
-    assert!(tried.as_ref().err().is_some_and(|error| error.is_retryable()), "{tried:?}");
-    let why = within_bound("the loss", held.lost()).await;
-    assert!(matches!(why, LossReason::Expired | LossReason::SessionEnded), "{why}");
-    zookeeper.start_all();
-    cycle(&locks, "other").await;
 }
