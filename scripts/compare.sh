@@ -1,55 +1,56 @@
 #!/usr/bin/env bash
-# Measures every store beside its bare client and beside other locks, and makes docs/reference/performance.md of the figures.
+# Benchmarks every store beside its bare client and other locks, and generates docs/reference/performance.md.
 #
-#   scripts/compare.sh                      all; about 20 minutes on a quiet machine, after what has to be built
+#   scripts/compare.sh                      everything; under 20 minutes on a quiet machine, after the build
+#   scripts/compare.sh --minutes 30         allow more time; what has not started by the limit is left out
+#   scripts/compare.sh --page               only regenerate the page from docs/performance/figures.json
 #   scripts/compare.sh --store redis,etcd   only these stores
-#   scripts/compare.sh --only serial,crash  only these parts
-#   scripts/compare.sh --page               only the page, of the figures that are there
-#   scripts/compare.sh --trial ...          shows in a few minutes that all works; its page goes to target/performance
+#   scripts/compare.sh --only serial,fleet  only these workloads, of serial, names, fleet, crash and held
+#   scripts/compare.sh --trial              one turn with little warm-up, to check that everything works
 #
-# What is not measured again keeps its figures. A peer that cannot be built or started is named in the page, with the
-# reason.
+# The published page comes from one whole run, so the last three write to target/performance instead.
+#
+# To compare with an earlier build, set LEASEHOLD_BENCH_BASELINE to its benchmark executable, whose path
+# `cargo bench -p store-benches --no-run` prints. Its results are printed and saved, but are not shown on the page.
 set -euo pipefail
+if [ -n "${LEASEHOLD_BENCH_BASELINE:-}" ]; then
+  LEASEHOLD_BENCH_BASELINE=$(realpath -e "$LEASEHOLD_BENCH_BASELINE")
+fi
 cd "$(dirname "$0")/.."
-
-# What the peers need beside what test.sh installs, and the Debian package that has it.
-needed=(node:nodejs npm:npm mvn:maven javac:default-jdk-headless go:golang-go python3:python3-venv)
 
 out=docs
 measures=1
 options=()
 for option in "$@"; do
   case $option in
-    --page) measures=0 ;;
-    --trial) out=target/performance && options+=(--trial) ;;
-    *) options+=("$option") ;;
+    -h | --help) sed -n '2,14s/^# \?//p' scripts/compare.sh && exit ;;
+    --page) measures=0 && continue ;;
+    --minutes | [0-9]*) ;;
+    *) out=target/performance ;;
   esac
+  options+=("$option")
 done
-mkdir -p "$out/performance" target/peers
+mkdir -p "$out/performance" "$out/reference"
 data=$PWD/$out/performance/figures.json
 
 measure() {
-  local missing=() pair
-  for pair in "${needed[@]}"; do
-    type -P "${pair%%:*}" >/dev/null || missing+=("${pair##*:}")
-  done
-  [ ${#missing[@]} -eq 0 ] || echo "some peers will be missing: as root, run apt-get install ${missing[*]}"
-  ./test.sh --install --full
+  ./test.sh --install
+  { type -P mvn && type -P javac; } >/dev/null ||
+    echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
   benches/peers/build
-  # On a disk, a store that syncs would show what the disk costs, and little else.
+  cargo bench --locked --package store-benches --bench stores --no-run
+  # A fleet behind the proxy needs more than the usual 1,024 file descriptors.
+  ulimit -n "$(ulimit -Hn)"
+  # On a disk, a store that syncs would measure the disk and little else.
   if [ -w /dev/shm ]; then
-    folder=$(mktemp -d /dev/shm/leasehold.XXXXXX)
-    trap 'rm -rf "$folder"' EXIT
-    # Some servers run as users of their own.
-    chmod 755 "$folder"
-    export TMPDIR=$folder
+    directory=$(mktemp -d /dev/shm/leasehold.XXXXXX)
+    trap 'rm -rf "$directory"' EXIT
+    # Some servers run as other users.
+    chmod 755 "$directory"
+    export TMPDIR=$directory
   fi
-  cargo bench --quiet --locked --package store-benches -- --peers --data "$data" "${options[@]}"
+  cargo bench --quiet --locked --package store-benches --bench stores -- --peers --data "$data" "${options[@]}"
 }
 
 [ "$measures" = 0 ] || measure
-[ -e "$data" ] || { echo "there are no figures yet: run scripts/compare.sh without --page" >&2; exit 1; }
-python=target/peers/page/bin/python
-[ -x "$python" ] || python3 -m venv target/peers/page
-"$python" -m pip install --quiet --disable-pip-version-check -r scripts/performance/requirements.txt
-"$python" -B scripts/performance/page.py "$data" "$out"
+python3 -B scripts/performance/page.py "$data" "$out/reference/performance.md"

@@ -1,29 +1,24 @@
-//! [`Contender`]: a process that uses the locks of one client, as it is told.
+//! [`Contender`]: the benchmark's handle to a worker process.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read as _, Seek as _, Write as _};
-use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use lock_testkit::Process;
 
-use crate::processors;
-use crate::store::{Client, Deployment};
+/// Time limit for a reply, beyond the time that the command itself takes.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time limit of an answer, beyond the time that the order itself takes.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// A process that uses the locks of one client, as it is told. Dropped, it is killed.
+/// A worker process, which is killed when dropped.
 pub(crate) struct Contender {
     process: Process,
     answers: mpsc::Receiver<(Instant, String)>,
     errors: File,
-    pub(crate) version: String,
 }
 
-/// An answer: when it came, and its figures.
+/// A reply: when it arrived, and its numbers.
 pub(crate) struct Answer {
     pub(crate) at: Instant,
     pub(crate) figures: Vec<f64>,
@@ -33,28 +28,22 @@ pub(crate) struct Answer {
 pub(crate) type Reason = String;
 
 impl Contender {
-    /// Starts it, and waits until it is connected.
-    pub(crate) fn start(client: Client, deployment: &Deployment, ttl: Duration) -> Result<Contender, Reason> {
-        let mut command = if client.is_peer {
-            processors::client(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("peers/start"))
-        } else {
-            let mut command = processors::client(std::env::current_exe().map_err(|error| error.to_string())?);
-            command.arg("worker");
-            command
-        };
-        let address = if client.is_leasehold() { &deployment.url } else { &deployment.address };
+    /// Starts a worker, without waiting until it is [`ready`](Contender::ready).
+    pub(crate) fn spawn(command: &mut Command) -> Result<Contender, Reason> {
         let errors = tempfile::tempfile().map_err(|error| error.to_string())?;
         let stderr = errors.try_clone().map_err(|error| error.to_string())?;
-        command.args([client.name, address, &ttl.as_secs().to_string()]);
         let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr));
         let lines = BufReader::new(process.child().stdout.take().expect("a pipe")).lines();
         let (answer, answers) = mpsc::channel();
         std::thread::spawn(move || {
             lines.map_while(Result::ok).try_for_each(|line| answer.send((Instant::now(), line)))
         });
-        let mut contender = Contender { process, answers, errors, version: String::new() };
-        contender.version = contender.next("ready", Duration::ZERO)?.1;
-        Ok(contender)
+        Ok(Contender { process, answers, errors })
+    }
+
+    /// Waits until it is connected, and returns its client's version.
+    pub(crate) fn ready(&mut self) -> Result<String, Reason> {
+        Ok(self.next("ready", ANSWER_TIMEOUT)?.1)
     }
 
     /// Gives an order.
@@ -97,22 +86,10 @@ impl Contender {
         last.chars().take(200).collect()
     }
 
-    /// The processor time that it has used, in seconds.
-    pub(crate) fn cpu_seconds(&self) -> f64 {
-        let stat = self.read("stat");
-        // After the name, which is in parentheses: the 12th and 13th field, in ticks of 10 ms.
-        let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-        fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / 100.0
-    }
-
     /// Its resident memory in bytes.
-    pub(crate) fn memory(&self) -> f64 {
-        let status = self.read("status");
+    pub(crate) fn memory(&self) -> Result<f64, Reason> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap_or_default();
         let kilobytes = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
-        kilobytes.and_then(|kilobytes| kilobytes.parse::<f64>().ok()).unwrap_or_default() * 1024.0
-    }
-
-    fn read(&self, file: &str) -> String {
-        std::fs::read_to_string(format!("/proc/{}/{file}", self.process.id())).unwrap_or_default()
+        Ok(kilobytes.and_then(|kilobytes| kilobytes.parse::<f64>().ok()).ok_or("/proc has no VmRSS for it")? * 1024.0)
     }
 }

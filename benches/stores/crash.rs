@@ -1,61 +1,39 @@
-//! How long a lock stays with a holder that was killed.
+//! How long a waiter needs to take over from a holder that is killed.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::contender::{Contender, Reason};
+use crate::contender::Reason;
 use crate::field::Field;
-use crate::load::Turn;
-use crate::part::Outcome;
-use crate::store::Client;
+use crate::store::LEASEHOLD;
+use crate::turns::{Outcome, Turn};
 
-/// When each holder is killed: this part of a TTL after somebody else began to wait.
-const KILLED_AT: [f64; 3] = [0.3, 0.6, 0.9];
+/// When each holder is killed, in TTLs after its grant. They are spread over the interval between two renewals.
+const KILLED_AT: [f64; 3] = [0.4, 0.5, 0.6];
 
-/// A client, its present holder, and the times so far.
-struct Succession {
-    client: Client,
-    holder: Result<Contender, Reason>,
-    turns: Vec<Turn>,
+pub(crate) fn run(field: &mut Field) -> Outcome {
+    (LEASEHOLD, take_over(field))
 }
 
-/// Kills the holder of a lock of each client, and then each successor, beside each other.
-pub(crate) fn run(field: &mut Field, clients: Vec<Client>) -> Vec<Outcome> {
-    let Some(ttl) = field.store.crash_ttl else { return Vec::new() };
-    let first = |client| Succession { client, holder: acquire(field, client, ttl), turns: Vec::new() };
-    let mut all: Vec<_> = clients.into_iter().map(first).collect();
-    for killed_at in KILLED_AT {
-        let waiting: Vec<_> = all.iter().map(|one| begin(field, one.client, ttl)).collect();
-        std::thread::sleep(ttl.mul_f64(killed_at));
-        let killed: Vec<_> = all.iter_mut().map(Succession::kill).collect();
-        for ((one, next), killed) in all.iter_mut().zip(waiting).zip(killed) {
-            one.holder = killed.and_then(|killed| {
-                let mut next = next?;
-                let answer = next.answer("held", ttl * 10)?;
-                let ttls = answer.at.saturating_duration_since(killed).as_secs_f64() / ttl.as_secs_f64();
-                one.turns.push(Turn::from([("ttls", ttls)]));
-                Ok(next)
-            });
-        }
+/// Runs one takeover per entry of `KILLED_AT`, concurrently on separate names.
+fn take_over(field: &mut Field) -> Result<Vec<Turn>, Reason> {
+    let ttl = field.deployment.crash_ttl;
+    let mut pairs = Vec::new();
+    for (number, killed_at) in KILLED_AT.into_iter().enumerate() {
+        let command = format!("hold 1 crash-{number}");
+        let (mut holder, mut waiter) = (field.start(LEASEHOLD, ttl)?, field.start(LEASEHOLD, ttl)?);
+        holder.tell(&command)?;
+        let due = holder.answer("held", Duration::ZERO)?.at + ttl.mul_f64(killed_at);
+        waiter.tell(&command)?;
+        pairs.push((due, holder, waiter));
     }
-    all.into_iter().map(|one| (one.client.name.to_owned(), one.holder.map(|_| one.turns))).collect()
-}
-
-/// Starts a contender that waits for the lock.
-fn begin(field: &mut Field, client: Client, ttl: Duration) -> Result<Contender, Reason> {
-    let mut contender = field.start(client, ttl)?;
-    contender.tell(&format!("hold 1 crash-{}", client.name))?;
-    Ok(contender)
-}
-
-fn acquire(field: &mut Field, client: Client, ttl: Duration) -> Result<Contender, Reason> {
-    let mut contender = begin(field, client, ttl)?;
-    contender.answer("held", Duration::ZERO)?;
-    Ok(contender)
-}
-
-impl Succession {
-    /// Kills the holder; returns when it was.
-    fn kill(&mut self) -> Result<std::time::Instant, Reason> {
-        std::mem::replace(&mut self.holder, Err(String::new())).map(Contender::kill)
+    let mut waiters = Vec::new();
+    for (due, holder, waiter) in pairs {
+        std::thread::sleep(due.saturating_duration_since(Instant::now()));
+        waiters.push((holder.kill(), waiter));
     }
+    let turns = waiters.iter_mut().map(|(killed, waiter)| {
+        let waited = waiter.answer("held", ttl * 3)?.at.checked_duration_since(*killed);
+        Ok(Turn::from([("ttls", waited.ok_or("the holder lost its lock before it was killed")?.div_duration_f64(ttl))]))
+    });
+    turns.collect()
 }

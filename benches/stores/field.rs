@@ -1,63 +1,88 @@
-//! [`Field`]: the contenders on one store.
+//! [`Field`]: a running store and the workers that connect to it.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use crate::contender::{Contender, Reason};
-use crate::store::{Client, Deployment, Store};
+use crate::deployment::{Deployment, Endpoint};
+use crate::options::Options;
+use crate::store::{BASELINE, Client, LEASEHOLD, Program, Store};
+use crate::turns::Schedule;
 
-/// The TTL of locks that are not lost: longer than a pause of the machine.
-const TTL: Duration = Duration::from_secs(60);
+/// The TTL of locks that must not expire.
+pub(crate) const TTL: Duration = Duration::from_secs(60);
 
-/// A store, and the contenders that are connected to it. They are started when they are needed.
 pub(crate) struct Field {
     pub(crate) store: &'static Store,
-    pub(crate) deployment: Deployment,
-    contenders: BTreeMap<&'static str, Vec<Contender>>,
-    /// Clients that cannot be started.
-    missing: BTreeMap<&'static str, Reason>,
+    pub(crate) clients: Vec<Client>,
+    pub(crate) schedule: Schedule,
     pub(crate) versions: BTreeMap<&'static str, String>,
+    /// One worker per client that is kept between workloads, so that a JVM has to warm up only once.
+    warm: BTreeMap<&'static str, Contender>,
+    baseline: Option<PathBuf>,
+    pub(crate) deployment: Deployment,
 }
 
 impl Field {
-    pub(crate) fn new(store: &'static Store) -> Field {
-        let deployment = (store.start)();
-        Field { store, deployment, contenders: BTreeMap::new(), missing: BTreeMap::new(), versions: BTreeMap::new() }
-    }
-
-    /// This many contenders with the locks of a client.
-    pub(crate) fn contenders(&mut self, client: Client, count: usize) -> Result<&mut [Contender], Reason> {
-        while self.contenders.get(client.name).map_or(0, Vec::len) < count {
-            let contender = self.start(client, TTL)?;
-            self.contenders.entry(client.name).or_default().push(contender);
+    pub(crate) fn new(store: &'static Store, options: &Options, schedule: Schedule) -> Field {
+        let clients = store.clients.iter().copied().filter(|client| options.peers || client.program == Program::This);
+        Field {
+            store,
+            clients: clients.chain(options.baseline.as_ref().map(|_| BASELINE)).collect(),
+            schedule,
+            versions: BTreeMap::new(),
+            warm: BTreeMap::new(),
+            baseline: options.baseline.clone(),
+            deployment: (store.start)(),
         }
-        Ok(&mut self.contenders.entry(client.name).or_default()[..count])
     }
 
-    /// Starts a contender that the caller keeps.
+    /// Starts `count` workers concurrently, and waits until they are connected to `endpoint`.
+    pub(crate) fn start_many(
+        &mut self,
+        client: Client,
+        count: usize,
+        endpoint: &Endpoint,
+        ttl: Duration,
+    ) -> Result<Vec<Contender>, Reason> {
+        let mut command = Command::new(match client.program {
+            Program::This => std::env::current_exe().map_err(|error| error.to_string())?,
+            Program::Baseline => self.baseline.clone().ok_or("no baseline is given")?,
+            Program::Peer | Program::Jvm => Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/start"),
+        });
+        match client.program {
+            Program::Peer | Program::Jvm => command.args([client.name, &endpoint.address]),
+            Program::This if client.name != LEASEHOLD.name => command.args(["worker", client.name, &endpoint.address]),
+            Program::This | Program::Baseline => command.args(["worker", LEASEHOLD.name, &endpoint.url]),
+        };
+        command.arg(ttl.as_secs().to_string());
+        let mut contenders = (0..count).map(|_| Contender::spawn(&mut command)).collect::<Result<Vec<_>, _>>()?;
+        for contender in &mut contenders {
+            self.versions.insert(client.name, contender.ready()?);
+        }
+        Ok(contenders)
+    }
+
+    /// Starts a worker that connects directly.
     pub(crate) fn start(&mut self, client: Client, ttl: Duration) -> Result<Contender, Reason> {
-        if let Some(reason) = self.missing.get(client.name) {
-            return Err(reason.clone());
-        }
-        match Contender::start(client, &self.deployment, ttl) {
-            Ok(contender) => {
-                self.versions.insert(client.name, contender.version.clone());
-                Ok(contender)
-            }
-            Err(reason) => {
-                self.missing.insert(client.name, reason.clone());
-                Err(reason)
-            }
-        }
+        Ok(self.start_many(client, 1, &self.deployment.endpoint.clone(), ttl)?.remove(0))
     }
 
-    /// Ends the contenders of a client that failed: nobody knows what they still do.
-    pub(crate) fn end(&mut self, client: Client) {
-        self.contenders.remove(client.name);
+    /// Takes the client's warm worker, or starts one. Also returns the least time to warm it up for a new workload.
+    pub(crate) fn take(&mut self, client: Client) -> Result<(Contender, Duration), Reason> {
+        let warm = self.warm.remove(client.name);
+        let warm_up = match (client.program, &warm) {
+            (Program::Jvm, None) => Duration::from_secs(25),
+            (Program::Jvm, Some(_)) => Duration::from_secs(3),
+            _ => Duration::ZERO,
+        };
+        Ok((warm.map_or_else(|| self.start(client, TTL), Ok)?, warm_up))
     }
 
-    /// Ends all contenders but one of each client.
-    pub(crate) fn end_others(&mut self) {
-        self.contenders.values_mut().for_each(|all| all.truncate(1));
+    /// Keeps a worker for the next [`take`](Field::take).
+    pub(crate) fn keep(&mut self, client: Client, contender: Contender) {
+        self.warm.insert(client.name, contender);
     }
 }

@@ -1,43 +1,26 @@
-//! What it costs to hold many locks.
+//! Client memory per held lock.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::contender::Reason;
-use crate::field::Field;
-use crate::load::Turn;
-use crate::part::Outcome;
-use crate::store::Client;
+use crate::field::{Field, TTL};
+use crate::store::LEASEHOLD;
+use crate::turns::{Outcome, Turn};
 
-/// The TTL of the locks. Leasehold renews at a third of it: that is a round, and one is measured.
-const TTL: Duration = Duration::from_secs(15);
-/// Time limit for all of them to be acquired, or released.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const LOCKS: u32 = 10_000;
 
-/// Lets a client hold this many locks.
-pub(crate) fn run(field: &mut Field, client: Client, count: usize) -> Outcome {
-    (client.name.to_owned(), hold(field, client, count).map(|turn| vec![turn]))
+pub(crate) fn run(field: &mut Field) -> Outcome {
+    (LEASEHOLD, bytes_each(field).map(|bytes| vec![Turn::from([("bytes", bytes)])]))
 }
 
-fn hold(field: &mut Field, client: Client, count: usize) -> Result<Turn, Reason> {
-    let mut contender = field.start(client, TTL)?;
-    let memory = contender.memory();
-    contender.tell(&format!("hold {count} held-{}", client.name))?;
-    let acquired = contender.answer("held", TIMEOUT)?.figures;
-    let bytes = (contender.memory() - memory) / count as f64;
-    let requests = || field.deployment.requests.as_ref().and_then(|count| count());
-    let (before, cpu, started) = (requests(), contender.cpu_seconds(), Instant::now());
-    std::thread::sleep(TTL / 3);
-    let cpu = (contender.cpu_seconds() - cpu) / started.elapsed().as_secs_f64();
-    let asked = before.zip(requests()).map(|(before, after)| after.saturating_sub(before));
-    contender.tell("release")?;
-    let released = contender.answer("released", TIMEOUT)?.figures;
-    let mut turn = Turn::from([
-        ("locks", count as f64),
-        ("seconds_to_acquire", acquired.iter().sum()),
-        ("seconds_to_release", released.iter().sum()),
-        ("bytes_each", bytes),
-        ("cpu", cpu),
-    ]);
-    turn.extend(asked.map(|asked| ("requests_per_round", asked as f64)));
-    Ok(turn)
+fn bytes_each(field: &mut Field) -> Result<f64, Reason> {
+    let mut contender = field.start(LEASEHOLD, TTL)?;
+    let mut hold = |command: &str| {
+        contender.tell(command)?;
+        contender.answer("held", Duration::from_secs(20))?;
+        contender.memory()
+    };
+    // The first lock opens connections and pages in code.
+    let before = hold("hold 1 first")?;
+    Ok((hold(&format!("hold {LOCKS} held"))? - before) / f64::from(LOCKS))
 }

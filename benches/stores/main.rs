@@ -1,49 +1,42 @@
-//! What a lock costs on each store, beside the bare client of the same server and beside other locks.
+//! Benchmarks of every store beside its bare client and other lock libraries.
 //!
-//! `cargo bench -p store-benches` measures all stores, and with `-- STORE …` some of
-//! them. `scripts/compare.sh` does the same with the peers in other languages, and makes
-//! `docs/reference/performance.md` of it. Every client works in a process of its own, by the orders of
-//! `benches/peers/README.md`. Clients take turns, in both orders. Figures are printed and none is
-//! asserted, since the machine may be busy.
+//! `scripts/compare.sh` runs this and generates `docs/reference/performance.md`, which describes the method. Every
+//! client runs in worker processes, with the protocol of `benches/peers/README.md`. No figure is asserted.
 //!
-//! | file | content |
-//! |---|---|
-//! | `options.rs` | what shall be measured |
-//! | `store.rs` | the stores, and the clients that are measured on each |
-//! | `part.rs`, `load.rs`, `held.rs`, `crash.rs` | what is measured |
-//! | `field.rs`, `contender.rs` | the processes that do it |
-//! | `worker.rs`, `clients/` | such a process, for the clients in Rust |
-//! | `processors.rs` | which processors the servers have, and which the clients |
-//! | `results.rs` | the figures |
-//! | `sharing.rs` | what several holders of a name wait for, on every store |
+//! To add a store, add an entry to `STORES` in `store.rs`, a function that starts it in `deployment.rs`, and its bare
+//! client in `clients/`.
 
 mod clients;
 mod contender;
 mod crash;
+mod cycle;
+mod delay;
+mod deployment;
 mod field;
+mod fleet;
 mod held;
-mod load;
 mod options;
-mod part;
-mod processors;
 mod results;
-mod sharing;
 mod store;
+mod turns;
+mod window;
 mod worker;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
-use std::time::Instant;
 
 use self::field::Field;
 use self::options::Options;
 use self::results::Results;
+use self::store::{Part, Store};
+use self::turns::Schedule;
+use self::worker::Result;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let done = match arguments.split_first() {
-        Some((first, rest)) if first == "worker" => runtime().block_on(clients::work(rest)),
-        Some((first, rest)) if first == "leader" => runtime().block_on(sharing::lead(rest)),
-        // `cargo test` runs benchmarks too, and shall not wait for their figures.
+        Some((first, rest)) if first == "worker" => deployment::runtime().block_on(clients::work(rest)),
+        // `cargo test` runs benchmarks too, without this flag.
         _ if !arguments.iter().any(|argument| argument == "--bench") => Ok(()),
         _ => Options::parse(&arguments).map_err(Into::into).and_then(|options| measure(&options)),
     };
@@ -56,28 +49,36 @@ fn main() -> ExitCode {
     }
 }
 
-fn measure(options: &Options) -> worker::Result<()> {
-    processors::divide()?;
-    let started = Instant::now();
-    let mut results = options.data.as_deref().map_or_else(|| Ok(Results::default()), Results::read)?;
+fn measure(options: &Options) -> Result<()> {
+    let schedule = Schedule::start(options.is_trial, options.time_limit);
+    let mut results = Results::new(options.data.clone(), schedule);
     for store in &options.stores {
-        println!("{}", store.name);
-        let mut field = Field::new(store);
-        let clients: Vec<_> = store.clients.iter().copied().filter(|client| options.peers || !client.is_peer).collect();
-        for part in options.parts.iter().filter(|part| store.crash_ttl.is_some() || !part.needs_processes) {
-            println!("  {} ({:.0} s)", part.name, started.elapsed().as_secs_f64());
-            let outcomes = part.run(&mut field, &clients, options.is_trial);
-            results.add(store.name, part.name, outcomes, &field.versions)?;
+        // The test kit panics if a server does not start. That must not cost the other stores their figures.
+        let measured = catch_unwind(AssertUnwindSafe(|| measure_store(store, options, schedule, &mut results)));
+        if let Err(error) = measured.unwrap_or_else(|_| Err("its server or the benchmark panicked".into())) {
+            results.add_failure(store, &error.to_string())?;
         }
     }
-    if options.sharing {
-        println!("sharing");
-        runtime().block_on(sharing::run());
-    }
-    println!("measured in {:.0} s", started.elapsed().as_secs_f64());
-    Ok(())
+    Ok(results.finish()?)
 }
 
-fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime")
+fn measure_store(store: &'static Store, options: &Options, schedule: Schedule, results: &mut Results) -> Result<()> {
+    schedule.check_time()?;
+    let mut field = Field::new(store, options, schedule);
+    for &part in store.parts.iter().filter(|part| options.parts.contains(part)) {
+        schedule.check_time()?;
+        let mut report = |field: &Field, setting, outcomes| results.add(field, part, setting, outcomes);
+        let outcomes = match part {
+            Part::Fleet => {
+                fleet::run(&mut field, report)?;
+                continue;
+            }
+            Part::Serial => cycle::run(&mut field, 1),
+            Part::Names => cycle::run(&mut field, 64),
+            Part::Crash => vec![crash::run(&mut field)],
+            Part::Held => vec![held::run(&mut field)],
+        };
+        report(&field, None, outcomes)?;
+    }
+    Ok(())
 }

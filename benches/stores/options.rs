@@ -1,32 +1,32 @@
-//! [`Options`]: what shall be measured.
+//! The command line.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use crate::part::{PARTS, Part};
-use crate::store::{STORES, Store};
+use crate::store::{Part, STORES, Store};
 
-/// What shall be measured.
+const BASELINE: &str = "LEASEHOLD_BENCH_BASELINE";
+const USAGE: &str = "give --store STORE,..., --only PART,..., --peers, --trial, --minutes LIMIT or --data FILE";
+
 pub(crate) struct Options {
     pub(crate) stores: Vec<&'static Store>,
-    pub(crate) parts: Vec<&'static Part>,
-    /// What several holders of a name wait for.
-    pub(crate) sharing: bool,
-    /// The peers in other languages, which `benches/peers/build` has built.
+    pub(crate) parts: Vec<Part>,
+    /// Whether to measure the peers that `benches/peers/build` has built.
     pub(crate) peers: bool,
-    /// A short run, which shows only that all of it works.
+    /// One turn with little warm-up, to show that everything works.
     pub(crate) is_trial: bool,
-    /// The file that gets the figures.
+    /// No turn starts after this time.
+    pub(crate) time_limit: Duration,
+    /// The file to write the figures to.
     pub(crate) data: Option<PathBuf>,
+    /// Another build of this program, whose leasehold worker is measured as one more client.
+    pub(crate) baseline: Option<PathBuf>,
 }
 
-const SHARING: &str = "sharing";
-
 impl Options {
-    /// From the arguments: stores, or `--store STORE,…`; `--only PART,…`; `--peers`; `--trial`;
-    /// `--data FILE`.
     pub(crate) fn parse(arguments: &[String]) -> Result<Options, String> {
         let (mut stores, mut parts, mut data) = (Vec::new(), Vec::new(), None);
-        let (mut peers, mut is_trial) = (false, false);
+        let (mut peers, mut is_trial, mut time_limit) = (false, false, Duration::from_secs(19 * 60 + 20));
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value"));
@@ -34,28 +34,36 @@ impl Options {
                 "--bench" => {}
                 "--peers" => peers = true,
                 "--trial" => is_trial = true,
+                "--minutes" => time_limit = minutes(value()?)?,
                 "--data" => data = Some(value()?.into()),
                 "--only" => parts.extend(value()?.split(',')),
                 "--store" => stores.extend(value()?.split(',')),
-                option if option.starts_with('-') => {
-                    return Err(format!("{option} is not accepted: give --store, --only, --peers, --trial or --data"));
-                }
+                option if option.starts_with('-') => return Err(format!("unknown option {option}; {USAGE}")),
                 store => stores.push(store),
             }
         }
-        let is_default = stores.is_empty() && parts.is_empty() && data.is_none();
-        let (sharing, is_alone) = (is_default || stores.contains(&SHARING), stores == [SHARING]);
-        stores.retain(|name| *name != SHARING);
-        let stores = if is_alone { Vec::new() } else { chosen(STORES, &stores, |store| store.name)? };
-        Ok(Options { stores, parts: chosen(PARTS, &parts, |part| part.name)?, sharing, peers, is_trial, data })
+        let baseline = std::env::var_os(BASELINE).filter(|path| !path.is_empty()).map(PathBuf::from);
+        if let Some(path) = baseline.as_ref().filter(|path| !path.is_file()) {
+            return Err(format!(
+                "{BASELINE} is {path:?}, which is not a file; give the absolute path of an executable"
+            ));
+        }
+        let stores = chosen(STORES, &stores, |store| store.name)?;
+        let parts = chosen(Part::ALL, &parts, |part| part.name())?.into_iter().copied().collect();
+        Ok(Options { stores, parts, peers, is_trial, time_limit, data, baseline })
     }
 }
 
-/// Those with these names, or all if there are no names.
+fn minutes(text: &str) -> Result<Duration, String> {
+    let limit = text.parse().ok().and_then(|minutes: f64| Duration::try_from_secs_f64(minutes * 60.0).ok());
+    limit.ok_or_else(|| format!("--minutes is {text:?}; give a number such as 30"))
+}
+
+/// The items with these names, or all if there are no names.
 fn chosen<T>(all: &'static [T], names: &[&str], name: impl Fn(&T) -> &str) -> Result<Vec<&'static T>, String> {
     let known = || all.iter().map(&name).collect::<Vec<_>>().join(", ");
     match names.iter().find(|wanted| all.iter().all(|one| name(one) != **wanted)) {
-        Some(unknown) => Err(format!("there are no figures of \"{unknown}\": there are those of {}", known())),
+        Some(unknown) => Err(format!("unknown name \"{unknown}\"; choose from {}", known())),
         None => Ok(all.iter().filter(|one| names.is_empty() || names.contains(&name(one))).collect()),
     }
 }

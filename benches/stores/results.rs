@@ -1,123 +1,135 @@
-//! [`Results`]: the figures of a run, in the file from which the page is made.
+//! [`Results`]: prints the figures, and saves them for `scripts/performance/page.py`.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
+use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::load::Turn;
-use crate::part::Outcome;
+use crate::field::Field;
+use crate::store::{LEASEHOLD, Part, Store};
+use crate::turns::{Outcome, Schedule, Turn};
 
-/// The figures of this run, and those of earlier ones that it did not measure again.
-#[derive(Debug, Default)]
-pub(crate) struct Results {
-    file: Option<PathBuf>,
-    stores: BTreeMap<String, BTreeMap<String, Figures>>,
+/// The conditions of a fleet.
+#[derive(Clone, Copy)]
+pub(crate) struct Setting {
+    pub(crate) processes: usize,
+    /// The measured delay of the proxy; `None` on loopback.
+    pub(crate) round_trip: Option<Duration>,
 }
 
-/// The figures of a part of a store.
-#[derive(Debug, Serialize, Deserialize)]
-struct Figures {
-    date: String,
-    /// The machine, and where the servers keep their files.
-    conditions: String,
-    /// The version of each client.
-    versions: BTreeMap<String, String>,
-    /// The turns of each client or size of a load, or the reason why there are none.
-    outcomes: BTreeMap<String, Value>,
+/// The figures of one run. The file is rewritten after every workload, so an interruption loses little.
+pub(crate) struct Results {
+    file: Option<PathBuf>,
+    schedule: Schedule,
+    run: Value,
+    rows: Vec<Value>,
 }
 
 impl Results {
-    /// Those in a file, if it is there.
-    pub(crate) fn read(file: &Path) -> io::Result<Results> {
-        let stores = match std::fs::read_to_string(file) {
-            Ok(text) => serde_json::from_str(&text)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-            Err(error) => return Err(error),
-        };
-        Ok(Results { file: Some(file.to_owned()), stores })
+    pub(crate) fn new(file: Option<PathBuf>, schedule: Schedule) -> Results {
+        let cpus = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+        let model = cpus.lines().find_map(|line| line.strip_prefix("model name")?.split(": ").nth(1));
+        let run = json!({
+            "cpu": model.unwrap_or("unknown CPU").trim(),
+            "cores": std::thread::available_parallelism().map_or(1, usize::from),
+            "files_in_memory": std::env::temp_dir().starts_with("/dev/shm"),
+            "started": crate::worker::now() as u64,
+            "trial": schedule.is_trial || cfg!(debug_assertions),
+            "finished": false,
+        });
+        Results { file, schedule, run, rows: Vec::new() }
     }
 
-    /// Puts the figures of a part in the place of earlier ones, prints them, and writes the file.
     pub(crate) fn add(
         &mut self,
-        store: &str,
-        part: &str,
+        field: &Field,
+        part: Part,
+        setting: Option<Setting>,
         outcomes: Vec<Outcome>,
-        versions: &BTreeMap<&str, String>,
     ) -> io::Result<()> {
-        outcomes.iter().for_each(print);
-        let versions = versions.iter().map(|(client, version)| ((*client).to_owned(), version.clone())).collect();
-        let outcomes = outcomes.into_iter().map(|(key, turns)| (key, turns.map_or_else(Value::from, rounded)));
-        let figures = Figures { date: today(), conditions: conditions(), versions, outcomes: outcomes.collect() };
-        self.stores.entry(store.to_owned()).or_default().insert(part.to_owned(), figures);
-        match &self.file {
-            Some(file) => std::fs::write(file, serde_json::to_string_pretty(&self.stores)? + "\n"),
-            None => Ok(()),
+        let round_trip_ms =
+            setting.and_then(|setting| setting.round_trip).map(|delay| rounded(delay.as_secs_f64() * 1e3));
+        let processes = setting.map(|setting| setting.processes);
+        println!(
+            "[{:4} s] {} {}{}{}",
+            self.schedule.started.elapsed().as_secs(),
+            field.store.name,
+            part.name(),
+            processes.map(|count| format!(", {count} processes")).unwrap_or_default(),
+            round_trip_ms.map(|delay| format!(", {delay} ms round trip")).unwrap_or_default(),
+        );
+        let ours = outcomes
+            .iter()
+            .find(|(client, _)| client.name == LEASEHOLD.name)
+            .and_then(|(_, turns)| turns.as_ref().ok());
+        for (client, turns) in &outcomes {
+            let mut row = json!({
+                "store": field.store.name,
+                "store_title": field.store.title,
+                "part": part.name(),
+                "client": client.name,
+                "client_title": client.title,
+                "version": field.versions.get(client.name),
+            });
+            if setting.is_some() {
+                row["processes"] = json!(processes);
+                row["round_trip_ms"] = json!(round_trip_ms);
+                row["counter"] = json!(field.deployment.counter.as_ref().map(|counter| counter.source));
+            }
+            match turns {
+                Ok(turns) => {
+                    let mut turns = turns.clone();
+                    for (turn, ours) in turns.iter_mut().zip(ours.into_iter().flatten()) {
+                        if client.name != LEASEHOLD.name {
+                            turn.insert("speedup", ours["rate"] / turn["rate"]);
+                        }
+                    }
+                    turns.iter_mut().flat_map(Turn::values_mut).for_each(|figure| *figure = rounded(*figure));
+                    println!("    {}: {}", client.name, medians(&turns));
+                    row["turns"] = json!(turns);
+                }
+                Err(reason) => {
+                    println!("    {}: NOT MEASURED: {reason}", client.name);
+                    row["error"] = json!(reason);
+                }
+            }
+            self.rows.push(row);
         }
+        self.save()
+    }
+
+    /// Records that a store's remaining workloads were not measured.
+    pub(crate) fn add_failure(&mut self, store: &Store, reason: &str) -> io::Result<()> {
+        println!("{}: NOT MEASURED: {reason}", store.name);
+        self.rows.push(json!({ "store": store.name, "store_title": store.title, "error": reason }));
+        self.save()
+    }
+
+    pub(crate) fn finish(mut self) -> io::Result<()> {
+        let failures = self.rows.iter().filter(|row| row.get("error").is_some()).count();
+        println!("finished in {} s; {failures} not measured", self.schedule.started.elapsed().as_secs());
+        self.run["finished"] = json!(true);
+        self.save()
+    }
+
+    fn save(&self) -> io::Result<()> {
+        let Some(file) = &self.file else { return Ok(()) };
+        let rows: Vec<_> = self.rows.iter().map(Value::to_string).collect();
+        std::fs::write(file, format!("{{\"run\":{},\"rows\":[\n{}\n]}}\n", self.run, rows.join(",\n")))
     }
 }
 
-/// The turns with four digits of each figure, which is more than they are good for.
-fn rounded(turns: Vec<Turn>) -> Value {
-    let round = |figure: f64| format!("{figure:.3e}").parse::<f64>().map_or(Value::Null, Value::from);
-    turns
-        .into_iter()
-        .map(|turn| turn.into_iter().map(|(what, figure)| (what, round(figure))).collect::<Value>())
-        .collect()
+/// Rounds to four significant digits.
+fn rounded(figure: f64) -> f64 {
+    format!("{figure:.3e}").parse().unwrap_or(figure)
 }
 
-/// Prints the medians, with the span of those that differ from turn to turn.
-fn print((key, turns): &Outcome) {
-    let turns = match turns {
-        Ok(turns) => turns,
-        Err(reason) => return println!("    {key}: not measured: {reason}"),
-    };
-    let of = |what: &&'static str| {
-        let mut values: Vec<_> = turns.iter().map(|turn| turn[what]).collect();
+fn medians(turns: &[Turn]) -> String {
+    let median = |name: &&str| {
+        let mut values: Vec<_> = turns.iter().filter_map(|turn| turn.get(name)).copied().collect();
         values.sort_by(f64::total_cmp);
-        let span = match (values.first(), values.last()) {
-            (Some(least), Some(most)) if least < most => format!(" ({} to {})", short(*least), short(*most)),
-            _ => String::new(),
-        };
-        format!("{} {}{span}", what.replace('_', " "), short(median(values)))
+        format!("{name} {}", values[values.len() / 2])
     };
-    let figures: Vec<_> = turns.first().into_iter().flat_map(Turn::keys).map(of).collect();
-    println!("    {key}: {}", figures.join(", "));
-}
-
-/// A figure with three digits or more.
-fn short(figure: f64) -> String {
-    let decimals = if figure >= 100.0 {
-        0
-    } else if figure >= 1.0 {
-        2
-    } else {
-        4
-    };
-    format!("{figure:.decimals$}")
-}
-
-/// The middle one of these values.
-pub(crate) fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
-}
-
-fn today() -> String {
-    let date = Command::new("date").arg("+%F").output();
-    date.map_or_else(|_| "unknown".to_owned(), |date| String::from_utf8_lossy(&date.stdout).trim().to_owned())
-}
-
-fn conditions() -> String {
-    let processors = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let model = processors.lines().find_map(|line| line.strip_prefix("model name")?.split(": ").nth(1));
-    let count = processors.lines().filter(|line| line.starts_with("processor")).count();
-    let files = if std::env::temp_dir().starts_with("/dev/shm") { "in memory" } else { "on a disk" };
-    let build = if cfg!(debug_assertions) { "; built without optimisation" } else { "" };
-    let model = model.unwrap_or("an unknown processor").trim();
-    format!("{count} × {model}, half of them for the servers; the servers' files are {files}{build}")
+    turns.first().into_iter().flat_map(Turn::keys).map(median).collect::<Vec<_>>().join(", ")
 }

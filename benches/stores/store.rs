@@ -1,216 +1,180 @@
-//! [`Store`]: a store that is measured, and those that are measured beside it.
+//! The stores, and which clients and workloads are measured on each.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-use std::time::Duration;
+use crate::deployment::{self, Deployment};
 
-use lock_testkit::{Consul, Etcd, MariaDb, PostgresServer, RedisServer, ZooKeeper};
-
-/// Number of connections that a client of PostgreSQL or MariaDB has.
-pub(crate) const CONNECTIONS: u32 = 16;
-
-/// A store, and the clients that are measured on it.
-#[derive(Debug)]
 pub(crate) struct Store {
     pub(crate) name: &'static str,
+    /// Its name on the page.
+    pub(crate) title: &'static str,
     pub(crate) start: fn() -> Deployment,
-    /// Leasehold is the first.
+    pub(crate) parts: &'static [Part],
+    /// leasehold comes first.
     pub(crate) clients: &'static [Client],
-    /// The TTL of a holder that is killed; `None` if the store is in one process.
-    pub(crate) crash_ttl: Option<Duration>,
 }
 
-/// A client that is measured: the name by which a worker is started, and by which the data have it.
-#[derive(Clone, Copy, Debug)]
+/// A workload.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Part {
+    Serial,
+    Names,
+    Fleet,
+    Crash,
+    Held,
+}
+
+impl Part {
+    /// `Held` is last, because it leaves its locks on the server.
+    pub(crate) const ALL: &[Part] = &[Part::Serial, Part::Names, Part::Fleet, Part::Crash, Part::Held];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Part::Serial => "serial",
+            Part::Names => "names",
+            Part::Fleet => "fleet",
+            Part::Crash => "crash",
+            Part::Held => "held",
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
 pub(crate) struct Client {
+    /// The name that its worker is started with.
     pub(crate) name: &'static str,
-    /// True if it is started by `benches/peers/start`, and not by this program.
-    pub(crate) is_peer: bool,
-    /// True if it renews what it holds by itself.
-    pub(crate) renews: bool,
+    /// Its name on the page.
+    pub(crate) title: &'static str,
+    pub(crate) program: Program,
+    /// Whether it takes part in the workloads without contention.
+    pub(crate) cycles: bool,
+    pub(crate) fleets: Fleets,
 }
 
-const fn ours(name: &'static str) -> Client {
-    Client { name, is_peer: false, renews: false }
+/// The program that has a client's worker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Program {
+    This,
+    Baseline,
+    /// A native program that `benches/peers/start` starts.
+    Peer,
+    /// Like `Peer`, but one warm JVM hosts all members of a fleet.
+    Jvm,
 }
 
-const fn peer(name: &'static str) -> Client {
-    Client { name, is_peer: true, renews: false }
+/// The fleets that a client is measured in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fleets {
+    None,
+    /// Only 16 processes on loopback.
+    One,
+    All,
 }
 
 impl Client {
-    const fn renewing(self) -> Client {
-        Client { renews: true, ..self }
+    const fn new(program: Program, name: &'static str, title: &'static str) -> Client {
+        Client { name, title, program, cycles: true, fleets: Fleets::None }
     }
 
-    pub(crate) fn is_leasehold(self) -> bool {
-        self.name == "leasehold"
+    const fn fleets(self, fleets: Fleets) -> Client {
+        Client { fleets, ..self }
+    }
+
+    const fn only_in_fleets(self) -> Client {
+        Client { cycles: false, fleets: Fleets::All, ..self }
     }
 }
 
-const LEASEHOLD: Client = ours("leasehold").renewing();
-const CRASH_TTL: Option<Duration> = Some(Duration::from_secs(4));
+const fn builtin(name: &'static str, title: &'static str) -> Client {
+    Client::new(Program::This, name, title)
+}
 
+pub(crate) const LEASEHOLD: Client = builtin("leasehold", "leasehold").fleets(Fleets::All);
+pub(crate) const BASELINE: Client = Client::new(Program::Baseline, "baseline", "baseline");
+const ADVISORY_LOCK: Client = builtin("pg-advisory-lock", "`pg_advisory_lock`");
+
+/// Consul is last, because it takes longest per figure and the time limit cuts off the end of a run.
 pub(crate) const STORES: &[Store] = &[
-    Store { name: "memory", start: memory, clients: &[LEASEHOLD, ours("tokio")], crash_ttl: None },
-    Store { name: "sqlite", start: sqlite, clients: &[LEASEHOLD, ours("bare-sqlite")], crash_ttl: CRASH_TTL },
     Store {
         name: "redis",
-        start: redis,
+        title: "Redis",
+        start: deployment::redis,
+        parts: Part::ALL,
         clients: &[
             LEASEHOLD,
-            ours("bare-redis"),
-            peer("rslock"),
-            peer("distributed-lock").renewing(),
-            peer("redsync"),
-            peer("redisson").renewing(),
-            peer("redis-py"),
-            peer("node-redlock"),
+            builtin("bare-redis", "bare `SET NX PX`, compare-and-delete"),
+            Client::new(Program::Jvm, "redisson-fair", "Redisson's fair lock").only_in_fleets(),
+            Client::new(Program::Jvm, "redisson", "Redisson's default lock").fleets(Fleets::One),
+            Client::new(Program::Peer, "rslock", "rslock").fleets(Fleets::One),
+            Client::new(Program::Peer, "redsync", "redsync").fleets(Fleets::One),
         ],
-        crash_ttl: CRASH_TTL,
+    },
+    Store {
+        name: "postgres",
+        title: "PostgreSQL",
+        start: deployment::postgres,
+        parts: Part::ALL,
+        clients: &[LEASEHOLD, builtin("bare-postgres", "bare upsert, update"), ADVISORY_LOCK.only_in_fleets()],
+    },
+    Store {
+        name: "advisory",
+        title: "PostgreSQL, advisory mode",
+        start: deployment::advisory,
+        parts: Part::ALL,
+        clients: &[LEASEHOLD.fleets(Fleets::One), ADVISORY_LOCK.fleets(Fleets::One)],
+    },
+    Store {
+        name: "mysql",
+        title: "MariaDB",
+        start: deployment::mysql,
+        parts: Part::ALL,
+        clients: &[
+            LEASEHOLD,
+            builtin("bare-mysql", "two bare updates"),
+            builtin("get-lock", "`GET_LOCK`").only_in_fleets(),
+        ],
+    },
+    Store {
+        name: "sqlite",
+        title: "SQLite",
+        start: deployment::sqlite,
+        parts: Part::ALL,
+        clients: &[LEASEHOLD, builtin("bare-sqlite", "two bare transactions")],
+    },
+    Store {
+        name: "memory",
+        title: "In memory",
+        start: deployment::memory,
+        parts: &[Part::Serial, Part::Names, Part::Held],
+        clients: &[LEASEHOLD],
     },
     Store {
         name: "etcd",
-        start: etcd,
-        clients: &[LEASEHOLD, ours("bare-etcd"), ours("lock-rpc"), peer("etcd-concurrency").renewing()],
-        crash_ttl: CRASH_TTL,
+        title: "etcd",
+        start: deployment::etcd,
+        parts: Part::ALL,
+        clients: &[
+            LEASEHOLD,
+            builtin("bare-etcd", "bare put-if-absent, delete"),
+            builtin("lock-rpc", "Lock RPC").fleets(Fleets::All),
+            Client::new(Program::Peer, "etcd-concurrency", "Go's `concurrency.Mutex`"),
+        ],
     },
     Store {
         name: "zk",
-        start: zk,
+        title: "ZooKeeper",
+        start: deployment::zk,
+        parts: Part::ALL,
         clients: &[
             LEASEHOLD,
-            ours("bare-zk"),
-            ours("zookeeper-client").renewing(),
-            peer("curator").renewing(),
-            peer("kazoo").renewing(),
+            builtin("bare-zk", "bare create, delete"),
+            builtin("zookeeper-client", "zookeeper-client's lock").fleets(Fleets::All),
+            Client::new(Program::Jvm, "curator", "Curator").fleets(Fleets::All),
         ],
-        crash_ttl: CRASH_TTL,
     },
-    Store { name: "postgres", start: postgres, clients: &[LEASEHOLD, ours("bare-postgres")], crash_ttl: CRASH_TTL },
-    Store {
-        name: "advisory",
-        start: advisory,
-        clients: &[LEASEHOLD, ours("sqlx"), peer("distributed-lock-postgres")],
-        crash_ttl: CRASH_TTL,
-    },
-    Store { name: "mysql", start: mysql, clients: &[LEASEHOLD, ours("bare-mysql")], crash_ttl: CRASH_TTL },
     Store {
         name: "consul",
-        start: consul,
-        clients: &[LEASEHOLD, ours("bare-consul")],
-        crash_ttl: Some(Duration::from_secs(10)),
+        title: "Consul",
+        start: deployment::consul,
+        parts: Part::ALL,
+        clients: &[LEASEHOLD, builtin("bare-consul", "bare acquire, delete")],
     },
 ];
-
-/// A store with its own data.
-pub(crate) struct Deployment {
-    /// What leasehold connects to.
-    pub(crate) url: String,
-    /// What the others do: `HOST:PORT`, a URL of PostgreSQL or MariaDB, or the path of a file.
-    pub(crate) address: String,
-    /// Counts the requests that the server has had, where it tells.
-    pub(crate) requests: Option<Box<dyn Fn() -> Option<u64>>>,
-    _server: Option<Box<dyn std::any::Any>>,
-}
-
-impl Deployment {
-    fn new<S: 'static>(url: String, address: String, server: S) -> Deployment {
-        Deployment { url, address, requests: None, _server: Some(Box::new(server)) }
-    }
-
-    fn counting(self, requests: impl Fn() -> Option<u64> + 'static) -> Deployment {
-        Deployment { requests: Some(Box::new(requests)), ..self }
-    }
-
-    /// Makes the tables that leasehold needs.
-    fn with_tables(self) -> Deployment {
-        let init = async { leasehold::registry().init(&self.url.parse().expect("a URL")).await };
-        crate::runtime().block_on(init).expect("the tables are made");
-        self
-    }
-}
-
-fn memory() -> Deployment {
-    Deployment::new("memory:".to_owned(), String::new(), ())
-}
-
-fn sqlite() -> Deployment {
-    let folder = tempfile::tempdir().expect("a folder is made");
-    let path = |name| folder.path().join(name).display().to_string();
-    Deployment::new(format!("sqlite:{}", path("locks.db")), path("bare.db"), folder)
-}
-
-fn redis() -> Deployment {
-    let server = RedisServer::start(&[]);
-    let (url, address) = (server.url(), format!("127.0.0.1:{}", server.port()));
-    let counted = address.clone();
-    Deployment::new(url, address, server).counting(move || {
-        let stats = ask(&counted, "INFO commandstats\r\nQUIT\r\n")?;
-        let calls = |line: &str| line.strip_prefix("cmdstat_eval")?.split(['=', ',']).nth(1)?.parse::<u64>().ok();
-        Some(stats.lines().filter_map(calls).sum())
-    })
-}
-
-fn etcd() -> Deployment {
-    let server = Etcd::start(1);
-    let address = server.endpoints()[0].clone();
-    let counted = address.clone();
-    Deployment::new(format!("etcd://{address}/bench/"), address, server).counting(move || {
-        let metrics = ask(&counted, "GET /metrics HTTP/1.0\r\n\r\n")?;
-        let received = metrics.lines().filter(|line| line.starts_with("grpc_server_msg_received_total"));
-        Some(received.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>() as u64)
-    })
-}
-
-fn zk() -> Deployment {
-    let server = ZooKeeper::start(1);
-    let address = server.endpoints()[0].clone();
-    let counted = address.clone();
-    let url = format!("zk://{address}/bench?tick={}ms", ZooKeeper::TICK.as_millis());
-    Deployment::new(url, address, server).counting(move || {
-        let state = ask(&counted, "srvr")?;
-        state.lines().find_map(|line| line.strip_prefix("Received: ")?.parse().ok())
-    })
-}
-
-fn postgres() -> Deployment {
-    sql_in_postgres("").with_tables()
-}
-
-fn advisory() -> Deployment {
-    sql_in_postgres("&mode=advisory&key_form=sqlx").with_tables()
-}
-
-fn sql_in_postgres(settings: &str) -> Deployment {
-    const COUNT: &str = "select xact_commit from pg_stat_database where datname = current_database()";
-    let server = std::rc::Rc::new(PostgresServer::start(&[]));
-    let (url, counted) = (server.url(), server.clone());
-    Deployment::new(format!("{url}?connections={CONNECTIONS}{settings}"), url, server)
-        .counting(move || counted.psql(COUNT).trim().parse().ok())
-}
-
-fn mysql() -> Deployment {
-    const COUNT: &str = "select variable_value from information_schema.global_status where variable_name = 'QUESTIONS'";
-    let server = std::rc::Rc::new(MariaDb::start(&[]));
-    let (url, counted) = (server.url(), server.clone());
-    Deployment::new(format!("{url}?connections={CONNECTIONS}"), url, server)
-        .with_tables()
-        .counting(move || counted.sql(COUNT).trim().parse().ok())
-}
-
-fn consul() -> Deployment {
-    let server = Consul::start(1);
-    let address = server.endpoints()[0].clone();
-    Deployment::new(format!("consul://{address}/bench"), address, server)
-}
-
-/// The answer of a server that closes the connection after it.
-fn ask(address: &str, request: &str) -> Option<String> {
-    let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
-    stream.write_all(request.as_bytes()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
-}

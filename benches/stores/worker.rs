@@ -1,16 +1,16 @@
-//! The worker: a process that obeys the orders of `benches/peers/README.md` with the locks of one
-//! client. The peers in Rust are built with this file too.
+//! A worker process: runs the commands of `benches/peers/README.md` with one client's locks. The Rust peers include
+//! this file too.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::task::JoinSet;
 
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Number of locks that are acquired or released at a time where that is not the load.
+/// Number of concurrent acquires of the `hold` command.
 const AT_A_TIME: usize = 256;
 
 /// One lock of a client. Each task has its own.
@@ -23,25 +23,27 @@ pub(crate) trait Lock: Send + Sync + 'static {
     fn release(&self, held: Self::Held) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// Obeys orders until the input ends. A lock is made of its name, and of the number of tasks before it
-/// that share the name.
-pub(crate) async fn serve<L: Lock>(version: &str, lock: impl Fn(String, usize) -> L) -> Result<()> {
+/// Runs commands until the input ends. `lock` creates the lock with a given name.
+pub(crate) async fn serve<L: Lock>(version: &str, lock: impl Fn(String) -> L) -> Result<()> {
     println!("ready {version}");
     let mut held = Vec::new();
+    let seconds = |text: &str| Result::Ok(Duration::try_from_secs_f64(text.parse()?)?);
     for line in std::io::stdin().lines() {
         let line = line?;
         let answer = match *line.split(' ').collect::<Vec<_>>() {
-            ["cycle", tasks, names, seconds, prefix] => {
+            ["cycle", tasks, names, duration, prefix] => {
                 let names: usize = names.parse()?;
-                let locks = (0..tasks.parse()?).map(|task| lock(format!("{prefix}-{}", task % names), task / names));
-                cycle(locks.collect(), names, Duration::from_secs_f64(seconds.parse()?)).await
+                let locks = (0..tasks.parse()?).map(|task| lock(format!("{prefix}-{}", task % names)));
+                cycle(locks.collect(), names, seconds(duration)?).await
+            }
+            ["contend", duration, work, name] => {
+                contend(lock(name.to_owned()), seconds(duration)?, seconds(work)?).await
             }
             ["hold", count, prefix] => {
-                let locks = (0..count.parse()?).map(|number| lock(format!("{prefix}-{number}"), 0)).collect();
+                let locks = (0..count.parse()?).map(|number| lock(format!("{prefix}-{number}"))).collect();
                 hold(locks, &mut held).await
             }
-            ["release"] => release(std::mem::take(&mut held)).await,
-            _ => Err(format!("there is no order {line:?}").into()),
+            _ => Err(format!("unknown command {line:?}").into()),
         };
         println!("{}", answer.unwrap_or_else(|error| format!("failed {}", error.to_string().replace('\n', " "))));
     }
@@ -76,40 +78,47 @@ async fn cycle<L: Lock>(locks: Vec<L>, names: usize, duration: Duration) -> Resu
     Ok(format!("cycled {seconds} {changes} {}", waits.join(" ")))
 }
 
+/// Acquires, works and releases until the time is up, as one member of a fleet.
+async fn contend<L: Lock>(lock: L, duration: Duration, work: Duration) -> Result<String> {
+    let start = Instant::now();
+    let mut answer = "contended".to_owned();
+    while start.elapsed() < duration {
+        let asked = now();
+        let held = lock.acquire().await?;
+        let granted = now();
+        if start.elapsed() < duration {
+            // Tokio's timer would add up to a millisecond. This blocks the main thread, not the runtime's workers.
+            std::thread::sleep(work);
+        }
+        lock.release(held).await?;
+        answer += &format!(" {asked:.6} {granted:.6}");
+    }
+    Ok(answer)
+}
+
+/// Seconds on the wall clock, which processes in every language share.
+pub(crate) fn now() -> f64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
+}
+
 async fn hold<L: Lock>(locks: Vec<L>, all: &mut Vec<(L, L::Held)>) -> Result<String> {
-    let start = Instant::now();
-    let acquire = |lock: L| async move { lock.acquire().await.map(|held| (lock, held)) };
-    all.extend(for_each(locks, acquire).await?);
-    Ok(format!("held {}", start.elapsed().as_secs_f64()))
-}
-
-async fn release<L: Lock>(held: Vec<(L, L::Held)>) -> Result<String> {
-    let start = Instant::now();
-    for_each(held, |(lock, held): (L, L::Held)| async move { lock.release(held).await }).await?;
-    Ok(format!("released {}", start.elapsed().as_secs_f64()))
-}
-
-/// Does something with each item, by some tasks.
-async fn for_each<T, R, F>(items: Vec<T>, work: impl Fn(T) -> F + Copy + Send + 'static) -> Result<Vec<R>>
-where
-    T: Send + 'static,
-    R: Send + 'static,
-    F: Future<Output = Result<R>> + Send,
-{
-    let items = Arc::new(Mutex::new(items.into_iter()));
+    let locks = Arc::new(Mutex::new(locks.into_iter()));
     let tasks = (0..AT_A_TIME).map(|_| {
-        let items = items.clone();
+        let locks = locks.clone();
         async move {
-            let mut done = Vec::new();
+            let mut acquired = Vec::new();
             loop {
-                let next = items.lock().expect("BUG: a panic with the lock").next();
-                let Some(item) = next else { return Result::Ok(done) };
-                done.push(work(item).await?);
+                let next = locks.lock().expect("BUG: a panic with the lock").next();
+                let Some(lock) = next else { return Result::Ok(acquired) };
+                let held = lock.acquire().await?;
+                acquired.push((lock, held));
             }
         }
     });
-    let done = tasks.collect::<JoinSet<_>>().join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
-    Ok(done.into_iter().flatten().collect())
+    for acquired in tasks.collect::<JoinSet<_>>().join_all().await {
+        all.extend(acquired?);
+    }
+    Ok("held".to_owned())
 }
 
 /// The version of a package that this lock file has.

@@ -1,4 +1,4 @@
-// Obeys the orders of benches/peers/README.md with locks of redsync, or of etcd's own recipe.
+// The worker for redsync and etcd's concurrency.Mutex; see benches/peers/README.md.
 //
 // usage: lock-peers redsync|etcd-concurrency ADDRESS TTL_SECONDS
 package main
@@ -10,7 +10,6 @@ import (
 	"os"
 	"runtime/debug"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/go-redsync/redsync/v4"
@@ -45,7 +44,7 @@ func run(peer, address, seconds string) error {
 	return fmt.Errorf("there is no peer %q", peer)
 }
 
-func serve(module string, lock func(string, int) (Lock, error)) error {
+func serve(module string, lock func(string) Lock) error {
 	build, _ := debug.ReadBuildInfo()
 	for _, dependency := range build.Deps {
 		if dependency.Path == module {
@@ -65,33 +64,20 @@ func (lock redsyncLock) Unlock(ctx context.Context) error {
 	return err
 }
 
-func redsyncLocks(address string, ttl int) func(string, int) (Lock, error) {
+func redsyncLocks(address string, ttl int) func(string) Lock {
 	locks := redsync.New(goredis.NewPool(redis.NewClient(&redis.Options{Addr: address})))
 	expiry := redsync.WithExpiry(time.Duration(ttl) * time.Second)
-	return func(name string, _ int) (Lock, error) {
+	return func(name string) Lock {
 		// It waits as long as it takes; the delay between two tries is its own.
-		return redsyncLock{locks.NewMutex(name, expiry, redsync.WithTries(math.MaxInt32))}, nil
+		return redsyncLock{locks.NewMutex(name, expiry, redsync.WithTries(math.MaxInt32))}
 	}
 }
 
-// A session has one place in a line, so that tasks that share a name need one each; those of different names share them.
-func etcdLocks(address string, ttl int) (func(string, int) (Lock, error), error) {
+func etcdLocks(address string, ttl int) (func(string) Lock, error) {
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{address}, DialTimeout: 30 * time.Second})
 	if err != nil {
 		return nil, err
 	}
-	var mutex sync.Mutex
-	var sessions []*concurrency.Session
-	return func(name string, rank int) (Lock, error) {
-		mutex.Lock()
-		defer mutex.Unlock()
-		for len(sessions) <= rank {
-			session, err := concurrency.NewSession(client, concurrency.WithTTL(ttl))
-			if err != nil {
-				return nil, err
-			}
-			sessions = append(sessions, session)
-		}
-		return concurrency.NewMutex(sessions[rank], name), nil
-	}, nil
+	session, err := concurrency.NewSession(client, concurrency.WithTTL(ttl))
+	return func(name string) Lock { return concurrency.NewMutex(session, name) }, err
 }

@@ -19,9 +19,7 @@ type Lock interface {
 
 // Worker obeys the orders of the protocol with the locks of a peer.
 type Worker struct {
-	// lock makes a lock of its name, and of the number of tasks before it that share the name.
-	lock func(name string, rank int) (Lock, error)
-	held []Lock
+	lock func(name string) Lock
 }
 
 func (worker *Worker) run() {
@@ -45,17 +43,17 @@ func (worker *Worker) obey(line string) (string, error) {
 			return "", err
 		}
 		return worker.cycle(tasks, names, seconds, prefix)
-	case "hold":
-		var count int
-		if _, err := fmt.Sscan(line, &word, &count, &prefix); err != nil {
+	case "contend":
+		var seconds, work float64
+		if _, err := fmt.Sscan(line, &word, &seconds, &work, &prefix); err != nil {
 			return "", err
 		}
-		return worker.hold(count, prefix)
-	case "release":
-		return worker.release()
+		return contend(worker.lock(prefix), duration(seconds), duration(work))
 	}
-	return "", fmt.Errorf("there is no order %q", word)
+	return "", fmt.Errorf("unknown command %q", word)
 }
+
+func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
 
 // all runs tasks beside each other; the first error of one of them.
 func all(tasks int, run func(task int) error) error {
@@ -77,15 +75,12 @@ func all(tasks int, run func(task int) error) error {
 
 func (worker *Worker) cycle(tasks, names int, seconds float64, prefix string) (string, error) {
 	start := time.Now()
-	until := start.Add(time.Duration(seconds * float64(time.Second)))
+	until := start.Add(duration(seconds))
 	holders := make([]atomic.Int64, names)
 	waits := make([][]time.Duration, tasks)
 	var changes atomic.Int64
 	err := all(tasks, func(task int) error {
-		lock, err := worker.lock(fmt.Sprintf("%s-%d", prefix, task%names), task/names)
-		if err != nil {
-			return err
-		}
+		lock := worker.lock(fmt.Sprintf("%s-%d", prefix, task%names))
 		for time.Now().Before(until) {
 			asked := time.Now()
 			if err := lock.Lock(context.Background()); err != nil {
@@ -114,41 +109,22 @@ func (worker *Worker) cycle(tasks, names int, seconds float64, prefix string) (s
 	return answer.String(), nil
 }
 
-func (worker *Worker) hold(count int, prefix string) (string, error) {
-	const atATime = 256
+func contend(lock Lock, length, work time.Duration) (string, error) {
 	start := time.Now()
-	held := make([]Lock, count)
-	err := all(min(count, atATime), func(task int) error {
-		for number := task; number < count; number += atATime {
-			lock, err := worker.lock(fmt.Sprintf("%s-%d", prefix, number), 0)
-			if err != nil {
-				return err
-			}
-			if err := lock.Lock(context.Background()); err != nil {
-				return err
-			}
-			held[number] = lock
+	answer := []byte("contended")
+	for time.Since(start) < length {
+		asked := time.Now()
+		if err := lock.Lock(context.Background()); err != nil {
+			return "", err
 		}
-		return nil
-	})
-	if err != nil {
-		return "", err
+		granted := time.Now()
+		if time.Since(start) < length {
+			time.Sleep(work)
+		}
+		if err := lock.Unlock(context.Background()); err != nil {
+			return "", err
+		}
+		answer = fmt.Appendf(answer, " %de-6 %de-6", asked.UnixMicro(), granted.UnixMicro())
 	}
-	worker.held = append(worker.held, held...)
-	return fmt.Sprintf("held %f", time.Since(start).Seconds()), nil
-}
-
-func (worker *Worker) release() (string, error) {
-	const atATime = 256
-	start := time.Now()
-	err := all(atATime, func(task int) error {
-		for number := task; number < len(worker.held); number += atATime {
-			if err := worker.held[number].Unlock(context.Background()); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	worker.held = nil
-	return fmt.Sprintf("released %f", time.Since(start).Seconds()), err
+	return string(answer), nil
 }

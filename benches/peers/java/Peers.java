@@ -1,8 +1,12 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -19,7 +23,7 @@ import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 
-/** Obeys the orders of benches/peers/README.md with locks of Redisson or Curator. */
+/** The worker for Redisson and Curator; see benches/peers/README.md. */
 public class Peers {
     /** One lock of a peer, which belongs to the thread that has it. */
     interface Lock {
@@ -28,14 +32,19 @@ public class Peers {
         void release() throws Exception;
     }
 
+    static String peer;
+    static int ttl;
     static Function<String, Lock> locks;
-    static final List<Lock> held = new ArrayList<>();
+    /** The clients that stand in for processes, by address. Closing them would take seconds, so they are reused. */
+    static final Map<String, List<Function<String, Lock>>> members = new HashMap<>();
+    static List<Function<String, Lock>> fleet = List.of();
+    static final ExecutorService threads = Executors.newCachedThreadPool();
 
     public static void main(String[] arguments) throws Exception {
-        int ttl = Integer.parseInt(arguments[2]) * 1000;
-        Class<?> version = arguments[0].equals("redisson") ? Redisson.class : InterProcessMutex.class;
-        locks = arguments[0].equals("redisson") ? redisson(arguments[1], ttl) : curator(arguments[1], ttl);
-        System.out.println("ready " + versionOf(version));
+        peer = arguments[0];
+        ttl = Integer.parseInt(arguments[2]) * 1000;
+        locks = connect(arguments[1], false);
+        System.out.println("ready " + versionOf(peer.equals("curator") ? InterProcessMutex.class : Redisson.class));
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in));
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
             String answer;
@@ -55,13 +64,21 @@ public class Peers {
         return jar.replaceAll(".*-([0-9][^/]*)\\.jar", "$1");
     }
 
-    static Function<String, Lock> redisson(String address, int ttl) {
+    static Function<String, Lock> connect(String address, boolean isMember) throws Exception {
+        return peer.equals("curator") ? curator(address) : redisson(address, isMember);
+    }
+
+    static Function<String, Lock> redisson(String address, boolean isMember) {
         Config config = new Config();
         config.setLockWatchdogTimeout(ttl);
         config.useSingleServer().setAddress("redis://" + address);
+        if (isMember) {
+            // A member has one caller. By default, 64 of them would open 1,500 connections and 2,000 threads.
+            config.setNettyThreads(2).useSingleServer().setConnectionMinimumIdleSize(1);
+        }
         RedissonClient client = Redisson.create(config);
         return name -> {
-            RLock lock = client.getLock(name);
+            RLock lock = peer.equals("redisson-fair") ? client.getFairLock(name) : client.getLock(name);
             return new Lock() {
                 public void acquire() {
                     lock.lock();
@@ -74,7 +91,7 @@ public class Peers {
         };
     }
 
-    static Function<String, Lock> curator(String address, int ttl) throws Exception {
+    static Function<String, Lock> curator(String address) throws Exception {
         CuratorFramework client =
             CuratorFrameworkFactory.newClient(address, ttl, 30000, new ExponentialBackoffRetry(100, 10));
         client.start();
@@ -99,23 +116,46 @@ public class Peers {
             case "cycle":
                 int tasks = Integer.parseInt(words[1]);
                 return cycle(start, tasks, Integer.parseInt(words[2]), Double.parseDouble(words[3]), words[4]);
-            case "hold":
-                // By one thread, which must also release them.
-                for (int number = 0; number < Integer.parseInt(words[1]); number++) {
-                    Lock lock = locks.apply(words[2] + "-" + number);
-                    lock.acquire();
-                    held.add(lock);
+            case "connect":
+                int count = Integer.parseInt(words[1]);
+                List<Function<String, Lock>> connected = members.computeIfAbsent(words[2], address -> new ArrayList<>());
+                while (connected.size() < count) {
+                    connected.add(connect(words[2], true));
                 }
-                return "held " + seconds(start);
-            case "release":
-                for (Lock lock : held) {
-                    lock.release();
+                fleet = List.copyOf(connected.subList(0, count));
+                return "connected";
+            case "contend":
+                long until = start + (long) (Double.parseDouble(words[1]) * 1e9);
+                long workMillis = Math.round(Double.parseDouble(words[2]) * 1e3);
+                List<Callable<String>> loops = new ArrayList<>();
+                fleet.forEach(member -> loops.add(() -> contend(member.apply(words[3]), until, workMillis)));
+                List<String> answers = new ArrayList<>();
+                for (Future<String> answer : threads.invokeAll(loops)) {
+                    answers.add(answer.get());
                 }
-                held.clear();
-                return "released " + seconds(start);
+                return String.join("\n", answers);
             default:
-                throw new IllegalArgumentException("there is no order " + words[0]);
+                throw new IllegalArgumentException("unknown command " + words[0]);
         }
+    }
+
+    static String contend(Lock lock, long until, long workMillis) throws Exception {
+        StringBuilder answer = new StringBuilder("contended");
+        while (System.nanoTime() < until) {
+            long asked = epochMicros();
+            lock.acquire();
+            long granted = epochMicros();
+            if (workMillis > 0 && System.nanoTime() < until) {
+                Thread.sleep(workMillis);
+            }
+            lock.release();
+            answer.append(' ').append(asked).append("e-6 ").append(granted).append("e-6");
+        }
+        return answer.toString();
+    }
+
+    static long epochMicros() {
+        return ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
     }
 
     static double seconds(long start) {
@@ -146,19 +186,14 @@ public class Peers {
                 return Arrays.copyOf(waits, count);
             });
         }
-        ExecutorService threads = Executors.newFixedThreadPool(tasks);
-        try {
-            List<Future<long[]>> ended = threads.invokeAll(works);
-            double took = seconds(start);
-            StringBuilder waits = new StringBuilder();
-            for (Future<long[]> own : ended) {
-                for (long wait : own.get()) {
-                    waits.append(' ').append(wait);
-                }
+        List<Future<long[]>> ended = threads.invokeAll(works);
+        double took = seconds(start);
+        StringBuilder waits = new StringBuilder();
+        for (Future<long[]> own : ended) {
+            for (long wait : own.get()) {
+                waits.append(' ').append(wait);
             }
-            return "cycled " + took + " " + changes + waits;
-        } finally {
-            threads.shutdown();
         }
+        return "cycled " + took + " " + changes + waits;
     }
 }

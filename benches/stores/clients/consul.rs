@@ -18,7 +18,7 @@ struct Puts {
 pub(super) async fn work(address: &str, ttl: Duration) -> Result<()> {
     let http = Arc::new(ConsulHttp::new(address));
     let puts = || Puts { http: http.clone(), ttl: ttl.max(Duration::from_secs(600)), session: Default::default() };
-    serve("HTTP", |name, _| Bare { requests: puts(), name: format!("/v1/kv/bare/{name}") }).await
+    serve("HTTP", |name| Bare { requests: puts(), name: format!("/v1/kv/bare/{name}") }).await
 }
 
 impl Requests for Puts {

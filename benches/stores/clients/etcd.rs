@@ -1,9 +1,6 @@
 //! A put if the key is absent, and a delete; and the Lock RPC.
 
-use std::sync::Arc;
-
 use etcd_client::{Client, Compare, CompareOp, LockOptions, PutOptions, Txn, TxnOp};
-use tokio::sync::Mutex;
 
 use super::bare::{Bare, Requests};
 use super::version;
@@ -19,11 +16,16 @@ struct Transactions {
     lease: i64,
 }
 
-pub(super) async fn work_bare(address: &str) -> Result<()> {
+async fn connect(address: &str) -> Result<(Client, i64)> {
     let client = Client::connect([address], None).await?;
     let lease = client.lease_client().grant(LEASE_SECONDS, None).await?.id();
+    Ok((client, lease))
+}
+
+pub(super) async fn work_bare(address: &str) -> Result<()> {
+    let (client, lease) = connect(address).await?;
     let requests = Transactions { client, lease };
-    serve(version("etcd-client"), |name, _| Bare { requests: requests.clone(), name }).await
+    serve(version("etcd-client"), |name| Bare { requests: requests.clone(), name }).await
 }
 
 impl Requests for Transactions {
@@ -42,47 +44,28 @@ impl Requests for Transactions {
     }
 }
 
-/// The leases of a client. A lease has one place in a line, so that tasks that share a name need one
-/// each; those of different names share them.
-struct Leases {
-    client: Client,
-    granted: Mutex<Vec<i64>>,
-}
-
-/// A lock by the Lock RPC.
+/// A lock through the Lock RPC.
 struct Rpc {
+    client: Client,
+    lease: i64,
     name: String,
-    /// Which of the leases it has.
-    lease: usize,
-    leases: Arc<Leases>,
 }
 
 pub(super) async fn work_rpc(address: &str) -> Result<()> {
-    let client = Client::connect([address], None).await?;
-    let leases = Arc::new(Leases { client, granted: Mutex::default() });
-    serve(version("etcd-client"), |name, lease| Rpc { name, lease, leases: leases.clone() }).await
-}
-
-impl Leases {
-    async fn get(&self, number: usize) -> Result<i64> {
-        let mut granted = self.granted.lock().await;
-        while granted.len() <= number {
-            granted.push(self.client.lease_client().grant(LEASE_SECONDS, None).await?.id());
-        }
-        Ok(granted[number])
-    }
+    let (client, lease) = connect(address).await?;
+    serve(version("etcd-client"), |name| Rpc { client: client.clone(), lease, name }).await
 }
 
 impl Lock for Rpc {
     type Held = Vec<u8>;
 
     async fn acquire(&self) -> Result<Vec<u8>> {
-        let options = LockOptions::new().with_lease(self.leases.get(self.lease).await?);
-        Ok(self.leases.client.lock_client().lock(self.name.as_str(), Some(options)).await?.key().to_vec())
+        let options = LockOptions::new().with_lease(self.lease);
+        Ok(self.client.lock_client().lock(self.name.as_str(), Some(options)).await?.key().to_vec())
     }
 
     async fn release(&self, key: Vec<u8>) -> Result<()> {
-        self.leases.client.lock_client().unlock(key).await?;
+        self.client.lock_client().unlock(key).await?;
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use crate::worker::{Lock, Result, serve};
 
 pub(super) async fn work(url: &str, ttl: Duration) -> Result<()> {
     let locks = leasehold::connect(url).ttl(ttl).await?;
-    serve(env!("CARGO_PKG_VERSION"), |name, _| locks.lock(name)).await
+    serve(env!("CARGO_PKG_VERSION"), |name| locks.lock(name)).await
 }
 
 impl Lock for leasehold::Lock {

@@ -4,8 +4,8 @@ mod bare;
 mod consul;
 mod etcd;
 mod leasehold;
-mod memory;
 mod mysql;
+mod pool;
 mod postgres;
 mod redis;
 mod sqlite;
@@ -21,13 +21,13 @@ pub(crate) async fn work(arguments: &[String]) -> Result<()> {
     let ttl = Duration::from_secs(ttl.parse()?);
     match &**client {
         "leasehold" => leasehold::work(address, ttl).await,
-        "tokio" => memory::work().await,
         "bare-consul" => consul::work(address, ttl).await,
         "bare-etcd" => etcd::work_bare(address).await,
         "lock-rpc" => etcd::work_rpc(address).await,
-        "bare-mysql" => mysql::work(address).await,
+        "bare-mysql" => mysql::work_bare(address).await,
+        "get-lock" => mysql::work_named(address).await,
         "bare-postgres" => postgres::work_bare(address).await,
-        "sqlx" => postgres::work_advisory(address).await,
+        "pg-advisory-lock" => postgres::work_advisory(address).await,
         "bare-redis" => redis::work(address, ttl).await,
         "bare-sqlite" => sqlite::work(address).await,
         "bare-zk" => zk::work_bare(address, ttl).await,

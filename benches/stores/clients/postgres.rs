@@ -1,12 +1,12 @@
-//! An upsert and an update; and sqlx's advisory locks.
+//! An upsert and an update; and `pg_advisory_lock`.
 
-use sqlx::pool::PoolConnection;
-use sqlx::postgres::{PgAdvisoryLock, PgAdvisoryLockGuard, PgPool, PgPoolOptions};
-use sqlx::{Executor, Postgres};
+use std::sync::Arc;
+
+use sqlx::{Executor, PgConnection};
 
 use super::bare::{Bare, Requests};
+use super::pool::{Borrowed, Pool};
 use super::version;
-use crate::store::CONNECTIONS;
 use crate::worker::{Lock, Result, serve};
 
 const HOLDER: &str = "0123456789abcdef0123456789abcdef";
@@ -17,51 +17,52 @@ const UPSERT: &str = "insert into bare (name, holder, token, expires_at)
     on conflict (name) do update set holder = excluded.holder, token = bare.token + 1, expires_at = excluded.expires_at
     where bare.holder is null or bare.expires_at <= clock_timestamp() returning token";
 const UPDATE: &str = "update bare set holder = null where name = $1 and holder = $2";
+const LOCK: &str = "select pg_advisory_lock(hashtextextended($1, 0))";
+const UNLOCK: &str = "select pg_advisory_unlock(hashtextextended($1, 0))";
 
 pub(super) async fn work_bare(url: &str) -> Result<()> {
-    let pool = connect(url).await?;
-    pool.execute(TABLE).await?;
-    serve(version("sqlx"), |name, _| Bare { requests: pool.clone(), name }).await
+    let pool = Pool::<PgConnection>::new(url);
+    pool.borrow().await?.connection().execute(TABLE).await?;
+    serve(version("sqlx"), |name| Bare { requests: pool.clone(), name }).await
 }
 
-async fn connect(url: &str) -> Result<PgPool> {
-    Ok(PgPoolOptions::new().max_connections(CONNECTIONS).test_before_acquire(false).connect(url).await?)
-}
-
-impl Requests for PgPool {
+impl Requests for Arc<Pool<PgConnection>> {
     type Held = ();
 
     async fn take(&self, name: &str) -> Result<Option<()>> {
-        Ok(sqlx::query(UPSERT).bind(name).bind(HOLDER).fetch_optional(self).await?.map(drop))
+        let mut borrowed = self.borrow().await?;
+        Ok(sqlx::query(UPSERT).bind(name).bind(HOLDER).fetch_optional(borrowed.connection()).await?.map(drop))
     }
 
     async fn give_back(&self, name: &str, (): ()) -> Result<()> {
-        sqlx::query(UPDATE).bind(name).bind(HOLDER).execute(self).await?;
+        let mut borrowed = self.borrow().await?;
+        sqlx::query(UPDATE).bind(name).bind(HOLDER).execute(borrowed.connection()).await?;
         Ok(())
     }
 }
 
-/// A lock of sqlx, which keeps a connection while it waits and while it is held.
+/// A session-level advisory lock, which occupies a connection while it is awaited or held.
 struct Advisory {
-    pool: PgPool,
-    lock: PgAdvisoryLock,
+    pool: Arc<Pool<PgConnection>>,
+    name: String,
 }
 
 pub(super) async fn work_advisory(url: &str) -> Result<()> {
-    let pool = connect(url).await?;
-    let lock = |name: String, _| Advisory { pool: pool.clone(), lock: PgAdvisoryLock::new(name) };
-    serve(version("sqlx"), lock).await
+    let pool = Pool::new(url);
+    serve(version("sqlx"), |name| Advisory { pool: pool.clone(), name }).await
 }
 
 impl Lock for Advisory {
-    type Held = PgAdvisoryLockGuard<PoolConnection<Postgres>>;
+    type Held = Borrowed<PgConnection>;
 
     async fn acquire(&self) -> Result<Self::Held> {
-        Ok(self.lock.acquire(self.pool.acquire().await?).await?)
+        let mut borrowed = self.pool.borrow().await?;
+        sqlx::query(LOCK).bind(&self.name).execute(borrowed.connection()).await?;
+        Ok(borrowed)
     }
 
-    async fn release(&self, held: Self::Held) -> Result<()> {
-        held.release_now().await?;
+    async fn release(&self, mut held: Self::Held) -> Result<()> {
+        sqlx::query(UNLOCK).bind(&self.name).execute(held.connection()).await?;
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ pub(super) async fn work(address: &str, ttl: Duration) -> Result<()> {
     let info = info.set_redis_settings(settings).set_tcp_settings(TcpSettings::default().set_nodelay(true));
     let connection = redis::Client::open(info)?.get_multiplexed_async_connection().await?;
     let commands = || Commands { connection: connection.clone(), delete: Script::new(DELETE), ttl };
-    serve(version("redis"), |name, _| Bare { requests: commands(), name }).await
+    serve(version("redis"), |name| Bare { requests: commands(), name }).await
 }
 
 impl Requests for Commands {

@@ -35,7 +35,7 @@ struct Transactions {
 
 pub(super) async fn work(path: &str) -> Result<()> {
     let transactions = Transactions { path: path.to_owned(), writer: Arc::default() };
-    serve(rusqlite::version(), |name, _| Bare { requests: transactions.clone(), name }).await
+    serve(rusqlite::version(), |name| Bare { requests: transactions.clone(), name }).await
 }
 
 impl Statements {

@@ -10,7 +10,7 @@ use crate::worker::{Lock, Result, serve};
 
 pub(super) async fn work_bare(address: &str, ttl: Duration) -> Result<()> {
     let client = connect(address, ttl).await?;
-    serve(version("zookeeper-client"), |name, _| Bare { requests: client.clone(), name: format!("/{name}") }).await
+    serve(version("zookeeper-client"), |name| Bare { requests: client.clone(), name: format!("/{name}") }).await
 }
 
 async fn connect(address: &str, ttl: Duration) -> Result<Client> {
@@ -41,7 +41,7 @@ struct Recipe {
 
 pub(super) async fn work_recipe(address: &str, ttl: Duration) -> Result<()> {
     let client = connect(address, ttl).await?;
-    let lock = |name, _| Recipe { client: client.clone(), folder: format!("/{name}") };
+    let lock = |name| Recipe { client: client.clone(), folder: format!("/{name}") };
     serve(version("zookeeper-client"), lock).await
 }
 

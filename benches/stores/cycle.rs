@@ -1,0 +1,37 @@
+//! Acquire and release without contention: tasks in one process, each on its own name.
+
+use std::time::Duration;
+
+use crate::contender::{Contender, Reason};
+use crate::field::Field;
+use crate::store::Client;
+use crate::turns::{Outcome, Turn, WARM_UP_STEP};
+
+const TURN: Duration = Duration::from_millis(250);
+
+pub(crate) fn run(field: &mut Field, tasks: usize) -> Vec<Outcome> {
+    let clients = field.clients.clone().into_iter().filter(|client| client.cycles);
+    let mut entrants: Vec<_> = clients.map(|client| (client, warm(field, client, tasks))).collect();
+    let outcomes = field.schedule.take_turns(&mut entrants, |(client, contender)| {
+        Ok(Turn::from([("rate", rate(*client, contender, tasks, TURN)?)]))
+    });
+    for (client, contender) in entrants.into_iter().flat_map(|(_, state)| state) {
+        field.keep(client, contender);
+    }
+    outcomes
+}
+
+fn warm(field: &mut Field, client: Client, tasks: usize) -> Result<(Client, Contender), Reason> {
+    let (mut contender, least) = field.take(client)?;
+    field.schedule.warm_up(least, || rate(client, &mut contender, tasks, WARM_UP_STEP))?;
+    Ok((client, contender))
+}
+
+/// Cycles per second.
+fn rate(client: Client, contender: &mut Contender, tasks: usize, duration: Duration) -> Result<f64, Reason> {
+    contender.tell(&format!("cycle {tasks} {tasks} {} cycle-{}", duration.as_secs_f64(), client.name))?;
+    match &*contender.answer("cycled", duration)?.figures {
+        [seconds, _changes, waits @ ..] if !waits.is_empty() => Ok(waits.len() as f64 / seconds),
+        _ => Err("it acquired nothing".into()),
+    }
+}

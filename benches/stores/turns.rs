@@ -1,0 +1,76 @@
+//! Warm-up, alternating turns and the run's time limit.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use crate::contender::Reason;
+use crate::store::Client;
+
+/// The figures of one turn.
+pub(crate) type Turn = BTreeMap<&'static str, f64>;
+
+/// A client's turns in one workload, or why there are none.
+pub(crate) type Outcome = (Client, Result<Vec<Turn>, Reason>);
+
+/// A client with the state of its workload. An error drops the state, and so kills the workers.
+pub(crate) type Entrant<T> = (Client, Result<T, Reason>);
+
+/// The length of one step of a warm-up.
+pub(crate) const WARM_UP_STEP: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy)]
+pub(crate) struct Schedule {
+    pub(crate) started: Instant,
+    pub(crate) is_trial: bool,
+    time_limit: Duration,
+}
+
+impl Schedule {
+    pub(crate) fn start(is_trial: bool, time_limit: Duration) -> Schedule {
+        Schedule { started: Instant::now(), is_trial, time_limit }
+    }
+
+    pub(crate) fn check_time(self) -> Result<(), Reason> {
+        match self.started.elapsed() < self.time_limit {
+            true => Ok(()),
+            false => Err("the run reached its time limit; raise it with --minutes".to_owned()),
+        }
+    }
+
+    /// Repeats `step`, which returns a rate, for at least `least`, and then until the rate stops rising.
+    pub(crate) fn warm_up(self, least: Duration, mut step: impl FnMut() -> Result<f64, Reason>) -> Result<(), Reason> {
+        let (started, mut best) = (Instant::now(), 0.0_f64);
+        loop {
+            self.check_time()?;
+            let rate = step()?;
+            if self.is_trial || (started.elapsed() >= least && rate <= best * 1.03) {
+                return Ok(());
+            }
+            best = best.max(rate);
+        }
+    }
+
+    /// Gives each entrant five turns. The order alternates, so that drift in the machine's speed affects all alike.
+    pub(crate) fn take_turns<T>(
+        self,
+        entrants: &mut [Entrant<T>],
+        mut turn: impl FnMut(&mut T) -> Result<Turn, Reason>,
+    ) -> Vec<Outcome> {
+        let mut turns = vec![Vec::new(); entrants.len()];
+        let mut order: Vec<_> = (0..entrants.len()).collect();
+        for _ in 0..if self.is_trial { 1 } else { 5 } {
+            for &index in &order {
+                let (_, entrant) = &mut entrants[index];
+                let Ok(state) = entrant else { continue };
+                match self.check_time().and_then(|()| turn(state)) {
+                    Ok(figures) => turns[index].push(figures),
+                    Err(reason) => *entrant = Err(reason),
+                }
+            }
+            order.reverse();
+        }
+        let outcome =
+            |((client, state), turns): (&Entrant<T>, _)| (*client, state.as_ref().map(|_| turns).map_err(Clone::clone));
+        entrants.iter().zip(turns).map(outcome).collect()
+    }
+}
