@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use lock_testkit::Process;
 
 /// Time limit for a reply, beyond the time that the command itself takes.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A worker process, which is killed when dropped.
 pub(crate) struct Contender {

@@ -31,7 +31,7 @@ fn warm(field: &mut Field, client: Client, tasks: usize) -> Result<(Client, Cont
 fn rate(client: Client, contender: &mut Contender, tasks: usize, duration: Duration) -> Result<f64, Reason> {
     contender.tell(&format!("cycle {tasks} {tasks} {} cycle-{}", duration.as_secs_f64(), client.name))?;
     match &*contender.answer("cycled", duration)?.figures {
-        [seconds, _changes, waits @ ..] if !waits.is_empty() => Ok(waits.len() as f64 / seconds),
-        _ => Err("it acquired nothing".into()),
+        [seconds, _changes, waits @ ..] => Ok(waits.len() as f64 / seconds),
+        _ => Err("its reply is too short".into()),
     }
 }

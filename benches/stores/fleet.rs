@@ -22,6 +22,8 @@ const SIZES: [(usize, f64, f64); 3] = [(4, 0.3, 0.3), (16, 0.7, 1.0), (64, 2.0, 
 const HEADLINE_SIZE: usize = 16;
 /// Within the bounds of `SIZES`, a window has room for this many rounds at the previous turn's rate.
 const ROUNDS: f64 = 5.3;
+/// Starting a whole fleet at once can exceed the clients' connect timeouts.
+const STARTED_AT_ONCE: usize = 4;
 
 /// Measures each size on loopback and then through the proxy, and reports after each.
 pub(crate) fn run(
@@ -41,7 +43,8 @@ pub(crate) fn run(
             let is_headline = processes == HEADLINE_SIZE && round_trip.is_none();
             let takes_part =
                 |client: &Client| client.fleets == Fleets::All || (client.fleets == Fleets::One && is_headline);
-            fleets.retain(|(client, _)| takes_part(client));
+            // A fleet that failed starts afresh at the next size.
+            fleets.retain(|(client, fleet)| takes_part(client) && fleet.is_ok());
             for client in field.clients.iter().copied().filter(takes_part) {
                 if fleets.iter().all(|(other, _)| other.name != client.name) {
                     fleets.push((client, Ok(Fleet::new(client))));
@@ -96,13 +99,16 @@ impl Fleet {
             let (mut jvm, least) =
                 self.workers.pop().map_or_else(|| field.take(self.client), |jvm| Ok((jvm, Duration::ZERO)))?;
             jvm.tell(&format!("connect {size} {}", endpoint.address))?;
-            jvm.answer("connected", Duration::from_secs(10))?;
+            jvm.answer("connected", Duration::from_secs(40))?;
             self.workers.push(jvm);
             if !least.is_zero() {
                 return field.schedule.warm_up(least, || self.warm_up_step());
             }
         } else {
-            self.workers.extend(field.start_many(self.client, size - self.workers.len(), endpoint, TTL)?);
+            while self.workers.len() < size {
+                let count = (size - self.workers.len()).min(STARTED_AT_ONCE);
+                self.workers.extend(field.start_many(self.client, count, endpoint, TTL)?);
+            }
         }
         // New members only have to open their connections and prepare their statements.
         self.warm_up_step().map(drop)

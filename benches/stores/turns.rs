@@ -43,7 +43,9 @@ impl Schedule {
         loop {
             self.check_time()?;
             let rate = step()?;
-            if self.is_trial || (started.elapsed() >= least && rate <= best * 1.03) {
+            let is_steady = self.is_trial || (started.elapsed() >= least && rate <= best * 1.03);
+            // A cold JVM can spend a whole step on loading classes.
+            if rate > 0.0 && is_steady {
                 return Ok(());
             }
             best = best.max(rate);
