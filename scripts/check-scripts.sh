@@ -5,16 +5,11 @@ cd "$(dirname "$0")/.."
 
 # These scripts are older than the checks. Do not add to the list.
 exempt=(
-  benches/peers/build
-  benches/peers/python/worker.py
-  benches/peers/start
   lock-zk/tests/zk/contender.py
   scripts/check-dependencies.sh
   scripts/check-platforms.sh
   scripts/check-structure.py
-  scripts/compare.sh
   scripts/fresh-machine.sh
-  scripts/performance/{charts,figures,names,page}.py
 )
 
 tools=${CARGO_TARGET_DIR:-target}/linters
