@@ -1,6 +1,6 @@
 //! The facade: one line swaps the store, and every refusal says what would be accepted.
 
-use leasehold::{ErrorKind, Guarantees, WaitStyle};
+use leasehold::{ErrorKind, Fault, Guarantees, WaitStyle};
 
 async fn refused(url: &str) -> leasehold::Error {
     leasehold::connect(url).await.expect_err(url)
@@ -82,8 +82,10 @@ async fn more_than_correctness_can_be_required() {
     if cfg!(feature = "sqlite") {
         let folder = tempfile::tempdir().expect("a folder for the test");
         let url = format!("sqlite:{}/locks.db", folder.path().display());
-        let error = leasehold::connect(url).require(least).await.expect_err("SQLite has no queue");
-        assert!(error.to_string().contains("its waiters are not queued"), "{error}");
+        assert!(leasehold::connect(&url).require(least).await.is_ok());
+        let replicated = least.records_survive(Fault::MinorityLoss.into());
+        let error = leasehold::connect(url).require(replicated).await.expect_err("SQLite has no replicas");
+        assert!(error.to_string().contains("its record of who holds a lock does not survive"), "{error}");
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
 use lock_core::{Error, PollInterval, Result, StoreUrl};
 
-/// The poll interval of a waiter just after a change; it grows up to the configured one.
+/// The poll interval that the core allows for just after a change: that of the waiters of earlier releases.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Settings for the SQLite store, equivalent to a URL such as
@@ -20,9 +20,9 @@ pub struct SqliteConfig {
     /// [`DEFAULT_BUSY_TIMEOUT`](SqliteConfig::DEFAULT_BUSY_TIMEOUT). Keep it below the call timeout (5
     /// seconds by default), so that a failure is known to have changed nothing.
     pub busy_timeout: Duration,
-    /// The longest poll interval of a waiter, by default
-    /// [`DEFAULT_POLL_INTERVAL`](SqliteConfig::DEFAULT_POLL_INTERVAL). A poll reads shared memory,
-    /// not the disk.
+    /// The longest poll interval of the first waiter, by default
+    /// [`DEFAULT_POLL_INTERVAL`](SqliteConfig::DEFAULT_POLL_INTERVAL). Waiters further back
+    /// poll less often.
     pub poll_interval: Duration,
     /// Take over a file from another machine, which starts a new realm and ends all its leases. It has no
     /// effect on a file from this machine. In a URL: `machine=adopt`.

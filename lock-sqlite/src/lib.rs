@@ -1,8 +1,8 @@
 //! The SQLite store for leasehold, which locks across the processes of one machine.
 //!
 //! No server is needed. Each name has a row with its holder, expiry time and last fencing token. The row
-//! remains after a release, so that the token keeps increasing. Each operation is a transaction that is
-//! written to disk before it returns.
+//! remains after a release, so that the token keeps increasing. Each operation is a transaction, and a grant
+//! is written to disk before it returns.
 //!
 //! ```
 //! # use std::time::Duration;
@@ -22,7 +22,8 @@
 //!   on a network file system, a file from another machine, and a time namespace with an offset.
 //! - One writer at a time. A process paused inside its transaction blocks every lock in the file until it
 //!   resumes or exits. A transaction lasts about one disk write.
-//! - Waiters poll, at first every few milliseconds. Processes are not served in order.
+//! - Waiters are served in order, but they poll: after a long hold, a handover between processes can take
+//!   [`SqliteConfig::poll_interval`].
 
 mod admin;
 mod client;

@@ -1,6 +1,7 @@
 //! [`SqliteStore`] and its trait implementations.
 
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use lock_core::{
@@ -12,7 +13,7 @@ use lock_core::{
 use crate::admin::{break_lock, diagnose, guarantees, inspect, list};
 use crate::client::{Client, OpKind};
 use crate::config::SqliteConfig;
-use crate::protocol::{acquire, convert, hand_over, publish, raise, realm, release, renew, runs};
+use crate::protocol::{acquire, convert, hand_over, publish, raise, realm, release, renew, runs, wait};
 
 /// The SQLite store, which locks across the processes of one machine.
 ///
@@ -33,8 +34,19 @@ pub struct SqliteStore {
 
 impl SqliteStore {
     /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
-    pub const FINDING_CODES: &'static [&'static str] =
-        &["file", "log", "filesystem", "space", "journal-mode", "synchronous", "users", "locks", "realm", "writable"];
+    pub const FINDING_CODES: &'static [&'static str] = &[
+        "file",
+        "log",
+        "filesystem",
+        "space",
+        "journal-mode",
+        "synchronous",
+        "users",
+        "locks",
+        "realm",
+        "writable",
+        "queue",
+    ];
 
     /// Opens the lock file, creating it if it does not exist.
     ///
@@ -54,17 +66,21 @@ impl SqliteStore {
     pub async fn open(config: SqliteConfig) -> Result<SqliteStore> {
         config.check()?;
         let durable = config.durable;
-        let (client, (facts, was_old)) = Client::open(config, move |open| {
-            (guarantees::probe(&open.file.path, &open.connection, durable), open.was_old)
+        let (client, (facts, waiting, was_old)) = Client::open(config, move |open| {
+            (
+                guarantees::probe(&open.file.path, &open.connection, durable),
+                guarantees::waiting(&open.connection),
+                open.was_old,
+            )
         })
         .await?;
-        Ok(SqliteStore { client, guarantees: guarantees::AT_BEST.given(&facts), facts, was_old })
+        Ok(SqliteStore { client, guarantees: guarantees::AT_BEST.waiting(waiting).given(&facts), facts, was_old })
     }
 
     /// Returns the number of transactions that this store has committed, for benchmarks. Concurrent
     /// operations share one.
     pub fn commits(&self) -> u64 {
-        *self.client.shared.commits.borrow()
+        self.client.shared.commits.load(Ordering::Relaxed)
     }
 }
 
@@ -90,8 +106,8 @@ impl LockStore for SqliteStore {
         acquire::request(&self.client, claim).await
     }
 
-    async fn wait(&self, _claim: &Claim, held: &Contention) -> Result<()> {
-        self.client.changed_since(held.version).await
+    async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
+        wait::wait(&self.client, claim, held).await
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
@@ -126,8 +142,8 @@ impl LockStore for SqliteStore {
         inspect::inspect(&self.client, name, space).await
     }
 
-    async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
-        Ok(Vec::new())
+    async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        inspect::waiters(&self.client, name, space).await
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {

@@ -7,6 +7,7 @@ use lock_core::{Fact, Finding, Result};
 use crate::client::file::presence::{Users, users_of};
 use crate::client::{Client, OpKind, Transaction};
 use crate::error::{OpResult, with_suffix};
+use crate::layout::queue;
 
 /// Free space below which a disk is about to be full.
 const MIN_FREE_BYTES: u64 = 64 << 20;
@@ -26,12 +27,14 @@ pub(crate) async fn diagnose(client: &Client, facts: &[Fact; 2]) -> Result<Vec<F
         Err(error) if client.shared.gone().is_some() => return Ok(vec![Finding::error("file", error.to_string())]),
         findings => findings?,
     };
+    let queue = client.run(OpKind::Read, |tx| Ok(queue_finding(queue::is_usable(tx.db)?))).await?;
     findings.push(match client.run(OpKind::EmptyWrite, |_| Ok(())).await {
         Ok(()) => Finding::info("writable", "a write transaction can be started"),
         Err(error) => {
             Finding::error("writable", format!("{error}: a process paused inside a transaction blocks all locks"))
         }
     });
+    findings.push(queue);
     Ok(findings)
 }
 
@@ -93,6 +96,16 @@ fn journal_finding(mode: &str) -> Finding {
     match mode {
         "wal" => Finding::info("journal-mode", mode),
         _ => Finding::error("journal-mode", format!("{mode}: another program changed it; it must be wal")),
+    }
+}
+
+fn queue_finding(is_usable: bool) -> Finding {
+    match is_usable {
+        true => Finding::info("queue", "waiters are served in order"),
+        false => Finding::warning(
+            "queue",
+            "waiters are not served in order, because another program created \"queue\" in the file; drop or rename it",
+        ),
     }
 }
 

@@ -5,6 +5,8 @@ use std::path::Path;
 use lock_core::{ClockKind, Expiry, Fact, Fault, Faults, Filesystem, Guarantees, Offers, WaitStyle};
 use rusqlite::Connection;
 
+use crate::layout::queue;
+
 /// The guarantees of a file on a disk.
 ///
 /// Every commit is synced, and the machine's boot-time clock is not affected when the wall
@@ -15,7 +17,7 @@ pub(crate) const AT_BEST: Guarantees = Guarantees::NONE
     .records_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::ClockStep, Fault::Pause]))
     .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
     .expiry(Expiry::Ttl(ClockKind::BootTime))
-    .waiting(WaitStyle::Polled)
+    .waiting(WaitStyle::Queued)
     .offers(Offers::ALL)
     .run_records(true)
     .holder_times(true);
@@ -27,6 +29,11 @@ const SYNCHRONOUS_FULL: i64 = 2;
 pub(crate) fn probe(path: &Path, db: &Connection, durable: Option<bool>) -> [Fact; 2] {
     let level = db.query_row("pragma synchronous", [], |row| row.get(0));
     [Filesystem::durability(path).declared_durable(durable), synchronous(level)]
+}
+
+/// Waiters are queued unless the queue's table cannot be created. A failed probe promises less.
+pub(crate) fn waiting(db: &Connection) -> WaitStyle {
+    if queue::is_usable(db).unwrap_or(false) { WaitStyle::Queued } else { WaitStyle::Polled }
 }
 
 fn synchronous(level: rusqlite::Result<i64>) -> Fact {

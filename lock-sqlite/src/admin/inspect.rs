@@ -1,21 +1,35 @@
-//! Reads and watches the holders of a name.
+//! Reads and watches the holders of a name, and lists its waiters.
+
+use std::time::Duration;
 
 use lock_core::kit::has_news;
 use lock_core::{HeldBy, LockName, Result, Space};
 use rusqlite::params;
 
-use crate::client::{Client, OpKind, Transaction};
+use crate::client::{Client, OpKind, Transaction, Unmet};
 use crate::error::OpResult;
 use crate::layout::keys::Key;
 use crate::layout::record::{LiveLease, Row};
 use crate::layout::statements::Sql;
-use crate::protocol::leases;
+use crate::protocol::{leases, queue};
 
 pub(crate) async fn inspect(client: &Client, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
     let key = Key { space, name: name.clone() };
-    client
-        .run(OpKind::Read, move |tx| leases::find(tx, &key)?.map_or(Ok(Vec::new()), |row| holders(tx, &key, row)))
-        .await
+    client.run(OpKind::Read, move |tx| find_holders(tx, &key)).await
+}
+
+pub(crate) async fn waiters(client: &Client, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+    let key = Key { space, name: name.clone() };
+    let waiters = client.run(OpKind::Read, move |tx| {
+        let (holders, mut waiters) = (find_holders(tx, &key)?.len(), queue::waiters(tx, &key, i64::MAX)?);
+        waiters.iter_mut().zip(holders..).for_each(|(by, ahead)| by.ahead = u32::try_from(ahead).ok());
+        Ok(waiters)
+    });
+    waiters.await
+}
+
+fn find_holders(tx: &mut Transaction<'_>, key: &Key) -> OpResult<Vec<HeldBy>> {
+    leases::find(tx, key)?.map_or(Ok(Vec::new()), |row| holders(tx, key, row))
 }
 
 /// The holders of a name, in token order.
@@ -31,17 +45,11 @@ pub(super) fn holders(tx: &mut Transaction<'_>, key: &Key, row: Row) -> OpResult
 
 /// Waits until the holders of a lock, or their values, differ from `seen`.
 pub(crate) async fn changed(client: &Client, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-    loop {
-        // Subscribe before reading, so that no later change is missed.
-        let (versions, mut commits) = (client.shared.version.subscribe(), client.shared.commits.subscribe());
-        let version = *versions.borrow();
-        if has_news(&inspect(client, name, Space::Locks).await?, seen) {
-            return Ok(());
-        }
-        tokio::select! {
-            result = client.changed_since(version) => result?,
-            // This cannot fail, because the client owns the sender.
-            _ = commits.changed() => {}
-        }
-    }
+    let seen = seen.to_vec();
+    let changed = client.watch(Key { space: Space::Locks, name: name.clone() }, move |tx, key| {
+        let holders = find_holders(tx, key)?;
+        let valid_for = holders.iter().filter_map(|by| by.remaining).min().unwrap_or(Duration::MAX);
+        Ok((!has_news(&holders, &seen)).then_some(Unmet { turns: 0, progress: 0, valid_for }))
+    });
+    changed.await
 }

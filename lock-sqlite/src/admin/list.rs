@@ -15,7 +15,7 @@ pub(crate) async fn list(client: &Client, space: Space, after: Option<&LockName>
     let (after, limit) = (after.map_or("", LockName::as_str).to_owned(), i64::try_from(limit).unwrap_or(i64::MAX));
     let list = client.run(OpKind::Read, move |tx| {
         let now = tx.now();
-        let rows = tx.statement(Sql::List).query_and_then((&after, space_number(space), now, limit), |row| {
+        let rows = tx.statement(Sql::List)?.query_and_then((&after, space_number(space), now, limit), |row| {
             let name = LockName::new(row.get::<_, String>(0)?).map_err(|_| corrupt("an invalid lock name"))?;
             Ok((Key { space, name }, Row::read(row, 1, space, now)?))
         })?;

@@ -1,6 +1,7 @@
 //! Runs queued operations in batches, and polls the file for waiters.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use super::op::{Op, OpKind};
 use super::setup::retry_while_busy;
 use super::shared::Shared;
 use super::transaction::Transaction;
+use super::watch::{Watch, Watches};
 use crate::config::SqliteConfig;
 use crate::error::{self, OpResult, OpenError};
 
@@ -22,11 +24,12 @@ const MAX_BATCH: usize = 256;
 const MIN_BUSY_PAUSE: Duration = Duration::from_micros(100);
 /// How long retries stay frequent. While many processes write, only a frequent retry gets a turn.
 const EAGER_RETRY_TIME: Duration = Duration::from_millis(250);
+/// The longest backoff of queue entries and marks, which leave the write lock to renewals, grants and releases.
+const MAX_QUEUE_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) enum Message {
     Op(Op),
-    /// A waiter has subscribed to changes.
-    Waiting,
+    Watch(Box<Watch>),
     /// Close the file, and then drop the sender.
     Close(oneshot::Sender<()>),
 }
@@ -48,9 +51,7 @@ pub(super) struct Worker<'c> {
     batch: Vec<Op>,
     /// Since when another process has blocked writing, and the current backoff.
     busy: Option<(Instant, Duration)>,
-    /// When the file last changed, or the last waiter arrived.
-    last_change: Instant,
-    next_poll: Instant,
+    watches: Watches,
     closing: Option<oneshot::Sender<()>>,
 }
 
@@ -65,7 +66,7 @@ enum TransactionError {
 }
 
 impl<'c> Worker<'c> {
-    /// Prepares the statements, and reads the realm and the version that waiters compare with.
+    /// Prepares the statements and reads the realm.
     pub(super) fn start(context: &'c Context, open: &'c OpenFile) -> Result<Worker<'c>> {
         let path = &open.file.path;
         let mut tx = Transaction::new(open, &context.shared).map_err(|failed| error::classify_open(path, failed))?;
@@ -74,8 +75,8 @@ impl<'c> Worker<'c> {
             tx.poll_changes()?;
             Ok(tx.commit()?)
         })?;
-        let (queue, batch, now) = (OpQueue::new(), Vec::new(), Instant::now());
-        Ok(Worker { context, open, tx, queue, batch, busy: None, last_change: now, next_poll: now, closing: None })
+        let (queue, batch, watches) = (OpQueue::new(), Vec::new(), Watches::default());
+        Ok(Worker { context, open, tx, queue, batch, busy: None, watches, closing: None })
     }
 
     /// Serves messages, starting with `first`, until the client is dropped, the file is gone, or it is to be closed.
@@ -108,7 +109,7 @@ impl<'c> Worker<'c> {
     /// retry. Returns false when the client is dropped.
     fn receive(&mut self) -> bool {
         if self.queue.is_empty() || self.busy.is_some() {
-            let poll = self.context.shared.has_waiters().then(|| self.next_poll.duration_since(Instant::now()));
+            let poll = self.watches.next_poll().map(|at| at.duration_since(Instant::now()));
             let first = match poll.into_iter().chain(self.busy.map(|(_, pause)| pause)).min() {
                 None => self.context.inbox.recv().map_err(RecvTimeoutError::from),
                 Some(pause) => self.context.inbox.recv_timeout(pause),
@@ -130,10 +131,13 @@ impl<'c> Worker<'c> {
         match message {
             Message::Op(op) if op.kind == OpKind::UrgentWrite => self.queue.push(op, Priority::Urgent),
             Message::Op(op) => self.queue.push(op, Priority::Normal),
-            Message::Waiting => self.poll_soon(),
             // Waiters need the open file.
-            Message::Close(_) if self.is_stopping() || self.context.shared.has_waiters() => {}
-            Message::Close(closed) => self.closing = Some(closed),
+            Message::Watch(watch) => {
+                self.closing = None;
+                self.watches.push(*watch);
+            }
+            Message::Close(closed) if self.is_stopping() => drop(closed),
+            Message::Close(closed) => self.closing = self.watches.next_poll().is_none().then_some(closed),
         }
     }
 
@@ -150,7 +154,7 @@ impl<'c> Worker<'c> {
     /// Runs the operations that may not need to write. Only recovery of the log can block this.
     fn read(&mut self) {
         let is_busy = self.busy.is_some();
-        let is_due = |op: &Op| is_busy || matches!(op.kind, OpKind::Read | OpKind::LikelyRead);
+        let is_due = |op: &Op| is_busy || op.kind == OpKind::Read;
         if self.batch.iter().any(is_due)
             && let Err(failure) = self.try_read(is_due)
         {
@@ -166,10 +170,14 @@ impl<'c> Worker<'c> {
         self.tx.begin_read()?;
         let mut at = 0;
         while let Some(op) = self.batch.get_mut(at) {
-            let can_read = matches!(op.kind, OpKind::Read | OpKind::LikelyRead | OpKind::LikelyWrite);
+            let can_read = op.kind == OpKind::Read || op.kind.is_request();
+            self.tx.needs_sync = false;
             if can_read && is_due(op) && op.call.run(&mut self.tx)? {
                 self.batch.remove(at).call.finish();
             } else {
+                if op.kind.is_request() && is_due(op) {
+                    op.kind = if self.tx.needs_sync { OpKind::Request } else { OpKind::UnsyncedRequest };
+                }
                 at += 1;
             }
         }
@@ -211,26 +219,45 @@ impl<'c> Worker<'c> {
         self.check_in_place().map_err(TransactionError::Refused)?;
         let (tx, path) = (&mut self.tx, &self.open.file.path);
         let rows_written = tx.db.total_changes();
-        let is_synced = ops.iter().any(|op| op.kind != OpKind::UnsyncedWrite);
+        let is_synced = ops.iter().any(|op| !matches!(op.kind, OpKind::UnsyncedWrite | OpKind::UnsyncedRequest));
         let may_write = ops.iter().any(|op| !matches!(op.kind, OpKind::Read | OpKind::EmptyWrite));
         let migrated = if may_write { tx.migrate() } else { Ok(()) };
         migrated.and_then(|()| tx.begin_write(is_synced)).map_err(|failure| match failure.is_busy() {
             true => TransactionError::Busy,
             false => TransactionError::Refused(failure.into_error(path)),
         })?;
-        for op in ops {
+        for op in &mut *ops {
             op.call.run(tx).map_err(|failed| TransactionError::Failed(error::classify(path, failed)))?;
         }
+        let has_written = tx.db.total_changes() != rows_written;
+        let needs_sync = tx.needs_sync || ops.iter().any(|op| matches!(op.kind, OpKind::Write | OpKind::UrgentWrite));
+        // SQLite fixes the sync level before a transaction begins, so a wrong guess means running it again. That happens
+        // at most twice, because `Write` is final.
+        if has_written && needs_sync != is_synced {
+            let kind = if needs_sync { OpKind::Write } else { OpKind::UnsyncedRequest };
+            let mut requests = ops.iter_mut().filter(|op| op.kind != kind && op.kind.is_request()).peekable();
+            if requests.peek().is_some() {
+                requests.for_each(|op| op.kind = kind);
+                tx.roll_back();
+                return self.transact(ops);
+            }
+        }
         tx.commit().map_err(|failed| TransactionError::Failed(error::classify_commit(path, failed)))?;
-        if tx.db.total_changes() != rows_written {
-            self.context.shared.commits.send_modify(|commits| *commits += 1);
+        if has_written {
+            tx.generation += 1;
+            self.watches.note_commit(tx);
+            self.context.shared.commits.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
     }
 
     /// Backs off while another process writes, and fails the operations that have waited for `busy_timeout`.
     fn back_off(&mut self) {
+        let can_yield = self.batch.iter().all(|op| op.kind == OpKind::UnsyncedRequest);
         self.busy = Some(self.busy.map_or((Instant::now(), MIN_BUSY_PAUSE), |(since, pause)| {
+            if can_yield {
+                return (since, (pause * 4).min(MAX_QUEUE_PAUSE));
+            }
             let max_millis = if since.elapsed() < EAGER_RETRY_TIME { 1 } else { 5 };
             (since, (pause * 2).min(Duration::from_millis(max_millis)))
         }));
@@ -243,27 +270,14 @@ impl<'c> Worker<'c> {
         self.batch.extract_if(.., |op| which(op)).for_each(|op| op.call.fail(error));
     }
 
-    /// Polls for commits by other processes while there are waiters, more often just after a change.
     fn poll_for_waiters(&mut self) {
-        let now = Instant::now();
-        if now < self.next_poll || !self.context.shared.has_waiters() {
-            return;
-        }
-        // If the files are gone, the waiters have been woken.
-        if self.check_in_place().is_err() && self.is_stopping() {
-            return;
-        }
-        match self.tx.poll_changes() {
-            Ok(true) => self.poll_soon(),
-            // Waiters retry by themselves when the lease can have ended.
-            Ok(false) | Err(_) => {
-                self.next_poll = now + self.context.config.poll_interval().after(now - self.last_change)
+        if let Some(error) = self.context.shared.gone() {
+            self.watches.fail(&error);
+        } else if self.watches.next_poll().is_some_and(|at| at <= Instant::now()) {
+            match self.check_in_place() {
+                Ok(()) => self.watches.poll(&mut self.tx, self.context.config.poll_interval),
+                Err(error) => self.watches.fail(&error),
             }
         }
-    }
-
-    fn poll_soon(&mut self) {
-        self.last_change = Instant::now();
-        self.next_poll = self.last_change + self.context.config.poll_interval().after(Duration::ZERO);
     }
 }

@@ -8,9 +8,11 @@ mod setup;
 mod shared;
 mod thread;
 mod transaction;
+mod watch;
 
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use lock_core::{Effect, Error, ErrorKind, PollInterval, Result};
 use tokio::sync::oneshot;
@@ -21,13 +23,17 @@ use self::op::Op;
 pub(crate) use self::op::OpKind;
 use self::shared::Shared;
 pub(crate) use self::transaction::Transaction;
+pub(crate) use self::watch::Unmet;
+use self::watch::Watch;
 use crate::config::SqliteConfig;
 use crate::error::{OpResult, worker_ended};
+use crate::layout::keys::Key;
 
 /// A handle to the thread, which stops when this is dropped.
 pub(crate) struct Client {
     pub(crate) path: PathBuf,
     pub(crate) poll_interval: PollInterval,
+    pub(crate) busy_timeout: Duration,
     pub(crate) shared: Arc<Shared>,
     worker: mpsc::Sender<Message>,
 }
@@ -39,6 +45,7 @@ impl Client {
         probe: impl FnOnce(&OpenFile) -> T + Send + 'static,
     ) -> Result<(Client, T)> {
         let (path, poll_interval, shared) = (config.path.clone(), config.poll_interval(), Arc::new(Shared::new()));
+        let busy_timeout = config.busy_timeout;
         let (worker, inbox) = mpsc::channel();
         let (opened, opening) = oneshot::channel();
         let context = Context { config, shared: shared.clone(), inbox };
@@ -49,7 +56,7 @@ impl Client {
             Error::refused(ErrorKind::Unavailable, text).with_source(error)
         })?;
         let probed = opening.await.map_err(|_| worker_ended(&path, Effect::None))??;
-        Ok((Client { path, poll_interval, shared, worker }, probed))
+        Ok((Client { path, poll_interval, busy_timeout, shared, worker }, probed))
     }
 
     /// Runs `step` in a transaction. It may run again after a rollback, and it must refuse before it writes.
@@ -72,14 +79,15 @@ impl Client {
         outcome.recv(|effect| worker_ended(&self.path, effect)).await
     }
 
-    /// Waits until [`Shared::version`] differs from `version`. The thread polls the file meanwhile.
-    pub(crate) async fn changed_since(&self, version: u64) -> Result<()> {
-        // Subscribe first, because the thread polls only while there are receivers.
-        let mut versions = self.shared.version.subscribe();
-        self.send(Message::Waiting)?;
-        // This cannot fail, because `self` owns the sender.
-        let _ = versions.wait_for(|current| *current != version).await;
-        Ok(())
+    /// Waits until `check` returns `None`. It runs in a read transaction, once at the start and then after changes.
+    pub(crate) async fn watch(
+        &self,
+        key: Key,
+        check: impl Fn(&mut Transaction<'_>, &Key) -> OpResult<Option<Unmet>> + Send + 'static,
+    ) -> Result<()> {
+        let (watch, outcome) = Watch::new(key, Box::new(check));
+        self.send(Message::Watch(Box::new(watch)))?;
+        outcome.recv(|effect| worker_ended(&self.path, effect)).await
     }
 
     /// Closes the file unless there are waiters. A later operation opens it again.

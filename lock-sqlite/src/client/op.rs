@@ -13,10 +13,11 @@ use crate::error::{OpError, OpResult};
 pub(crate) enum OpKind {
     /// Never writes, so it does not migrate the file.
     Read,
-    /// Is tried in a read transaction first.
-    LikelyRead,
-    /// Is tried in a read transaction only while another process writes.
-    LikelyWrite,
+    /// Is synced only if it sets [`Transaction::needs_sync`]. It is also tried in a read transaction while another
+    /// process writes.
+    Request,
+    /// A request that is expected to be refused, and so to need no sync.
+    UnsyncedRequest,
     Write,
     /// Goes to the front of the queue.
     UrgentWrite,
@@ -24,6 +25,12 @@ pub(crate) enum OpKind {
     UnsyncedWrite,
     /// Takes the write lock, but does not write or migrate.
     EmptyWrite,
+}
+
+impl OpKind {
+    pub(super) fn is_request(self) -> bool {
+        matches!(self, OpKind::Request | OpKind::UnsyncedRequest)
+    }
 }
 
 pub(super) struct Op {

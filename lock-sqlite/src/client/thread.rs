@@ -35,7 +35,7 @@ pub(super) fn run(mut context: Context, opened: impl FnOnce(Result<&OpenFile>)) 
 /// Opens the file again for `message`, and serves messages until it is closed.
 fn reopen(context: &Context, inode: Inode, message: Message) {
     if let Some(error) = context.shared.gone() {
-        return reject(context, message, &error);
+        return reject(message, &error);
     }
     let open = match OpenFile::open(&context.config, Some(inode)) {
         Ok(open) => open,
@@ -43,22 +43,21 @@ fn reopen(context: &Context, inode: Inode, message: Message) {
             if let OpenError::Gone(error) = &failure {
                 context.shared.set_gone(error);
             }
-            return reject(context, message, &failure.into_error(&context.config.path));
+            return reject(message, &failure.into_error(&context.config.path));
         }
     };
     let closing = match Worker::start(context, &open) {
         Ok(worker) => worker.run(Some(message)),
-        Err(error) => return reject(context, message, &error),
+        Err(error) => return reject(message, &error),
     };
     open.close(context.shared.gone().is_some());
     drop(closing);
 }
 
-fn reject(context: &Context, message: Message, error: &Error) {
+fn reject(message: Message, error: &Error) {
     match message {
         Message::Op(op) => op.call.fail(error),
-        // A woken waiter requests again, and gets the error.
-        Message::Waiting => context.shared.wake_waiters(),
+        Message::Watch(watch) => watch.finish(Err(error.clone())),
         Message::Close(_) => {}
     }
 }

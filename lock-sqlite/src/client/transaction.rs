@@ -1,5 +1,6 @@
 //! The current transaction of a connection, and its prepared statements.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use lock_core::kit::locked;
@@ -30,8 +31,14 @@ pub(crate) struct Transaction<'c> {
     pub(crate) writes: bool,
     /// Read at the start of each transaction, so a rollback restores it too.
     pub(crate) realm: Realm,
-    /// Set by a step after which a waiter may be granted, immediately or earlier than it was told.
-    pub(crate) wakes_waiters: bool,
+    /// Set by a request that is granted, or would be in a write transaction.
+    pub(crate) needs_sync: bool,
+    /// The number of statements that changed each name in this transaction.
+    pub(super) changes: HashMap<Key, u32>,
+    /// Counts the changes to the file that this connection has made or noticed.
+    pub(super) generation: u64,
+    /// The start of the last transaction that pruned the queue.
+    pub(crate) pruned_at: Option<i64>,
     /// The last `PRAGMA data_version`, which changes when another connection commits.
     pub(crate) data_version: i64,
     /// The `data_version` and time of the last row count that found nothing missing.
@@ -50,7 +57,10 @@ impl<'c> Transaction<'c> {
             now: 0,
             writes: false,
             realm: Realm::new(""),
-            wakes_waiters: false,
+            needs_sync: false,
+            changes: HashMap::new(),
+            generation: 0,
+            pruned_at: None,
             data_version: 0,
             counted: None,
         })
@@ -78,11 +88,11 @@ impl<'c> Transaction<'c> {
     }
 
     fn begin(&mut self, writes: bool) -> OpResult<()> {
-        self.statement(if writes { Sql::BeginWrite } else { Sql::BeginRead }).execute([])?;
+        self.statement(if writes { Sql::BeginWrite } else { Sql::BeginRead })?.execute([])?;
         if self.is_old && !schema::is_old(self.db)? {
             // Another process has migrated the file.
             self.db.execute_batch(schema::DROP_OLD_VIEW)?;
-            self.statement(Sql::Commit).execute([])?;
+            self.statement(Sql::Commit)?.execute([])?;
             self.is_old = false;
             return self.begin(writes);
         }
@@ -98,7 +108,8 @@ impl<'c> Transaction<'c> {
         if let Some(realm) = realm {
             self.realm = realm;
         }
-        (self.now, self.writes, self.wakes_waiters) = (boot_time(), writes, false);
+        (self.now, self.writes, self.needs_sync) = (boot_time(), writes, false);
+        self.changes.clear();
         Ok(())
     }
 
@@ -111,45 +122,34 @@ impl<'c> Transaction<'c> {
                 self.db.execute_batch(schema::DROP_OLD_VIEW)?;
                 setup::record(path, self.db, &self.open.machine, false).map_err(|error| error.into_open_error(path))?;
             }
-            self.statement(Sql::Commit).execute([])?;
+            self.statement(Sql::Commit)?.execute([])?;
             self.is_old = false;
         }
         Ok(())
     }
 
-    /// Commits. It wakes this store's waiters directly, because `data_version` ignores a connection's own commits.
     pub(super) fn commit(&mut self) -> rusqlite::Result<()> {
-        self.statement(Sql::Commit).execute([])?;
+        self.statement(Sql::Commit)?.execute([])?;
         locked(&self.shared.realm).clone_from(&self.realm);
-        if self.wakes_waiters {
-            self.shared.wake_waiters();
-        }
         Ok(())
     }
 
     /// Rolls back, if a transaction is open.
     pub(super) fn roll_back(&mut self) {
-        if !self.db.is_autocommit()
-            && let Err(error) = self.statement(Sql::Rollback).execute([])
-        {
+        if self.db.is_autocommit() {
+            return;
+        }
+        self.pruned_at.take_if(|at| *at == self.now);
+        if let Err(error) = self.statements[Sql::Rollback as usize].execute([]) {
             tracing::warn!(%error, "rollback failed; it will be retried before the next transaction");
         }
     }
 
-    /// Wakes the waiters and returns true if another connection has committed. It reads only shared memory.
-    pub(crate) fn poll_changes(&mut self) -> rusqlite::Result<bool> {
-        let version = self.statement(Sql::DataVersion).query_row([], |row| row.get(0))?;
-        let changed = std::mem::replace(&mut self.data_version, version) != version;
-        if changed {
-            self.shared.wake_waiters();
-        }
-        Ok(changed)
-    }
-
-    /// The version that this transaction sees. Waiting for a different one misses no later change.
-    pub(crate) fn version(&mut self) -> rusqlite::Result<u64> {
-        self.poll_changes()?;
-        Ok(*self.shared.version.borrow())
+    /// Notices commits by other connections. It reads only shared memory.
+    pub(crate) fn poll_changes(&mut self) -> rusqlite::Result<()> {
+        let version = self.statement(Sql::DataVersion)?.query_row([], |row| row.get(0))?;
+        self.generation += u64::from(std::mem::replace(&mut self.data_version, version) != version);
+        Ok(())
     }
 
     /// The start of this transaction, on the boot-time clock.
@@ -161,14 +161,21 @@ impl<'c> Transaction<'c> {
         deadline_after(self.now, time)
     }
 
-    pub(crate) fn statement(&mut self, sql: Sql) -> &mut Statement<'c> {
-        &mut self.statements[sql as usize]
+    pub(crate) fn statement(&mut self, sql: Sql) -> rusqlite::Result<&mut Statement<'c>> {
+        if sql as usize >= self.statements.len() {
+            self.statements.extend(statements::prepare_queue(self.db)?);
+        }
+        Ok(&mut self.statements[sql as usize])
     }
 
     /// Runs a statement on `key`, with `rest` as the parameters from `?3` on. Returns true if it changed a row.
     pub(crate) fn execute(&mut self, sql: Sql, key: &Key, rest: &[&dyn ToSql]) -> OpResult<bool> {
-        let key: [&dyn ToSql; 2] = [&key.name.as_str(), &space_number(key.space)];
-        Ok(self.statement(sql).execute(params_from_iter(key.iter().chain(rest)))? > 0)
+        let first: [&dyn ToSql; 2] = [&key.name.as_str(), &space_number(key.space)];
+        let has_changed = self.statement(sql)?.execute(params_from_iter(first.iter().chain(rest)))? > 0;
+        if has_changed {
+            *self.changes.entry(key.clone()).or_default() += 1;
+        }
+        Ok(has_changed)
     }
 
     /// Runs a query on `key` like [`execute`](Transaction::execute), and decodes its rows.
@@ -180,6 +187,6 @@ impl<'c> Transaction<'c> {
         read: impl FnMut(&Row<'_>) -> OpResult<T>,
     ) -> OpResult<Vec<T>> {
         let key: [&dyn ToSql; 2] = [&key.name.as_str(), &space_number(key.space)];
-        self.statement(sql).query_and_then(params_from_iter(key.iter().chain(rest)), read)?.collect()
+        self.statement(sql)?.query_and_then(params_from_iter(key.iter().chain(rest)), read)?.collect()
     }
 }

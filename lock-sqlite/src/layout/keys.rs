@@ -3,6 +3,7 @@
 use lock_core::{Claim, LockName, Space};
 
 /// A name in its space. A lock and a semaphore with the same name have different keys.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Key {
     pub(crate) space: Space,
     pub(crate) name: LockName,

@@ -198,7 +198,7 @@ pub(crate) fn bytes_of(holder: Holder) -> [u8; 16] {
     holder.as_u128().to_be_bytes()
 }
 
-fn holder_of(bytes: &[u8]) -> Result<Holder, Error> {
+pub(super) fn holder_of(bytes: &[u8]) -> Result<Holder, Error> {
     let bytes = bytes.try_into().map_err(|_| corrupt("a holder ID that is not 16 bytes"))?;
     Ok(Holder::from_u128(u128::from_be_bytes(bytes)))
 }

@@ -1,21 +1,29 @@
 //! The statements that each connection prepares when it opens, which also checks that their columns exist.
+//! Those of the queue are prepared on first use, because its table is created on demand.
 
 use rusqlite::{Connection, Statement};
 
+use super::queue::WAITER_COLUMNS;
 use super::record::{KNOWN_FLAGS, ROW_COLUMNS, SHARED, SHARER_COLUMNS, VACANT};
 
 const KEY: &str = "name = ?1 and space = ?2";
 const KEY_AND_HOLDER: &str = "name = ?1 and space = ?2 and holder = ?3";
+const THIS_BOOT: &str = "boot = (select boot from meta where id = 1)";
 
 macro_rules! statements {
-    ($($name:ident = $text:literal,)*) => {
+    ($($name:ident = $text:literal,)*; $($late_name:ident = $late_text:literal,)*) => {
         /// A prepared statement. If it concerns one name, its first two parameters are the name and the space.
         #[derive(Clone, Copy)]
-        pub(crate) enum Sql { $($name,)* }
+        pub(crate) enum Sql { $($name,)* $($late_name,)* }
 
-        /// Prepares all statements, in the order of [`Sql`].
+        /// Prepares the statements up to those of the queue, in the order of [`Sql`].
         pub(crate) fn prepare(db: &Connection) -> rusqlite::Result<Vec<Statement<'_>>> {
             [$(format!($text),)*].iter().map(|text| db.prepare(text)).collect()
+        }
+
+        /// Prepares the rest.
+        pub(crate) fn prepare_queue(db: &Connection) -> rusqlite::Result<Vec<Statement<'_>>> {
+            [$(format!($late_text),)*].iter().map(|text| db.prepare(text)).collect()
         }
     };
 }
@@ -84,4 +92,22 @@ statements! {
     FindMark = "select holder, until from mark where {KEY} and until > ?3",
     SetMark = "replace into mark(name, space, holder, until) values (?1, ?2, ?3, ?4)",
     DeleteMark = "delete from mark where {KEY}",
+    ;
+    AnyEntry = "select 1 from queue where {KEY} limit 1",
+    FindEntry = "select position from queue where {KEY_AND_HOLDER} and {THIS_BOOT}",
+    EntriesAhead = "select count(*), min(most), sum(most < 4294967295), min(lapses_at) from (
+            select most, lapses_at from queue where {KEY} and position < ?4 and lapses_at > ?3 and {THIS_BOOT}
+            order by position limit ?5
+        ) having count(*) > 0",
+    Waiters = "select {WAITER_COLUMNS} from queue where {KEY} and lapses_at > ?3 and {THIS_BOOT}
+        order by position limit ?4",
+    ExtendEntry = "update queue set most = ?4, writes = ?5, lapses_at = ?6 where {KEY_AND_HOLDER} and {THIS_BOOT}",
+    // Replaces the holder's entry of an earlier boot.
+    InsertEntry = "replace into queue(name, space, holder, most, writes, lapses_at, since, info, position, boot)
+        values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8,
+            coalesce((select max(position) from queue where {KEY}), 0) + 1, (select boot from meta where id = 1))",
+    DeleteEntry = "delete from queue where {KEY_AND_HOLDER}",
+    DeleteServedEntries = "delete from queue
+        where {KEY} and position <= ?4 and (position = ?4 or lapses_at <= ?3 or not {THIS_BOOT})",
+    PruneEntries = "delete from queue where lapses_at <= ?1 or not {THIS_BOOT}",
 }

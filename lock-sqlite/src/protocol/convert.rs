@@ -27,7 +27,6 @@ pub(crate) async fn convert(client: &Client, claim: &Claim, token: u64, to: Shar
             tx.execute(Sql::DeleteEndedSharers, &key, params![tx.now()])?;
             tx.execute(Sql::Downgrade, &key, params![tx.after(ttl), Share::Read.limit()])?;
             tx.execute(Sql::ShareName, &key, params![token])?;
-            tx.wakes_waiters = true;
             token
         } else if leases::sharer(tx, Sql::FirstOtherSharer, &key, holder)?.is_some() {
             return Ok(None);

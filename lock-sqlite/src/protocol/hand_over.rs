@@ -2,7 +2,7 @@
 
 use lock_core::{Claim, Lease, Result};
 
-use super::{acquire, leases};
+use super::{acquire, leases, queue};
 use crate::client::{Client, OpKind};
 use crate::layout::keys::Key;
 
@@ -14,6 +14,7 @@ pub(crate) async fn pass(client: &Client, from: &Claim, to: &Claim) -> Result<Op
             return Ok(None);
         }
         let token = acquire::grant(tx, &key, Some(&row), &to, true)?;
+        queue::leave(tx, &key, to.holder())?;
         Ok(Some(leases::granted(tx, to.ttl(), token)))
     });
     pass.await

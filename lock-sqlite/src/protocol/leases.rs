@@ -63,7 +63,6 @@ pub(crate) fn end(
     token: i64,
     until: Option<i64>,
 ) -> OpResult<()> {
-    tx.wakes_waiters = true;
     let (holder, nobody) = (bytes_of(lease.holder), || bytes_of(Holder::fresh()));
     match (lease.is_sharer, until) {
         (false, None) => tx.execute(Sql::Free, key, params![token])?,

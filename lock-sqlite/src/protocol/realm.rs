@@ -18,7 +18,7 @@ const END_ORPHANS: &str = "
 
 pub(crate) fn start(tx: &mut Transaction<'_>) -> OpResult<Realm> {
     let realm = Realm::fresh("sqlite");
-    tx.statement(Sql::SetRealm).execute([realm.as_str()])?;
+    tx.statement(Sql::SetRealm)?.execute([realm.as_str()])?;
     tx.realm = realm.clone();
     Ok(realm)
 }

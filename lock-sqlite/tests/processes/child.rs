@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use lock_core::{Attempt, Claim, Clock, Fault, LockName, LockStore, Locks, ReleaseOutcome, RenewalBatch};
 use lock_sqlite::{SqliteConfig, SqliteStore};
 
-use crate::fixture::{claim, connect, token};
+use crate::fixture::{TTL, claim, connect, expect_held, token};
 use crate::{load, terms};
 
 /// The program of a child: it prints one line for each step, and reads a line where the test
@@ -59,6 +59,16 @@ pub(crate) async fn run(arguments: &[String]) {
                 print_line(token(&store, &claim).await);
                 assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
             }
+        }
+        "queue" => {
+            let store = SqliteStore::open(config).await.unwrap();
+            for _ in 0..text(1).parse().unwrap() {
+                let waiter = Claim::queueing(LockName::new(text(0)).unwrap(), TTL);
+                expect_held(&store, &waiter).await;
+                expect_held(&store, &waiter).await;
+                store.release(&waiter, Duration::ZERO).await.unwrap();
+            }
+            print_line(store.commits());
         }
         "count" => count(SqliteStore::open(config).await.unwrap(), Path::new(text(0)), text(1)).await,
         "load" => load::child(&SqliteStore::open(config).await.unwrap(), Path::new(text(0)), text(1)).await,

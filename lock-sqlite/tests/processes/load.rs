@@ -98,12 +98,12 @@ pub(crate) async fn child(store: &SqliteStore, observed: &Path, seed: &str) {
     let mut observed = Observed(File::create(observed).unwrap());
     loop {
         let (name, share) = (LockName::new(NAMES[random.below(2) as usize]).unwrap(), random.share());
-        let claim = match random.below(2) {
-            0 => Claim::new(name, LEASE_TTL),
-            _ => Claim::queueing(name, LEASE_TTL),
+        let claim = match random.below(8) {
+            0..4 => Claim::new(name, LEASE_TTL).with_share(share),
+            4..7 => Claim::queueing(name, LEASE_TTL).with_share(share).for_member(false),
+            _ => Claim::queueing(name, LEASE_TTL).with_share(share),
         };
-        let claim = claim.with_share(share);
-        let mut attempts = if claim.queues() { 10 } else { 1 };
+        let mut attempts = if claim.leaves_mark() { 10 } else { 1 };
         // A request without an answer may have been granted.
         let mut in_doubt_since = None;
         while attempts > 0 {
@@ -121,8 +121,8 @@ pub(crate) async fn child(store: &SqliteStore, observed: &Path, seed: &str) {
             }
             random.pause(8).await;
         }
-        // One of many dies without a release.
-        if random.below(10) > 0 {
+        // One of many dies without a release. A dead entry stops a name for two seconds, so only kills leave those.
+        if random.below(10) > 0 || claim.queues() {
             observed.releases(&claim, now());
             let linger = Duration::from_millis(if random.below(8) == 0 { 30 } else { 0 });
             let _ = store.release(&claim, linger).await;

@@ -70,6 +70,7 @@ fn main() -> ExitCode {
         users::a_refusal_names_the_file_that_this_user_cannot_write,
     ];
     let traced = trials![
+        syscalls::grants_are_synced_and_queue_writes_are_not,
         syscalls::new_directories_are_synced_before_the_first_grant,
         syscalls::a_denied_probe_never_strengthens_the_guarantees_or_prevents_locking
     ];

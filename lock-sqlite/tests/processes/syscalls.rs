@@ -1,6 +1,6 @@
 //! System calls of a store, traced or made to fail by `strace`.
 
-use crate::fixture::Folder;
+use crate::fixture::{Folder, acquire, claim};
 use crate::process::Process;
 
 /// Runs a child under `strace` with this expression, and returns its first line and the trace.
@@ -11,6 +11,16 @@ fn traced(expression: &str, arguments: &[&str]) -> (String, String) {
     let line = child.line();
     child.finish();
     (line, std::fs::read_to_string(trace.path()).unwrap())
+}
+
+pub(crate) async fn grants_are_synced_and_queue_writes_are_not() {
+    let folder = Folder::on_disk();
+    let (store, path) = (folder.open().await, folder.path().display().to_string());
+    acquire(&store, &claim("x")).await;
+    let (commits, trace) = traced("trace=fsync,fdatasync", &["queue", &path, "x", "20"]);
+    assert_eq!((commits.as_str(), trace.matches("-wal>").count()), ("60", 0), "{trace}");
+    let (_, trace) = traced("trace=fsync,fdatasync", &["loop", &path, "y", "20"]);
+    assert!(trace.matches("-wal>").count() >= 20, "{trace}");
 }
 
 pub(crate) async fn new_directories_are_synced_before_the_first_grant() {

@@ -29,7 +29,7 @@ async fn a_writer_becomes_a_reader_with_the_same_token_and_lets_no_writer_in_bet
     acquire(&a, &mine).await;
     assert!(convert(&a, &mine, Share::Write).await.is_some());
     let number = token(&a, &mine).await;
-    let (next, late) = (waiting_writer("x", TTL), reader("x"));
+    let (next, late) = (waiting_writer("x", TTL).for_member(false), reader("x"));
     expect_held(&b, &next).await;
     let waiting = expect_held(&b, &late).await;
     let (waited, converted) =

@@ -9,6 +9,7 @@ mod file;
 mod fixture;
 mod maintenance;
 mod marks;
+mod queue;
 mod recipes;
 mod sharing;
 mod values;

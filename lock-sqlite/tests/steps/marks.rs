@@ -3,10 +3,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lock_core::{LockStore, Locks, ReleaseOutcome};
+use lock_core::{Claim, LockStore, Locks, ReleaseOutcome};
 
-use crate::fixture::{Folder, TTL, acquire, claim, expect_held, is_renewed, permit, reader, token, waiting_writer};
+use crate::fixture::{Folder, TTL, acquire, claim, expect_held, is_renewed, permit, reader, token};
 use crate::within;
+
+/// A writer with a mark and no queue entry, like that of a quorum or an earlier version.
+fn waiting_writer(name: &str, ttl: Duration) -> Claim {
+    crate::fixture::waiting_writer(name, ttl).for_member(false)
+}
 
 #[tokio::test]
 async fn a_waiting_writer_holds_back_new_readers_and_no_others() {

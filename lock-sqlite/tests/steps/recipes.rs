@@ -67,6 +67,9 @@ async fn workers_of_two_processes_hold_as_many_permits_as_there_are() {
                     let permit = render.acquire().await.unwrap();
                     most.fetch_max(busy.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                     tokio::time::sleep(Duration::from_millis(3)).await;
+                    while most.load(Ordering::SeqCst) < 3 {
+                        tokio::time::sleep(Duration::from_millis(3)).await;
+                    }
                     busy.fetch_sub(1, Ordering::SeqCst);
                     permit.release().await.unwrap();
                 }

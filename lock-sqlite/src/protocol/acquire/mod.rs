@@ -1,111 +1,108 @@
 //! Requests a name or a share of it.
 
+pub(super) mod admission;
 mod new_row;
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use lock_core::{Attempt, Claim, Contention, HeldBy, Result, Share};
+use lock_core::{Attempt, Claim, Contention, Result};
 use rusqlite::params;
 
-use super::leases;
+use self::admission::{Blocked, Standing, standing};
+use super::{leases, queue};
 use crate::client::{Client, OpKind, Transaction};
 use crate::error::OpResult;
 use crate::layout::keys::Key;
-use crate::layout::record::{LiveLease, Mark, Row, bytes_of, elapsed};
+use crate::layout::record::{Mark, Row, bytes_of, elapsed};
 use crate::layout::statements::Sql;
 
-enum Standing {
-    Free,
-    /// The claim already has this lease, for example after a lost reply.
-    Granted(LiveLease),
-    Blocked(HeldBy),
-}
+/// The state of a claim that was refused: true until a wait ends. It only predicts whether a request needs a sync.
+pub(super) struct IsBlocked(pub(super) AtomicBool);
 
 pub(crate) async fn request(client: &Client, claim: &Claim) -> Result<Attempt> {
-    // A waiter reads first, so that its retries do not compete with the holder's renewals for the write lock.
-    let was_held = claim.store_state(|| AtomicBool::new(false));
-    let kind = if was_held.load(Ordering::Relaxed) { OpKind::LikelyRead } else { OpKind::LikelyWrite };
-    let (key, claim) = (Key::of(claim), claim.clone());
-    let attempt = client.try_run(kind, move |tx| attempt(tx, &key, &claim)).await?;
-    was_held.store(matches!(attempt, Attempt::Held(_)), Ordering::Relaxed);
-    Ok(match attempt {
-        Attempt::Held(held) => Attempt::Held(held.polled_every(client.poll_interval)),
+    let is_blocked =
+        claim.store_state_if_any::<IsBlocked>().is_some_and(|state| state.0.swap(false, Ordering::Relaxed));
+    let kind = if is_blocked { OpKind::UnsyncedRequest } else { OpKind::Request };
+    let (key, asked, gives_up_at) = (Key::of(claim), claim.clone(), Instant::now() + client.busy_timeout / 2);
+    Ok(match client.try_run(kind, move |tx| attempt(tx, &key, &asked, gives_up_at)).await? {
+        Attempt::Held(held) => {
+            claim.store_state(|| IsBlocked(AtomicBool::new(true))).0.store(true, Ordering::Relaxed);
+            Attempt::Held(held.polled_every(client.poll_interval))
+        }
         granted => granted,
     })
 }
 
-/// Returns `None` if it needs to write and this is a read transaction.
-fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim) -> OpResult<Option<Attempt>> {
+/// Returns `None` if it needs to write and this is a read transaction. From `gives_up_at` on, a blocked claim is
+/// answered without its entry and mark instead, so that a stalled writer does not turn contention into an error.
+fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, gives_up_at: Instant) -> OpResult<Option<Attempt>> {
     let row = leases::find(tx, key)?;
-    let token = match row.as_ref().map_or(Ok(Standing::Free), |row| standing(tx, key, row, claim))? {
-        Standing::Blocked(by) => return blocked(tx, key, row.and_then(|row| row.mark), claim, by),
+    let standing = standing(tx, key, row.as_ref(), claim)?;
+    tx.needs_sync |= !matches!(standing, Standing::Blocked(_));
+    let token = match standing {
+        Standing::Blocked(blocked) => {
+            let mark = row.and_then(|row| row.mark);
+            let writes = blocked.queues || wants_mark(claim, mark, &blocked) && is_mark_due(tx, claim, mark, false);
+            if writes && !tx.writes && Instant::now() < gives_up_at {
+                return Ok(None);
+            }
+            return Ok(Some(Attempt::Held(refuse(tx, key, mark, claim, blocked)?)));
+        }
         _ if !tx.writes => return Ok(None),
         Standing::Granted(own) => {
             leases::extend(tx, key, own.holder, claim.ttl(), own.is_sharer)?;
             own.token
         }
-        Standing::Free => grant(tx, key, row.as_ref(), claim, claim.share().is_exclusive())?,
+        Standing::Free { has_entries } => {
+            let token = grant(tx, key, row.as_ref(), claim, claim.share().is_exclusive())?;
+            if has_entries {
+                queue::serve(tx, key, claim.holder())?;
+            }
+            token
+        }
     };
     Ok(Some(Attempt::Granted(leases::granted(tx, claim.ttl(), token))))
 }
 
-fn standing(tx: &mut Transaction<'_>, key: &Key, row: &Row, claim: &Claim) -> OpResult<Standing> {
-    let (holder, share) = (claim.holder(), claim.share());
-    let lease = match &row.held {
-        Some(held) => Some(held.clone()),
-        None if !row.is_shared => return Ok(Standing::Free),
-        None => match leases::sharer(tx, Sql::FindSharer, key, holder)? {
-            None => blocking_sharer(tx, key, claim)?,
-            own => own,
-        },
-    };
-    Ok(match (lease, row.mark_of_another(holder)) {
-        // After a downgrade, the holder's share admits more holders than it now asks for, so it does not count.
-        (Some(own), _) if own.holder == holder && (!own.is_sharer || own.share.limit() <= share.limit()) => {
-            Standing::Granted(own)
-        }
-        (Some(lease), _) => Standing::Blocked(lease.held_by(&tx.realm, tx.now())),
-        (None, Some(mark)) if !share.is_exclusive() => Standing::Blocked(mark.held_by(tx.now())),
-        (None, _) => Standing::Free,
-    })
-}
-
-/// The sharer that expires first, if the name is full. A name has no more holders than the smallest of their limits.
-fn blocking_sharer(tx: &mut Transaction<'_>, key: &Key, claim: &Claim) -> OpResult<Option<LiveLease>> {
-    // Only readers share a lock, and they have no limit.
-    if claim.share() == Share::Read {
-        return Ok(None);
-    }
-    let Some(first) = leases::sharer(tx, Sql::FirstOtherSharer, key, claim.holder())? else { return Ok(None) };
-    let limit = i64::from(claim.share().limit());
-    let values = params![bytes_of(claim.holder()), tx.now(), limit];
-    let counts = tx.query(Sql::CountOtherSharers, key, values, |row| Ok(<(i64, i64)>::try_from(row)?))?;
-    Ok(counts.iter().any(|&(others, least)| others >= limit.min(least)).then_some(first))
-}
-
-/// Answers a blocked claim. An exclusive waiter that is or was blocked by sharers keeps later sharers out with a mark.
-fn blocked(
+/// Answers a blocked claim. In a write transaction it also leaves the claim's entry and mark.
+fn refuse(
     tx: &mut Transaction<'_>,
     key: &Key,
     mark: Option<Mark>,
     claim: &Claim,
-    by: HeldBy,
-) -> OpResult<Option<Attempt>> {
-    let (holder, mut retry_after) = (claim.holder(), by.remaining.unwrap_or_default());
-    let has_mark = mark.is_some_and(|mark| mark.holder == holder);
-    if claim.queues() && claim.share().is_exclusive() && (has_mark || !by.share.is_exclusive()) {
-        // A mark lasts for two retry intervals. A fresh one is not rewritten: each write wakes all waiters, and two
-        // of them would wake each other forever.
-        let interval = claim.ttl() / 3;
-        if mark.is_none_or(|mark| has_mark && elapsed(tx.now(), mark.until) <= interval * 3 / 2) {
-            if !tx.writes {
-                return Ok(None);
-            }
-            tx.execute(Sql::SetMark, key, params![bytes_of(holder), tx.after(interval * 2)])?;
+    blocked: Blocked,
+) -> OpResult<Contention> {
+    let is_queued = blocked.queues && (!tx.writes || queue::enter(tx, key, claim)?);
+    let mut retry_after = blocked.ends_in;
+    if wants_mark(claim, mark, &blocked) {
+        let interval = mark_interval(claim, is_queued);
+        if tx.writes && is_mark_due(tx, claim, mark, is_queued) {
+            tx.execute(Sql::SetMark, key, params![bytes_of(claim.holder()), tx.after(interval * 2)])?;
         }
         retry_after = retry_after.min(interval);
     }
-    Ok(Some(Attempt::Held(Contention::new(by, retry_after).with_version(tx.version()?))))
+    // The version is the time of the retry, so that a wait can tell when the obstacle will end sooner.
+    let held = Contention::new(blocked.by, retry_after).with_version(tx.after(retry_after).unsigned_abs());
+    Ok(if is_queued { held.with_leased_entry() } else { held })
+}
+
+/// An exclusive waiter that is or was blocked by sharers keeps later sharers out with a mark.
+pub(super) fn wants_mark(claim: &Claim, mark: Option<Mark>, blocked: &Blocked) -> bool {
+    let is_shared = blocked.by.token.is_some() && !blocked.by.share.is_exclusive();
+    let has_mark = mark.is_some_and(|mark| mark.holder == claim.holder());
+    claim.leaves_mark() && claim.share().is_exclusive() && (has_mark || is_shared)
+}
+
+/// A mark lasts for two of these retry intervals, and so never outlives its holder's entry.
+fn mark_interval(claim: &Claim, is_queued: bool) -> Duration {
+    (claim.ttl() / 3).min(if is_queued { Contention::ENTRY_TTL / 2 } else { Duration::MAX })
+}
+
+/// A fresh mark is not rewritten, because each write wakes the waiters of earlier releases.
+fn is_mark_due(tx: &Transaction<'_>, claim: &Claim, mark: Option<Mark>, is_queued: bool) -> bool {
+    let is_old = |mark: Mark| elapsed(tx.now(), mark.until) <= mark_interval(claim, is_queued) * 3 / 2;
+    mark.is_none_or(|mark| mark.holder == claim.holder() && is_old(mark))
 }
 
 /// Grants the whole name, or a share of it, and returns the new token.

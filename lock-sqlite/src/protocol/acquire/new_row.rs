@@ -16,7 +16,7 @@ const SWEEP_ROWS: i64 = 16;
 
 /// Counts one more row. Returns its first token and, if a sweep is due, the name at which it starts.
 pub(super) fn count(tx: &mut Transaction<'_>) -> OpResult<(i64, Option<String>)> {
-    let counted = tx.statement(Sql::CountRow).query_row([], |row| <(i64, i64, String)>::try_from(row)).optional()?;
+    let counted = tx.statement(Sql::CountRow)?.query_row([], |row| <(i64, i64, String)>::try_from(row)).optional()?;
     let (floor, rows, swept) = counted.ok_or_else(|| corrupt("an invalid or exhausted token floor"))?;
     realm::check_for_lost_rows(tx, rows - 1)?;
     Ok((floor + 1, (rows > MAX_UNSWEPT_ROWS).then_some(swept)))
@@ -26,7 +26,7 @@ pub(super) fn count(tx: &mut Transaction<'_>) -> OpResult<(i64, Option<String>)>
 pub(super) fn sweep(tx: &mut Transaction<'_>, from: &str) -> OpResult<()> {
     let now = tx.now();
     let (mut visited, mut last, mut highest, mut free) = (0, String::new(), 0, Vec::new());
-    let mut rows = tx.statement(Sql::Sweep).query(params![from, SWEEP_ROWS, now])?;
+    let mut rows = tx.statement(Sql::Sweep)?.query(params![from, SWEEP_ROWS, now])?;
     while let Some(found) = rows.next()? {
         visited += 1;
         last = found.get(0)?;
@@ -43,11 +43,11 @@ pub(super) fn sweep(tx: &mut Transaction<'_>, from: &str) -> OpResult<()> {
     }
     drop(rows);
     let next = if visited < SWEEP_ROWS { "" } else { &last };
-    tx.statement(Sql::RaiseFloor).execute(params![highest, free.len() as i64, next])?;
+    tx.statement(Sql::RaiseFloor)?.execute(params![highest, free.len() as i64, next])?;
     for (name, space) in &free {
-        tx.statement(Sql::Delete).execute(params![name, space])?;
-        tx.statement(Sql::DeleteEndedSharers).execute(params![name, space, now])?;
-        tx.statement(Sql::DeleteMark).execute(params![name, space])?;
+        tx.statement(Sql::Delete)?.execute(params![name, space])?;
+        tx.statement(Sql::DeleteEndedSharers)?.execute(params![name, space, now])?;
+        tx.statement(Sql::DeleteMark)?.execute(params![name, space])?;
     }
     Ok(())
 }

@@ -1,0 +1,162 @@
+//! Conditions that callers wait for. The client's thread checks them, so a poll wakes no task.
+
+use std::time::{Duration, Instant};
+
+use lock_core::kit::{ReplyReceiver, ReplySender, reply_channel};
+use lock_core::{Error, PollInterval, Result};
+
+use super::transaction::Transaction;
+use crate::error::OpResult;
+use crate::layout::keys::Key;
+
+/// The shortest poll interval of a watch that is next in turn.
+const FIRST_INTERVAL: Duration = Duration::from_micros(500);
+/// The least that each turn ahead adds to it: about the shortest handover between processes.
+const TURN_INTERVAL: Duration = Duration::from_millis(1);
+/// The most checks between two batches of operations, so that renewals are not delayed.
+const MAX_CHECKS: usize = 256;
+
+/// The result of checking a condition that does not hold yet.
+#[derive(Clone, Copy)]
+pub(crate) struct Unmet {
+    /// The number of changes to the name that are expected before the one that meets the condition.
+    pub(crate) turns: u32,
+    /// Changes when the name is in active use, which keeps polling frequent.
+    pub(crate) progress: i64,
+    /// How long the result holds if nothing is written.
+    pub(crate) valid_for: Duration,
+}
+
+/// Returns `None` if the condition holds.
+type Check = Box<dyn Fn(&mut Transaction<'_>, &Key) -> OpResult<Option<Unmet>> + Send>;
+
+pub(super) struct Watch {
+    key: Key,
+    check: Check,
+    reply: ReplySender<()>,
+    /// The last result, with the time and [`Transaction::generation`] of its check.
+    last: Option<(Unmet, Instant, u64)>,
+    /// This connection's changes to the name since then.
+    changes: u32,
+    started: Instant,
+    /// The number of turns that have passed since then.
+    advanced: u32,
+    progressed_at: Instant,
+    polled_at: Instant,
+    interval: Duration,
+}
+
+impl Watch {
+    pub(super) fn new(key: Key, check: Check) -> (Watch, ReplyReceiver<()>) {
+        let ((reply, outcome), now) = (reply_channel(), Instant::now());
+        let interval = Duration::ZERO;
+        (
+            Watch {
+                key,
+                check,
+                reply,
+                last: None,
+                changes: 0,
+                started: now,
+                advanced: 0,
+                progressed_at: now,
+                polled_at: now,
+                interval,
+            },
+            outcome,
+        )
+    }
+
+    pub(super) fn finish(self, result: Result<()>) {
+        self.reply.send(result);
+    }
+
+    fn is_outdated(&self, generation: u64, now: Instant) -> bool {
+        self.last.is_none_or(|(unmet, at, seen)| seen != generation || now - at >= unmet.valid_for)
+    }
+
+    /// Returns true if the condition holds.
+    fn run(&mut self, tx: &mut Transaction<'_>, now: Instant) -> OpResult<bool> {
+        if tx.db.is_autocommit() {
+            tx.begin_read()?;
+        }
+        let Some(unmet) = (self.check)(tx, &self.key)? else { return Ok(true) };
+        if let Some((last, ..)) = self.last
+            && (last.turns, last.progress) != (unmet.turns, unmet.progress)
+        {
+            self.advanced += last.turns.saturating_sub(unmet.turns);
+            self.progressed_at = now;
+        }
+        (self.last, self.changes) = (Some((unmet, now, tx.generation)), 0);
+        Ok(false)
+    }
+
+    /// Polls again halfway to the expected turn. The time per turn is capped, because a slow queue can become fast.
+    fn schedule(&mut self, now: Instant, longest: Duration) {
+        let per_turn = ((now - self.started) / (self.advanced + 1) / 2).max(TURN_INTERVAL).min(longest / 4);
+        let when_first = PollInterval::new(FIRST_INTERVAL, longest).after(now - self.progressed_at);
+        let turns = self.last.map_or(0, |(unmet, ..)| unmet.turns);
+        (self.polled_at, self.interval) = (now, when_first.max(per_turn * turns));
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Watches(Vec<Watch>);
+
+impl Watches {
+    pub(super) fn push(&mut self, watch: Watch) {
+        self.0.push(watch);
+    }
+
+    /// When to poll next, or `None` if no caller waits any more.
+    pub(super) fn next_poll(&mut self) -> Option<Instant> {
+        self.0.retain(|watch| watch.reply.is_wanted());
+        self.0.iter().map(|watch| watch.polled_at + watch.interval).min()
+    }
+
+    /// Notes a commit of this connection. A watch whose turn may have come does not wait for its next poll.
+    pub(super) fn note_commit(&mut self, tx: &Transaction<'_>) {
+        for watch in &mut self.0 {
+            watch.changes = watch.changes.saturating_add(tx.changes.get(&watch.key).copied().unwrap_or(0));
+            if watch.last.is_some_and(|(unmet, ..)| watch.changes > unmet.turns) {
+                watch.interval = Duration::ZERO;
+            }
+        }
+    }
+
+    /// Checks the watches that are due, if the file has changed, and answers those whose condition holds.
+    pub(super) fn poll(&mut self, tx: &mut Transaction<'_>, longest: Duration) {
+        // Before the snapshot, so that a commit in between is noticed by the next poll.
+        let is_known = tx.poll_changes().is_ok();
+        let (now, mut checks) = (Instant::now(), 0);
+        self.0.sort_by_key(|watch| watch.interval);
+        for mut watch in std::mem::take(&mut self.0) {
+            // Those that are due soon are included, so that the thread wakes less often.
+            if checks < MAX_CHECKS && watch.polled_at + watch.interval * 3 / 4 <= now {
+                let mut outcome = Ok(false);
+                if !is_known || watch.is_outdated(tx.generation, now) {
+                    checks += 1;
+                    outcome = watch.run(tx, now);
+                }
+                match outcome {
+                    Ok(false) => watch.schedule(now, longest),
+                    Err(failure) if failure.is_busy() => {
+                        tx.roll_back();
+                        watch.schedule(now, longest);
+                    }
+                    outcome => {
+                        tx.roll_back();
+                        watch.finish(outcome.map(drop).map_err(|failure| failure.into_error(&tx.open.file.path)));
+                        continue;
+                    }
+                }
+            }
+            self.0.push(watch);
+        }
+        tx.roll_back();
+    }
+
+    pub(super) fn fail(&mut self, error: &Error) {
+        self.0.drain(..).for_each(|watch| watch.finish(Err(error.clone())));
+    }
+}

@@ -1,0 +1,125 @@
+//! Decides whether a claim can be granted. It only reads, so that requests and waits share it.
+
+use std::time::Duration;
+
+use lock_core::{Claim, HeldBy, Share};
+use rusqlite::params;
+
+use crate::client::Transaction;
+use crate::error::OpResult;
+use crate::layout::keys::Key;
+use crate::layout::record::{LiveLease, Row, bytes_of};
+use crate::layout::statements::Sql;
+use crate::protocol::{leases, queue};
+
+/// Waiters and sharers are counted up to this number, unless the decision needs more.
+const MAX_COUNTED: i64 = 100;
+
+pub(crate) enum Standing {
+    Free {
+        has_entries: bool,
+    },
+    /// The claim already has this lease, for example after a lost reply.
+    Granted(LiveLease),
+    Blocked(Blocked),
+}
+
+pub(crate) struct Blocked {
+    pub(crate) by: HeldBy,
+    /// When the obstacle can end without a write.
+    pub(crate) ends_in: Duration,
+    /// The number of releases that the waiters ahead need.
+    pub(crate) turns: u32,
+    /// The claim wants an entry. A holder that asks for more than its share gets none.
+    pub(crate) queues: bool,
+}
+
+pub(crate) fn standing(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, claim: &Claim) -> OpResult<Standing> {
+    let (holder, share) = (claim.holder(), claim.share());
+    let lease = row.map_or(Ok(None), |row| own_or_blocking_lease(tx, key, row, claim))?;
+    let queues = claim.queues() && lease.as_ref().is_none_or(|lease| lease.holder != holder);
+    let mut by = match lease {
+        // After a downgrade, the holder's share admits more holders than it now asks for, so it does not count.
+        Some(own) if own.holder == holder && (!own.is_sharer || own.share.limit() <= share.limit()) => {
+            return Ok(Standing::Granted(own));
+        }
+        lease => lease.map(|lease| lease.held_by(&tx.realm, tx.now())),
+    };
+    let has_entries = (queues || by.is_none()) && queue::has_entries(tx, key)?;
+    let mark = row.and_then(|row| row.mark);
+    // The mark of a queued writer is for earlier releases. Here it would block the readers for which the writer waits.
+    if let Some(mark) = mark.filter(|mark| by.is_none() && mark.holder != holder && !share.is_exclusive())
+        && !(has_entries && queue::position(tx, key, mark.holder)?.is_some())
+    {
+        by = Some(mark.held_by(tx.now()));
+    }
+    let position = if has_entries { queue::position(tx, key, holder)? } else { None };
+    // A writer with a mark and no entry goes first, because the queued readers wait for it.
+    let is_first = !has_entries || position.is_none() && mark.is_some_and(|mark| mark.holder == holder);
+    let ahead = if is_first { None } else { queue::ahead(tx, key, position, MAX_COUNTED)? };
+    let mut blocked = match (by, &ahead) {
+        (Some(by), _) => Blocked { ends_in: by.remaining.unwrap_or_default(), by, turns: 0, queues },
+        (None, None) => return Ok(Standing::Free { has_entries }),
+        (None, Some(ahead)) => match reserved_by(tx, key, claim, position, ahead)? {
+            Some(by) => {
+                Blocked { ends_in: ahead.lapse_in.min(by.remaining.unwrap_or(Duration::MAX)), by, turns: 0, queues }
+            }
+            None => return Ok(Standing::Free { has_entries }),
+        },
+    };
+    if queues {
+        let is_exclusive = row.is_some_and(|row| row.held.is_some());
+        let holders = if is_exclusive { 1 } else { count_sharers(tx, key, claim, MAX_COUNTED)?.0 };
+        let (waiters, turns) = ahead.map_or((0, 0), |ahead| (ahead.count, ahead.turns));
+        blocked.by.ahead = u32::try_from(holders + waiters).ok().filter(|_| holders.max(waiters) < MAX_COUNTED);
+        blocked.turns = turns;
+    }
+    Ok(Standing::Blocked(blocked))
+}
+
+/// The claim's lease, or else the lease that expires first if the name is full.
+fn own_or_blocking_lease(tx: &mut Transaction<'_>, key: &Key, row: &Row, claim: &Claim) -> OpResult<Option<LiveLease>> {
+    if row.held.is_some() || !row.is_shared {
+        return Ok(row.held.clone());
+    }
+    let own = leases::sharer(tx, Sql::FindSharer, key, claim.holder())?;
+    // Only readers share a lock, and they have no limit.
+    if own.is_some() || claim.share() == Share::Read {
+        return Ok(own);
+    }
+    // A name has no more holders than the smallest of their limits.
+    let limit = i64::from(claim.share().limit());
+    let (others, least) = count_sharers(tx, key, claim, limit)?;
+    if others < limit.min(least) { Ok(None) } else { leases::sharer(tx, Sql::FirstOtherSharer, key, claim.holder()) }
+}
+
+/// The number of other sharers up to `limit`, and the smallest of their limits.
+fn count_sharers(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, limit: i64) -> OpResult<(i64, i64)> {
+    let values = params![bytes_of(claim.holder()), tx.now(), limit];
+    let mut counts = tx.query(Sql::CountOtherSharers, key, values, |row| Ok(<(i64, i64)>::try_from(row)?))?;
+    Ok(counts.pop().unwrap_or((0, i64::MAX)))
+}
+
+/// If the name has room only for the waiters `ahead`, returns one of its holders, or else its first waiter.
+fn reserved_by(
+    tx: &mut Transaction<'_>,
+    key: &Key,
+    claim: &Claim,
+    position: Option<i64>,
+    ahead: &queue::Ahead,
+) -> OpResult<Option<HeldBy>> {
+    let limit = i64::from(claim.share().limit());
+    // The number of readers does not matter: any other entry has the limit 1.
+    let (holders, least) =
+        if claim.share() == Share::Read { (0, limit) } else { count_sharers(tx, key, claim, limit)? };
+    let is_full = |ahead: &queue::Ahead| holders + ahead.count >= limit.min(least).min(ahead.least);
+    let is_reserved = is_full(ahead)
+        || ahead.count == MAX_COUNTED && queue::ahead(tx, key, position, limit)?.is_some_and(|all| is_full(&all));
+    if !is_reserved {
+        return Ok(None);
+    }
+    match leases::sharer(tx, Sql::FirstOtherSharer, key, claim.holder())? {
+        Some(lease) => Ok(Some(lease.held_by(&tx.realm, tx.now()))),
+        None => Ok(queue::waiters(tx, key, 1)?.pop()),
+    }
+}
