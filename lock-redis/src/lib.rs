@@ -1,9 +1,9 @@
 //! The Redis store for leasehold, on a single server, with Sentinel, or on a cluster.
 //!
 //! A lock is one expiring key, `lock:` followed by the name. It excludes, and is excluded by, other clients
-//! that store a string at the same key. Each operation is one script, and a release publishes a message to
-//! waiters. Readers and permit holders are stored as a sorted set at such a key, which also excludes those
-//! clients.
+//! that store a string at the same key. Each operation is one script, and a release wakes the next
+//! waiter in the name's queue. Readers and permit holders are stored as a sorted set at such a key, which also
+//! excludes those clients.
 //!
 //! ```no_run
 //! # use std::time::Duration;

@@ -51,6 +51,7 @@ impl RedisStore {
         "guarantees",
         "realm",
         "shares",
+        "queue",
         "sentinels",
     ];
 
@@ -95,7 +96,8 @@ impl RedisStore {
     ///   created it shuts down. A blocking command such as `BLPOP`, or a reply of many megabytes, delays
     ///   renewals and can lose a lock.
     /// - The connection's own timeouts also apply, and can end a call sooner.
-    /// - Push messages go to the application, so waiters are not notified of releases and poll every 100 ms.
+    /// - Push messages go to the application, so waiters are not notified of releases. They poll every 1 to
+    ///   100 ms, and most often at the front of the queue.
     /// - Server restarts are not detected, so the store cannot vote in a quorum unless the server syncs
     ///   every write.
     ///
@@ -118,11 +120,15 @@ impl RedisStore {
         let cx = Context::new(&connector)?;
         let servers = guarantees::probe(&cx).await?;
         let _sentinel_watch = watch_sentinels(&connector)?;
-        let (facts, guarantees) = guarantees::assess(&servers, &cx.config);
         for finding in servers.iter().flat_map(|server| server.warnings(&cx.config)) {
             tracing::warn!(target: "leasehold", store = "redis", "{finding}");
         }
         cx.tokens.adopt(&realm::read(&cx).await?);
+        // A passing failure must not cost the queue for good: the scripts do without it where they have to.
+        let access = guarantees::Access::probe(&cx).await;
+        let has_queue = access.map_or_else(|error| error.is_retryable(), |access| access.allows_queue());
+        cx.queue.set_enabled(has_queue);
+        let (facts, guarantees) = guarantees::assess(&servers, &cx.config, has_queue);
         Ok(RedisStore { cx, guarantees, facts, _sentinel_watch })
     }
 
@@ -187,8 +193,8 @@ impl LockStore for RedisStore {
         inspect::inspect(&self.cx, space, name).await
     }
 
-    async fn waiters(&self, _name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
-        Ok(Vec::new())
+    async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        inspect::waiters(&self.cx, space, name).await
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {

@@ -6,7 +6,7 @@ use lock_core::{BreakMode, Error, ErrorKind, Eviction, HeldBy, Holder, LockName,
 
 use crate::layout::record::{LockValue, holder_prefix};
 use crate::layout::reply::{remaining_from_pttl, status};
-use crate::layout::script::{self, Call};
+use crate::layout::script::{self, Call, NO_ARGUMENTS};
 use crate::protocol::Context;
 use crate::protocol::realm::run_with_realm;
 use crate::protocol::tokens::{Counter, MAX_TOKEN_LEAD, realm_from_id, warn_if_raised};
@@ -49,6 +49,12 @@ pub(crate) async fn break_lock(
         Some("broken") => {
             let (_, token, raised, value, pttl): (String, u64, bool, Vec<u8>, i64) = reply.parse()?;
             warn_if_raised(raised, name, token);
+            if how == BreakMode::Now {
+                // A separate call, so that an absent queue does not delay the break in a migrating slot. If it
+                // fails, the waiters ask again within a second.
+                let wake = Call::new(&script::WAKE, slot, &[&key, &cx.keys.queue(space, name)], NO_ARGUMENTS);
+                let _ = async { cx.client()?.run_splittable(wake).await }.await;
+            }
             let remaining = remaining_from_pttl(pttl);
             let evicted = LockValue::parse(&value).into_held_by(&realm_from_id(&realm_id), seen.share, remaining);
             let free_in = if how == BreakMode::Revoke { remaining.unwrap_or_default() } else { Duration::ZERO };

@@ -1,12 +1,11 @@
 //! The diagnosis: the current state and settings of the servers.
 
 use futures_util::future::{join_all, join3};
-use lock_core::{Fact, Finding, Guarantees, Result, Severity};
+use lock_core::{Fact, Finding, Guarantees, Result, Severity, WaitStyle};
 
-use super::guarantees::{REPLICAS, assess};
+use super::guarantees::{Access, REPLICAS, assess};
 use super::sentinels::sentinels_finding;
 use crate::config::RedisConfig;
-use crate::layout::script::{self, Call, NO_ARGUMENTS};
 use crate::layout::server_info::{ServerInfo, is_older_than};
 use crate::protocol::tokens::realm_from_id;
 use crate::protocol::{Context, realm};
@@ -16,8 +15,8 @@ pub(crate) async fn diagnose(cx: &Context, declared: &Guarantees) -> Result<Vec<
     let nodes = cx.client()?.masters().await?;
     let answers = join_all(nodes.iter().map(|node| node.server_info()));
     // The check of privileges needs the realm key, which reading the realm creates.
-    let of_data = async { (realm_finding(cx).await, shares_finding(cx).await) };
-    let (answers, (realm, shares), sentinels) = join3(answers, of_data, sentinels_finding(&cx.config)).await;
+    let of_data = async { (realm_finding(cx).await, Access::probe(cx).await) };
+    let (answers, (realm, access), sentinels) = join3(answers, of_data, sentinels_finding(&cx.config)).await;
     let (mut servers, mut findings) = (Vec::new(), Vec::new());
     let is_any_up = answers.iter().any(Result::is_ok);
     for (node, answer) in nodes.iter().zip(answers) {
@@ -31,7 +30,15 @@ pub(crate) async fn diagnose(cx: &Context, declared: &Guarantees) -> Result<Vec<
         }
     }
     findings.extend(servers.iter().flat_map(|server| server.findings(&cx.config)));
-    findings.extend([Finding::guarantees(declared, &assess(&servers, &cx.config).1), realm, shares, sentinels]);
+    let has_queue = access.as_ref().map_or(declared.waiting == WaitStyle::Queued, Access::allows_queue);
+    let guarantees = Finding::guarantees(declared, &assess(&servers, &cx.config, has_queue).1);
+    findings.extend([guarantees, realm]);
+    findings.extend(match access {
+        Ok(access) => [shares_finding(&access), queue_finding(&access, &cx.config)],
+        Err(error) => ["shares", "queue"]
+            .map(|code| Finding::warning(code, format!("cannot check this user's privileges: {error}"))),
+    });
+    findings.push(sentinels);
     Ok(findings)
 }
 
@@ -51,21 +58,27 @@ async fn realm_finding(cx: &Context) -> Finding {
 }
 
 /// Whether this user has the extra privileges that shared locks need.
-async fn shares_finding(cx: &Context) -> Finding {
-    const CODE: &str = "shares";
-    let key = cx.keys.realm();
-    let call = Call::new(&script::MISSING_RIGHTS, cx.keys.slot(&key), &[&key], NO_ARGUMENTS);
-    let reply = async { cx.client()?.run(call).await }.await;
-    match reply.map(|reply| reply.parse::<Vec<String>>().map(|missing| missing.join(" "))) {
-        Ok(Ok(missing)) if missing.is_empty() => {
-            Finding::info(CODE, "this user may use read locks, semaphores and lease conversion")
-        }
-        Ok(Ok(missing)) => {
-            let text = format!("this user may use exclusive locks only; read locks and semaphores need {missing}");
-            Finding::info(CODE, text)
-        }
-        Ok(Err(_)) => Finding::warning(CODE, "unexpected response when checking this user's privileges"),
-        Err(error) => Finding::warning(CODE, format!("cannot check this user's privileges: {error}")),
+fn shares_finding(access: &Access) -> Finding {
+    let text = match &*access.missing_commands.join(" ") {
+        "" => "this user may use read locks, semaphores and lease conversion".to_owned(),
+        missing => format!("this user may use exclusive locks only; read locks and semaphores need {missing}"),
+    };
+    Finding::info("shares", text)
+}
+
+fn queue_finding(access: &Access, config: &RedisConfig) -> Finding {
+    const CODE: &str = "queue";
+    const UNORDERED: &str = "waiters are served in order within a process only";
+    if !access.allows_queue() {
+        let channels = access.lacks_inbox.then(|| format!("+publish &{}*", config.prefix));
+        let missing: Vec<_> = access.missing_commands.iter().cloned().chain(channels).collect();
+        Finding::info(CODE, format!("{UNORDERED}; to use the queue, grant {} and reconnect", missing.join(" ")))
+    } else if access.is_out_of_memory {
+        let text =
+            "the server is out of memory, so it refuses queue entries and grants; free memory or raise maxmemory";
+        Finding::warning(CODE, text)
+    } else {
+        Finding::info(CODE, "this user may use the queue, which orders waiters across processes")
     }
 }
 

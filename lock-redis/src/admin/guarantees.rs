@@ -5,6 +5,7 @@ use lock_core::kit::sql::FailOver;
 use lock_core::{ClockKind, Error, Expiry, Fact, Fault, Faults, Guarantees, Offers, Result, WaitStyle};
 
 use crate::config::{RedisConfig, Topology};
+use crate::layout::script::{self, Call};
 use crate::layout::server_info::{CRASH_AND_POWER_LOSS, ServerInfo};
 use crate::protocol::Context;
 
@@ -15,21 +16,45 @@ pub(crate) const BEST_GUARANTEES: Guarantees = Guarantees::NONE
     .records_survive(CRASH_AND_POWER_LOSS)
     .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
     .expiry(Expiry::Ttl(ClockKind::Wall))
-    .waiting(WaitStyle::Notified)
+    .waiting(WaitStyle::Queued)
     .offers(Offers::ALL)
     .run_records(true);
 
 /// The facts about all these servers, and the guarantees that follow from them.
-pub(crate) fn assess(servers: &[ServerInfo], config: &RedisConfig) -> (Vec<Fact>, Guarantees) {
+pub(crate) fn assess(servers: &[ServerInfo], config: &RedisConfig, has_queue: bool) -> (Vec<Fact>, Guarantees) {
     let facts: Vec<_> = match servers {
         [] => ServerInfo::default().facts(config).into(),
         _ => servers.iter().flat_map(|server| server.facts(config)).collect(),
     };
-    let guarantees = BEST_GUARANTEES.given(&facts);
-    match config.topology {
+    let waiting = match config.topology {
+        _ if has_queue => WaitStyle::Queued,
         // The application receives the messages to its connection.
-        Topology::OwnConnection => (facts, guarantees.waiting(WaitStyle::Polled)),
-        _ => (facts, guarantees),
+        Topology::OwnConnection => WaitStyle::Polled,
+        _ => WaitStyle::Notified,
+    };
+    let guarantees = BEST_GUARANTEES.given(&facts).waiting(waiting);
+    (facts, guarantees)
+}
+
+/// What this user can do beyond exclusive locks.
+pub(crate) struct Access {
+    /// The ACL rules that shares and the queue lack.
+    pub(super) missing_commands: Vec<String>,
+    pub(super) lacks_inbox: bool,
+    pub(super) is_out_of_memory: bool,
+}
+
+impl Access {
+    /// Needs the realm key, which reading the realm creates.
+    pub(crate) async fn probe(cx: &Context) -> Result<Access> {
+        let key = cx.keys.realm();
+        let call = Call::new(&script::MISSING_RIGHTS, cx.keys.slot(&key), &[&key], &cx.queue.inbox);
+        let (missing_commands, has_inbox, is_out_of_memory): (_, bool, _) = cx.client()?.run(call).await?.parse()?;
+        Ok(Access { missing_commands, lacks_inbox: !has_inbox && cx.is_notified(), is_out_of_memory })
+    }
+
+    pub(crate) fn allows_queue(&self) -> bool {
+        self.missing_commands.is_empty() && !self.lacks_inbox
     }
 }
 
@@ -138,7 +163,7 @@ mod tests {
 
     fn guarantees(servers: &[ServerInfo], may_fail_over: bool) -> Guarantees {
         let topology = if may_fail_over { Topology::Cluster(Vec::new()) } else { Topology::Socket("s".into()) };
-        assess(servers, &RedisConfig::new(topology)).1
+        assess(servers, &RedisConfig::new(topology), true).1
     }
 
     fn tokens(servers: &[ServerInfo]) -> Faults {

@@ -1,4 +1,4 @@
-//! Reading the holders of names.
+//! Reading the holders and waiters of names.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use futures_util::future::try_join_all;
 use lock_core::{Error, ErrorKind, HeldBy, LockName, Result, Share, Space};
 use redis::Value;
 
+use crate::layout::queue::waiter;
 use crate::layout::record::{LockValue, share_with_limit};
 use crate::layout::reply::{parsed, remaining_from_pttl};
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
@@ -20,6 +21,21 @@ type Found<'a> = (&'a LockName, LockValue, Option<Duration>);
 
 pub(crate) async fn inspect(cx: &Context, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
     Ok(holders_of(cx, space, std::slice::from_ref(name)).await?.pop().map(|(_, holders)| holders).unwrap_or_default())
+}
+
+/// The live entries in a name's queue. None are shown while a slot migration has split the name's keys.
+pub(crate) async fn waiters(cx: &Context, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
+    let keys = [cx.keys.of_name(space, name), cx.keys.queue(space, name)];
+    let call = Call::new(&script::WAITERS, cx.keys.lock_slot(name), &keys, NO_ARGUMENTS);
+    let Some(reply) = cx.client()?.run_splittable(call).await? else { return Ok(Vec::new()) };
+    let (holders, entries): (u32, Vec<(String, u64, u64)>) = reply.parse()?;
+    let waiters = entries.into_iter().zip(holders..).map(|((entry, age, remaining), ahead)| {
+        let mut by = waiter(space, &entry);
+        (by.held_for, by.remaining) = (Some(Duration::from_millis(age)), Some(Duration::from_millis(remaining)));
+        by.ahead = Some(ahead);
+        by
+    });
+    Ok(waiters.collect())
 }
 
 /// The held names among `names` with their holders, sorted by name.

@@ -3,6 +3,7 @@
 use lock_core::{HeldBy, LockName, Result, Space};
 
 use super::inspect::inspect;
+use crate::client::watch::current_version;
 use crate::protocol::Context;
 use crate::protocol::wait::POLL_INTERVAL;
 
@@ -16,13 +17,13 @@ pub(crate) async fn changed(cx: &Context, name: &LockName, seen: &[HeldBy]) -> R
     // Releases are announced on the channel of the lock, and new values on that of its shares.
     let [releases, values] = [cx.keys.lock(name), cx.keys.shares(Space::Locks, name)];
     let node = cx.client()?.node(cx.keys.lock_slot(name)).await?;
-    let (releases, values) = (node.subscribe(&releases).await?.0, node.subscribe(&values).await?.0);
+    let (releases, values) = (node.subscribe(&releases).await?, node.subscribe(&values).await?);
     // Read before inspecting, so that no later change is missed.
-    let (released, published) = (releases.version(), values.version());
+    let version = current_version();
     if !differs(&inspect(cx, Space::Locks, name).await?, seen) {
         tokio::select! {
-            () = releases.changed_since(released) => {}
-            () = values.changed_since(published) => {}
+            () = releases.changed_since(version) => {}
+            () = values.changed_since(version) => {}
         }
     }
     Ok(())

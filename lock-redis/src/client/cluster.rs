@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     /// The owner of a slot, as far as it is known; asks nothing.
-    pub(crate) fn owner(&self, slot: u16) -> Option<Arc<Node>> {
+    fn owner(&self, slot: u16) -> Option<Arc<Node>> {
         self.state().owner(slot)
     }
 

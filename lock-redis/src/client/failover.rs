@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::connect::{Connector, master_query};
 use super::endpoint::Endpoint;
-use super::watch::Subscriptions;
+use super::watch::{Subscriptions, current_version};
 
 const CHANNEL: &str = "+switch-master";
 /// Pause between two queries without a message, which may be lost or denied, and before reconnecting.
@@ -45,7 +45,7 @@ async fn listen(sentinel: &Connector, service: &str, named: &mut Option<(String,
     drop(timeout(limit, connection.subscribe(CHANNEL)).await.ok()?);
     let query = master_query(service);
     loop {
-        let seen = switches.version();
+        let seen = current_version();
         let master: Option<(String, u16)> = timeout(limit, query.query_async(&mut connection)).await.ok()?.ok()?;
         if let Some((host, port)) = master.clone().filter(|_| master != *named) {
             sentinel.primary.as_ref()?.announce(&Endpoint::Address(host, port));

@@ -75,14 +75,6 @@ impl Client {
         }
     }
 
-    /// The version of a channel; 0 if it is not subscribed to.
-    pub(crate) fn channel_version(&self, slot: u16, channel: &str) -> u64 {
-        match &self.servers {
-            Servers::Single(node) => node.channel_version(channel),
-            Servers::Cluster(cluster) => cluster.owner(slot).map_or(0, |node| node.channel_version(channel)),
-        }
-    }
-
     /// Runs a call once the server's limit of calls in flight allows it. While its slot is migrating or has no
     /// owner, the call is retried within the response timeout.
     pub(crate) async fn run(&self, call: Call) -> Result<Reply> {

@@ -11,24 +11,27 @@ use super::node::Node;
 use super::watch::Channel;
 
 impl Node {
-    /// The version of a channel on the current connection; 0 without one. Makes no connection.
-    pub(crate) fn channel_version(&self, channel: &str) -> u64 {
-        self.live_connection().map_or(0, |connection| connection.subscriptions.version(channel))
-    }
-
-    /// The channel, and true if it was subscribed to before this call. Channels that are asked for
-    /// while a `SUBSCRIBE` is in flight share the next one.
+    /// Returns the channel, and subscribes to it if necessary. Channels that are asked for while a
+    /// `SUBSCRIBE` is in flight share the next one.
     ///
     /// # Cancel safety
     ///
     /// A channel whose subscription is not confirmed is forgotten, and its waiters ask the store
     /// again.
-    pub(crate) async fn subscribe(self: &Arc<Self>, channel: &str) -> Result<(Arc<Channel>, bool)> {
+    pub(crate) async fn subscribe(self: &Arc<Self>, channel: &str) -> Result<Arc<Channel>> {
         let subscribed = self.live_connection().and_then(|connection| connection.subscriptions.find(channel));
-        if let Some(subscribed) = subscribed {
-            return Ok((subscribed, true));
+        match subscribed {
+            Some(subscribed) => Ok(subscribed),
+            None => Batcher::run(self, channel.to_owned(), Priority::Normal).await,
         }
-        Ok((Batcher::run(self, channel.to_owned(), Priority::Normal).await?, false))
+    }
+
+    /// Like [`subscribe`](Node::subscribe), and stops the messages of `unwanted` if that channel has become idle.
+    pub(crate) async fn subscribe_instead_of(self: &Arc<Self>, channel: &str, unwanted: &str) -> Result<Arc<Channel>> {
+        match self.live_connection().is_some_and(|connection| connection.subscriptions.is_idle(unwanted)) {
+            true => Batcher::run(self, channel.to_owned(), Priority::Normal).await,
+            false => self.subscribe(channel).await,
+        }
     }
 
     /// Subscribes to these channels, and unsubscribes from the idle ones.

@@ -20,27 +20,45 @@ struct State {
     closed: bool,
 }
 
-/// One channel. Its version changes with each message, and is unique across channels and
-/// connections.
+/// One channel. Its version rises with each message, except one of the form `@recipient`, which wakes only that
+/// recipient. All channels take their versions from one counter.
 #[derive(Debug)]
 pub(crate) struct Channel {
     version: watch::Sender<u64>,
     last_used: Mutex<Instant>,
+    recipients: Mutex<Recipients>,
 }
+
+/// The version and last use of each recipient. A message is kept for a while, because it may arrive before its
+/// recipient starts to wait.
+#[derive(Debug, Default)]
+struct Recipients {
+    all: HashMap<Vec<u8>, (watch::Sender<u64>, Instant)>,
+    /// The size at which unused ones are next removed.
+    prune_at: usize,
+}
+
+/// How long a message is kept for a recipient that is not waiting.
+const MESSAGE_TTL: Duration = Duration::from_secs(2);
 
 /// Time without a waiter after which a channel is unsubscribed: within it the next waiter need not
 /// subscribe again.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
+static VERSIONS: AtomicU64 = AtomicU64::new(0);
+
 fn next_version() -> u64 {
-    static VERSIONS: AtomicU64 = AtomicU64::new(0);
     VERSIONS.fetch_add(1, Ordering::Relaxed) + 1
 }
 
+/// A version that every later message or subscription exceeds, on any channel.
+pub(crate) fn current_version() -> u64 {
+    VERSIONS.load(Ordering::Relaxed)
+}
+
 impl Subscriptions {
-    /// The version of a channel, to be read before a request; 0 if it is not subscribed to.
-    pub(crate) fn version(&self, channel: &str) -> u64 {
-        locked(&self.0).channels.get(channel).map_or(0, |channel| channel.version())
+    pub(crate) fn is_idle(&self, channel: &str) -> bool {
+        locked(&self.0).channels.get(channel).is_some_and(Channel::is_idle)
     }
 
     /// A channel that is subscribed to, or about to be.
@@ -50,8 +68,13 @@ impl Subscriptions {
 
     /// Adds a channel, unless it is there already; the caller subscribes.
     pub(crate) fn add(&self, channel: &str) -> Arc<Channel> {
-        let new =
-            || Arc::new(Channel { version: watch::Sender::new(next_version()), last_used: Mutex::new(Instant::now()) });
+        let new = || {
+            Arc::new(Channel {
+                version: watch::Sender::new(next_version()),
+                last_used: Mutex::new(Instant::now()),
+                recipients: Mutex::default(),
+            })
+        };
         locked(&self.0).channels.entry(channel.to_owned()).or_insert_with(new).clone()
     }
 
@@ -64,20 +87,20 @@ impl Subscriptions {
 
     /// Forgets the idle channels, and returns their names: the caller unsubscribes.
     pub(crate) fn remove_idle(&self) -> Vec<String> {
-        let mut state = locked(&self.0);
-        let is_idle = |channel: &Arc<Channel>| {
-            Arc::strong_count(channel) == 1 && locked(&channel.last_used).elapsed() > IDLE_TIMEOUT
-        };
-        state.channels.extract_if(|_, channel| is_idle(channel)).map(|(name, _)| name).collect()
+        locked(&self.0).channels.extract_if(|_, channel| channel.is_idle()).map(|(name, _)| name).collect()
     }
 
     /// Handles a push message of the server.
     pub(crate) fn on_push(&self, push: &PushInfo) {
         match (&push.kind, &push.data[..]) {
-            (PushKind::Message, [Value::BulkString(channel), ..]) => {
+            (PushKind::Message, [Value::BulkString(channel), message @ ..]) => {
                 let channel = std::str::from_utf8(channel).ok().and_then(|channel| self.find(channel));
-                if let Some(channel) = channel {
-                    channel.notify();
+                match (channel, message) {
+                    (Some(channel), [Value::BulkString(text)]) if text.starts_with(b"@") => {
+                        locked(&channel.recipients).get(&text[1..]).send_replace(next_version());
+                    }
+                    (Some(channel), _) => channel.notify(),
+                    (None, _) => {}
                 }
             }
             (PushKind::Disconnection, _) => self.close(),
@@ -102,19 +125,31 @@ impl Subscriptions {
     }
 }
 
+impl Recipients {
+    fn get(&mut self, recipient: &[u8]) -> &watch::Sender<u64> {
+        let now = Instant::now();
+        if self.all.len() >= self.prune_at {
+            self.all.retain(|_, (version, used)| version.receiver_count() > 0 || now - *used < MESSAGE_TTL);
+            self.prune_at = 2 * self.all.len() + 64;
+        }
+        let (version, used) = self.all.entry(recipient.to_owned()).or_insert_with(|| (watch::Sender::new(0), now));
+        *used = now;
+        version
+    }
+}
+
 impl Channel {
-    /// The version now.
-    pub(crate) fn version(&self) -> u64 {
-        *self.version.borrow()
+    fn is_idle(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) == 1 && locked(&self.last_used).elapsed() > IDLE_TIMEOUT
     }
 
     /// Changes the version, and wakes the waiters.
     pub(crate) fn notify(&self) {
         // Also without waiters: a request before it must find that the version has changed.
-        self.version.send_replace(next_version());
+        self.version.send_modify(|version| *version = next_version());
     }
 
-    /// Waits until the version differs from `seen`; returns at once if it does already.
+    /// Waits until the version exceeds `seen`; returns at once if it does already.
     ///
     /// # Cancel safety
     ///
@@ -123,7 +158,17 @@ impl Channel {
         *locked(&self.last_used) = Instant::now();
         let mut versions = self.version.subscribe();
         // No error: the sender lives, since it is borrowed here.
-        let _ = versions.wait_for(|version| *version != seen).await;
+        let _ = versions.wait_for(|version| *version > seen).await;
         *locked(&self.last_used) = Instant::now();
+    }
+
+    /// Like [`changed_since`](Channel::changed_since), but a message for `recipient` also ends the wait.
+    pub(crate) async fn addressed_since(&self, recipient: &str, seen: u64) {
+        let mut versions = locked(&self.recipients).get(recipient.as_bytes()).subscribe();
+        tokio::select! {
+            biased;
+            () = self.changed_since(seen) => {}
+            () = async { drop(versions.wait_for(|version| *version > seen).await) } => {}
+        }
     }
 }

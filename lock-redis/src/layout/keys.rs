@@ -74,6 +74,22 @@ impl Keys {
         self.auxiliary(self.lock_slot(name), what, name.as_str())
     }
 
+    /// The queue of the claims that wait for a name.
+    pub(crate) fn queue(&self, space: Space, name: &LockName) -> String {
+        let what = if space == Space::Locks { "queue:" } else { "permit-queue:" };
+        self.auxiliary(self.lock_slot(name), what, name.as_str())
+    }
+
+    /// The queue of the name that a claim wants.
+    pub(crate) fn queue_of(&self, claim: &Claim) -> String {
+        self.queue(claim.share().space(), claim.name())
+    }
+
+    /// The channel on which the waiters of one store are woken. `queue.lua` builds the same name.
+    pub(crate) fn inbox(&self, id: &str) -> String {
+        [&self.prefix, SEPARATOR, "inbox:", id].concat()
+    }
+
     /// The name with this key; `None` for another key.
     pub(crate) fn name(&self, space: Space, key: &[u8]) -> Option<LockName> {
         match space {
@@ -236,8 +252,8 @@ mod tests {
                 let slot = keys.slot(&keys.lock(&LockName::new(name).unwrap()));
                 let auxiliary = [keys.counter(slot, "r"), keys.tombstone(slot, Holder::fresh()), keys.ack_marker(slot)];
                 let name = LockName::new(name).unwrap();
-                let of_name =
-                    [Space::Locks, Space::Permits].map(|space| [keys.shares(space, &name), keys.mark(space, &name)]);
+                let of_name = [Space::Locks, Space::Permits]
+                    .map(|space| [keys.shares(space, &name), keys.mark(space, &name), keys.queue(space, &name)]);
                 let runs = keys.runs(&name);
                 assert_eq!(keys.job(runs.as_bytes()).as_ref(), Some(&name), "{runs:?}");
                 for key in auxiliary.iter().chain(of_name.as_flattened()).chain([&runs]) {
@@ -261,10 +277,13 @@ mod tests {
     #[test]
     fn names_of_different_spaces_have_no_key_in_common() {
         let keys = Keys::new("lock:", false).unwrap();
-        let names = ["x", "permits:x", "permit-x", "shares:x", "waiting:x"].map(|name| LockName::new(name).unwrap());
-        let of_name = |(space, name)| [keys.of_name(space, name), keys.shares(space, name), keys.mark(space, name)];
+        let names =
+            ["x", "permits:x", "permit-x", "shares:x", "waiting:x", "queue:x"].map(|name| LockName::new(name).unwrap());
+        let of_name = |(space, name)| {
+            [keys.of_name(space, name), keys.shares(space, name), keys.mark(space, name), keys.queue(space, name)]
+        };
         let all = names.iter().flat_map(|name| [(Space::Locks, name), (Space::Permits, name)]).flat_map(of_name);
-        assert_eq!(all.collect::<std::collections::BTreeSet<_>>().len(), 30);
+        assert_eq!(all.collect::<std::collections::BTreeSet<_>>().len(), 48);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! The layout has no stored version number, so every change must be one that released versions can ignore.
 
 pub(crate) mod keys;
+pub(crate) mod queue;
 pub(crate) mod record;
 pub(crate) mod reply;
 pub(crate) mod script;

@@ -15,6 +15,8 @@ pub(crate) enum Outcome {
     Held { by: LockValue, share_limit: u32, remaining: Option<Duration>, counter: u64 },
     /// Another claim is waiting for the sharers to leave, and keeps new ones out.
     Marked { waiting: Option<Holder>, remaining: Option<Duration> },
+    /// The name is free, but this queue entry comes first.
+    Reserved { entry: String },
     /// The request was withdrawn before the server ran it.
     Withdrawn,
     /// The lease cannot be handed over or converted.
@@ -41,10 +43,35 @@ impl Outcome {
             ("marked", [_, waiting, Value::Int(pttl)]) => {
                 Outcome::Marked { waiting: parsed(waiting), remaining: remaining_from_pttl(*pttl) }
             }
+            ("reserved", [_, Value::BulkString(entry)]) => {
+                Outcome::Reserved { entry: String::from_utf8_lossy(entry).into_owned() }
+            }
             ("withdrawn", _) => Outcome::Withdrawn,
             ("refused", _) => Outcome::Refused,
             _ => return None,
         })
+    }
+}
+
+/// What the queue adds to a refusal.
+#[derive(Clone, Copy)]
+pub(crate) struct Standing {
+    /// 0 for the first waiter, and `None` without an entry. Only for a waiter that polls does it exceed 1.
+    pub(crate) rank: Option<u32>,
+    /// The time until an entry ahead can lapse.
+    pub(crate) next_lapse: Duration,
+}
+
+impl Standing {
+    /// Splits the reply to a request into its [`Outcome`] part and the queue's part, if any.
+    pub(crate) fn split(reply: &Value) -> (&Value, Option<Standing>) {
+        match (status(reply), reply.as_sequence()) {
+            (Some("queued"), Some([_, refusal, Value::Int(rank), Value::Int(ms)])) => {
+                let next_lapse = remaining_from_pttl(*ms).unwrap_or_default();
+                (refusal, Some(Standing { rank: u32::try_from(*rank).ok(), next_lapse }))
+            }
+            _ => (reply, None),
+        }
     }
 }
 

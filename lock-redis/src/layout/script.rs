@@ -18,7 +18,7 @@ pub(crate) struct Script {
 macro_rules! lua {
     (request_function) => {
         concat!(
-            "local function request(lock, counter, tombstone, holder, ttl, ending, known, new)\n",
+            "local function request(lock, counter, tombstone, queue_key, holder, ttl, ending, known, new, place, entry)\n",
             lua!(request),
             "end\n"
         )
@@ -41,23 +41,24 @@ macro_rules! scripts {
 // `lease` needs `read`; `next_token` and `owns` need `compare`.
 scripts! {
     REQUEST, "acquiring a lock": [
-        "local lock, counter, tombstone = KEYS[1], KEYS[2], KEYS[3]"
-        "local holder, ttl, ending, known, new = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]"
-        read compare next_token request
+        "local lock, counter, tombstone, queue_key = KEYS[1], KEYS[2], KEYS[3], KEYS[4]"
+        "local holder, ttl, ending, known, new, place, entry = unpack(ARGV)"
+        read compare next_token queue request
     ]
-    REQUEST_ALL, "acquiring a lock": [read lease compare next_token request_function request_all]
-    SHARE, "acquiring a shared lock": [read lease compare next_token share]
+    REQUEST_ALL, "acquiring a lock": [read lease compare next_token queue request_function request_all]
+    SHARE, "acquiring a shared lock": [read lease compare next_token queue share]
     RENEW, "renewing": [read renew]
     RENEW_SHARES, "renewing": [read lease renew_shares]
     RELEASE, "releasing a lock": [
-        "local lock, owner, tombstone, ms = KEYS[1], ARGV[1], KEYS[2], ARGV[2]" read compare owns release
+        "local lock, queue_key, tombstone, owner, entry, ms = KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], ARGV[3]"
+        read compare owns queue release
     ]
-    RELEASE_SHARE, "releasing a shared lock": [read lease compare owns release_share]
+    RELEASE_SHARE, "releasing a shared lock": [read lease compare owns queue release_share]
     BATCH, "acquiring and releasing locks": [
-        read compare next_token owns request_function
-        "local function release(lock, owner, tombstone, ms)" release "end" batch
+        read compare next_token owns queue request_function
+        "local function release(lock, queue_key, owner, entry, tombstone, ms)" release "end" batch
     ]
-    CONVERT, "converting a lease": [read lease compare next_token convert]
+    CONVERT, "converting a lease": [read lease compare next_token queue convert]
     HAND_OVER, "handing over a lock": [read compare next_token owns hand_over]
     PUBLISH, "publishing a value": [read lease publish]
     RAISE, "raising a token": [read lease compare raise]
@@ -69,13 +70,15 @@ scripts! {
     REPLACE_RUNS, "writing a run record": [read compare owns replace_runs]
     INSPECT, "inspecting locks": [read inspect]
     INSPECT_SHARES, "inspecting locks": [read lease inspect_shares]
+    WAITERS, "inspecting waiters": [queue waiters]
+    WAKE, "waking waiters": [queue wake]
     BREAK, "breaking a lock": [read lease compare next_token break]
     MISSING_RIGHTS, "checking this user's privileges": [missing_rights]
 }
 
 /// The scripts that are loaded on connecting. The others are sent when a server replies `NOSCRIPT`.
-pub(crate) static AT_CONNECT: [&Script; 9] =
-    [&REQUEST, &RENEW, &RELEASE, &BATCH, &INSPECT, &RAISE, &REALM, &MOVE_COUNTER, &RECORD];
+pub(crate) static AT_CONNECT: [&Script; 10] =
+    [&REQUEST, &RENEW, &RELEASE, &BATCH, &INSPECT, &RAISE, &REALM, &MOVE_COUNTER, &RECORD, &MISSING_RIGHTS];
 
 /// For a script that takes only keys.
 pub(crate) const NO_ARGUMENTS: Option<&str> = None;
@@ -98,7 +101,7 @@ impl Call {
     ) -> Call {
         let hash = script.hash.get_or_init(|| sha1_smol::Sha1::from(script.text).digest().to_string());
         // Large enough that a typical request does not reallocate.
-        let mut command = Cmd::with_capacity(16, 512);
+        let mut command = Cmd::with_capacity(16, 640);
         command.arg("EVALSHA").arg(hash).arg(keys.len()).arg(keys).arg(arguments);
         Call { script, slot, key_count: keys.len(), command }
     }

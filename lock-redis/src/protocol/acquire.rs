@@ -13,11 +13,13 @@ use super::claim::{avoid_tombstone, is_plain, state, tombstone_id};
 use super::realm::run_with_realm;
 use super::release::release;
 use super::tokens::{Counter, TokenReply, warn_if_raised};
-use super::wait::POLL_INTERVAL;
+use super::wait::{POLL_INTERVAL, poll_interval};
 use crate::client::connection::Reply;
+use crate::client::watch::current_version;
 use crate::config::RedisConfig;
+use crate::layout::queue::waiter;
 use crate::layout::record::{holder_prefix, information, millis, share_with_limit};
-use crate::layout::reply::{Outcome, status};
+use crate::layout::reply::{Outcome, Standing, status};
 use crate::layout::script::{self, Call};
 
 /// The longest retry interval for a lock of another program, which publishes no release.
@@ -33,17 +35,15 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
     let (name, key, slot) = (claim.name(), cx.keys.of_claim(claim), cx.keys.lock_slot(claim.name()));
     let batchers = cx.batchers.get()?;
     // Read before the request, so that a release after it is noticed.
-    let version = batchers.client.channel_version(slot, &key);
-    let held = |by, retry_after: Duration| {
-        let retry_after = if cx.is_notified() { retry_after } else { retry_after.min(POLL_INTERVAL) };
-        Attempt::Held(Contention::new(by, retry_after).with_version(version))
-    };
+    let version = current_version();
     let (sent, is_plain) = (Instant::now(), is_plain(claim));
     let (reply, realm_id) = match is_plain && claim.value().is_none() {
         true => send_plain(cx, &batchers, slot, &key, claim).await?,
         false => Box::pin(send_general(cx, slot, &key, claim)).await?,
     };
-    match Outcome::parse(&reply.value) {
+    let (outcome, standing) = Standing::split(&reply.value);
+    let held = |by, retry_after| Attempt::Held(contention(cx, claim, by, retry_after, standing).with_version(version));
+    match Outcome::parse(outcome) {
         Some(Outcome::Granted { token, raised }) => {
             warn_if_raised(raised, name, token);
             if cx.config.wait > 0 {
@@ -66,12 +66,14 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
                      counter is not raised"
                 );
             }
+            let is_behind = standing.and_then(|standing| standing.rank).is_some_and(|rank| rank > 0);
             let mut retry_after = match remaining {
-                Some(remaining) if by.is_ours() => remaining,
+                Some(remaining) if by.is_ours() || is_behind => remaining,
                 Some(remaining) => remaining.min(FOREIGN_POLL_INTERVAL),
+                None if is_behind => Contention::ENTRY_TTL,
                 None => FOREIGN_POLL_INTERVAL,
             };
-            if !is_plain && claim.share().is_exclusive() {
+            if !is_plain && !is_behind && claim.share().is_exclusive() {
                 retry_after = retry_after.min(mark_interval(claim));
             }
             if is_plain && !by.is_text {
@@ -90,6 +92,7 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
             by.remaining = remaining;
             Ok(held(by, remaining.unwrap_or(FOREIGN_POLL_INTERVAL)))
         }
+        Some(Outcome::Reserved { entry }) => Ok(held(waiter(claim.share().space(), &entry), Contention::ENTRY_TTL)),
         Some(Outcome::Withdrawn) if avoid_tombstone(claim) => Box::pin(request(cx, claim)).await,
         Some(Outcome::Withdrawn) => {
             let text = format!("\"{name}\": the request was withdrawn before the server processed it");
@@ -99,12 +102,31 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
     }
 }
 
+/// Describes a refusal, after which the holder's lease needs no attention for `retry_after`.
+fn contention(
+    cx: &Context,
+    claim: &Claim,
+    by: HeldBy,
+    retry_after: Duration,
+    standing: Option<Standing>,
+) -> Contention {
+    let mut retry_after = standing.map_or(retry_after, |standing| retry_after.min(standing.next_lapse));
+    let rank = standing.and_then(|standing| standing.rank);
+    if !cx.is_notified() {
+        retry_after = retry_after.min(rank.map_or(POLL_INTERVAL, |rank| poll_interval(claim, &by, rank)));
+    }
+    let Some(rank) = rank else { return Contention::new(by, retry_after) };
+    state(claim).is_first = rank == 0;
+    Contention::new(by, retry_after).with_leased_entry()
+}
+
 /// Requests an exclusive lock, in a batch if enough calls are already in flight.
 async fn send_plain(cx: &Context, batchers: &Batchers, slot: u16, key: &str, claim: &Claim) -> Result<TokenReply> {
     let call = |counter: &Counter| {
-        let keys = [key, &counter.key, &cx.keys.tombstone(slot, tombstone_id(claim))];
+        let keys = [key, &counter.key, &cx.keys.tombstone(slot, tombstone_id(claim)), &cx.keys.queue_of(claim)];
+        let place = cx.queue.exclusive_place(claim);
         let (holder, suffix) = (holder_prefix(claim.holder()), cx.info_suffixes.get(claim.info()));
-        let arguments = (holder, millis(claim.ttl()), &*suffix, counter.known, counter.may_be_new);
+        let arguments = (holder, millis(claim.ttl()), &*suffix, counter.known, counter.may_be_new, place);
         Call::new(&script::REQUEST, slot, &keys, arguments)
     };
     let new_in = match batchers.submit(slot, Op::Request, claim).await? {
@@ -128,10 +150,11 @@ async fn send_general(cx: &Context, slot: u16, key: &str, claim: &Claim) -> Resu
     let (shares, mark) = (cx.keys.shares(share.space(), name), cx.keys.mark(share.space(), name));
     let tombstone = cx.keys.tombstone(slot, tombstone_id(claim));
     let (holder, information) = (String::from(claim.holder()), information(claim.info(), value.as_deref()));
-    let mark_ms = if claim.queues() { millis(2 * mark_interval(claim)) } else { 0 };
+    let (queue, entry) = (cx.keys.queue_of(claim), cx.queue.entry(claim));
+    let mark_ms = if claim.leaves_mark() { millis(2 * mark_interval(claim)) } else { 0 };
     let call = |counter: &Counter| {
-        let keys = [key, &counter.key, &tombstone, &shares, &mark];
-        let common = (&holder, millis(claim.ttl()), &information, counter.known, counter.may_be_new);
+        let keys = [key, &counter.key, &tombstone, &shares, &mark, &queue];
+        let common = (&holder, millis(claim.ttl()), &information, counter.known, counter.may_be_new, &entry);
         match share.is_exclusive() {
             true => Call::new(&script::REQUEST_ALL, slot, &keys, (common, mark_ms, value.is_some())),
             false => Call::new(&script::SHARE, slot, &keys, (common, share.limit())),

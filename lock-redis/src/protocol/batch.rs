@@ -7,6 +7,7 @@ use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission, locked};
 use lock_core::{Claim, ErrorKind, Result};
 
 use super::claim::tombstone_id;
+use super::queue::Queue;
 use super::tokens::{Counter, TokenReply, Tokens};
 use crate::client::Client;
 use crate::client::connection::Reply;
@@ -36,6 +37,7 @@ pub(super) struct Batchers {
     pub(super) client: Arc<Client>,
     keys: Keys,
     tokens: Arc<Tokens>,
+    queue: Arc<Queue>,
     by_slot: Mutex<BTreeMap<u16, Arc<SlotBatcher>>>,
 }
 
@@ -44,6 +46,7 @@ pub(super) struct SlotBatcher {
     client: Arc<Client>,
     keys: Keys,
     tokens: Arc<Tokens>,
+    queue: Arc<Queue>,
     /// The reply is `None` if nothing was done, and the caller has to send its operation alone.
     batcher: Batcher<(Op, Claim), Option<TokenReply>>,
 }
@@ -51,8 +54,8 @@ pub(super) struct SlotBatcher {
 type Pending = PendingOp<(Op, Claim), Option<TokenReply>>;
 
 impl Batchers {
-    pub(super) fn new(client: Client, keys: Keys, tokens: Arc<Tokens>) -> Batchers {
-        Batchers { client: Arc::new(client), keys, tokens, by_slot: Mutex::default() }
+    pub(super) fn new(client: Client, keys: Keys, tokens: Arc<Tokens>, queue: Arc<Queue>) -> Batchers {
+        Batchers { client: Arc::new(client), keys, tokens, queue, by_slot: Mutex::default() }
     }
 
     /// Lets the caller send an operation alone, or sends it with others.
@@ -60,7 +63,7 @@ impl Batchers {
         let new = || {
             let batcher = Batcher::new("redis", MAX_BATCH).with_in_flight(TARGET_IN_FLIGHT, MAX_IN_FLIGHT);
             let (client, keys, tokens) = (self.client.clone(), self.keys.clone(), self.tokens.clone());
-            Arc::new(SlotBatcher { slot, client, keys, tokens, batcher })
+            Arc::new(SlotBatcher { slot, client, keys, tokens, queue: self.queue.clone(), batcher })
         };
         let batcher = locked(&self.by_slot).entry(slot).or_insert_with(new).clone();
         Batcher::submit(&batcher, || (op, claim.clone())).await
@@ -108,9 +111,11 @@ impl SlotBatcher {
         let released = || of(Op::Withdraw).chain(of(Op::Release));
         let lock = |claim| self.keys.of_claim(claim);
         let tombstone = |claim| self.keys.tombstone(self.slot, tombstone_id(claim));
+        let queue = |claim| self.keys.queue_of(claim);
         let mut keys = vec![counter.key.clone()];
         keys.extend(of(Op::Request).map(lock).chain(of(Op::Request).map(tombstone)));
-        keys.extend(released().map(lock).chain(of(Op::Withdraw).map(tombstone)));
+        keys.extend(of(Op::Request).map(queue));
+        keys.extend(released().map(lock).chain(released().map(queue)).chain(of(Op::Withdraw).map(tombstone)));
         let header = (counter.known, of(Op::Request).count(), of(Op::Withdraw).count());
         let mut call = Call::new(&script::BATCH, self.slot, &keys, header);
         let mut previous = None;
@@ -120,8 +125,10 @@ impl SlotBatcher {
                 Some(previous) if previous == claim.info() => call.command.arg("="),
                 _ => call.command.arg(info_suffix(claim.info())),
             };
+            call.command.arg(self.queue.exclusive_place(claim));
         }
         call.command.arg(released().map(owner).collect::<Vec<_>>());
+        call.command.arg(released().map(|claim| self.queue.entry_left(claim)).collect::<Vec<_>>());
         call.command.arg(of(Op::Withdraw).map(tombstone_ttl_ms).collect::<Vec<_>>());
         call
     }

@@ -16,7 +16,7 @@ pub(crate) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) 
     let (shares, holder) = (cx.keys.shares(to.space(), claim.name()), String::from(claim.holder()));
     let call = |counter: &Counter| {
         let arguments = (&holder, to.limit(), counter.known, counter.may_be_new, millis(claim.ttl()), token);
-        Call::new(&script::CONVERT, slot, &[&key, &counter.key, &shares], arguments)
+        Call::new(&script::CONVERT, slot, &[&key, &counter.key, &shares, &cx.keys.queue_of(claim)], arguments)
     };
     let sent = Instant::now();
     let (reply, realm_id) = run_with_realm(cx, slot, call, None).await?;

@@ -6,6 +6,7 @@ mod claim;
 pub(crate) mod convert;
 pub(crate) mod hand_over;
 pub(crate) mod publish;
+mod queue;
 pub(crate) mod quorum;
 pub(crate) mod realm;
 pub(crate) mod release;
@@ -21,6 +22,7 @@ use lock_core::runtime::PerRuntime;
 use lock_core::{Effect, Error, ErrorKind, Result};
 
 use self::batch::Batchers;
+use self::queue::Queue;
 use self::tokens::Tokens;
 use crate::client::Client;
 use crate::client::connect::Connector;
@@ -33,6 +35,7 @@ pub(crate) struct Context {
     pub(crate) config: Arc<RedisConfig>,
     pub(crate) keys: Keys,
     pub(crate) tokens: Arc<Tokens>,
+    pub(crate) queue: Arc<Queue>,
     /// The batchers of each runtime, with its client.
     batchers: Arc<PerRuntime<Batchers>>,
     info_suffixes: InfoSuffixCache,
@@ -45,12 +48,15 @@ impl Context {
     pub(crate) fn new(connector: &Connector) -> Result<Context> {
         let config = connector.config.clone();
         let (keys, tokens) = (Keys::new(&config.prefix, config.is_cluster())?, Arc::new(Tokens::default()));
+        let queue = Arc::new(Queue::new(&keys, config.topology != Topology::OwnConnection));
         let batchers = {
-            let (connector, keys, tokens) = (connector.clone(), keys.clone(), tokens.clone());
-            Arc::new(PerRuntime::new(move || Batchers::new(Client::new(&connector), keys.clone(), tokens.clone())))
+            let (connector, keys, tokens, queue) = (connector.clone(), keys.clone(), tokens.clone(), queue.clone());
+            Arc::new(PerRuntime::new(move || {
+                Batchers::new(Client::new(&connector), keys.clone(), tokens.clone(), queue.clone())
+            }))
         };
         let (info_suffixes, has_warned_of_token, is_background_warm) = Default::default();
-        Ok(Context { config, keys, tokens, batchers, info_suffixes, has_warned_of_token, is_background_warm })
+        Ok(Context { config, keys, tokens, queue, batchers, info_suffixes, has_warned_of_token, is_background_warm })
     }
 
     /// The client of the current runtime.

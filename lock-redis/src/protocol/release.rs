@@ -12,8 +12,8 @@ use super::claim::{is_plain, state, tombstone_id};
 use crate::layout::record::{millis, owner, tombstone_ttl_ms};
 use crate::layout::script::{self, Call};
 
-/// Releases a lease, and keeps the name blocked for `linger`. If a request of the claim may still arrive, this leaves
-/// a tombstone that rejects it.
+/// Releases a lease or a queue entry, and keeps the name blocked for `linger`. If a request of the claim may still
+/// arrive, this leaves a tombstone that rejects it.
 pub(crate) async fn release(
     cx: &Context,
     claim: &Claim,
@@ -26,12 +26,12 @@ pub(crate) async fn release(
     let (slot, batchers) = (cx.keys.lock_slot(claim.name()), cx.batchers.get()?);
     let reply = if linger.is_zero() && is_plain(claim) {
         let call = || {
-            let key = cx.keys.of_claim(claim);
+            let (key, queue, entry) = (cx.keys.of_claim(claim), cx.keys.queue_of(claim), cx.queue.entry_left(claim));
             if !may_arrive_late {
-                return Call::new(&script::RELEASE, slot, &[key], owner(claim));
+                return Call::new(&script::RELEASE, slot, &[key, queue], (owner(claim), entry));
             }
-            let keys = [key, cx.keys.tombstone(slot, tombstone_id(claim))];
-            Call::new(&script::RELEASE, slot, &keys, (owner(claim), tombstone_ttl_ms(claim)))
+            let keys = [key, queue, cx.keys.tombstone(slot, tombstone_id(claim))];
+            Call::new(&script::RELEASE, slot, &keys, (owner(claim), entry, tombstone_ttl_ms(claim)))
         };
         match batchers.submit(slot, if may_arrive_late { Op::Withdraw } else { Op::Release }, claim).await? {
             Submission::Alone(_permit) => batchers.client.run_limited(call(), None).await?,
@@ -39,7 +39,7 @@ pub(crate) async fn release(
             Submission::Batched(None) => Box::pin(batchers.client.run_splittable(call())).await?,
         }
     } else {
-        let call = general_call(cx, claim, linger, if may_arrive_late { 4 } else { 3 });
+        let call = general_call(cx, claim, linger, if may_arrive_late { 5 } else { 4 });
         Box::pin(batchers.client.run_splittable(call)).await?
     };
     let was_held = match &reply {
@@ -52,18 +52,19 @@ pub(crate) async fn release(
     Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
 }
 
-/// The call that releases a lease of any share, with the first `key_count` of its four keys.
+/// The call that releases a lease of any share, with the first `key_count` of its five keys.
 fn general_call(cx: &Context, claim: &Claim, linger: Duration, key_count: usize) -> Call {
     let (slot, space, name) = (cx.keys.lock_slot(claim.name()), claim.share().space(), claim.name());
     let (shares, mark) = (cx.keys.shares(space, name), cx.keys.mark(space, name));
-    let keys = [cx.keys.of_claim(claim), shares, mark, cx.keys.tombstone(slot, tombstone_id(claim))];
+    let keys =
+        [cx.keys.of_claim(claim), shares, mark, cx.keys.queue_of(claim), cx.keys.tombstone(slot, tombstone_id(claim))];
     let vacant = if linger.is_zero() { String::new() } else { Holder::fresh().into() };
-    let arguments = (owner(claim), vacant, millis(linger), tombstone_ttl_ms(claim));
+    let arguments = (owner(claim), vacant, millis(linger), tombstone_ttl_ms(claim), cx.queue.entry_left(claim));
     Call::new(&script::RELEASE_SHARE, slot, &keys[..key_count], arguments)
 }
 
 /// Releases with only the keys that exist, since a migrating slot refuses a call that names an absent one.
-/// A mark is left to expire, and without a tombstone the claim stays in doubt.
+/// A mark or a queue entry is left to expire, and without a tombstone the claim stays in doubt.
 async fn release_in_migration(cx: &Context, claim: &Claim, linger: Duration) -> Result<bool> {
     const NEEDS_SHARES: i64 = -1;
     let client = cx.client()?;

@@ -1,14 +1,17 @@
-//! Waiting for a release.
+//! Waiting for a release, or for a claim's turn in the queue.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use lock_core::{Claim, Contention, Result};
+use futures_util::future::try_join;
+use lock_core::{Claim, Contention, HeldBy, Result};
 
 use super::Context;
 use super::claim::state;
 
-/// The retry interval of a waiter that cannot be notified.
+/// The longest retry interval of a waiter that cannot be notified.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The shortest one, for the first waiter in a queue that moves.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Result<()> {
     if !cx.is_notified() {
@@ -16,11 +19,34 @@ pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Resu
     }
     let key = cx.keys.of_claim(claim);
     let node = cx.client()?.node(cx.keys.slot(&key)).await?;
-    let (channel, was_subscribed) = node.subscribe(&key).await?;
-    state(claim).channel = Some(channel.clone());
-    // A new subscription returns at once, because it may have missed a release since the request.
-    if was_subscribed {
-        channel.changed_since(held.version).await;
+    // A subscription that is newer than the request counts as a change, since it may have missed a message.
+    let releases = async {
+        let channel = node.subscribe(&key).await?;
+        state(claim).channel = Some(channel.clone());
+        Result::Ok(channel)
+    };
+    if !held.has_leased_entry {
+        releases.await?.changed_since(held.version).await;
+        return Ok(());
+    }
+    let (holder, is_first) = (String::from(claim.holder()), state(claim).is_first);
+    if is_first {
+        // The holder may not know the queue, and then announces its release only on the name's channel.
+        let (releases, inbox) = try_join(releases, node.subscribe(&cx.queue.inbox)).await?;
+        tokio::select! {
+            () = releases.changed_since(held.version) => {}
+            () = inbox.addressed_since(&holder, held.version) => {}
+        }
+    } else {
+        node.subscribe_instead_of(&cx.queue.inbox, &key).await?.addressed_since(&holder, held.version).await;
     }
     Ok(())
+}
+
+/// The polling interval of a waiter with `rank` entries ahead. It grows with the rank, and while `by` stays the same.
+pub(super) fn poll_interval(claim: &Claim, by: &HeldBy, rank: u32) -> Duration {
+    let mut state = state(claim);
+    state.blocked_by.take_if(|(holder, _)| *holder != by.holder);
+    let (_, since) = state.blocked_by.get_or_insert_with(|| (by.holder, Instant::now()));
+    (since.elapsed() / 8).max(MIN_POLL_INTERVAL).saturating_mul(rank.saturating_mul(2).max(1)).min(POLL_INTERVAL)
 }

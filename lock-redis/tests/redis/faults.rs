@@ -84,13 +84,14 @@ async fn a_late_request_of_a_withdrawn_claim_meets_its_mark() {
     let holder = key.rsplit(':').next().unwrap().to_owned() + ".";
     let counter = key.replace("withdrawn:", "token:");
     // The late request, sent by hand.
-    let script = "local lock, counter, tombstone, holder, ttl, ending, known, new = ".to_owned()
-        + "KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]\n"
+    let script = "local lock, counter, tombstone, queue_key, holder, ttl, ending, known, new, place = ".to_owned()
+        + "KEYS[1], KEYS[2], KEYS[3], KEYS[4], unpack(ARGV)\n"
         + include_str!("../../src/layout/scripts/read.lua")
         + include_str!("../../src/layout/scripts/compare.lua")
         + include_str!("../../src/layout/scripts/next_token.lua")
         + include_str!("../../src/layout/scripts/request.lua");
-    let late = server.cli(&["EVAL", &script, "3", "lock:job", &counter, &key, &holder, "600000", "", "0", "1"]);
+    let keys = ["EVAL", &script, "4", "lock:job", &counter, &key, "lock:\u{1f}queue:job"];
+    let late = server.cli(&[&keys[..], &[&holder, "600000", "", "0", "1", ""]].concat());
     assert_eq!(late, "withdrawn");
     assert!(!is_held(&other, "job").await);
 }

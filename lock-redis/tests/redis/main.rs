@@ -19,6 +19,7 @@ mod maintenance;
 mod membership;
 #[cfg(feature = "redis-connection")]
 mod own_connection;
+mod queue;
 mod redis_cli;
 mod redlock;
 mod replicas;

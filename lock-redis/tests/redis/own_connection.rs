@@ -39,7 +39,7 @@ fn count_connections(server: &RedisServer) -> usize {
 async fn there_is_no_connection_beside_that_of_the_program() {
     let server = server();
     let store = borrow(managed_connection(&server).await).await;
-    assert_eq!(store.guarantees().waiting, WaitStyle::Polled);
+    assert_eq!(store.guarantees().waiting, WaitStyle::Queued);
     let locks = locks(&store);
     let guard = locks.lock("job").acquire().await.unwrap();
     let waiter = tokio::spawn(locks.lock("job").acquire());

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use lock_core::{Claim, LockStore};
 use lock_testkit::{Proxy, RedisServer, WAIT_TIMEOUT, until};
 
+use crate::batch::set_rights;
 use crate::fixture::{LONG, calls, grant, locks, name, open, server};
 
 fn listens(server: &RedisServer) {
@@ -13,8 +14,9 @@ fn listens(server: &RedisServer) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waiters_do_not_ask_while_nothing_happens() {
+async fn without_the_queue_waiters_do_not_ask_while_nothing_happens() {
     let server = server();
+    set_rights(&server, &["-zadd"]);
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
     let held = Claim::new(name("job"), LONG);
     grant(&a, &held).await;
@@ -73,7 +75,9 @@ async fn names_that_are_waited_for_at_the_same_time_are_listened_to_together() {
     let locks = locks(&b);
     let waiters: Vec<_> =
         held.iter().map(|claim| tokio::spawn(locks.lock(claim.name().as_str()).wait(LONG).acquire())).collect();
-    until("all that listen", || (server.cli(&["PUBSUB", "CHANNELS"]).lines().count() == COUNT).then_some(()));
+    until("all that listen", || {
+        (server.cli(&["PUBSUB", "CHANNELS", "lock:job*"]).lines().count() == COUNT).then_some(())
+    });
     assert!(calls(&server, "subscribe") < 50, "{} commands", calls(&server, "subscribe"));
     for release in join_all(held.iter().map(|claim| a.release(claim, Duration::ZERO))).await {
         release.unwrap();

@@ -2,16 +2,17 @@
 -- releasing holder, and each requested lock is free: then one command does for all what would be
 -- one command for each. Other cases are done one by one; where that fails, the answer is 'alone':
 -- nothing was done, and the operation has to be sent alone.
--- KEYS: counter; requested locks; their tombstones; locks to release; tombstones of the first of
--- these.
+-- KEYS: counter; requested locks; their tombstones; their queues; locks to release; their queues;
+-- tombstones of the first of these.
 -- ARGV: highest token known, number of requests, number of releases that leave a tombstone; holder,
--- TTL and info suffix of each request, where '=' is the suffix of the one before; each releasing
--- owner; TTL of each tombstone in ms.
+-- TTL, info suffix and place of each request, where '=' is the suffix of the one before; each
+-- releasing owner; the queue entry of each; TTL of each tombstone in ms.
 -- Answers for each request its token, or the answer of `request`; then 1 or 0 for each release.
 local requested, withdrawn = tonumber(ARGV[2]), tonumber(ARGV[3])
-local locks, tombstones, released, holders = 1, 1 + requested, 1 + 2 * requested, 3 + 3 * requested
-local count = #KEYS - released - withdrawn
-local released_end, tombstone_ttls = released + count, holders + count
+local locks, tombstones, queues, released = 1, 1 + requested, 1 + 2 * requested, 1 + 3 * requested
+local count, holders = (#KEYS - released - withdrawn) / 2, 3 + 4 * requested
+local released_queues, released_end = released + count, released + 2 * count
+local entries, tombstone_ttls = holders + count, holders + 2 * count
 local answers = {}
 
 local function one_by_one(from, to, call)
@@ -26,7 +27,8 @@ end
 
 -- Releases come first: a request of this batch may want the same lock.
 local function release_all()
-  local values = redis.call('MGET', unpack(KEYS, released + 1, released_end))
+  local values = redis.call('MGET', unpack(KEYS, released + 1, released_queues))
+  local has_waiters = redis.call('EXISTS', unpack(KEYS, released_queues + 1, released_end)) > 0
   local held, gone = {}, {}
   for at = 1, count do
     local lock = KEYS[released + at]
@@ -48,26 +50,32 @@ local function release_all()
   if #held > 0 then
     redis.call('DEL', unpack(held))
   end
+  for at = 1, has_waiters and count or 0 do
+    open_queue(KEYS[released_queues + at], ARGV[entries + at]).leave(KEYS[released + at], answers[requested + at] == 1)
+  end
 end
 
 if count > 0 and not pcall(release_all) then
   one_by_one(requested + 1, requested + count, function(at)
     at = at - requested
     -- A release without a tombstone has no key and no TTL there.
-    return release(KEYS[released + at], ARGV[holders + at], KEYS[released_end + at], ARGV[tombstone_ttls + at])
+    return release(
+      KEYS[released + at], KEYS[released_queues + at], ARGV[holders + at], ARGV[entries + at],
+      KEYS[released_end + at], ARGV[tombstone_ttls + at])
   end)
 end
 
 for at = 2, requested do
-  if ARGV[3 * at + 3] == '=' then
-    ARGV[3 * at + 3] = ARGV[3 * at]
+  if ARGV[4 * at + 2] == '=' then
+    ARGV[4 * at + 2] = ARGV[4 * at - 2]
   end
 end
 
 local function request_one(at)
-  local of = 3 * at + 1
+  local of = 4 * at
   return request(
-    KEYS[locks + at], KEYS[1], KEYS[tombstones + at], ARGV[of], ARGV[of + 1], ARGV[of + 2], ARGV[1], '0')
+    KEYS[locks + at], KEYS[1], KEYS[tombstones + at], KEYS[queues + at],
+    ARGV[of], ARGV[of + 1], ARGV[of + 2], ARGV[1], '0', ARGV[of + 3])
 end
 
 -- Takes all tokens at once and returns the one before them, if the counter is neither new nor too
@@ -99,7 +107,7 @@ if requested > 0 then
     return answers
   end
   for at = 1, requested do
-    local of, token = 3 * at + 1, before + at
+    local of, token = 4 * at, before + at
     local value = ARGV[of] .. text_of(token) .. ARGV[of + 2]
     local set = redis.pcall('SET', KEYS[locks + at], value, 'NX', 'PX', ARGV[of + 1])
     -- The same lock can be requested twice.

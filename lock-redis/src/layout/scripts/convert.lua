@@ -1,8 +1,8 @@
 -- Converts the lease of a holder to one of another limit, and keeps its end. Down it keeps its token
 -- and lets nobody in between; up it must be alone, and takes a fresh token.
--- KEYS: lock, counter, shares. ARGV: holder, limit, highest token known, 1 if the counter may be new,
--- TTL in ms for a lock whose expiry was removed, token of the lease that is to be converted.
-local lock, counter, shares = unpack(KEYS)
+-- KEYS: lock, counter, shares, queue. ARGV: holder, limit, highest token known, 1 if the counter may be
+-- new, TTL in ms for a lock whose expiry was removed, token of the lease that is to be converted.
+local lock, counter, shares, queue_key = unpack(KEYS)
 local holder, limit, known, new, ttl, expected = unpack(ARGV)
 local value, before, remaining = find_lease(lock, shares, holder)
 if not value then
@@ -38,5 +38,8 @@ elseif limit ~= '1' and before == '1' then
   redis.call('HSET', shares, holder, limit .. '.' .. token .. ending, '', limit)
   redis.call('DEL', lock)
   extend_share(lock, shares, holder, remaining < 0 and ttl or remaining)
+  if redis.call('EXISTS', queue_key) == 1 then
+    open_queue(queue_key, '').leave(lock, true)
+  end
 end
 return {'granted', token, raised}

@@ -1,7 +1,7 @@
--- The commands of shares that this user may not use. On a text, those that change something do
--- nothing but fail.
--- KEYS: a text.
-local missing, text = {}, KEYS[1]
+-- The commands of shares and of the queue that this user may not use, whether it may use the inbox,
+-- and whether the server is out of memory. On a text, those that change something do nothing but fail.
+-- KEYS: a text. ARGV: the inbox.
+local missing, text, is_full = {}, KEYS[1], 0
 if redis.call('EXISTS', text) == 0 then
   return redis.error_reply('ERR the realm key is missing')
 end
@@ -13,7 +13,10 @@ for _, call in ipairs({
 }) do
   local answer = redis.pcall(unpack(call))
   local failed = type(answer) == 'table' and answer.err
-  if failed and not string.find(failed, '^WRONGTYPE') then
+  -- Privileges are checked before memory.
+  if failed and string.find(failed, 'OOM command not allowed', 1, true) then
+    is_full = 1
+  elseif failed and not string.find(failed, '^WRONGTYPE') then
     -- A denial has no error code here. The wording changed in 7.2.
     failed = string.gsub(failed, '^ERR ', '')
     if not (string.find(failed, "The user executing the script can't", 1, true)
@@ -23,4 +26,4 @@ for _, call in ipairs({
     missing[#missing + 1] = '+' .. string.lower(call[1])
   end
 end
-return missing
+return {missing, type(redis.pcall('PUBLISH', ARGV[1], '@')) == 'number' and 1 or 0, is_full}

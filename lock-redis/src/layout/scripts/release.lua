@@ -1,6 +1,6 @@
 -- Releases the holder's lease, and notifies the waiters. Where a request of the same holder may
 -- arrive late, it leaves a tombstone for `ms` milliseconds, which refuses that request.
--- Given: lock, owner, tombstone, ms.
+-- Given: lock, queue_key, owner, entry (that the claim may have in the queue, or empty), tombstone, ms.
 local value, failed = read(lock)
 if failed then
   return failed
@@ -17,5 +17,8 @@ if tombstone then
 end
 if held then
   redis.call('DEL', lock)
+end
+if (held or entry ~= '') and redis.call('EXISTS', queue_key) == 1 then
+  open_queue(queue_key, entry).leave(lock, held)
 end
 return held and 1 or 0

@@ -1,12 +1,13 @@
 -- As `release`, for a lease of any share and for a claim that may have left a mark; and for a name
 -- that is to stay blocked for a while.
--- KEYS: lock, shares, mark, and the tombstone if a request of the same holder may arrive late. While
--- the slot migrates, the last ones are left out; the answer is -1 if the shares are needed after all.
+-- KEYS: lock, shares, mark, queue, and the tombstone if a request of the same holder may arrive late.
+-- While the slot migrates, the last ones are left out; the answer is -1 if the shares are needed after
+-- all.
 -- ARGV: owner, a holder that nobody has or an empty text to free the place at once, time in ms for
--- which it stays taken, lifetime of the tombstone in ms.
+-- which it stays taken, lifetime of the tombstone in ms, queue entry or an empty text.
 local READERS = '4294967295'
-local lock, shares, mark, tombstone = unpack(KEYS)
-local owner, vacant, linger, ms = unpack(ARGV)
+local lock, shares, mark, queue_key, tombstone = unpack(KEYS)
+local owner, vacant, linger, ms, entry = unpack(ARGV)
 if not shares and read(lock) == '' then
   return -1
 end
@@ -15,7 +16,8 @@ local value, limit = find_lease(lock, shares, holder)
 value = owns(owner, value) and value
 local waited = mark and redis.call('GET', mark) == holder
 -- A reader that leaves others behind lets nobody in.
-if waited or value and (limit ~= READERS or count_sharers(lock, shares) == 1) then
+local makes_room = waited or value and (limit ~= READERS or count_sharers(lock, shares) == 1)
+if makes_room then
   -- First the command that may be denied: then nothing was done.
   redis.call('PUBLISH', lock, '')
 end
@@ -27,8 +29,10 @@ end
 if waited then
   redis.call('DEL', mark)
 end
-if not value then
-  return 0
+if value then
+  end_lease(lock, shares, value, limit, vacant, string.match(value, '^%x+%.(%d+)'), linger)
 end
-end_lease(lock, shares, value, limit, vacant, string.match(value, '^%x+%.(%d+)'), linger)
-return 1
+if queue_key and (makes_room or entry ~= '') and redis.call('EXISTS', queue_key) == 1 then
+  open_queue(queue_key, entry).leave(lock, makes_room)
+end
+return value and 1 or 0

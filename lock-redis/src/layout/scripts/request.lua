@@ -1,29 +1,43 @@
--- Takes a free lock, renews the holder's own, or returns the current holder.
--- Given: lock, counter, tombstone, holder, ttl, ending (the info suffix after the token), known (the
--- highest token seen), new ('1' if the counter may be new).
-if redis.call('EXISTS', lock, tombstone) == 0 then
-  local text, raised, number = next_token(counter, known, new)
-  if not text then
-    return {'new'}
+-- Takes a free lock, renews the holder's own, or returns what is in the way.
+-- Given: lock, counter, tombstone, queue_key, holder, ttl, ending (the info suffix after the token),
+-- known (the highest token seen), new ('1' if the counter may be new), place (the middle of the queue
+-- entry; empty for a claim that does not queue), and optionally the whole entry.
+local queue
+if redis.call('EXISTS', lock, tombstone, queue_key) > 0 then
+  local value, failed = read(lock)
+  if failed then
+    return failed
   end
-  redis.call('SET', lock, holder .. text .. ending, 'PX', ttl)
-  return number or {'granted', text, raised}
-end
-local value, failed = read(lock)
-if failed then
-  return failed
-end
-if not value then
-  return {'withdrawn'}
-end
-if string.sub(value, 1, 33) == holder then
-  -- A late request must not change the expiry of a newer lease of its holder.
-  if redis.call('EXISTS', tombstone) == 1 then
+  local is_own = value and string.sub(value, 1, 33) == holder
+  local may_write = not value or is_own or place ~= ''
+  -- A late request must not take the lock, enter the queue, or extend a newer lease of its holder.
+  if may_write and redis.call('EXISTS', tombstone) == 1 then
     return {'withdrawn'}
   end
-  redis.call('PEXPIRE', lock, ttl)
-  return {'granted', string.match(value, '^%x+%.(%d+)'), 0}
+  if not value or place ~= '' then
+    queue = open_queue(queue_key, place ~= '' and (entry or holder .. place .. ending) or '')
+  end
+  if is_own then
+    redis.call('PEXPIRE', lock, ttl)
+    if queue then
+      queue.grant()
+    end
+    return {'granted', string.match(value, '^%x+%.(%d+)'), 0}
+  elseif value then
+    -- The counter is returned because it shows whether it can have given this token.
+    local reached = redis.pcall('GET', counter)
+    local held = {'held', value, redis.call('PTTL', lock), type(reached) == 'string' and reached}
+    return queue and queue.refuse(held) or held
+  elseif not queue.ahead(0, 1) then
+    return queue.refuse()
+  end
 end
--- The counter is returned because it shows whether it can have given this token.
-local reached = redis.pcall('GET', counter)
-return {'held', value, redis.call('PTTL', lock), type(reached) == 'string' and reached}
+local text, raised, number = next_token(counter, known, new)
+if not text then
+  return {'new'}
+end
+redis.call('SET', lock, holder .. text .. ending, 'PX', ttl)
+if queue then
+  queue.grant()
+end
+return number or {'granted', text, raised}

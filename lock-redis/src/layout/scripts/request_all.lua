@@ -1,11 +1,11 @@
 -- Requests all of a name for a claim that shows a value, or that has met sharers: `request`, and the
 -- mark of a claim that waits for sharers to leave. While it lives no other sharer is let in.
--- KEYS: lock, counter, tombstone, shares, mark. ARGV: holder, TTL, information after the token,
--- highest token known, 1 if the counter may be new, lifetime of the mark in ms or 0 for none, 1 if a
--- value is shown.
-local lock, counter, tombstone, shares, mark = unpack(KEYS)
-local holder, ttl, ending, known, new, mark_ms, shows = unpack(ARGV)
-local answer = request(lock, counter, tombstone, holder .. '.', ttl, ending, known, new)
+-- KEYS: lock, counter, tombstone, shares, mark, queue. ARGV: holder, TTL, information after the
+-- token, highest token known, 1 if the counter may be new, queue entry or an empty text, lifetime of
+-- the mark in ms or 0 for none, 1 if a value is shown.
+local lock, counter, tombstone, shares, mark, queue_key = unpack(KEYS)
+local holder, ttl, ending, known, new, entry, mark_ms, shows = unpack(ARGV)
+local answer = request(lock, counter, tombstone, queue_key, holder .. '.', ttl, ending, known, new, entry, entry)
 local waiting = redis.call('GET', mark)
 if type(answer) == 'number' or answer[1] == 'granted' then
   if waiting == holder then
@@ -17,16 +17,25 @@ if type(answer) == 'number' or answer[1] == 'granted' then
   end
   return answer
 end
-if answer[1] ~= 'held' then
+local is_queued = answer[1] == 'queued'
+local refusal = is_queued and answer[2] or answer
+-- Only the first waiter has a mark. That of a later one would keep out the sharers that it waits behind.
+if is_queued and answer[3] > 0 then
+  mark_ms = '0'
+  if waiting == holder then
+    redis.call('DEL', mark)
+  end
+end
+if refusal[1] ~= 'held' then
   return answer
 end
 -- This holder may be one of the sharers, after a downgrade. That is no exclusive lease.
-local count = answer[2] == '' and count_sharers(lock, shares)
+local count = refusal[2] == '' and count_sharers(lock, shares)
 if mark_ms ~= '0' and (waiting == holder or count and not waiting) and redis.call('EXISTS', tombstone) == 0 then
   -- Without memory it is refused: then the claim waits without a mark.
   redis.pcall('SET', mark, holder, 'PX', mark_ms)
 end
 if count and count > 0 then
-  return held_by_sharers(lock, shares, counter)
+  refusal = held_by_sharers(lock, shares, counter)
 end
-return answer
+return is_queued and {'queued', refusal, answer[3], answer[4]} or refusal

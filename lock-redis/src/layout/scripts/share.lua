@@ -1,27 +1,45 @@
 -- Grants a share that others can hold too, if the holders of the name, this one counted, are no more
--- than the smallest limit among them, and nobody waits for all of it.
--- KEYS: lock, counter, tombstone, shares, mark. ARGV: holder, TTL, information after the token,
--- highest token known, 1 if the counter may be new, limit.
-local lock, counter, tombstone, shares, mark = unpack(KEYS)
-local holder, ttl, ending, known, new, limit = unpack(ARGV)
-if redis.call('EXISTS', tombstone) == 1 then
-  return {'withdrawn'}
+-- than the smallest limit among them, the queue admits it, and no mark keeps it out.
+-- KEYS: lock, counter, tombstone, shares, mark, queue. ARGV: holder, TTL, information after the
+-- token, highest token known, 1 if the counter may be new, queue entry or an empty text, limit.
+local lock, counter, tombstone, shares, mark, queue_key = unpack(KEYS)
+local holder, ttl, ending, known, new, entry, limit = unpack(ARGV)
+local queue
+if redis.call('EXISTS', tombstone, queue_key) > 0 then
+  if redis.call('EXISTS', tombstone) == 1 then
+    return {'withdrawn'}
+  end
+  queue = open_queue(queue_key, entry)
 end
+
+local function refuse(answer)
+  queue = queue or entry ~= '' and open_queue(queue_key, entry)
+  return queue and queue.refuse(answer) or answer
+end
+
 local own = renew_lease(lock, shares, holder, ttl)
 if own then
+  if queue then
+    queue.grant()
+  end
   return {'granted', string.match(own, '^%x+%.(%d+)'), 0}
 end
 local count = count_sharers(lock, shares)
 if not count then
   local reached = redis.pcall('GET', counter)
-  return {'held', read(lock) or '', redis.call('PTTL', lock), type(reached) == 'string' and reached}
+  return refuse({'held', read(lock) or '', redis.call('PTTL', lock), type(reached) == 'string' and reached})
 end
+local ahead = not queue and 0 or queue.ahead(count, tonumber(limit))
+if not ahead then
+  return refuse(count > 0 and held_by_sharers(lock, shares, counter) or nil)
+end
+local taken = count + ahead
 
 -- The smallest limit among this one and those of the sharers. They are read only where the number
 -- that is kept of them is in the way.
 local function smallest_limit()
   local least = math.min(limit, redis.call('HGET', shares, '') or limit)
-  if count < least or count >= tonumber(limit) then
+  if taken < least or taken >= tonumber(limit) then
     return least
   end
   least = tonumber(limit)
@@ -32,13 +50,13 @@ local function smallest_limit()
 end
 
 local least = count == 0 and limit or smallest_limit()
-if count >= tonumber(least) then
-  return held_by_sharers(lock, shares, counter)
+if taken >= tonumber(least) then
+  return refuse(held_by_sharers(lock, shares, counter))
 end
 -- Also if nobody holds the name: sharers would else always be first, and keep the other out for ever.
 local waiting = redis.call('GET', mark)
 if waiting then
-  return {'marked', waiting, redis.call('PTTL', mark)}
+  return refuse({'marked', waiting, redis.call('PTTL', mark)})
 end
 local text, raised = next_token(counter, known, new)
 if not text then
@@ -49,4 +67,7 @@ if count == 0 then
 end
 redis.call('HSET', shares, holder, limit .. '.' .. text .. ending, '', least)
 extend_share(lock, shares, holder, ttl)
+if queue then
+  queue.grant(lock)
+end
 return {'granted', text, raised}

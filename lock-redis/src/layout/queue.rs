@@ -1,0 +1,50 @@
+//! Queue entries: `<holder>.<limit>.<inbox>[.<information>]`. `scripts/queue.lua` describes the queue.
+
+use lock_core::{Claim, HeldBy, HolderInfo, Space};
+
+use super::record::{holder_prefix, info_suffix, share_with_limit};
+
+/// The part of an entry between the holder and the information. `inbox` is empty for a waiter that polls.
+pub(crate) fn place(limit: u32, inbox: &str) -> String {
+    format!("{limit}.{inbox}")
+}
+
+pub(crate) fn entry(claim: &Claim, inbox: &str) -> String {
+    [holder_prefix(claim.holder()), place(claim.share().limit(), inbox), info_suffix(claim.info())].concat()
+}
+
+/// The waiter that an entry describes; an unknown one if the entry is malformed.
+pub(crate) fn waiter(space: Space, entry: &str) -> HeldBy {
+    let mut parts = entry.splitn(4, '.');
+    let mut by = HeldBy::default();
+    by.holder = parts.next().and_then(|holder| holder.parse().ok());
+    by.share = share_with_limit(space, parts.next().and_then(|limit| limit.parse().ok()).unwrap_or(1));
+    by.info = parts.nth(1).and_then(|info| serde_json::from_str::<HolderInfo>(info).ok());
+    by
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use lock_core::{Contention, LockName, Share};
+
+    use super::*;
+
+    #[test]
+    fn an_entry_describes_its_waiter() {
+        let claim = Claim::queueing(LockName::new("job").unwrap(), Duration::from_secs(1)).with_share(Share::Read);
+        let info = HolderInfo::new("a.b", 7, "nightly");
+        for inbox in ["", "0f"] {
+            let by = waiter(Space::Locks, &(entry(&claim, inbox) + &info_suffix(&info)));
+            assert_eq!((by.holder, by.share, by.info), (Some(claim.holder()), Share::Read, Some(info.clone())));
+        }
+        assert_eq!(waiter(Space::Locks, "other").holder, None);
+    }
+
+    #[test]
+    fn the_script_has_the_entry_ttl_of_the_contract() {
+        let definition = format!("local ENTRY_TTL, WINDOW = {},", Contention::ENTRY_TTL.as_millis());
+        assert!(include_str!("scripts/queue.lua").contains(&definition));
+    }
+}

@@ -1,0 +1,6 @@
+-- Wakes the waiters that can go next.
+-- KEYS: lock, queue.
+if redis.call('EXISTS', KEYS[2]) == 1 then
+  open_queue(KEYS[2], '').leave(KEYS[1], true)
+end
+return 1
