@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use lock_core::{Attempt, Claim, Contention, Finding, LockStore, Severity, Share, Space, WaitStyle};
 use lock_redis::RedisStore;
-use lock_testkit::{RedisServer, WAIT_TIMEOUT, until};
+use lock_testkit::{RedisServer, Release, WAIT_TIMEOUT, until};
 
 use crate::batch::{release_together, request_together, set_rights};
 use crate::fixture::{LONG, calls, grant, locks, name, open, reader, request};
@@ -47,7 +47,18 @@ async fn open_as_app(server: &RedisServer) -> Arc<RedisStore> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_without_the_privileges_ignores_the_queue_is_excluded_and_is_told() {
-    let server = RedisServer::start(&[]);
+    queue_beside_a_limited_user(RedisServer::start(&[])).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "full tier"]
+async fn the_queue_works_on_current_servers() {
+    for release in [Release::Redis8, Release::Valkey9] {
+        queue_beside_a_limited_user(release.select(|| RedisServer::start(&[]))).await;
+    }
+}
+
+async fn queue_beside_a_limited_user(server: RedisServer) {
     add_user(&server, &[]);
     let (store, limited) = (open(&server.url()).await, open_as_app(&server).await);
     assert_eq!([&store, &limited].map(|store| store.guarantees().waiting), [WaitStyle::Queued, WaitStyle::Notified]);
