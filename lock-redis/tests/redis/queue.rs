@@ -114,6 +114,8 @@ async fn without_memory_a_claim_waits_without_an_entry() {
     let server = RedisServer::start(&[]);
     let (store, holder, late) = (open(&server.url()).await, waiter(), waiter());
     grant(&store, &holder).await;
+    // Redis 8 refuses new subscriptions without memory.
+    subscribed(&store, &Claim::new(name("job"), LONG)).await;
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
     let held = subscribed(&store, &late).await;
     assert!(!held.has_leased_entry);
