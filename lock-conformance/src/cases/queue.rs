@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Contention, Expiry, HeldBy, LockStore, Offer, Space, WaitStyle};
+use lock_core::{Attempt, Claim, Contention, Expiry, HeldBy, LockStore, Offer, Share, Space, WaitStyle};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -23,6 +23,7 @@ cases! { "queue";
         serves_permits_in_order,
         a_smaller_limit_is_not_overtaken,
     }
+    [Requirement::Queue, Requirement::Offers(Offer::Read)] { a_writer_does_not_block_the_readers_ahead_of_it }
     [Requirement::Queue, Requirement::Offers(Offer::Downgrade)] { a_downgrade_lets_no_reader_past_a_writer }
     [Requirement::LeasedEntries] {
         dead_waiters_are_passed_whatever_their_ttl,
@@ -150,6 +151,24 @@ async fn a_smaller_limit_is_not_overtaken(cx: Context) -> CaseResult {
         cx.release_held(&a, &late).await?;
     }
     Ok(())
+}
+
+/// A writer's mark keeps readers out. If it applied to those ahead of the writer, each would wait for the other.
+async fn a_writer_does_not_block_the_readers_ahead_of_it(cx: Context) -> CaseResult {
+    let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
+    let shares = [Share::Write, Share::Read, Share::Read, Share::Write];
+    let [holder, first, second, writer] = shares.map(|share| cx.queueing_claim_of(&job, share));
+    cx.expect_granted(&a, &holder).await?;
+    cx.expect_held(&b, &first).await?;
+    cx.expect_held(&b, &second).await?;
+    cx.release_held(&a, &holder).await?;
+    cx.acquire_within(&b, &first, cx.prompt_timeout()).await?;
+    cx.expect_held(&a, &writer).await?;
+    cx.expect_granted(&b, &second).await?;
+    cx.release_held(&b, &first).await?;
+    cx.release_held(&b, &second).await?;
+    cx.acquire_within(&a, &writer, cx.prompt_timeout()).await?;
+    cx.release_held(&a, &writer).await
 }
 
 async fn a_downgrade_lets_no_reader_past_a_writer(cx: Context) -> CaseResult {
