@@ -107,7 +107,8 @@ impl PostgresStore {
             poll_interval: client.config().poll_interval,
         };
         let shares_error = table.shares_error(client.config());
-        Ok(PostgresStore { context: dialect::context(client, decoder, shares_error), guarantees, facts: server.facts })
+        let context = dialect::context(client, decoder, shares_error, server.has_queue);
+        Ok(PostgresStore { context, guarantees, facts: server.facts })
     }
 
     async fn start_realm(&self) -> Result<Realm> {

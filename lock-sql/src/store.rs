@@ -32,7 +32,7 @@ macro_rules! impl_store {
                 }
 
                 async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
-                    self.context.wait(claim, held).await
+                    $crate::wait(&*self.context, claim, held).await
                 }
 
                 async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
@@ -65,6 +65,10 @@ macro_rules! impl_store {
 
                 async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
                     $crate::inspect(&*self.context, name, space).await
+                }
+
+                async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+                    $crate::waiters(&*self.context, name, space).await
                 }
 
                 async fn list(

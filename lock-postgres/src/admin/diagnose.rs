@@ -7,6 +7,7 @@ use sqlx::Row as _;
 use crate::admin::guarantees::{ServerStatus, probe};
 use crate::admin::init::{self, TableInfo};
 use crate::client::Client;
+use crate::config::Mode;
 
 /// The codes of the findings of both stores. Every answer has each of them.
 pub(crate) const FINDING_CODES: &[&str] = &[
@@ -14,6 +15,7 @@ pub(crate) const FINDING_CODES: &[&str] = &[
     "fsync",
     "synchronous-commit",
     "table",
+    "queue",
     "access",
     "standby",
     "pooler",
@@ -40,6 +42,10 @@ pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Rea
     };
     let server = ServerStatus::read(client, table.as_ref().ok()).await?;
     let mut findings = server.findings();
+    findings.push(match client.config().mode {
+        Mode::Rows => lock_sql::queue_finding(server.has_queue, "postgres"),
+        Mode::Advisory(_) => Finding::info("queue", "not relevant: waiters for advisory locks poll"),
+    });
     findings.push(commit_finding(client).await.about(&*server.server));
     findings.push(access_finding(client).await.about(&*server.server));
     findings.push(connections_finding(client.config().connections, client.pools.is_borrowed()));
@@ -68,7 +74,8 @@ async fn commit_finding(client: &Client) -> Finding {
 const READ_ACCESS: &str = "select
         string_agg(distinct case a.grantee when 0 then 'PUBLIC' else a.grantee::regrole::text end, ', ') as roles
     from pg_class c, aclexplode(c.relacl) a
-    where c.oid in (to_regclass('{t}'), to_regclass('{m}'), to_regclass('{s}')) and not c.relrowsecurity
+    where c.oid in (to_regclass('{t}'), to_regclass('{m}'), to_regclass('{s}'), to_regclass('{q}'))
+        and not c.relrowsecurity
         and a.privilege_type in ('INSERT', 'UPDATE', 'DELETE') and a.grantee <> c.relowner
         and (a.grantee = 0 or (pg_has_role(c.relowner, 'usage') or not pg_has_role(a.grantee, 'usage')) and exists (
             select from pg_default_acl d, aclexplode(d.defaclacl) g

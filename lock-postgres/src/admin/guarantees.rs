@@ -28,11 +28,12 @@ pub(crate) struct ServerStatus {
     pub(crate) version: i32,
     pub(crate) connection: ConnectionKind,
     pub(crate) shares: SharesTable,
+    pub(crate) has_queue: bool,
     /// `None` if no lease ends by its clock.
     pub(crate) clock: Option<ClockOffset>,
 }
 
-pub(crate) const AT_BEST: Guarantees = lock_sql::AT_BEST.waiting(WaitStyle::Notified);
+pub(crate) const AT_BEST: Guarantees = lock_sql::AT_BEST;
 
 /// What needs no table of shares.
 const OFFERS_WITHOUT_SHARES: Offers = Offers::of(&[Offer::Publish, Offer::Linger]);
@@ -81,6 +82,8 @@ impl ServerStatus {
             version: reply.get(row, "version")?,
             connection: client.kind(),
             shares: table.map_or(SharesTable::Missing, |table| table.shares),
+            // The statements for the queue also read the shares.
+            has_queue: table.is_some_and(|table| table.may_queue && table.shares == SharesTable::Ready),
             clock: (config.mode == Mode::Rows).then_some(clock),
         })
     }
@@ -89,8 +92,11 @@ impl ServerStatus {
     pub(crate) fn guarantees(&self, mode: Mode) -> Guarantees {
         let at_best = match mode {
             Mode::Rows => {
-                let waiting =
-                    if self.connection == ConnectionKind::Direct { WaitStyle::Notified } else { WaitStyle::Polled };
+                let waiting = match self.connection {
+                    _ if self.has_queue => WaitStyle::Queued,
+                    ConnectionKind::Direct => WaitStyle::Notified,
+                    ConnectionKind::Pooled => WaitStyle::Polled,
+                };
                 let offers = if self.shares == SharesTable::Ready { Offers::ALL } else { OFFERS_WITHOUT_SHARES };
                 AT_BEST.waiting(waiting).offers(offers)
             }
@@ -207,6 +213,7 @@ mod tests {
             version: 150_000,
             connection: ConnectionKind::Direct,
             shares: SharesTable::Ready,
+            has_queue: true,
             clock: None,
         }
     }

@@ -22,6 +22,8 @@ const META: &str = "select m.version, m.mode, m.realm, to_jsonb(m) ->> 'standby_
          and has_table_privilege(c.oid, 'update') and has_table_privilege(c.oid, 'delete')
      from pg_class c join pg_namespace n on n.oid = c.relnamespace
      where n.nspname = $1 and c.relname = $3) as may_share,
+    (select bool_and(has_table_privilege(to_regclass('{q}'), p))
+     from unnest(array['select', 'insert', 'update', 'delete']) as p) is true as may_queue,
     coalesce((select c.relpersistence = 'p' from pg_class c join pg_namespace n on n.oid = c.relnamespace
      where n.nspname = $1 and c.relname = $3), true) as shares_logged,
     (row_security_active(to_regclass('{t}')) or row_security_active(to_regclass('{m}'))
@@ -52,6 +54,8 @@ pub(crate) struct TableInfo {
     pub(crate) is_logged: bool,
     pub(crate) has_seen_standby: bool,
     pub(crate) shares: SharesTable,
+    /// The queue table exists, and this user may use it.
+    pub(crate) may_queue: bool,
 }
 
 impl TableInfo {
@@ -152,6 +156,7 @@ pub(crate) async fn read(client: &Client) -> Result<TableInfo> {
         id,
         system: reply.system.to_string(),
         origin,
+        may_queue: reply.get(row, "may_queue")?,
         has_seen_standby: reply.get(row, "standby_seen")?,
         is_logged: persistence == "p" && reply.get(row, "shares_logged")?,
         shares: match (mode, reply.get::<Option<bool>>(row, "may_share")?) {

@@ -1,6 +1,6 @@
 //! [`Wakeups`]: notifications of releases, for the waiters of this process.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use crate::client::Client;
 use crate::client::failover::PrimaryCheck;
 use crate::client::pool::Pool;
 use crate::error;
+use crate::layout::queue::DEPARTURE_MARK;
 use crate::layout::statement::{Statement, Value};
 
 /// The one connection on which this process receives notifications of releases, and its
@@ -50,36 +51,57 @@ const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Default)]
 struct Subscribers(Mutex<HashMap<String, WeakSender>>);
 
-type WeakSender = std::sync::Weak<watch::Sender<u64>>;
+type WeakSender = std::sync::Weak<watch::Sender<Notifications>>;
+
+/// The number of notifications for one name, and the origins of the latest. An empty origin stands for any.
+#[derive(Default)]
+struct Notifications {
+    count: usize,
+    origins: VecDeque<String>,
+}
+
+impl Notifications {
+    const MAX_ORIGINS: usize = 64;
+
+    fn add(&mut self, origin: &str) {
+        self.count = self.count.wrapping_add(1);
+        self.origins.truncate(Self::MAX_ORIGINS - 1);
+        self.origins.push_front(origin.to_owned());
+    }
+}
 
 /// A subscription to the releases of one lock.
 pub(crate) struct Subscription {
     subscribers: Arc<Subscribers>,
     name: String,
-    sender: Option<Arc<watch::Sender<u64>>>,
-    notifications: watch::Receiver<u64>,
+    sender: Option<Arc<watch::Sender<Notifications>>>,
+    notifications: watch::Receiver<Notifications>,
+    /// The count up to which origins have been checked.
+    seen: usize,
 }
 
 impl Subscribers {
     fn subscribe(self: &Arc<Self>, name: &str) -> Subscription {
         let mut senders = self.locked();
         let sender = senders.get(name).and_then(WeakSender::upgrade).unwrap_or_else(|| {
-            let sender = Arc::new(watch::Sender::new(0));
+            let sender = Arc::new(watch::Sender::new(Notifications::default()));
             senders.insert(name.to_owned(), Arc::downgrade(&sender));
             sender
         });
         let notifications = sender.subscribe();
-        Subscription { subscribers: self.clone(), name: name.to_owned(), sender: Some(sender), notifications }
+        let seen = notifications.borrow().count;
+        Subscription { subscribers: self.clone(), name: name.to_owned(), sender: Some(sender), notifications, seen }
     }
 
     fn locked(&self) -> MutexGuard<'_, HashMap<String, WeakSender>> {
         locked(&self.0)
     }
 
-    fn notify(&self, name: &str) {
+    fn notify(&self, payload: &str) {
+        let (name, origin) = payload.rsplit_once(DEPARTURE_MARK).unwrap_or((payload, ""));
         let sender = self.locked().get(name).and_then(WeakSender::upgrade);
         if let Some(sender) = sender {
-            sender.send_modify(|count| *count += 1);
+            sender.send_modify(|all| all.add(origin));
         }
     }
 
@@ -89,7 +111,7 @@ impl Subscribers {
 
     fn notify_all(&self) {
         let all: Vec<_> = self.locked().values().filter_map(WeakSender::upgrade).collect();
-        all.iter().for_each(|sender| sender.send_modify(|count| *count += 1));
+        all.iter().for_each(|sender| sender.send_modify(|all| all.add("")));
     }
 }
 
@@ -101,6 +123,12 @@ impl Wakeups {
     /// Subscribes to the releases of a lock; no notification is missed from now on.
     pub(crate) fn subscribe(&self, name: &str) -> Subscription {
         self.subscribers.subscribe(name)
+    }
+
+    /// Returns true if the connection listens now.
+    pub(crate) fn is_listening(&self) -> bool {
+        let listener = locked(&self.listener);
+        listener.as_ref().is_some_and(|listener| matches!(*listener.state.borrow(), ListenerState::Listening))
     }
 
     /// Waits until the connection listens. When it ends later, all subscribers are notified.
@@ -211,6 +239,16 @@ impl Subscription {
     pub(crate) async fn recv(&mut self) {
         // It cannot fail: the sender is kept here.
         let _ = self.notifications.changed().await;
+    }
+
+    /// Waits for a notification that is, or may have been, from `origin`.
+    pub(crate) async fn recv_from(&mut self, origin: &str) {
+        let seen = &mut self.seen;
+        let has_come = |all: &Notifications| {
+            let new = all.count.wrapping_sub(std::mem::replace(seen, all.count));
+            new > all.origins.len() || all.origins.iter().take(new).any(|from| from.is_empty() || from == origin)
+        };
+        drop(self.notifications.wait_for(has_come).await);
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use lock_core::{Error, Result};
 
-/// The name of the lease table. Related tables add the suffixes `_meta` and `_shares`.
+/// The name of the lease table. Related tables add the suffixes `_meta`, `_shares` and `_queue`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
     schema: String,
@@ -82,11 +82,12 @@ impl Table {
         format!("leasehold_{:08x}", crc32fast::hash(self.to_string().as_bytes()))
     }
 
-    /// Inserts the table names for `{t}`, `{m}` and `{s}`, and the `{channel}`. `{far}` becomes the expiry of a shared
-    /// name's row: a time that never comes, and that releases without shares can read too.
+    /// Inserts the table names for `{t}`, `{m}`, `{s}` and `{q}`, and the `{channel}`. `{far}` becomes the expiry of a
+    /// shared name's row: a time that never comes, and that releases without shares can read too.
     pub(crate) fn with_names(&self, sql: &str) -> String {
         let sql = sql.replace("{t}", &self.leases()).replace("{m}", &self.meta()).replace("{s}", &self.shares());
-        sql.replace("{channel}", &format!("'{}'", self.channel()))
+        sql.replace("{q}", &format!("\"{}\".\"{}_queue\"", self.schema, self.name))
+            .replace("{channel}", &format!("'{}'", self.channel()))
             .replace("{far}", "timestamptz '9999-12-31 00:00:00+00'")
     }
 }

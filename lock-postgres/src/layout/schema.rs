@@ -96,7 +96,7 @@ end $$;
 commit;
 ";
 
-/// The part of the script for shares. It is an addition to layout 2: a program that does not know it
+/// The part of the script for shares and waiters. It is an addition to layout 2: a program that does not know it
 /// finds a name held that is shared, and can go on beside those that do.
 const SHARES_SCHEMA: &str = "-- Readers, permits, and the marks of those who wait for them. A mark has no token.
 create table if not exists {s} (
@@ -110,6 +110,18 @@ create table if not exists {s} (
     revoked boolean not null default false,
     waited_for boolean not null default false,
     primary key (name, holder)
+) with ({settings});
+-- Waiters, in order. They enter again after a crash, so the table is not logged.
+create unlogged table if not exists {q} (
+    name text collate \"C\" not null,
+    holder text collate \"C\" not null,
+    place bigint not null,
+    most bigint not null,
+    since timestamptz not null,
+    expires_at timestamptz not null,
+    info text,
+    primary key (name, holder),
+    unique (name, place, holder)
 ) with ({settings});
 ";
 

@@ -6,13 +6,14 @@ use std::time::Duration;
 use lock_core::kit::sql::Home;
 use lock_core::runtime::PerRuntime;
 use lock_core::{Attempt, Claim, Contention, Error, HeldBy, Lease, LockName, Realm, Result, Share, Space};
-use lock_sql::{CommonStatements, Description, Dialect, Entry, Pruner, Round};
+use lock_sql::{CommonStatements, Description, Dialect, Entry, Pruner, Queue, Round};
 use sqlx::postgres::PgRow;
 use tokio::sync::Semaphore;
 
 use crate::client::Client;
 use crate::client::reply::Reply;
 use crate::client::watch::Wakeups;
+use crate::layout::queue;
 use crate::layout::record::Row;
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::Statements;
@@ -25,12 +26,18 @@ const MAX_BATCH_CLAIMS: usize = 384;
 /// The statements for shares compare each claim with every other.
 const MAX_BATCH_SHARES: usize = 128;
 
-pub(crate) fn context(client: Client, decoder: RowDecoder, shares_error: Option<Error>) -> Arc<Context> {
+pub(crate) fn context(
+    client: Client,
+    decoder: RowDecoder,
+    shares_error: Option<Error>,
+    has_queue: bool,
+) -> Arc<Context> {
     let client = Arc::new(client);
     let config = client.config();
     let share_slots = config.connections.div_ceil(2);
     Arc::new_cyclic(|cx| Context {
         statements: Statements::new(&config.table, shares_error.is_none()),
+        queue: has_queue.then(|| Queue::new(queue::statements(&config.table), decoder.notifies, config.poll_interval)),
         decoder,
         shares_error,
         pruner: Pruner::new::<Context>(config.prune_after),
@@ -77,6 +84,18 @@ impl Dialect for Context {
 
     fn shares_error(&self) -> Option<&Error> {
         self.shares_error.as_ref()
+    }
+
+    fn queue(&self) -> Option<&Queue<Statement>> {
+        self.queue.as_ref()
+    }
+
+    fn watch_departures(&self, claim: &Claim) {
+        wait::watch_departures(self, claim);
+    }
+
+    async fn departure(&self, claim: &Claim, holder: &str) -> Result<()> {
+        wait::departure(self, claim, holder).await
     }
 
     fn max_requests(claim: &Claim) -> u64 {

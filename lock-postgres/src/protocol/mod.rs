@@ -21,11 +21,12 @@ use std::time::Duration;
 
 use lock_core::runtime::PerRuntime;
 use lock_core::{Attempt, Claim, Error};
-use lock_sql::{Batches, Pruner};
+use lock_sql::{Batches, Pruner, Queue};
 use tokio::sync::Semaphore;
 
 use crate::client::Client;
 use crate::client::watch::Wakeups;
+use crate::layout::statement::Statement;
 use crate::layout::statements::Statements;
 use crate::protocol::outcome::RowDecoder;
 
@@ -36,6 +37,7 @@ pub(crate) struct Context {
     pub(crate) decoder: RowDecoder,
     /// Why the shares table cannot be used.
     shares_error: Option<Error>,
+    queue: Option<Queue<Statement>>,
     pruner: Pruner,
     wakeups: Wakeups,
     /// The reply `None` means that another transaction is changing the name.

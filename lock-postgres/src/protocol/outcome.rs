@@ -25,6 +25,8 @@ pub(crate) struct RowDecoder {
 #[derive(Debug)]
 pub(crate) struct ObservedRow {
     pub(crate) granted: bool,
+    /// The name has waiters, which the claim may not pass.
+    pub(crate) is_reserved: bool,
     pub(crate) row: Row,
     token: FencingToken,
 }
@@ -33,9 +35,9 @@ pub(crate) struct ObservedRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle {
     /// The lease of a whole name. Its release notifies those who have registered.
-    Lease,
+    Lease = 0,
     /// Shares, which do the same.
-    Shares,
+    Shares = lock_sql::BLOCKED_BY_SHARES as isize,
     /// Something whose end nobody announces.
     Unannounced,
 }
@@ -51,9 +53,10 @@ impl Obstacle {
 impl RowDecoder {
     /// Decodes a row of the reply to a request.
     pub(crate) fn decode(&self, reply: &Reply, row: &PgRow) -> Result<ObservedRow> {
-        let granted = reply.get(row, "granted")?;
+        let granted: Option<bool> = reply.get(row, "granted")?;
+        let (granted, is_reserved) = (granted == Some(true), granted.is_none());
         let row = Row::read(row).ok_or_else(|| reply.unexpected())?;
-        Ok(ObservedRow { granted, token: self.realm.token(reply, &row.realm, row.token), row })
+        Ok(ObservedRow { granted, is_reserved, token: self.realm.token(reply, &row.realm, row.token), row })
     }
 
     /// The outcome for this claim; `None` if another transaction is changing the row.
@@ -66,7 +69,7 @@ impl RowDecoder {
             return Some(self.held(seen, Obstacle::Shares));
         }
         if is_own || row.holder.is_none() || row.remaining.is_zero() {
-            return None;
+            return (seen.is_reserved && !is_own).then(lock_sql::reserved);
         }
         Some(self.held(seen, Obstacle::Lease))
     }

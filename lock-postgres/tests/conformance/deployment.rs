@@ -101,7 +101,7 @@ impl Factory for PostgresFactory {
         };
         Registry::new().with(PostgresDriver).init(&patient(&url)?).await?;
         let (database, tables) = match self.ends_sessions() {
-            false => ("postgres", format!("{name}.lease, {name}.lease_shares")),
+            false => ("postgres", format!("{name}.lease, {name}.lease_shares, {name}.lease_queue")),
             true => (name.as_str(), format!("{name}.lease")),
         };
         let grants = format!(

@@ -91,7 +91,7 @@ pub(crate) async fn server_with_app(settings: &[&str]) -> PostgresServer {
     init(&server.url()).await.unwrap();
     server.psql(
         "create role app login;
-         grant select, insert, update, delete on leasehold, leasehold_shares to app;
+         grant select, insert, update, delete on leasehold, leasehold_shares, leasehold_queue to app;
          grant select, update on leasehold_meta to app",
     );
     server

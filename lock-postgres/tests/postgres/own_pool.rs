@@ -42,7 +42,7 @@ async fn there_is_no_connection_beside_the_pool_but_the_one_that_listens() {
     let table = Table::new().await;
     let pool = pool(&table, 4).await;
     let store = borrow(&table, &pool).await;
-    assert_eq!(store.guarantees().waiting, WaitStyle::Notified);
+    assert_eq!(store.guarantees().waiting, WaitStyle::Queued);
     until("the end of the one that looked for a pooler", || count(&table).1 == 0).await;
     let locks = locks(&store);
     let mut tasks = tokio::task::JoinSet::new();
@@ -160,7 +160,7 @@ async fn a_pooler_behind_the_pool_is_found_out() {
         let options = options.extra_float_digits(None).statement_cache_capacity(0);
         let pool = PgPoolOptions::new().max_connections(4).connect_with(options).await.unwrap();
         let store = borrow(&table, &pool).await;
-        assert_eq!(store.guarantees().waiting, WaitStyle::Polled);
+        assert_eq!(store.guarantees().waiting, WaitStyle::Queued);
         assert_eq!(codes(&warnings(&*store).await), ["pooler"]);
         locks(&store).lock("job").acquire().await.unwrap().release().await.unwrap();
     }

@@ -12,11 +12,11 @@ async fn a_pooler_is_found_out_and_said() {
     let table = Table::new().await;
     let server = &*table.server;
     let direct = table.open().await;
-    assert_eq!(direct.guarantees().waiting, WaitStyle::Notified);
+    assert_eq!(direct.guarantees().waiting, WaitStyle::Queued);
     // One refuses settings that it does not know; the other ignores them.
     for pooler in [PgBouncer::start(server), PgBouncer::start_ignoring_options(server)] {
         let pooled = open(&format!("{}?table={}", pooler.url(), table.name)).await;
-        assert_eq!(pooled.guarantees().waiting, WaitStyle::Polled);
+        assert_eq!(pooled.guarantees().waiting, WaitStyle::Queued);
         assert_eq!(codes(&warnings(&*pooled).await), ["pooler"]);
         assert_eq!(pooled.realm(), direct.realm(), "the same data");
         let claim = Claim::new(name("job"), LONG);

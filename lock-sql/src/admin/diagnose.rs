@@ -29,6 +29,18 @@ pub fn complete_diagnosis(
     findings
 }
 
+/// Returns the `queue` finding. It is never a warning, because tables of earlier releases have no queue.
+pub fn queue_finding(is_usable: bool, page: &str) -> Finding {
+    if is_usable {
+        return Finding::info("queue", "waiters are served in order of arrival");
+    }
+    let text = format!(
+        "the queue table is missing or inaccessible, so waiters of different processes are served in no order; run \
+         `leasehold init URL`, and grant the privileges listed in docs/stores/{page}.md"
+    );
+    Finding::info("queue", text)
+}
+
 /// Logs the findings that are warnings or errors.
 pub fn log_warnings(store: &'static str, findings: &[Finding]) {
     for finding in findings.iter().filter(|finding| finding.severity > Severity::Info) {

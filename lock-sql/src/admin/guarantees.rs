@@ -10,7 +10,7 @@ pub const AT_BEST: Guarantees = Guarantees::NONE
     .records_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]))
     .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
     .expiry(Expiry::Ttl(ClockKind::Wall))
-    .waiting(WaitStyle::Polled)
+    .waiting(WaitStyle::Queued)
     .offers(Offers::ALL)
     .run_records(true)
     .holder_times(true);

@@ -1,15 +1,31 @@
-//! Reading the holders of one name, or of many.
+//! Reading holders and waiters.
 
 use lock_core::kit::sql::{before_first, name_of_row, row_name};
-use lock_core::{HeldBy, LockName, Result, Space};
+use lock_core::{HeldBy, Holder, LockName, Result, Space};
 
 use crate::client::Response as _;
+use crate::layout::queue::read_waiter;
 use crate::protocol::Dialect;
+use crate::protocol::queue::{run_if_usable, standing};
 
 /// Returns the holders of a name.
 pub async fn inspect<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
     let reply = dialect.run(&dialect.statements().inspect, &[row_name(name, space).into()]).await?;
     reply.rows().map(|row| dialect.held_by(&reply, row).ok_or_else(|| reply.unexpected())).collect()
+}
+
+/// Returns the waiters for a name, in order.
+pub async fn waiters<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+    let values = [row_name(name, space).into(), Holder::fresh().into(), 1_u64.into()];
+    let reply = run_if_usable(dialect, |queue| &queue.waiters, &values[..1]).await?;
+    let Some((reply, queue)) = reply.zip(dialect.queue()) else { return Ok(Vec::new()) };
+    let waiters = reply.rows().map(|row| read_waiter(&reply, row)).collect::<Option<Vec<_>>>();
+    let mut waiters = waiters.ok_or_else(|| reply.unexpected())?;
+    if !waiters.is_empty() {
+        let holders = standing(dialect, &queue.statements.look, &values).await?.holders;
+        waiters.iter_mut().zip(holders..).for_each(|(by, ahead)| by.ahead = u32::try_from(ahead).ok());
+    }
+    Ok(waiters)
 }
 
 /// Returns the next held names, with their holders.

@@ -1,4 +1,5 @@
 //! The stored values and the statements that both databases have.
 
+pub(crate) mod queue;
 pub(crate) mod record;
 pub(crate) mod statements;

@@ -5,11 +5,13 @@ pub(crate) mod claim;
 pub(crate) mod convert;
 pub(crate) mod prune;
 pub(crate) mod publish;
+pub(crate) mod queue;
 pub(crate) mod raise;
 pub(crate) mod realm;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod runs;
+pub(crate) mod wait;
 
 use std::time::Duration;
 
@@ -20,6 +22,7 @@ use lock_core::{
 
 use crate::client::Response;
 use crate::layout::statements::CommonStatements;
+use crate::protocol::queue::Queue;
 
 /// A connected database with lease tables.
 ///
@@ -63,13 +66,25 @@ pub trait Dialect: Send + Sync {
         None
     }
 
+    /// Returns the queue, if its table was usable when the store connected.
+    fn queue(&self) -> Option<&Queue<Self::Statement>>;
+
+    /// Starts to collect the departures from the claim's queue, if the server notifies.
+    fn watch_departures(&self, _claim: &Claim) {}
+
+    /// Waits until `holder` may have left the queue since [`watch_departures`](Dialect::watch_departures).
+    fn departure(&self, _claim: &Claim, _holder: &str) -> impl Future<Output = Result<()>> + Send {
+        std::future::pending()
+    }
+
     /// Returns how often [`request`](Dialect::request) is tried in a row.
     fn max_requests(claim: &Claim) -> u64;
 
-    /// Requests a lease once. `None` means that another transaction is changing the name.
+    /// Requests a lease once, in the claim's [`turn`](crate::turn). `None` means that another transaction is
+    /// changing the name.
     fn request(&self, claim: &Claim, is_last: bool) -> impl Future<Output = Result<Option<Attempt>>> + Send;
 
-    /// Waits until another request may succeed.
+    /// Waits until the leases in the way may have ended.
     fn wait(&self, claim: &Claim, held: &Contention) -> impl Future<Output = Result<()>> + Send;
 
     /// Renews leases in one table, and reports each outcome to `round`. A locked row must not delay the others.

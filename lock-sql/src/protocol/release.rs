@@ -9,9 +9,18 @@ use crate::client::Response as _;
 use crate::layout::record::to_micros;
 use crate::protocol::Dialect;
 use crate::protocol::claim::may_have_mark;
+use crate::protocol::queue::leave;
+
+/// Releases the claim's lease or mark, and its queue entry.
+pub async fn release<D: Dialect>(dialect: &D, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+    let outcome = release_lease(dialect, claim, linger).await?;
+    // Last, so that the next waiter does not find the mark.
+    leave(dialect, claim).await?;
+    Ok(outcome)
+}
 
 /// Releases the claim's lease from whichever table has it, or else removes its mark.
-pub async fn release<D: Dialect>(dialect: &D, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+async fn release_lease<D: Dialect>(dialect: &D, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
     for home in Home::of(claim) {
         let was_held = match home {
             Home::Name if linger.is_zero() => dialect.release_name(claim).await?,

@@ -33,12 +33,12 @@ macro_rules! shares_of_name {
 }
 
 /// The rows that say who is in the way: entry 0 is the name's own, and the other one the share that
-/// ends first or, if there is none, a mark.
+/// ends first or, if there is none, a mark. `granted` is null if the name is reserved for waiters.
 macro_rules! rows_in_the_way {
     ($entry:literal) => {
         concat!(
             " union all
-             select 0, false, ",
+             select 0, case when not {is_reserved} then false end, ",
             row_columns!(),
             " from {t} l, {m} m where m.id = 1 and l.name = $1
              union all
@@ -72,7 +72,8 @@ pub(super) const GRANT: &str = concat!(
          select w.*, row_number() over (order by w.entry) as place from w
          where w.holder not in (select n.holder from n where {is_asking} and n.token > 0)),
      g as materialized (
-         select a.* from a, q, k where a.place + q.holders <= least($5, q.most) and ($5 = 1 or not q.marked)),
+         select a.* from a, q, k where a.place + q.holders <= least($5, q.most) and ($5 = 1 or not q.marked)
+             and not {is_reserved}),
      u as (
          update {t} l set
              holder = nullif($6, ''),
@@ -101,7 +102,7 @@ pub(super) const GRANT: &str = concat!(
              and h.expires_at > clock_timestamp() for no key update of h skip locked),
      e as (
          update {s} h set expires_at = clock_timestamp() + w.ttl * interval '1 microsecond', info = w.info
-         from o join w on w.holder = o.holder where h.name = $1 and h.holder = o.holder returning h.*)
+         from o join w on w.holder = o.holder where h.name = $1 and h.holder = o.holder returning h.*){dequeue}
      select w.entry, true as granted, ",
     row_columns!(),
     " from (select * from i union all select * from e) l join w on w.holder = l.holder, {m} m where m.id = 1",
@@ -127,15 +128,16 @@ pub(super) const TAKE_OVER: &str = concat!(
              holder = $2,
              token = case when l.holder = $2 then l.token else l.token + 1 end,
              since = case when l.holder = $2 then l.since else clock_timestamp() end,
-             waited_for = case when l.holder = $2 then l.waited_for else false end,
+             waited_for = case when l.holder = $2 then l.waited_for else {is_awaited} end,
              info = $4,
              revoked = false,
              expires_at = clock_timestamp() + $3 * interval '1 microsecond'
          where l.name = $1 and exists (select from k) and not exists (select from n where n.token > 0)
+             and (l.holder = $2 or not {is_reserved})
          returning l.*),
      d as (
          delete from {s} h where h.name = $1 and exists (select from u)
-             and (h.holder = $2 or h.holder in (select r.holder from r)))
+             and (h.holder = $2 or h.holder in (select r.holder from r))){dequeue}
      select 1::bigint as entry, true as granted, ",
     row_columns!(),
     " from u l, {m} m where m.id = 1",

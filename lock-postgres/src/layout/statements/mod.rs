@@ -9,20 +9,21 @@ mod grants;
 mod runs;
 mod shares;
 
-use lock_sql::{CommonStatements, LeaseStatements};
+use lock_sql::{ByTurn, CommonStatements, LeaseStatements};
 
 use crate::config::table::Table;
+use crate::layout::queue::for_turn;
 use crate::layout::record::row_columns;
 use crate::layout::statement::Statement;
 
 /// The statements for one table.
 pub(crate) struct Statements {
     pub(crate) common: CommonStatements<Statement>,
-    pub(crate) request: SingleOrBatch,
+    pub(crate) request: ByTurn<SingleOrBatch>,
     pub(crate) insert: SingleOrBatch,
     pub(crate) release: SingleOrBatch,
-    pub(crate) take_over: Statement,
-    pub(crate) grant: Statement,
+    pub(crate) take_over: ByTurn<Statement>,
+    pub(crate) grant: ByTurn<Statement>,
     pub(crate) insert_free: Statement,
     pub(crate) mark: Statement,
     pub(crate) hand_over: Statement,
@@ -55,12 +56,12 @@ const CLAIM_BATCH: &str = "materialized (
 /// Grants a lock that is free, has expired, or is the claim's own; else returns the row of its
 /// holder. Nothing is returned for a name that has no row yet. Rows that another transaction has
 /// locked are skipped: a statement that waits could be granted after its caller gave up. The claims
-/// of a batch have different names.
+/// of a batch have different names. `granted` is null if the name is reserved for waiters.
 const REQUEST: &str = concat!(
     "with w as {claims},
      c as materialized (
          select w.* from w join {t} l on l.name = w.name
-         where l.holder is null or l.holder = w.holder or l.expires_at <= clock_timestamp()
+         where l.holder = w.holder or (l.holder is null or l.expires_at <= clock_timestamp()) and not {is_reserved}
          for update of l skip locked),
      u as (
          update {t} l set
@@ -77,7 +78,7 @@ const REQUEST: &str = concat!(
     row_columns!(),
     " from u l, {m} m where m.id = 1
      union all
-     select w.entry, false as granted, ",
+     select w.entry, case when not {is_reserved} then false end as granted, ",
     row_columns!(),
     " from w join {t} l on l.name = w.name, {m} m where m.id = 1 and w.entry not in (select u.entry from u)"
 );
@@ -283,14 +284,19 @@ impl Statements {
         };
         Statements {
             common: common(table, has_shares),
-            request: of_claims(REQUEST),
+            request: ByTurn::new(|turn| of_claims(&for_turn(REQUEST, turn, "w.name", ""))),
             insert: of_claims(INSERT),
             release: SingleOrBatch {
                 single: write("releasing a lock", RELEASE),
                 batch: write("releasing a lock", RELEASE_BATCH),
             },
-            take_over: write("acquiring a lock", grants::TAKE_OVER),
-            grant: write("acquiring a shared lock", &grants::GRANT.replace("{is_asking}", grants::IS_ASKING)),
+            take_over: ByTurn::new(|turn| {
+                write("acquiring a lock", &for_turn(grants::TAKE_OVER, turn, "$1", "select holder from u"))
+            }),
+            grant: ByTurn::new(|turn| {
+                let sql = for_turn(grants::GRANT, turn, "$1", "select holder from i union all select holder from e");
+                write("acquiring a shared lock", &sql.replace("{is_asking}", grants::IS_ASKING))
+            }),
             insert_free: make("acquiring a shared lock", grants::INSERT_FREE),
             mark: make("waiting for a lock", grants::MARK),
             hand_over: write("handing over a lock", HAND_OVER),

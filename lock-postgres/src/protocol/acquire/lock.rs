@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use lock_core::kit::PendingOp;
 use lock_core::{Attempt, Claim, Result};
-use lock_sql::{Description, acquire_for};
+use lock_sql::{Description, Turn, acquire_for, turn};
 
 use crate::client::pool::{PooledConnection, RunStatement as _};
 use crate::error::StepError;
@@ -24,10 +24,15 @@ const MAX_BATCHED_VALUE_BYTES: usize = 64 * 1024;
 /// Requests these locks, and inserts the missing rows.
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     let Some((mut connection, requests)) = acquire_for(&cx.client.pools, batch).await else { return };
-    let by_name = group_by(requests, |claim| claim.name().clone());
-    let mut missing = request(&cx, &mut connection, &cx.statements.request, by_name).await;
-    missing.iter_mut().for_each(|same_name| same_name.retain(|pending| pending.reply.is_wanted()));
-    missing.retain(|same_name| !same_name.is_empty());
+    let (newcomers, others): (Vec<_>, Vec<_>) =
+        requests.into_iter().partition(|pending| turn(&pending.op) == Turn::Newcomer);
+    let mut missing = Vec::new();
+    for (turn, requests) in [(Turn::Newcomer, newcomers), (Turn::Unqueued, others)] {
+        let by_name = group_by(requests, |claim| claim.name().clone());
+        missing.extend(request(&cx, &mut connection, cx.statements.request.get(turn), by_name).await);
+    }
+    let wanted = missing.into_iter().flatten().filter(|pending| pending.reply.is_wanted());
+    let missing = group_by(wanted.collect(), |claim| claim.name().clone());
     if missing.is_empty() {
         return;
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::kit::PendingOp;
 use lock_core::kit::sql::row_name_of;
 use lock_core::{Attempt, Claim, Contention, HeldBy, Result, Space};
-use lock_sql::{Description, acquire_for};
+use lock_sql::{Description, acquire_for, reserved, turn};
 use tokio::task::JoinSet;
 
 use crate::client::pool::{PooledConnection, RunStatement as _};
@@ -26,7 +26,7 @@ const ENDED_SHARE_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 /// Sends one statement for each group of equal shares of one name. None of them waits for a row.
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     let mut requests = JoinSet::new();
-    for equal in group_by(batch, |claim| (row_name_of(claim), claim.share().limit())) {
+    for equal in group_by(batch, |claim| (row_name_of(claim), claim.share().limit(), turn(claim))) {
         requests.spawn(request(cx.clone(), equal));
     }
     while requests.join_next().await.is_some() {}
@@ -59,20 +59,27 @@ async fn grant(cx: &Context, connection: &mut PooledConnection, requests: &[Requ
         Value::Number(share.limit().into()),
         Value::text(if share.space() == Space::Locks { READERS } else { "" }),
     ]);
+    let statement = cx.statements.grant.get(turn(&requests[0].op));
     let read = |reply| ObservedShares::read(&cx.decoder, &reply, requests.len());
-    let mut observed = read(connection.run(&cx.statements.grant, &values).await?)?;
+    let mut observed = read(connection.run(statement, &values).await?)?;
     if observed.name.is_none() {
         connection.run(&cx.statements.insert_free, &values[..1]).await?;
-        observed = read(connection.run(&cx.statements.grant, &values).await?)?;
+        observed = read(connection.run(statement, &values).await?)?;
         maybe_prune(cx, connection, 1).await;
     }
     Ok(observed)
 }
 
-/// Requests a lock whose name has, or had, shares.
+/// Requests a lock whose name has or had shares, or for a claim that the queue has admitted.
 pub(super) async fn take_over(cx: &Context, claim: &Claim) -> Result<Option<Attempt>> {
-    let reply = cx.client.run(&cx.statements.take_over, &claim_values(claim)).await?;
-    Ok(ObservedShares::read(&cx.decoder, &reply, 1)?.attempt(&cx.decoder, 0, claim))
+    let values = claim_values(claim);
+    let reply = cx.client.run(cx.statements.take_over.get(turn(claim)), &values).await?;
+    let observed = ObservedShares::read(&cx.decoder, &reply, 1)?;
+    if observed.name.is_none() {
+        // The row was removed while the claim waited.
+        cx.client.run(&cx.statements.insert_free, &values[..1]).await?;
+    }
+    Ok(observed.attempt(&cx.decoder, 0, claim))
 }
 
 /// The rows of a name after some claims requested it.
@@ -107,6 +114,9 @@ impl ObservedShares {
         let name = self.name.as_ref()?;
         if !name.row.is_shared() && name.row.holder.is_some() && !name.row.remaining.is_zero() {
             return decoder.attempt(claim, name);
+        }
+        if name.is_reserved {
+            return Some(reserved());
         }
         match &self.in_the_way {
             // The share has expired, but still fences a transaction.

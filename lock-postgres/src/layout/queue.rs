@@ -1,0 +1,97 @@
+//! The SQL for the queue table, and the parts that it adds to the statements that grant.
+
+use lock_sql::{MAX_AHEAD, QueueStatements, Turn};
+
+use crate::config::table::Table;
+use crate::layout::record::row_columns;
+use crate::layout::statement::Statement;
+
+/// Delimits the name in the notification of a departure, which ends with the holder. No lock name contains it.
+pub(crate) const DEPARTURE_MARK: char = '\u{3}';
+
+const NOTIFY_DEPARTURE: &str = "pg_notify({channel}, chr(3) || z.name || chr(3) || z.holder)";
+
+const WAITERS: &str = "select z.holder as waiter, z.info as waiter_info,
+        (date_part('epoch', clock_timestamp() - z.since) * 1000000)::bigint as waited
+    from {q} z where z.name = $1 and z.expires_at > clock_timestamp() order by z.place, z.holder";
+
+/// `{place}` yields the claim's place. A reader's predecessor is the nearest entry that is not a reader.
+const STANDING: &str = concat!(
+    "with me as ({place}),
+     a as materialized (
+         select z.holder, z.place, z.most, z.expires_at from {q} z
+         where z.name = $1 and (z.place, z.holder) < ((select place from me), $2) and z.expires_at > clock_timestamp()
+         order by z.place desc, z.holder desc limit {max_ahead}),
+     h as (
+         select holder, token, info, revoked, since, expires_at,
+             1::bigint as holders, 1::bigint as least_held, holder = $2 as own, 0::bigint as is_share
+         from {t} where name = $1 and holder is not null and expires_at > clock_timestamp() and expires_at <> {far}
+         union all
+         (select holder, token, info, revoked, since, expires_at,
+             count(*) over (), min(most) over (), bool_or(holder = $2) over (), 1
+         from {s} where name = $1 and token > 0 and expires_at > clock_timestamp() order by expires_at limit 1))
+     select ",
+    row_columns!(),
+    ", l.holders, l.least_held, l.own::int::bigint as own, l.is_share, n.*, f.*,
+         (select holder from a order by least(most, $3) = 4294967295, place desc, holder desc limit 1) as predecessor
+     from {m} m
+     cross join (
+         select count(*) as ahead, min(most) as least_ahead,
+             (date_part('epoch', min(expires_at) - clock_timestamp()) * 1000000)::bigint as lapses_in from a) n
+     left join h l on true left join ({waiters} limit 1) f on true
+     where m.id = 1"
+);
+
+const FIND_PLACE: &str =
+    "select coalesce(max(place), 9223372036854775807) as place from {q} where name = $1 and holder = $2";
+
+const TAKE_PLACE: &str = "insert into {q} (name, holder, place, most, since, expires_at, info)
+    values ($1, $2, (select coalesce(max(place), 0) + 1 from {q} where name = $1), $3, clock_timestamp(),
+        clock_timestamp() + $5 * interval '1 microsecond', $4)
+    on conflict (name, holder) do update set expires_at = excluded.expires_at returning place";
+
+const LEAVE: &str = "delete from {q} z where z.name = $1 and z.holder = $2 returning {notify}";
+
+const PRUNE: &str = "delete from {q} where (name, holder) in (
+    select name, holder from {q} where expires_at < clock_timestamp() - $1 * interval '1 microsecond'
+    for update skip locked)";
+
+/// Deletes the entries of the `{served}` holders, and the lapsed entries that they passed.
+const DEQUEUE: &str = ",
+    gone as (delete from {q} z where z.name = $1 and z.holder in ({served}) returning z.place, {notify}),
+    passed as (
+        delete from {q} where name = $1 and holder = any (array(
+            select z.holder from {q} z
+            where z.name = $1 and z.place < (select max(place) from gone) and z.expires_at <= clock_timestamp()
+            for update skip locked)))";
+
+pub(crate) fn statements(table: &Table) -> QueueStatements<Statement> {
+    let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
+    let standing = STANDING.replace("{waiters}", WAITERS).replace("{max_ahead}", &MAX_AHEAD.to_string());
+    QueueStatements {
+        look: make("waiting for a lock", &standing.replace("{place}", FIND_PLACE)),
+        enter: make("entering the queue", &standing.replace("{place}", TAKE_PLACE)),
+        leave: make("leaving the queue", &LEAVE.replace("{notify}", NOTIFY_DEPARTURE)),
+        waiters: make("listing waiters", WAITERS),
+        prune: make("removing old rows", PRUNE),
+    }
+}
+
+/// Fills in the queue's part of a statement that grants the lock `name` to the holders that `served` selects.
+///
+/// `{is_reserved}` is true if waiters keep the claim out, `{is_awaited}` if the release must be announced to the next
+/// waiter, and `{dequeue}` follows the last common table expression.
+pub(crate) fn for_turn(sql: &str, turn: Turn, name: &str, served: &str) -> String {
+    // As `exists`, the planner could hash the whole table.
+    let has_entry = |condition: &str| {
+        let entries = format!("{{q}} z where z.name = {name} and z.expires_at > clock_timestamp(){condition}");
+        format!("((select true from {entries} limit 1) is not null)")
+    };
+    let (is_reserved, is_awaited, dequeue) = match turn {
+        Turn::Unqueued => ("false".to_owned(), "false".to_owned(), ""),
+        Turn::Newcomer => (has_entry(""), "false".to_owned(), ""),
+        Turn::Admitted => ("false".to_owned(), has_entry(" and z.holder <> $2"), DEQUEUE),
+    };
+    let sql = sql.replace("{is_reserved}", &is_reserved).replace("{is_awaited}", &is_awaited);
+    sql.replace("{dequeue}", &dequeue.replace("{served}", served).replace("{notify}", NOTIFY_DEPARTURE))
+}
