@@ -97,13 +97,13 @@ impl MySqlStore {
         MySqlStore::over(Client::borrow(config, pool).await?).await
     }
 
-    async fn over(client: Arc<Client>) -> Result<MySqlStore> {
+    pub(crate) async fn over(client: Arc<Client>) -> Result<MySqlStore> {
         let realm = KnownRealm::new(init::read(&client).await?);
         let server = ServerStatus::read(&client).await;
         lock_sql::log_warnings("mysql", &server.findings(&[]));
         let guarantees = server.guarantees();
         let decoder = RowDecoder { realm, retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()) };
-        let context = dialect::context(&client, decoder, &server.variables);
+        let context = dialect::context(&client, decoder, &server.variables, server.has_queue);
         Ok(MySqlStore { context, guarantees, facts: server.facts().into(), has_one_writer: server.has_one_writer() })
     }
 

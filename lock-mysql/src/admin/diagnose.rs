@@ -6,10 +6,22 @@ use lock_core::{Finding, Guarantees, Realm, Result};
 use crate::admin::guarantees::ServerStatus;
 use crate::admin::{fence_rows, init};
 use crate::client::{Client, connect};
+use crate::config::Mode;
 
 /// The codes of the findings. Every answer has each of them.
-pub(crate) const FINDING_CODES: &[&str] =
-    &["version", "durability", "table", "replica", "quorum", "proxy", "connections", "clock", "guarantees", "realm"];
+pub(crate) const FINDING_CODES: &[&str] = &[
+    "version",
+    "durability",
+    "table",
+    "queue",
+    "replica",
+    "quorum",
+    "proxy",
+    "connections",
+    "clock",
+    "guarantees",
+    "realm",
+];
 
 /// The findings about the server and the tables, for a store that promised this when it was opened,
 /// and that knows the data as this realm.
@@ -24,6 +36,10 @@ pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Rea
     let (server, config) = (ServerStatus::read(client).await, client.config());
     let outsiders = if config.hosts.len() > 1 { connect::outsiders(config).await } else { Vec::new() };
     findings.extend(server.findings(&outsiders));
+    findings.push(match config.mode {
+        Mode::Rows => lock_sql::queue_finding(server.has_queue, "mysql"),
+        Mode::Advisory => Finding::info("queue", "not relevant: waiters for advisory locks poll"),
+    });
     findings.push(connections_finding(config.connections, client.pools.is_borrowed()));
     findings.push(Finding::guarantees(promised, &server.guarantees()));
     Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, realm, known))

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use lock_core::kit::ClockOffset;
 use lock_core::kit::sql::FailOver;
-use lock_core::{Fact, Fault, Faults, Finding, Guarantees};
+use lock_core::{Fact, Fault, Faults, Finding, Guarantees, WaitStyle};
 use lock_sql::AT_BEST;
 
 use crate::admin::replicas::Replicas;
@@ -12,7 +12,9 @@ use crate::client::Client;
 use crate::client::failover::CLUSTER_VARIABLES;
 use crate::client::reply::Reply;
 use crate::client::variables::{Variables, named};
+use crate::config::Mode;
 use crate::error;
+use crate::layout::queue;
 use crate::layout::record::{number, text};
 
 /// The results of all probes. A failed probe leaves its field empty, and never prevents locking.
@@ -26,6 +28,7 @@ pub(crate) struct ServerStatus {
     /// True if a proxy sends reads to another server than writes.
     pub(crate) is_split: Option<bool>,
     pub(crate) clock: Option<ClockOffset>,
+    pub(crate) has_queue: bool,
 }
 
 const DURABILITY: [&str; 5] =
@@ -56,6 +59,7 @@ impl ServerStatus {
             durable: client.config().durable,
             is_split: which(reader).zip(which(writer)).map(|(reader, writer)| reader != writer),
             clock,
+            has_queue: client.config().mode == Mode::Rows && client.probe(queue::PROBE).await.is_some(),
         }
     }
 
@@ -66,7 +70,7 @@ impl ServerStatus {
 
     /// The guarantees of a store on this server.
     pub(crate) fn guarantees(&self) -> Guarantees {
-        AT_BEST.given(&self.facts())
+        AT_BEST.waiting(if self.has_queue { WaitStyle::Queued } else { WaitStyle::Polled }).given(&self.facts())
     }
 
     /// Returns true if all writers use one server, so that a row lock can fence a transaction.
@@ -187,6 +191,7 @@ mod tests {
             variables: shown(),
             replicas: Replicas { counters, threads, was_seen: Some(false), has_several_hosts: false },
             is_split: Some(false),
+            has_queue: true,
             clock: Some(ClockOffset::default()),
             ..ServerStatus::default()
         }

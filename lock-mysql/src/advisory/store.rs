@@ -9,6 +9,7 @@ use lock_core::{
 };
 
 use crate::advisory::named_locks::{NamedLocks, lock_name, marker, marker_of};
+use crate::client::Client;
 use crate::client::reply::Reply;
 use crate::config::{Mode, MySqlConfig};
 use crate::layout::record::number;
@@ -49,8 +50,9 @@ impl AdvisoryStore {
     ///
     /// Read-only, except that it may record in the meta table that a replica exists.
     pub async fn connect(mut config: MySqlConfig) -> Result<AdvisoryStore> {
-        config.mode = Mode::Rows;
-        let rows = MySqlStore::connect(config).await?;
+        config.mode = Mode::Advisory;
+        config.check()?;
+        let rows = MySqlStore::over(Client::dedicated(&config)).await?;
         Ok(AdvisoryStore { named_locks: NamedLocks::new(&rows.context.client, &rows.context.statements.release), rows })
     }
 

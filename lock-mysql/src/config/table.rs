@@ -4,8 +4,8 @@ use std::fmt;
 
 use lock_core::{Error, Result};
 
-/// The name of the lease table. Related tables add the suffixes `_shares`, `_fence`, `_shares_fence` and
-/// `_meta`.
+/// The name of the lease table. Related tables add the suffixes `_shares`, `_fence`, `_shares_fence`,
+/// `_meta` and `_queue`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
     database: String,
@@ -68,7 +68,7 @@ impl Table {
     const TABLES: [(&str, &str); 5] =
         [("", "t"), ("_shares", "s"), ("_fence", "tf"), ("_shares_fence", "sf"), ("_meta", "m")];
 
-    /// The names of all tables within the database.
+    /// The names of the required tables within the database.
     pub(crate) fn names(&self) -> [String; 5] {
         Self::TABLES.map(|(ending, _)| format!("{}{ending}", self.name))
     }
@@ -84,6 +84,7 @@ impl Table {
             match mark {
                 "far" => text.push_str("'9999-12-31 00:00:00'"),
                 "database" => text.extend(["`", &self.database, "`"]),
+                "q" => text.extend(["`", &self.database, "`.`", &self.name, "_queue`"]),
                 _ => {
                     let table = Self::TABLES.iter().find(|(_, known)| *known == mark);
                     let (ending, _) = table.expect("BUG: a placeholder is known");

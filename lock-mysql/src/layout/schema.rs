@@ -74,6 +74,17 @@ create table if not exists {sf} (
     primary key (name, token, holder),
     foreign key (name, token, holder) references {s} (name, token, holder) on update cascade on delete cascade
 ) engine = InnoDB row_format = dynamic;
+create table if not exists {q} (
+    name varbinary(513) not null,
+    holder binary(16) not null,
+    place bigint not null,
+    most int unsigned not null,
+    since datetime(6) not null,
+    expires_at datetime(6) not null,
+    info blob,
+    primary key (name, holder),
+    key in_order (name, place, holder)
+) engine = InnoDB row_format = dynamic;
 insert ignore into {m} (id, version, realm, floor, pruned_to) values (1, {version}, {realm}, 0, x'00');
 ";
 

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use lock_core::kit::has_news;
 use lock_core::{Attempt, Claim, Contention, HeldBy, Lease, LockName, Realm, Result, Share, Space};
-use lock_sql::{Batches, CommonStatements, Dialect, Entry, Pruner, Round};
+use lock_sql::{Batches, CommonStatements, Dialect, Entry, Pruner, Queue, Round};
 use sqlx::mysql::MySqlRow;
 use tokio::time::sleep;
 
 use crate::client::Client;
 use crate::client::reply::Reply;
 use crate::client::variables::Variables;
+use crate::layout::queue;
 use crate::layout::record::lease_values;
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::Statements;
@@ -21,13 +22,19 @@ use crate::protocol::{Context, acquire, convert, hand_over, release, renew};
 
 const MAX_BATCH_CLAIMS: usize = 128;
 
-pub(crate) fn context(client: &Arc<Client>, decoder: RowDecoder, variables: &Variables) -> Arc<Context> {
+pub(crate) fn context(
+    client: &Arc<Client>,
+    decoder: RowDecoder,
+    variables: &Variables,
+    has_queue: bool,
+) -> Arc<Context> {
     // With one batch in flight, the next gathers the most. Further connections are for full batches, and for calls
     // that hang.
     let (pools, in_flight) = (&client.pools, (1, client.config().connections));
     Arc::new_cyclic(|cx| Context {
         client: client.clone(),
-        statements: Statements::new(variables.catch_up_setting()),
+        statements: Statements::new(variables.catch_up_setting(), variables.logs_statements()),
+        queue: has_queue.then(|| Queue::new(queue::statements(), false, client.config().poll_interval)),
         decoder,
         logs_statements: variables.logs_statements(),
         pruner: Pruner::new::<Context>(client.config().prune_after),
@@ -64,6 +71,10 @@ impl Dialect for Context {
 
     fn realm(&self) -> Realm {
         self.decoder.realm.current()
+    }
+
+    fn queue(&self) -> Option<&Queue<Statement>> {
+        self.queue.as_ref()
     }
 
     fn max_requests(_: &Claim) -> u64 {

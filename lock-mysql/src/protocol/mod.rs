@@ -18,9 +18,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use lock_core::{Attempt, Claim};
-use lock_sql::{Batches, Pruner};
+use lock_sql::{Batches, Pruner, Queue};
 
 use crate::client::Client;
+use crate::layout::statement::Statement;
 use crate::layout::statements::Statements;
 use crate::protocol::outcome::RowDecoder;
 use crate::protocol::wait::Poller;
@@ -32,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) decoder: RowDecoder,
     /// The server logs statements, so a request waits for a fenced transaction.
     logs_statements: bool,
+    queue: Option<Queue<Statement>>,
     pruner: Pruner,
     /// A task is removing expired shares.
     is_removing_shares: Arc<AtomicBool>,

@@ -12,6 +12,7 @@ use sqlx::MySqlPool;
 
 use crate::fence::passes;
 use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, try_open, until, warnings};
+use crate::queue::serve_in_order;
 use crate::runs::keep_record;
 
 fn galera() -> MariaDb {
@@ -91,6 +92,7 @@ async fn a_single_primary_group_has_a_fence_and_keeps_run_records() {
     let url = deploy(group.primary(), &group.hosts()).await;
     assert!(table_fence_admits(group.primary(), "mode=rows").await);
     keep_record(&*open(&url).await, "nightly").await;
+    serve_in_order(&*open(&url).await, group.primary()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -110,6 +112,7 @@ async fn a_server_of_a_galera_cluster_is_refused_for_correctness_and_grants_lock
     assert!(!table_fence_admits(&server, "mode=rows").await);
     assert_entering_is_replicated(&server, "show status like 'wsrep_last_committed'");
     keep_record(&*store, "nightly").await;
+    serve_in_order(&*store, &server).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

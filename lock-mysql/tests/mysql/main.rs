@@ -21,6 +21,7 @@ mod mysql_releases;
 #[cfg(feature = "sqlx-pool")]
 mod own_pool;
 mod pruning;
+mod queue;
 mod races;
 mod read_only;
 mod rights;

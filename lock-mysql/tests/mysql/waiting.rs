@@ -14,11 +14,13 @@ fn count_statements(table: &Table) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_waiters_cost_as_much_as_one_and_leave_nothing_behind() {
+async fn without_the_queue_a_hundred_waiters_cost_as_much_as_one_and_leave_nothing_behind() {
     // Nobody else asks this server.
     let server = lock_testkit::MariaDb::start(&[]);
     let table = Table { server: server.into(), name: "leasehold".to_owned() };
     crate::fixture::init(&table.server.url()).await.unwrap();
+    // With the queue, each waiter extends its entry once a second.
+    table.server.sql("drop table leasehold_queue");
     let url = format!("{}?connections=2", table.server.url());
     let holder = locks(&open(&url).await).lock("job").acquire().await.unwrap();
     let others = locks(&open(&url).await);
@@ -71,8 +73,11 @@ async fn a_waiter_whose_connection_died_without_a_word_learns_of_a_release() {
     let proxy = Proxy::to(table.server.port());
     let far = table.open_through(&proxy, "&connect_timeout=500ms&response_timeout=500ms").await;
     let holder = locks(&table.open().await).lock("job").acquire().await.unwrap();
-    let waiter = tokio::spawn(locks(&far).lock("job").acquire());
-    until("the look of a waiter", || table.count_connections("time_ms < 200") > 1).await;
+    let (waits, mut waiting) = tokio::sync::mpsc::unbounded_channel();
+    let before = table.count_connections("true");
+    let waiter = tokio::spawn(locks(&far).lock("job").on_wait(move |_| _ = waits.send(())).acquire());
+    waiting.recv().await.unwrap();
+    until("the connection that polls", || table.count_connections("true") > before).await;
     proxy.drop_traffic();
     holder.release().await.unwrap();
     let next = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("in time").unwrap().unwrap();

@@ -6,4 +6,5 @@ mod fixture;
 mod idle;
 mod load;
 mod pruning;
+mod queue;
 mod server;

@@ -13,6 +13,8 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
     const ADMIN: &str;
     /// The condition for a lease row that has not been released.
     const IS_HELD: &str;
+    /// What follows a user's name in `grant` and `revoke`.
+    const USER_SUFFIX: &str;
 
     fn start() -> Self;
     fn start_with_clock() -> Self;
@@ -25,6 +27,11 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
     fn pause(&self);
     fn resume(&self);
     fn set_clock(&self, ahead: i64);
+
+    /// Starts a server for [`count_writes`](Server::count_writes).
+    fn start_counting() -> Self;
+    /// Returns how many statements have tried to change a table, whether or not they found a row.
+    fn count_writes(&self) -> u32;
 
     fn sql(&self, sql: &str) -> String;
     /// Creates a user with the table's name, and with the documented privileges on it.
@@ -92,8 +99,19 @@ macro_rules! controls {
 impl Server for PostgresServer {
     const ADMIN: &str = "postgres";
     const IS_HELD: &str = "holder is not null";
+    const USER_SUFFIX: &str = "";
 
     controls!(PostgresServer);
+
+    fn start_counting() -> PostgresServer {
+        let server = PostgresServer::start(&["shared_preload_libraries=pg_stat_statements"]);
+        server.psql("create extension pg_stat_statements");
+        server
+    }
+
+    fn count_writes(&self) -> u32 {
+        self.psql("select sum(calls) from pg_stat_statements where query ~ '(insert|update|delete) '").parse().unwrap()
+    }
 
     fn sql(&self, sql: &str) -> String {
         self.psql(sql)
@@ -102,7 +120,7 @@ impl Server for PostgresServer {
     fn add_user(&self, table: &str) {
         self.psql(&format!(
             "create role {table} login;
-             grant select, insert, update, delete on {table}, {table}_shares to {table};
+             grant select, insert, update, delete on {table}, {table}_shares, {table}_queue to {table};
              grant select, update on {table}_meta to {table}"
         ));
     }
@@ -133,8 +151,18 @@ impl Server for PostgresServer {
 impl Server for MariaDb {
     const ADMIN: &str = "root";
     const IS_HELD: &str = "state = 'held'";
+    const USER_SUFFIX: &str = "@'127.0.0.1'";
 
     controls!(MariaDb);
+
+    fn start_counting() -> MariaDb {
+        MariaDb::start(&[])
+    }
+
+    fn count_writes(&self) -> u32 {
+        let shown = self.sql("show global status where variable_name in ('Com_insert', 'Com_update', 'Com_delete')");
+        shown.split_whitespace().filter_map(|word| word.parse::<u32>().ok()).sum()
+    }
 
     fn sql(&self, sql: &str) -> String {
         MariaDb::sql(self, sql)
@@ -145,6 +173,7 @@ impl Server for MariaDb {
             "create user {table}@'127.0.0.1';
              grant select, insert, update, delete on locks.{table} to {table}@'127.0.0.1';
              grant select, insert, update, delete on locks.{table}_shares to {table}@'127.0.0.1';
+             grant select, insert, update, delete on locks.{table}_queue to {table}@'127.0.0.1';
              grant select, insert on locks.{table}_fence to {table}@'127.0.0.1';
              grant select, insert on locks.{table}_shares_fence to {table}@'127.0.0.1';
              grant select, update on locks.{table}_meta to {table}@'127.0.0.1'"

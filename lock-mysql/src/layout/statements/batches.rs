@@ -1,7 +1,9 @@
 //! The SQL for batches of locks, which is built for each batch.
 
 use lock_core::Claim;
+use lock_sql::Turn;
 
+use crate::layout::queue::is_reserved;
 use crate::layout::record::{claim_values, lease_values, row_columns};
 use crate::layout::statement::{Statement, Step, places};
 
@@ -14,8 +16,8 @@ use crate::layout::statement::{Statement, Step, places};
 const REQUEST: &str = concat!(
     "start transaction;
      insert into {t} (name, holder, state, token, since, expires_at, info, value)
-         select c.wanted, c.taker, 'held', 0, utc_timestamp(6), timestampadd(microsecond, c.ttl, utc_timestamp(6)),
-             c.about, c.published
+         select c.wanted, c.taker, 'held', {is_reserved}, utc_timestamp(6),
+             timestampadd(microsecond, c.ttl, utc_timestamp(6)), c.about, c.published
          from ({claims}) c
          join (select name as found from {tf} where name in ({names}) for update skip locked) f on f.found = c.wanted
          on duplicate key update
@@ -32,11 +34,12 @@ const REQUEST: &str = concat!(
      commit"
 );
 
-const IS_GRANTED: &str = "(state = 'free' or expires_at <= utc_timestamp(6) or {is_own})";
+/// The token of the proposed row, which is not otherwise used, says whether the name is reserved for waiters.
+const IS_GRANTED: &str = "((state = 'free' or expires_at <= utc_timestamp(6)) and not values(token) or {is_own})";
 
 const IS_OWN: &str = "(state = 'held' and holder = values(holder))";
 
-pub(crate) fn request_batch<'c>(claims: impl Iterator<Item = &'c Claim>) -> Step {
+pub(crate) fn request_batch<'c>(claims: impl Iterator<Item = &'c Claim>, turn: Turn) -> Step {
     const VALUES_PER_CLAIM: usize = 5;
     let values: Vec<_> = claims.flat_map(claim_values).collect();
     let firsts = || (1..=values.len()).step_by(VALUES_PER_CLAIM);
@@ -46,6 +49,7 @@ pub(crate) fn request_batch<'c>(claims: impl Iterator<Item = &'c Claim>) -> Step
     };
     let rows = firsts().map(row).collect::<Vec<_>>().join(" union all ");
     let sql = REQUEST.replace("{is_granted}", IS_GRANTED).replace("{is_own}", IS_OWN);
+    let sql = sql.replace("{is_reserved}", &is_reserved(turn, "c.wanted"));
     Statement::new("acquiring locks", sql.replace("{claims}", &rows).replace("{names}", &places(firsts())))
         .with(&values)
 }

@@ -15,7 +15,7 @@ use crate::layout::statement::Statement;
 /// the number of `@others` that have shares and their least limit, and if the claim has its own
 /// lease already, as `@whole` or `@shared`. Without a row all are 0 or null, and nothing is granted.
 const LOCK_NAME: &str = "set @taken = null, @marked = 0, @whole = 0, @shared = 0, @others = 0, @least = null,
-        @fenced = 0;
+        @fenced = 0, @reserved = 0;
     start transaction;
     select state not in ('free', 'shared') and expires_at > utc_timestamp(6),
             coalesce(wanted_by <> $2 and wanted_until > utc_timestamp(6), 0),
@@ -31,24 +31,26 @@ const SHOW_NAME: &str = concat!(
     "select ",
     row_columns!(),
     ", 'name' as role, if(l.wanted_by <> $2, timestampdiff(microsecond, utc_timestamp(6), l.wanted_until), 0) as marked,
-      @fenced as fenced
+      @fenced as fenced, @reserved as reserved
       from {m} m join {t} l on l.name = $1 where m.id = 1
       union all
       select ",
     row_columns!(),
-    ", 'own', 0, 0 from {m} m join {s} l on l.name = $1 and l.holder = $2
+    ", 'own', 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder = $2
       where m.id = 1 and l.state = 'held' and l.expires_at > utc_timestamp(6)
       union all
       (select ",
     row_columns!(),
-    ", 'other', 0, 0 from {m} m join {s} l on l.name = $1 and l.holder <> $2
+    ", 'other', 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder <> $2
       where m.id = 1 order by l.expires_at limit 1)"
 );
 
 /// Grants a share of the limit `$6`, if the limits of all admit it and no other claim has a mark. A
 /// claim that has its lease is given it again, whatever that is of.
 pub(super) const GRANT: &str = "{lock_name};
-    set @granted = not @taken and not @marked and not @shared and @others < least($6, coalesce(@least, $6));
+    {read_queue}
+    set @granted = not @reserved and not @taken and not @marked and not @shared
+        and @others < least($6, coalesce(@least, $6));
     update {t} set
             token = token + 1, state = 'shared', since = utc_timestamp(6), expires_at = {far}, info = null, value = null
         where name = $1 and @granted and {name_is_unfenced};
@@ -59,6 +61,7 @@ pub(super) const GRANT: &str = "{lock_name};
     insert into {sf} (name, token, holder)
         select name, token, holder from {s} where name = $1 and holder = $2 and @granted;
     {extend_own};
+    {dequeue}
     {show_name};
     commit";
 
@@ -75,7 +78,8 @@ const EXTEND_OWN: &str = "update {s} set expires_at = timestampadd(microsecond, 
 /// (`$6` is its time, or 0) leaves or extends its mark, unless another has one. A share of the
 /// claim's own holder is in the way too, and is not extended.
 pub(super) const TAKE_OVER: &str = "{lock_name};
-    set @granted = not @taken and not @shared and not @others;
+    {read_queue}
+    set @granted = not @reserved and not @taken and not @shared and not @others;
     update {t} set
             token = token + 1, state = 'held', holder = $2, since = utc_timestamp(6),
             expires_at = timestampadd(microsecond, $3, utc_timestamp(6)), info = $4, value = $5,
@@ -86,6 +90,7 @@ pub(super) const TAKE_OVER: &str = "{lock_name};
         where name = $1 and $6 > 0 and @others and not @taken and not @shared and not @marked;
     set @shared = 0;
     {extend_own};
+    {dequeue}
     {show_name};
     commit";
 

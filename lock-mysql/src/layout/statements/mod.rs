@@ -11,21 +11,22 @@ mod grants;
 pub(crate) mod runs;
 mod shares;
 
-use lock_sql::{CommonStatements, LeaseStatements};
+use lock_sql::{ByTurn, CommonStatements, LeaseStatements, Turn};
 
+use crate::layout::queue::{for_turn, is_reserved};
 use crate::layout::record::row_columns;
 use crate::layout::statement::{Statement, places};
 
 /// The statements of a store.
 pub(crate) struct Statements {
     pub(crate) common: CommonStatements<Statement>,
-    pub(crate) request: Statement,
-    pub(crate) look: Statement,
+    pub(crate) request: ByTurn<Statement>,
+    pub(crate) look: ByTurn<Statement>,
     pub(crate) commit_probe: Statement,
     pub(crate) insert_free: Statement,
     pub(crate) insert_and_request: Statement,
-    pub(crate) grant: Statement,
-    pub(crate) take_over: Statement,
+    pub(crate) grant: ByTurn<Statement>,
+    pub(crate) take_over: ByTurn<Statement>,
     pub(crate) remove_ended: Statement,
     pub(crate) hand_over: Statement,
     pub(crate) downgrade: Statement,
@@ -53,7 +54,7 @@ const REQUEST: &str = "update {t} set
         value = $5
     where name = $1
         and ((state = 'held' and holder = $2)
-            or (state = 'free' or expires_at <= utc_timestamp(6)) and {name_is_unfenced})
+            or (state = 'free' or expires_at <= utc_timestamp(6)) and not {is_reserved} and {name_is_unfenced})
         and (select realm from {m} where id = 1) = $6";
 
 /// Gives the lock of `$7` to `$2`, unless its token is above `$8`.
@@ -75,7 +76,11 @@ const COMMIT_PROBE: &str = "start transaction;
     commit";
 
 /// The row of a name; only its realm, if there is none.
-const LOOK: &str = concat!("select ", row_columns!(), " from {m} m left join {t} l on l.name = $1 where m.id = 1");
+const LOOK: &str = concat!(
+    "select ",
+    row_columns!(),
+    ", {is_reserved} as reserved from {m} m left join {t} l on l.name = $1 where m.id = 1"
+);
 
 /// Inserts the first rows of these `{names}`, which nobody holds; `{wanted}` selects the same ones.
 /// Their token is that of the floor, below which are those of all rows that were removed. The floor is
@@ -206,16 +211,24 @@ const IS_IDLE: &str = "expires_at < timestampadd(microsecond, -$1, utc_timestamp
 
 impl Statements {
     /// `catch_up` is the session setting with which run records are read.
-    pub(crate) fn new(catch_up: Option<(&str, &str)>) -> Statements {
+    pub(crate) fn new(catch_up: Option<(&str, &str)>, logs_statements: bool) -> Statements {
+        let request = |turn| match turn {
+            Turn::Newcomer if logs_statements => {
+                for_turn(&format!("{{read_queue}}{}", REQUEST.replace("{is_reserved}", "@reserved")), turn)
+            }
+            _ => REQUEST.replace("{is_reserved}", &is_reserved(turn, "$1")),
+        };
         Statements {
             common: common(catch_up),
-            request: make("acquiring a lock", REQUEST).followed_by_read(),
-            look: make("acquiring a lock", LOOK),
+            request: ByTurn::new(|turn| make("acquiring a lock", &request(turn)).followed_by_read()),
+            look: ByTurn::new(|turn| {
+                make("acquiring a lock", &LOOK.replace("{is_reserved}", &is_reserved(turn, "$1")))
+            }),
             commit_probe: make("acquiring a lock", COMMIT_PROBE),
             insert_free: make("acquiring a shared lock", &insert_free(1)),
-            insert_and_request: make("acquiring a lock", &format!("{};{REQUEST}", insert_free(1))),
-            grant: grants::expand("acquiring a shared lock", grants::GRANT),
-            take_over: grants::expand("acquiring a lock", grants::TAKE_OVER),
+            insert_and_request: make("acquiring a lock", &format!("{};{}", insert_free(1), request(Turn::Unqueued))),
+            grant: ByTurn::new(|turn| grants::expand("acquiring a shared lock", &for_turn(grants::GRANT, turn))),
+            take_over: ByTurn::new(|turn| grants::expand("acquiring a lock", &for_turn(grants::TAKE_OVER, turn))),
             remove_ended: make("removing expired shared locks", grants::REMOVE_ENDED),
             hand_over: make("handing over a lock", HAND_OVER),
             downgrade: grants::expand("converting a lease", grants::DOWNGRADE),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use lock_core::kit::PendingOp;
 use lock_core::kit::sql::row_name_of;
 use lock_core::{Attempt, Claim};
+use lock_sql::{Turn, turn};
 
 use crate::client::pool::PooledConnection;
 use crate::layout::statement::{Statement, Value};
@@ -44,7 +45,10 @@ async fn request(cx: &Context, connection: &mut PooledConnection, mut batch: Vec
     if batch.is_empty() {
         return batch;
     }
-    let step = request_batch(batch.iter().map(|pending| &pending.op));
+    // A claim that is refused a free name sends its own statement, so one that ignores the queue loses nothing.
+    let has_newcomer = batch.iter().any(|pending| turn(&pending.op) == Turn::Newcomer);
+    let turn = if has_newcomer { Turn::Newcomer } else { Turn::Unqueued };
+    let step = request_batch(batch.iter().map(|pending| &pending.op), turn);
     let reply = run_batch(&cx.client, connection, &step).await;
     let mut missing = Vec::new();
     match reply.and_then(|reply| reply.map(|reply| cx.decoder.rows(&reply)).transpose()) {

@@ -6,11 +6,11 @@ pub(crate) mod shared;
 use lock_core::kit::Submission;
 use lock_core::kit::sql::{Home, row_name_of};
 use lock_core::{Attempt, Claim, Effect, Error, Lease, Result, Share};
-use lock_sql::may_have_mark;
+use lock_sql::{Turn, may_have_mark, reserved, turn};
 
 use crate::client::batch::Outcome;
 use crate::client::reply::Reply;
-use crate::layout::record::{Row, State, grant_values};
+use crate::layout::record::{Row, State, grant_values, number};
 use crate::layout::statement::Statement;
 use crate::protocol::Context;
 use crate::protocol::acquire::shared::{blocked, request_share};
@@ -20,8 +20,8 @@ use crate::protocol::prune::maybe_prune;
 pub(super) async fn request(cx: &Context, claim: &Claim, is_last: bool) -> Result<Option<Attempt>> {
     // Nearly all that ask for a lock find it without shares, but a writer comes among readers.
     let expects_shares = claim.share() == Share::Write || Home::of(claim)[0] == Home::Share || may_have_mark(claim);
-    // Only the request for a share tells a fenced transaction from a lost race.
-    match expects_shares || is_last {
+    // Only the request for a share tells a fenced transaction from a lost race, or deletes a queue entry.
+    match expects_shares || is_last || turn(claim) == Turn::Admitted {
         true => request_share(cx, claim, is_last).await,
         false => request_lock(cx, claim).await,
     }
@@ -34,11 +34,11 @@ async fn request_lock(cx: &Context, claim: &Claim) -> Result<Option<Attempt>> {
         Submission::Batched(Some(attempt)) => return Ok(Some(attempt)),
         Submission::Batched(None) => None,
     };
-    if let Some(attempt) = grant_lock(cx, &cx.statements.request, claim).await? {
+    if let Some(attempt) = grant_lock(cx, cx.statements.request.get(turn(claim)), claim).await? {
         return Ok(Some(attempt));
     }
     drop(permit);
-    let Some(row) = look(cx, claim).await? else {
+    let Some((row, is_reserved)) = look(cx, claim).await? else {
         let attempt = grant_lock(cx, &cx.statements.insert_and_request, claim).await;
         maybe_prune(cx, 1).await;
         return attempt;
@@ -46,15 +46,19 @@ async fn request_lock(cx: &Context, claim: &Claim) -> Result<Option<Attempt>> {
     if row.state == State::Shared {
         return request_share(cx, claim, false).await;
     }
+    if is_reserved && !row.is_taken() {
+        return Ok(Some(reserved()));
+    }
     // Otherwise it was released since, its fence row is locked, or the realm has changed.
     let is_in_the_way = row.is_taken() && !row.is_held_by(claim.holder());
     Ok(is_in_the_way.then(|| cx.decoder.held(&row)))
 }
 
-/// Reads the row of the claim's name.
-async fn look(cx: &Context, claim: &Claim) -> Result<Option<Row>> {
-    let reply = cx.client.run(cx.statements.look.with(&[row_name_of(claim).into()])).await?;
-    Ok(cx.decoder.rows(&reply)?.pop())
+/// Reads the row of the claim's name, and whether it is reserved for waiters.
+async fn look(cx: &Context, claim: &Claim) -> Result<Option<(Row, bool)>> {
+    let reply = cx.client.run(cx.statements.look.get(turn(claim)).with(&[row_name_of(claim).into()])).await?;
+    let is_reserved = reply.rows().any(|row| number(row, "reserved") == Some(1_u8));
+    Ok(cx.decoder.rows(&reply)?.pop().map(|row| (row, is_reserved)))
 }
 
 /// Runs a statement that grants a lock, if it can. The last of its results says whether it did.
@@ -78,5 +82,5 @@ pub(super) async fn granted(cx: &Context, reply: &Reply, claim: &Claim) -> Resul
         let text = format!("{}: the token of \"{}\" could not be read after its grant", reply.server, claim.name());
         Error::new(error.kind(), Effect::Unknown, text).with_source(error)
     })?;
-    Ok(row.filter(|row| row.is_held_by(claim.holder())).map(|row| cx.decoder.lease(claim, row.token)))
+    Ok(row.filter(|(row, _)| row.is_held_by(claim.holder())).map(|(row, _)| cx.decoder.lease(claim, row.token)))
 }

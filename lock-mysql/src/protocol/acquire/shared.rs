@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::kit::sql::{Home, row_name_of};
 use lock_core::{Attempt, Claim, Contention, Error, HeldBy, Result};
-use lock_sql::{MARK_INTERVAL, note_mark, to_micros};
+use lock_sql::{MARK_INTERVAL, leaves_mark, note_mark, reserved, to_micros, turn};
 
 use crate::client::batch::Outcome;
 use crate::client::reply::Reply;
@@ -25,6 +25,8 @@ pub(crate) struct Standing {
     marked: Duration,
     /// Only a fenced transaction of the last holder prevented the grant.
     is_fenced: bool,
+    /// The name has waiters, which the claim may not pass.
+    is_reserved: bool,
 }
 
 impl Standing {
@@ -54,7 +56,7 @@ pub(crate) async fn blocked(cx: &Context, error: Error) -> Result<Attempt> {
 /// that have ended, or a locked fence row. If this request `is_last`, a locked fence row counts as a holder.
 pub(crate) async fn request_share(cx: &Context, claim: &Claim, is_last: bool) -> Result<Option<Attempt>> {
     let is_whole = Home::of(claim)[0] == Home::Name;
-    let marks = is_whole && claim.queues();
+    let marks = is_whole && leaves_mark(claim);
     if marks {
         note_mark(claim);
     }
@@ -63,7 +65,7 @@ pub(crate) async fn request_share(cx: &Context, claim: &Claim, is_last: bool) ->
         false => (&cx.statements.grant, u64::from(claim.share().limit())),
     };
     let values = grant_values(claim, last.into());
-    let reply = match cx.client.try_run(statement.with(&values)).await? {
+    let reply = match cx.client.try_run(statement.get(turn(claim)).with(&values)).await? {
         Outcome::Done(reply) => reply,
         // The row is busy with other grants, which may leave room for this share.
         Outcome::RowLocked(error) if !is_whole && !cx.logs_statements => return Err(error),
@@ -89,6 +91,9 @@ pub(crate) async fn request_share(cx: &Context, claim: &Claim, is_last: bool) ->
     if name.is_taken() {
         return Ok(Some(cx.decoder.held(name)));
     }
+    if standing.is_reserved {
+        return Ok(Some(reserved()));
+    }
     if standing.has_ended_share() {
         return remove_ended_shares(cx, claim).await.map(|removed| (!removed).then(busy));
     }
@@ -113,6 +118,7 @@ pub(crate) fn read_standing(cx: &Context, reply: &Reply) -> Result<Standing> {
             Some("name") => {
                 standing.marked = Duration::from_micros(number(found, "marked").unwrap_or(0));
                 standing.is_fenced = number(found, "fenced") == Some(1_u8);
+                standing.is_reserved = number(found, "reserved") == Some(1_u8);
                 standing.name = Some(row);
             }
             Some("own") => standing.own = Some(row),
