@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Installs the current server releases that the full tier tests beside Debian's. `lock_testkit::Release` finds them.
+# With --cloud, installs only Kubernetes and MinIO.
 set -euo pipefail
 
 fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
@@ -10,7 +11,7 @@ servers=$cache/leasehold/servers
 
 from_conda() {
   command -v micromamba >/dev/null ||
-    fail "the full tier installs current servers from conda-forge; install micromamba and put it on the PATH"
+    fail "this server comes from conda-forge; install micromamba and put it on the PATH"
   micromamba create --quiet --yes --prefix "$directory" --override-channels --channel conda-forge "$@"
 }
 
@@ -67,6 +68,9 @@ install() {
   touch "$directory/installed"
 }
 
+install kubernetes-1.34 from_conda kubernetes-server=1.34
+install minio-2025 from_conda minio-server=2025
+[ "${1:-}" != --cloud ] || exit 0
 install valkey-9 from_conda valkey-server=9
 install redis-8 from_conda redis-server=8
 install postgres-18 from_conda postgresql=18

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the servers and tools that `./test.sh` needs. With --full, also those of the full tier. With --build, only
-# those that compile every crate.
+# those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -41,7 +41,13 @@ needed=(
   /usr/share/java/slf4j-nop.jar:libslf4j-java
   go:golang-go
 )
+needed_by_cloud=(
+  curl:curl
+  openssl:openssl
+  etcd:etcd-server
+)
 needed_by_full=(
+  curl:curl
   promtool:prometheus
   systemd-analyze:systemd
   valgrind:valgrind
@@ -62,6 +68,7 @@ needed_by_full=(
 case $* in
   "") ;;
   --build) needed=("${needed_to_build[@]}") ;;
+  --cloud) needed=("${needed_by_cloud[@]}") ;;
   --full) needed+=("${needed_by_full[@]}") ;;
   *) fail "unknown argument \"$*\" for --install; give --full or nothing" ;;
 esac
@@ -112,5 +119,5 @@ build_consul() {
 }
 
 install_packages
-[ "$*" = --build ] || build_consul
-[ "$*" != --full ] || scripts/install-current-servers.sh
+case $* in "" | --full) build_consul ;; esac
+case $* in --full | --cloud) scripts/install-current-servers.sh "$1" ;; esac

@@ -17,20 +17,25 @@
 //! | `server.rs` | operations that all servers share |
 //! | `release.rs` | current server releases |
 //! | `maintenance/` | the scenario that runs during routine operations |
-//! | `redis/`, `etcd/`, `consul/`, `mariadb/`, `postgres/`, `zookeeper/` | the servers |
+//! | `redis/`, `etcd/`, `consul/`, `mariadb/`, `postgres/`, `zookeeper/`, `kubernetes.rs`, `minio.rs` | the servers |
+//! | `daemon.rs`, `curl.rs` | a server process that can be restarted; requests to it |
 
 mod authority;
 mod clock;
 mod cluster;
 mod compat;
 mod consul;
+mod curl;
+mod daemon;
 mod disk;
 mod etcd;
 mod folder;
 mod go;
 mod kill_on_exit;
+mod kubernetes;
 mod maintenance;
 mod mariadb;
+mod minio;
 mod port;
 mod postgres;
 mod process;
@@ -52,8 +57,10 @@ pub use self::disk::Disk;
 pub use self::etcd::{Etcd, EtcdGrpcProxy, EtcdMember};
 pub use self::folder::new_folder;
 pub use self::go::{GoProgram, GoPrograms};
+pub use self::kubernetes::{KubeScheduler, Kubernetes};
 pub use self::maintenance::Maintenance;
 pub use self::mariadb::{MariaDb, MySqlGroup};
+pub use self::minio::Minio;
 pub use self::port::free_port;
 pub use self::postgres::{PgBouncer, PooledPostgres, PostgresServer, ReplicatedPostgres};
 pub use self::process::Process;

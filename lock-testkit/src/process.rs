@@ -104,6 +104,7 @@ pub(crate) fn not_installed(program: &str, error: &std::io::Error) -> ! {
 
 /// How to install a program. Users of `leasehold torture` read this too, and may have no checkout.
 fn install_advice(program: &str) -> String {
+    let from_conda = |package| format!("install {package} from conda-forge, and add its directory to PATH");
     let packages = match program.rsplit('/').next().unwrap_or(program) {
         "redis-server" | "redis-cli" => "redis-server",
         "redis-sentinel" => "redis-sentinel",
@@ -113,8 +114,11 @@ fn install_advice(program: &str) -> String {
         "mariadbd" | "mariadb" | "mariadb-install-db" => "mariadb-server-core mariadb-client-core",
         "java" | "zookeeper.jar" => "default-jre-headless libzookeeper-java libnetty-java",
         "setpriv" => "util-linux",
+        "curl" => "curl",
         "cc" => "gcc",
         "go" => "golang-go",
+        "kube-apiserver" | "kube-scheduler" => return from_conda("kubernetes-server"),
+        "minio" => return from_conda("minio-server"),
         _ => return "install it and add its directory to PATH".to_owned(),
     };
     format!("on Debian and Ubuntu, run: apt-get install {packages}")

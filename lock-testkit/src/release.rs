@@ -25,9 +25,13 @@ pub enum Release {
     Valkey9,
     /// ZooKeeper 3.9.
     ZooKeeper39,
+    /// Kubernetes 1.34, which Debian does not have.
+    Kubernetes134,
+    /// MinIO of 2025, which Debian does not have.
+    Minio2025,
 }
 
-const NAMES: [(Release, &str); 7] = [
+const NAMES: [(Release, &str); 9] = [
     (Release::Etcd37, "etcd-3.7"),
     (Release::MySql84, "mysql-8.4"),
     (Release::MySql9, "mysql-9"),
@@ -35,6 +39,8 @@ const NAMES: [(Release, &str); 7] = [
     (Release::Redis8, "redis-8"),
     (Release::Valkey9, "valkey-9"),
     (Release::ZooKeeper39, "zk-3.9"),
+    (Release::Kubernetes134, "kubernetes-1.34"),
+    (Release::Minio2025, "minio-2025"),
 ];
 
 thread_local! {
@@ -75,9 +81,7 @@ impl Release {
     ///
     /// If it is not installed.
     pub fn directory(self) -> PathBuf {
-        // PostgreSQL does not run as root, and its user cannot read root's home.
-        let cache = if rustix::process::getuid().is_root() { PathBuf::from("/var/cache") } else { user_cache() };
-        let directory = cache.join("leasehold/servers").join(self.name());
+        let directory = self.location();
         assert!(
             directory.join("installed").exists(),
             "{} is missing; ./test.sh --install --full installs it",
@@ -93,6 +97,17 @@ impl Release {
     /// If the release is not installed.
     pub fn program(self, name: &str) -> PathBuf {
         self.directory().join("bin").join(name)
+    }
+
+    /// One of its programs if it is installed, and otherwise the one on `PATH`.
+    pub(crate) fn program_or_on_path(self, name: &str) -> PathBuf {
+        if self.location().join("installed").exists() { self.program(name) } else { name.into() }
+    }
+
+    fn location(self) -> PathBuf {
+        // PostgreSQL does not run as root, and its user cannot read root's home.
+        let cache = if rustix::process::getuid().is_root() { PathBuf::from("/var/cache") } else { user_cache() };
+        cache.join("leasehold/servers").join(self.name())
     }
 }
 

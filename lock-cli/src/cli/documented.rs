@@ -62,7 +62,10 @@ fn refusal(file: &Path, words: &[String]) -> Option<String> {
 
 #[test]
 fn the_files_for_deployments_have_commands_that_there_are() {
-    let is_without = |file: &PathBuf| file.ends_with("Dockerfile") || file.extension().is_some_and(|of| of == "timer");
+    let is_without = |file: &PathBuf| {
+        ["Dockerfile", "kubernetes-role.yaml", "s3-policy.json"].iter().any(|name| file.ends_with(name))
+            || file.extension().is_some_and(|of| of == "timer")
+    };
     for file in files("docs/deploy").into_iter().filter(|file| !is_without(file)) {
         let text = fs::read_to_string(&file).unwrap();
         let commands = [in_text(&text), in_lists(&text)].concat();

@@ -1,0 +1,97 @@
+//! [`KubernetesConfig`], and its URL.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use lock_core::kit::{TIMEOUT_RANGE, check_duration};
+use lock_core::{Error, Result, StoreUrl};
+
+const KEYS: [&str; 6] = ["clock_skew", "context", "durable", "kubeconfig", "response_timeout", "server"];
+
+/// The settings of a [`KubernetesStore`](crate::KubernetesStore).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct KubernetesConfig {
+    /// The namespace of the Leases.
+    pub namespace: String,
+    /// The kubeconfig file. The default is `KUBECONFIG`, else the pod's service account, else `~/.kube/config`.
+    pub kubeconfig: Option<PathBuf>,
+    /// The kubeconfig's context. The default is its current one.
+    pub context: Option<String>,
+    /// The API server to use instead of the one in the kubeconfig or the pod, such as `https://10.0.0.1:6443`.
+    pub server: Option<String>,
+    /// Set it to false if the cluster's storage can lose an acknowledged write.
+    pub durable: Option<bool>,
+    /// The time limit of one call. The default is 5 s.
+    pub response_timeout: Duration,
+    /// How far the clocks of the API servers may differ. The default is 1 s.
+    pub clock_skew: Duration,
+}
+
+impl KubernetesConfig {
+    /// Creates the default configuration for a namespace.
+    pub fn new(namespace: impl Into<String>) -> KubernetesConfig {
+        KubernetesConfig {
+            namespace: namespace.into(),
+            kubeconfig: None,
+            context: None,
+            server: None,
+            durable: None,
+            response_timeout: Duration::from_secs(5),
+            clock_skew: Duration::from_secs(1),
+        }
+    }
+
+    /// Parses `kubernetes://NAMESPACE`. Its parameters have the names of the fields.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for any other form, or an invalid parameter.
+    pub fn from_url(url: &StoreUrl) -> Result<KubernetesConfig> {
+        url.only_keys(&KEYS)?;
+        let ([(namespace, None)], "" | "/", None) = (url.hosts(), url.path(), url.user()) else {
+            return Err(Error::invalid_config(format!(
+                "{url} is not of the form kubernetes://NAMESPACE; the server and the login come from the kubeconfig or the pod"
+            )));
+        };
+        let default = KubernetesConfig::new(namespace);
+        let config = KubernetesConfig {
+            kubeconfig: url.value("kubeconfig").map(PathBuf::from),
+            context: url.value("context").map(str::to_owned),
+            server: url.value("server").map(str::to_owned),
+            durable: url.flag("durable")?,
+            response_timeout: url.duration("response_timeout")?.unwrap_or(default.response_timeout),
+            clock_skew: url.duration("clock_skew")?.unwrap_or(default.clock_skew),
+            ..default
+        };
+        config.check().map(|()| config)
+    }
+
+    pub(crate) fn check(&self) -> Result<()> {
+        let name = &self.namespace;
+        let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+        if !(1..=63).contains(&name.len()) || !name.bytes().all(is_valid) {
+            let text = format!("invalid namespace {name:?}; use up to 63 lowercase letters, digits and hyphens");
+            return Err(Error::invalid_config(text));
+        }
+        check_duration("response_timeout", self.response_timeout, &TIMEOUT_RANGE)?;
+        check_duration("clock_skew", self.clock_skew, &TIMEOUT_RANGE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_names_only_a_namespace() {
+        let parse = |url: &str| KubernetesConfig::from_url(&url.parse().unwrap());
+        let config = parse("kubernetes://locks?context=eu&clock_skew=3s").unwrap();
+        assert_eq!((&*config.namespace, config.context.as_deref()), ("locks", Some("eu")));
+        assert_eq!(config.clock_skew, Duration::from_secs(3));
+        for rest in ["locks:6443", "locks/app", "a,b", "app:s3cret@locks", "api.test", "locks?prefix=a"] {
+            let error = parse(&format!("kubernetes://{rest}")).unwrap_err().to_string();
+            assert!(!error.contains("s3cret"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! [`KubernetesDriver`]: opens `kubernetes:`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+
+use crate::config::KubernetesConfig;
+use crate::store::{KubernetesStore, SURVIVES, connect};
+
+const DEFAULT_IDLE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Opens the Leases of a namespace at `kubernetes://NAMESPACE`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct KubernetesDriver;
+
+#[async_trait]
+impl Driver for KubernetesDriver {
+    fn kind(&self) -> StoreKind {
+        StoreKind {
+            schemes: &["kubernetes"],
+            example: "kubernetes://locks",
+            at_best: KubernetesStore::at_best(SURVIVES, true),
+            provided: "",
+        }
+    }
+
+    async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
+        Ok(Arc::new(connect(KubernetesConfig::from_url(url)?, clock).await?))
+    }
+
+    async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
+        let store = connect(KubernetesConfig::from_url(url)?, &Clock::system()).await?;
+        store.prune(idle.unwrap_or(DEFAULT_IDLE)).await.map(Some)
+    }
+}

@@ -1,0 +1,75 @@
+//! Turns the client's failures and the server's refusals into one line each.
+
+use http::StatusCode;
+use kube_client::client::AuthError;
+use kube_client::config::KubeconfigError;
+use lock_core::kit::certificate_refusal;
+use lock_core::{Effect, Error, ErrorKind};
+
+pub(crate) fn of_kubeconfig(error: &KubeconfigError) -> Error {
+    let why = match error {
+        // The parser's message may quote a token.
+        KubeconfigError::Parse(_) | KubeconfigError::InvalidStructure(_) => "it is not a valid kubeconfig".to_owned(),
+        other => root_cause(other, true),
+    };
+    Error::invalid_config(format!("cannot load the kubeconfig ({why}); check kubeconfig=, context= and KUBECONFIG"))
+}
+
+/// A failure to build the client, or to get a reply. `effect` applies if the request may have been sent.
+pub(crate) fn of_client(server: &str, error: &kube_client::Error, effect: Effect) -> Error {
+    let why = match error {
+        kube_client::Error::Auth(error) => {
+            let why = match error {
+                // These may quote the plugin's output.
+                AuthError::AuthExecRun { status, .. } => format!("the credential plugin ended with {status}"),
+                AuthError::AuthExecParse(_) | AuthError::AuthExec(_) => "the credential plugin failed".to_owned(),
+                other => root_cause(other, true),
+            };
+            return Error::refused(
+                ErrorKind::Denied,
+                format!("cannot log in to {server} ({why}); check the kubeconfig"),
+            );
+        }
+        kube_client::Error::Service(_) | kube_client::Error::HyperError(_) => root_cause(error, false),
+        // Its message would show the proxy's password.
+        kube_client::Error::ProxyProtocolDisabled { .. } | kube_client::Error::ProxyProtocolUnsupported { .. } => {
+            return Error::invalid_config("the kubeconfig's proxy-url is not supported; use an http:// proxy");
+        }
+        other => return Error::invalid_config(format!("cannot use {server} ({other}); check the kubeconfig")),
+    };
+    match certificate_refusal(&why) {
+        Some(why) => Error::refused(ErrorKind::Denied, format!("cannot connect to {server}: {why}")),
+        None => Error::new(ErrorKind::Unavailable, effect, format!("no response from Kubernetes at {server}: {why}")),
+    }
+}
+
+/// A refusal to `verb` Leases. `message` is the server's.
+pub(crate) fn of_status(status: StatusCode, message: &str, verb: &str, namespace: &str, effect: Effect) -> Error {
+    let message = message.lines().next().unwrap_or_default();
+    let failed = format!("cannot {verb} Leases in the namespace {namespace:?}");
+    let (kind, effect, text) = match status.as_u16() {
+        401 => (ErrorKind::Denied, Effect::None, "the credentials were rejected; renew them".to_owned()),
+        403 => {
+            let remedy = "check that the namespace exists, and bind the Role in docs/deploy/kubernetes-role.yaml";
+            (ErrorKind::Denied, Effect::None, format!("{message}; {remedy}"))
+        }
+        404 => (ErrorKind::InvalidConfig, Effect::None, "it does not exist; create it first".to_owned()),
+        429 => (ErrorKind::Unavailable, Effect::None, "the server is limiting requests; retry later".to_owned()),
+        408 | 500.. => (ErrorKind::Unavailable, effect, format!("{status} {message}")),
+        _ => (ErrorKind::Protocol, effect, format!("{status} {message}")),
+    };
+    Error::new(kind, effect, format!("{failed}: {text}"))
+}
+
+/// The innermost cause, after the error itself if `with_context`.
+fn root_cause(error: &dyn std::error::Error, with_context: bool) -> String {
+    let (outer, mut cause) = (error.to_string(), error);
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    match cause.to_string() {
+        cause if !with_context => cause,
+        cause if outer.contains(&cause) => outer,
+        cause => format!("{outer}: {cause}"),
+    }
+}

@@ -1,0 +1,104 @@
+//! A record as a Lease. An annotation holds the record, and `spec` mirrors it for other clients.
+//!
+//! client-go keeps annotations when it takes a Lease over. So a second annotation repeats the `holderIdentity` that was
+//! written with the record, and the record's leases are void once the two differ.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::{Duration, SystemTime};
+
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::jiff::Timestamp;
+use lock_cas::{MAX_TOKENS_PER_WRITE, Occupancy, Rival, Stored, Update};
+use lock_core::{Error, Result};
+
+pub(crate) const LABEL: &str = "leasehold";
+const RECORD: &str = "leasehold/record";
+const HOLDER: &str = "leasehold/holder";
+
+pub(crate) fn decode<V>(lease: Lease, version: impl FnOnce(Lease) -> V) -> Stored<V> {
+    let annotation = |key: &str| lease.metadata.annotations.as_ref()?.get(key).cloned();
+    let spec = lease.spec.as_ref();
+    let holder = spec.and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default();
+    let is_superseded = holder != annotation(HOLDER).unwrap_or_default();
+    let rival = spec.filter(|_| is_superseded && !holder.is_empty()).map(|spec| rival(&lease, spec, holder));
+    let (body, id) = (annotation(RECORD), lease.metadata.uid.clone());
+    let mut stored = Stored::new(version(lease), body);
+    (stored.id, stored.is_superseded, stored.rival) = (id, is_superseded, rival);
+    stored
+}
+
+fn rival(lease: &Lease, spec: &LeaseSpec, holder: &str) -> Rival {
+    let mut beat = DefaultHasher::new();
+    (holder, spec.renew_time.as_ref().map(|time| time.0), spec.lease_transitions).hash(&mut beat);
+    // A holder that states no duration keeps the Lease until it releases it.
+    let ttl = Duration::from_secs(spec.lease_duration_seconds.unwrap_or(i32::MAX).unsigned_abs().into());
+    // The server dates each client's last change, in whole seconds. `renewTime` is on the rival's clock.
+    let changes = lease.metadata.managed_fields.iter().flatten();
+    let changed = changes.filter_map(|change| Some(SystemTime::from(change.time.as_ref()?.0))).max();
+    let ends = changed.and_then(|changed| changed.checked_add(Duration::from_secs(1) + ttl));
+    Rival { name: holder.to_owned(), beat: beat.finish(), ttl, ends }
+}
+
+/// Returns the Lease to write. It keeps the metadata of other clients.
+pub(crate) fn encode(name: &str, before: Option<&Lease>, update: &Update) -> Lease {
+    let mut lease = before.cloned().unwrap_or_default();
+    let spec = lease.spec.get_or_insert_default();
+    let holder = match &update.occupancy {
+        Occupancy::Rival => String::new(),
+        Occupancy::Free => {
+            spec.holder_identity = None;
+            String::new()
+        }
+        Occupancy::Held { holder, remaining } => {
+            let identity = format!("leasehold-{holder}");
+            hold(spec, &identity, *remaining, Timestamp::now());
+            identity
+        }
+    };
+    let metadata = &mut lease.metadata;
+    // The server keeps its own list if none is sent.
+    (metadata.name, metadata.managed_fields) = (Some(name.to_owned()), None);
+    metadata.labels.get_or_insert_default().insert(LABEL.to_owned(), "true".to_owned());
+    let annotations = [(RECORD.to_owned(), update.body.clone()), (HOLDER.to_owned(), holder)];
+    metadata.annotations.get_or_insert_default().extend(annotations);
+    lease
+}
+
+fn hold(spec: &mut LeaseSpec, identity: &str, remaining: Duration, now: Timestamp) {
+    let is_new = spec.holder_identity.as_deref() != Some(identity);
+    // client-go restarts its timer only when `spec` changes, and it compares times in whole seconds. The counter
+    // makes every renewal visible, whatever this machine's clock does.
+    if is_new || spec.renew_time.as_ref().is_some_and(|before| now.as_second() <= before.0.as_second()) {
+        spec.lease_transitions = Some(spec.lease_transitions.and_then(|count| count.checked_add(1)).unwrap_or(0));
+    }
+    if is_new {
+        (spec.holder_identity, spec.acquire_time) = (Some(identity.to_owned()), Some(MicroTime(now)));
+    }
+    spec.renew_time = Some(MicroTime(now));
+    spec.lease_duration_seconds = Some(i32::try_from(remaining.as_secs().saturating_add(1)).unwrap_or(i32::MAX));
+}
+
+/// Every write raises the cluster's version, so a recreated Lease starts above all tokens of the deleted one.
+pub(crate) fn token_floor(lease: &Lease) -> Result<u64> {
+    let text = lease.metadata.resource_version.as_deref().unwrap_or_default();
+    let version: u64 = text.parse().map_err(|_| {
+        Error::unexpected_reply(format!("the resourceVersion {text:?} is not a 64-bit number; use another store"))
+    })?;
+    // No counter gets this far. Such a version is a time in nanoseconds, which already rises fast enough.
+    Ok(if version >> 54 == 0 { version * MAX_TOKENS_PER_WRITE } else { version })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_renewal_is_visible_in_whole_seconds() {
+        let (mut spec, mut seen) = (LeaseSpec::default(), std::collections::HashSet::new());
+        for millis in [5_000, 5_400, 9_000, 5_000, 9_000] {
+            hold(&mut spec, "a", Duration::from_secs(10), Timestamp::from_millisecond(millis).unwrap());
+            assert!(seen.insert((spec.renew_time.clone().unwrap().0.as_second(), spec.lease_transitions)));
+        }
+    }
+}

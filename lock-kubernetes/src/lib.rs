@@ -1,0 +1,32 @@
+//! The Kubernetes store for leasehold. Each lock is a Lease, so it needs no server besides the cluster.
+//!
+//! Applications use it through `leasehold`, with the `kubernetes` feature and a URL such as `kubernetes://locks`.
+//! The program must also choose a version feature of `k8s-openapi`, which a library may not do:
+//!
+//! ```toml
+//! k8s-openapi = { version = "0.27", features = ["earliest"] }
+//! ```
+//!
+//! ```no_run
+//! use lock_core::{Clock, Locks};
+//! use lock_kubernetes::KubernetesConfig;
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! let locks = Locks::new(lock_kubernetes::connect(KubernetesConfig::new("locks"), &Clock::system()).await?);
+//! locks.lock("nightly-report").acquire().await?.release().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The protocol is [`lock_cas`]. A lock and client-go's leader election on the same Lease exclude each other.
+
+mod client;
+mod config;
+mod driver;
+mod error;
+mod layout;
+mod store;
+
+pub use self::config::KubernetesConfig;
+pub use self::driver::KubernetesDriver;
+pub use self::store::{FINDING_CODES, KubernetesStore, LeaseVersion, Leases, connect};

@@ -1,0 +1,115 @@
+//! [`Leases`]: the backend, and its guarantees.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use k8s_openapi::api::coordination::v1::Lease;
+use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Update, on_background};
+use lock_core::{Clock, Effect, Error, Fact, Fault, Faults, Finding, Result, async_trait};
+
+use crate::client::Client;
+use crate::config::KubernetesConfig;
+use crate::layout;
+
+/// The codes of the store's findings, in order.
+pub const FINDING_CODES: &[&str] = &["durability", "conditional-writes", "clock", "realm", "privileges"];
+
+pub(crate) const SURVIVES: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]);
+
+/// A lock store on the Leases of one namespace. [`connect`] opens it.
+pub type KubernetesStore = CasStore<Leases>;
+
+/// The backend of a [`KubernetesStore`].
+#[derive(Debug)]
+pub struct Leases(Client);
+
+/// One state of a Lease.
+#[derive(Clone, Debug)]
+pub struct LeaseVersion(Arc<Lease>);
+
+/// Connects to the cluster, and creates the store's realm if it has none.
+///
+/// # Errors
+///
+/// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an unusable kubeconfig or a missing namespace,
+/// [`Denied`](lock_core::ErrorKind::Denied) for a missing privilege, or a failure to reach the server.
+///
+/// # Cancel safety
+///
+/// Dropping the future leaves at most the Lease `lh-realm`.
+pub async fn connect(config: KubernetesConfig, clock: &Clock) -> Result<KubernetesStore> {
+    config.check()?;
+    let mut cas = CasConfig::new("kubernetes");
+    let durability = Fact::documented("durability", "a write is acknowledged after etcd has committed it");
+    cas.facts.push(durability.protects(SURVIVES).declared_durable(config.durable));
+    (cas.probes_writes, cas.response_timeout, cas.clock_skew) = (false, config.response_timeout, config.clock_skew);
+    let (client, may_watch) = on_background(async move {
+        let (limit, client) = (config.response_timeout, Client::new(config).await?);
+        let may_watch = tokio::time::timeout(limit, client.may("watch")).await;
+        let may_watch = may_watch.map_err(|_| Error::no_answer(&client.server, limit, Effect::None))??;
+        Ok((client, may_watch))
+    })
+    .await?;
+    cas.is_notified = may_watch;
+    CasStore::open(Leases(client), cas, clock).await
+}
+
+fn stamp(lease: Option<&Lease>, date: Option<SystemTime>) -> Result<Stamp> {
+    Ok(Stamp { date, token_floor: lease.map_or(Ok(0), layout::token_floor)? })
+}
+
+#[async_trait]
+impl Backend for Leases {
+    type Version = LeaseVersion;
+
+    async fn read(&self, key: &str) -> Result<Read<LeaseVersion>> {
+        let (lease, date) = self.0.get(key).await?;
+        let stamp = stamp(lease.as_ref(), date)?;
+        Ok(Read { stored: lease.map(|lease| layout::decode(lease, |lease| LeaseVersion(lease.into()))), stamp })
+    }
+
+    async fn write(
+        &self,
+        key: &str,
+        before: Option<&LeaseVersion>,
+        update: &Update,
+    ) -> Result<Option<(LeaseVersion, Stamp)>> {
+        let lease = layout::encode(key, before.map(|before| &*before.0), update);
+        let Some((lease, date)) = self.0.put(key, lease).await? else { return Ok(None) };
+        let stamp = stamp(Some(&lease), date)?;
+        Ok(Some((LeaseVersion(lease.into()), stamp)))
+    }
+
+    async fn keys(&self) -> Result<Vec<String>> {
+        self.0.list(layout::LABEL).await
+    }
+
+    async fn delete(&self, key: &str, version: &LeaseVersion) -> Result<bool> {
+        self.0.delete(key, &version.0).await
+    }
+
+    async fn changed(&self, key: &str, version: &LeaseVersion) -> Result<()> {
+        self.0.watch(key, &version.0).await
+    }
+
+    async fn diagnose(&self) -> Vec<Finding> {
+        let mut missing = Vec::new();
+        for verb in ["get", "create", "update", "watch", "list", "delete"] {
+            match self.0.may(verb).await {
+                Ok(true) => {}
+                Ok(false) => missing.push(verb),
+                Err(error) => return vec![Finding::warning("privileges", format!("cannot be checked: {error}"))],
+            }
+        }
+        let (missing, namespace) = (missing.join(", "), &self.0.namespace);
+        vec![match missing.is_empty() {
+            true => Finding::info("privileges", format!("this user may manage the Leases in {namespace:?}")),
+            false => Finding::warning(
+                "privileges",
+                format!(
+                    "this user may not {missing} all Leases in {namespace:?}; see docs/deploy/kubernetes-role.yaml"
+                ),
+            ),
+        }]
+    }
+}

@@ -1,0 +1,201 @@
+//! The store on kube-apiserver: client-go as a rival, configuration mistakes, damaged data, and its number of calls.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
+
+use std::process::Command;
+use std::sync::LazyLock;
+use std::time::Duration;
+use std::{env, fs};
+
+use lock_conformance::steps::{grant, name};
+use lock_core::{Attempt, Claim, Clock, ErrorKind, LockStore as _, Locks, ReleaseOutcome, Result, WaitStyle};
+use lock_kubernetes::{KubernetesConfig, KubernetesStore};
+use lock_testkit::{Kubernetes, Server as _, WAIT_TIMEOUT, until};
+use serde_json::Value;
+
+const ROLE: &str = include_str!("../../docs/deploy/kubernetes-role.yaml");
+const VERBS: &str = "verbs: [get, create, update, watch, list, delete]";
+const LONG: Duration = Duration::from_secs(600);
+
+static CLUSTER: LazyLock<Kubernetes> = LazyLock::new(Kubernetes::start);
+
+async fn open(url: &str) -> Result<KubernetesStore> {
+    let config = KubernetesConfig::from_url(&format!("{url}&response_timeout=30s").parse()?)?;
+    lock_kubernetes::connect(config, &Clock::system()).await
+}
+
+async fn deployed(namespace: &str) -> KubernetesStore {
+    open(&CLUSTER.deploy(namespace, ROLE).0).await.unwrap()
+}
+
+fn claim() -> Claim {
+    Claim::new(name("job"), LONG)
+}
+
+fn lease(namespace: &str) -> Value {
+    serde_json::from_str(&CLUSTER.request("GET", &Kubernetes::lease_path(namespace, "job"), "").unwrap().1).unwrap()
+}
+
+fn patch(namespace: &str, patch: &str) {
+    assert_eq!(CLUSTER.request("PATCH", &Kubernetes::lease_path(namespace, "job"), patch).unwrap().0, 200);
+}
+
+fn is_the_schedulers(namespace: &str) -> bool {
+    let lease = lease(namespace);
+    lease["spec"]["holderIdentity"]
+        .as_str()
+        .is_some_and(|holder| !holder.is_empty() && !holder.starts_with("leasehold-"))
+}
+
+async fn assert_refused(url: &str, kind: ErrorKind, says: &str, secret: &str) {
+    let error = open(url).await.unwrap_err();
+    let text = error.to_string();
+    assert_eq!(error.kind(), kind, "{text}");
+    assert!(text.contains(says) && !text.contains('\n'), "{text}");
+    assert!(!format!("{error:?}").contains(secret), "{error:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scheduler_waits_for_our_lock() {
+    let locks = Locks::builder(deployed("ours").await).ttl(Duration::from_secs(9)).build();
+    let guard = locks.lock("job").acquire().await.unwrap();
+    let scheduler = CLUSTER.start_scheduler("ours", "job");
+    // Its attempts are at least 500 ms apart, so these outlast the TTL and only renewals keep it out.
+    until("the scheduler's attempts", || (scheduler.refusals() > 24).then_some(()));
+    assert!(!is_the_schedulers("ours"));
+    guard.release().await.unwrap();
+    until("the scheduler's election", || is_the_schedulers("ours").then_some(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn we_wait_for_the_scheduler_and_take_over_when_it_dies() {
+    let (url, _) = CLUSTER.deploy("theirs", ROLE);
+    let scheduler = CLUSTER.start_scheduler("theirs", "job");
+    until("the scheduler's election", || is_the_schedulers("theirs").then_some(()));
+    let locks = Locks::new(open(&url).await.unwrap());
+    // This outlasts its lease of 15 s, so only its renewals keep us out.
+    assert!(tokio::time::timeout(Duration::from_secs(20), locks.lock("job").acquire()).await.is_err());
+    assert!(is_the_schedulers("theirs"));
+    drop(scheduler);
+    // A new handle has observed nothing, and must rely on the server's clock.
+    let fresh_tries = async {
+        while let Attempt::Held(_) = open(&url).await.unwrap().request(&claim()).await.unwrap() {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    };
+    tokio::time::timeout(WAIT_TIMEOUT, fresh_tries).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_takeover_voids_our_lease_although_the_annotation_stays() {
+    let (store, first) = (deployed("takeover").await, claim());
+    grant(&store, &first).await;
+    patch("takeover", r#"{"spec": {"holderIdentity": "other"}, "metadata": {"labels": {"team": "a"}}}"#);
+    assert!(matches!(store.request(&claim()).await.unwrap(), Attempt::Held(_)));
+    patch("takeover", r#"{"spec": {"holderIdentity": ""}}"#);
+    assert_eq!(store.release(&first, Duration::ZERO).await.unwrap(), ReleaseOutcome::NotHeld);
+    grant(&store, &claim()).await;
+    assert_eq!(lease("takeover")["metadata"]["labels"]["team"], "a");
+}
+
+#[tokio::test]
+async fn a_missing_namespace_or_privilege_is_one_line_without_secrets() {
+    let missing = CLUSTER.admin_url("missing");
+    assert_refused(&missing, ErrorKind::InvalidConfig, "\"missing\": it does not exist", "admin-token").await;
+    let (url, token) = CLUSTER.deploy("read-only", &ROLE.replace(VERBS, "verbs: [get]"));
+    assert_refused(&url, ErrorKind::Denied, "cannot create Leases", &token).await;
+    assert_refused(&url.replace("//read-only", "//missing"), ErrorKind::Denied, "the namespace exists", &token).await;
+}
+
+#[tokio::test]
+async fn an_unusable_kubeconfig_is_one_line_without_secrets() {
+    let (url, token) = CLUSTER.deploy("kubeconfig", ROLE);
+    let file = KubernetesConfig::from_url(&url.parse().unwrap()).unwrap().kubeconfig.unwrap();
+    let good = fs::read_to_string(&file).unwrap();
+    let plugin =
+        "exec: { apiVersion: client.authentication.k8s.io/v1, command: sh, args: [-c, 'echo s3cret; exit 3'] }";
+    for (text, kind, says) in [
+        (good.replace(&token, "s3cret"), ErrorKind::Denied, "credentials were rejected"),
+        (good.replace(&format!("token: {token}"), plugin), ErrorKind::Denied, "credential plugin"),
+        (good.replace("current-context: test", "current-context: other"), ErrorKind::InvalidConfig, "other"),
+        ("users: s3cret".to_owned(), ErrorKind::InvalidConfig, "not a valid kubeconfig"),
+    ] {
+        fs::write(&file, text).unwrap();
+        assert_refused(&url, kind, says, "s3cret").await;
+    }
+}
+
+#[tokio::test]
+async fn a_role_for_named_leases_without_watch_is_enough() {
+    let role = ROLE.replace(VERBS, "verbs: [get, create, update]\n    resourceNames: [lh-realm, job]");
+    let store = open(&CLUSTER.deploy("named", &role).0).await.unwrap();
+    assert_eq!(store.guarantees().waiting, WaitStyle::Polled);
+    grant(&store, &claim()).await;
+    assert_eq!(store.request(&Claim::new(name("other"), LONG)).await.unwrap_err().kind(), ErrorKind::Denied);
+    assert_eq!(deployed("watched").await.guarantees().waiting, WaitStyle::Notified);
+}
+
+#[tokio::test]
+async fn an_unparsable_record_is_an_error_and_is_kept() {
+    let store = deployed("damaged").await;
+    grant(&store, &claim()).await;
+    patch("damaged", r#"{"metadata": {"annotations": {"leasehold/record": "junk"}}}"#);
+    assert_eq!(store.request(&claim()).await.unwrap_err().kind(), ErrorKind::Protocol);
+    assert_eq!(lease("damaged")["metadata"]["annotations"]["leasehold/record"], "junk");
+}
+
+#[tokio::test]
+async fn tokens_rise_after_a_lease_is_deleted_or_pruned() {
+    let (store, mut last) = (deployed("deleted").await, 0);
+    for is_pruned in [false, true, false] {
+        let claim = claim();
+        let token = grant(&store, &claim).await.number();
+        assert!(token > last);
+        last = token;
+        assert_eq!(store.prune(Duration::ZERO).await.unwrap(), 0);
+        if !is_pruned {
+            assert_eq!(CLUSTER.request("DELETE", &Kubernetes::lease_path("deleted", "job"), "").unwrap().0, 200);
+        }
+        let outcome = store.release(&claim, Duration::ZERO).await.unwrap();
+        assert_eq!(outcome == ReleaseOutcome::Held, is_pruned);
+        assert_eq!(store.prune(Duration::ZERO).await.unwrap(), u64::from(is_pruned));
+    }
+}
+
+#[tokio::test]
+async fn an_uncontended_cycle_costs_one_read_and_two_writes() {
+    // On a dedicated server, only this store calls as a service account.
+    let cluster = Kubernetes::start();
+    let calls = || -> u32 {
+        let (_, metrics) = cluster.request("GET", "/metrics", "").unwrap();
+        let counter = r#"apiserver_flowcontrol_dispatched_requests_total{flow_schema="service-accounts""#;
+        metrics.lines().find(|line| line.starts_with(counter)).unwrap().rsplit(' ').next().unwrap().parse().unwrap()
+    };
+    let locks = Locks::builder(open(&cluster.deploy("calls", ROLE).0).await.unwrap()).ttl(LONG).build();
+    locks.lock("job").run(async |_| ()).await.unwrap();
+    let before = calls();
+    locks.lock("job").run(async |_| ()).await.unwrap();
+    assert_eq!(calls() - before, 3);
+}
+
+/// The test runs itself again in a private mount namespace that has the files and variables of a pod.
+#[tokio::test]
+async fn a_pod_uses_its_service_account() {
+    if env::var_os("LEASEHOLD_TEST_POD").is_some() {
+        let mut config = KubernetesConfig::new("pod");
+        config.response_timeout = Duration::from_secs(30);
+        grant(&lock_kubernetes::connect(config, &Clock::system()).await.unwrap(), &claim()).await;
+        return;
+    }
+    let (_, token) = CLUSTER.deploy("pod", ROLE);
+    let script = r#"set -e; mount -t tmpfs tmpfs /var/run; at=/var/run/secrets/kubernetes.io/serviceaccount; mkdir -p $at
+        cp "$1" $at/ca.crt; printf %s "$2" >$at/token; printf pod >$at/namespace
+        exec "$0" --exact a_pod_uses_its_service_account"#;
+    let mut pod = Command::new("unshare");
+    pod.args(["--map-root-user", "--mount", "sh", "-c", script]).arg(env::current_exe().unwrap());
+    pod.arg(CLUSTER.ca()).arg(token).env_remove("KUBECONFIG").envs([("LEASEHOLD_TEST_POD", "1"), ("HOME", "/var/run")]);
+    pod.env("KUBERNETES_SERVICE_HOST", "127.0.0.1").env("KUBERNETES_SERVICE_PORT", CLUSTER.ports()[0].to_string());
+    let output = pod.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(lease("pod")["spec"]["holderIdentity"].is_string());
+}

@@ -1,0 +1,26 @@
+//! The S3 store for leasehold. Each lock is an object, so it needs no server besides a bucket.
+//!
+//! Applications use it through `leasehold`, with the `s3` feature and a URL such as `s3://my-bucket/locks`.
+//!
+//! ```no_run
+//! use lock_core::{Clock, Locks};
+//! use lock_object_store::S3Config;
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! let locks = Locks::new(lock_object_store::connect(S3Config::new("my-bucket"), &Clock::system()).await?);
+//! locks.lock("nightly-report").acquire().await?.release().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The protocol is [`lock_cas`], on conditional writes. Waiters poll, and objects are never deleted.
+
+mod client;
+mod config;
+mod driver;
+mod error;
+mod store;
+
+pub use self::config::{S3Config, S3Credentials};
+pub use self::driver::S3Driver;
+pub use self::store::{Bucket, FINDING_CODES, S3Store, connect};
