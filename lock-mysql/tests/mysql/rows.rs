@@ -112,18 +112,24 @@ async fn tokens_rise_while_rows_are_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_rows_of_names_that_come_together_are_made_together() {
-    const LOCKS: usize = 400;
     let server = MariaDb::start(&[]);
     init(&server.url()).await.unwrap();
+    lock_new_names(&server, 1).await;
+    // A waiter would commit its queue entry.
+    server.sql("drop table leasehold_queue; delete from leasehold");
+    lock_new_names(&server, 2).await;
+}
+
+async fn lock_new_names(server: &MariaDb, tasks_per_name: usize) {
+    const LOCKS: usize = 400;
     let locks = locks(&open(&server.url()).await);
     let commits = || -> usize {
         let status = server.sql("show global status like 'Com_commit'");
         status.split_whitespace().last().unwrap().parse().unwrap()
     };
     let before = commits();
-    // Two tasks for each name: one of them holds it, and then the other does.
-    let turns = (0..2 * LOCKS).map(|task| {
-        let acquire = locks.lock(name(&format!("new {}", task / 2))).acquire();
+    let turns = (0..tasks_per_name * LOCKS).map(|task| {
+        let acquire = locks.lock(name(&format!("new {}", task / tasks_per_name))).acquire();
         tokio::spawn(async move { acquire.await?.release().await })
     });
     for turn in turns.collect::<Vec<_>>() {

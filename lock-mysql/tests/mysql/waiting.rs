@@ -74,10 +74,10 @@ async fn a_waiter_whose_connection_died_without_a_word_learns_of_a_release() {
     let far = table.open_through(&proxy, "&connect_timeout=500ms&response_timeout=500ms").await;
     let holder = locks(&table.open().await).lock("job").acquire().await.unwrap();
     let (waits, mut waiting) = tokio::sync::mpsc::unbounded_channel();
-    let before = table.count_connections("true");
     let waiter = tokio::spawn(locks(&far).lock("job").on_wait(move |_| _ = waits.send(())).acquire());
     waiting.recv().await.unwrap();
-    until("the connection that polls", || table.count_connections("true") > before).await;
+    // The other two belong to the holder, and to the waiter's requests.
+    until("the connection that polls", || table.count_connections("true") >= 3).await;
     proxy.drop_traffic();
     holder.release().await.unwrap();
     let next = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("in time").unwrap().unwrap();

@@ -74,8 +74,7 @@ async fn commit_finding(client: &Client) -> Finding {
 const READ_ACCESS: &str = "select
         string_agg(distinct case a.grantee when 0 then 'PUBLIC' else a.grantee::regrole::text end, ', ') as roles
     from pg_class c, aclexplode(c.relacl) a
-    where c.oid in (to_regclass('{t}'), to_regclass('{m}'), to_regclass('{s}'), to_regclass('{q}'))
-        and not c.relrowsecurity
+    where c.oid in (to_regclass('{t}'), to_regclass('{m}'), to_regclass('{s}')) and not c.relrowsecurity
         and a.privilege_type in ('INSERT', 'UPDATE', 'DELETE') and a.grantee <> c.relowner
         and (a.grantee = 0 or (pg_has_role(c.relowner, 'usage') or not pg_has_role(a.grantee, 'usage')) and exists (
             select from pg_default_acl d, aclexplode(d.defaclacl) g

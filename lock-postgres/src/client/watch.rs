@@ -166,8 +166,11 @@ impl Wakeups {
 /// Listens for releases and notifies subscribers, until the connection breaks or nobody has waited
 /// for long.
 async fn listen(client: Arc<Client>, subscribers: Arc<Subscribers>, state: watch::Sender<ListenerState>) {
-    match open_listener(&client, &client.config().table.channel()).await {
-        Ok((mut listener, check)) => {
+    let channel = client.config().table.channel();
+    match open_listener(&client, &channel).await {
+        Ok((mut listener, mut check)) => {
+            // Listening again changes nothing, and keeps the connection recognisable in `pg_stat_activity`.
+            check.sql = format!("listen {channel}; {}", check.sql).into();
             state.send_replace(ListenerState::Listening);
             forward(&mut listener, check, client.config().response_timeout, &subscribers).await;
             // In this order: whoever subscribes later listens anew, and whoever subscribed before

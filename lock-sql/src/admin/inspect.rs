@@ -4,9 +4,9 @@ use lock_core::kit::sql::{before_first, name_of_row, row_name};
 use lock_core::{HeldBy, Holder, LockName, Result, Space};
 
 use crate::client::Response as _;
-use crate::layout::queue::read_waiter;
 use crate::protocol::Dialect;
-use crate::protocol::queue::{run_if_usable, standing};
+use crate::protocol::entry::{run_if_usable, standing};
+use crate::protocol::standing::read_waiter;
 
 /// Returns the holders of a name.
 pub async fn inspect<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {

@@ -8,14 +8,20 @@ use std::time::Duration;
 use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, HeldBy, Result};
 use tokio::time::sleep;
 
-use crate::layout::queue::{MAX_AHEAD, Standing};
+use crate::layout::queue::MAX_AHEAD;
 use crate::protocol::Dialect;
 use crate::protocol::claim::{Position, Turn, state};
-use crate::protocol::queue::{Queue, enter, is_unusable, look};
+use crate::protocol::entry::{enter, is_unusable, look};
+use crate::protocol::queue::Queue;
+use crate::protocol::standing::Standing;
 
 const MAX_PAUSE_MS: u64 = 10;
-/// When a claim that was part of a large burst tries again to enter the queue.
-const BURST_RETRY_INTERVAL: Duration = Duration::from_millis(25);
+/// The number of claims that enter the queue of one name at a time. The core withdraws most of a larger burst.
+const MAX_ENTERING: usize = 64;
+/// The same for distant waiters that extend their entries. On a slow connection, they would delay every handover.
+const MAX_EXTENDING: usize = 4;
+/// When a claim that exceeded one of these limits tries again.
+const BURST_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The [`Contention::version`] if the leases in the way are in the shares table.
 pub const BLOCKED_BY_SHARES: u64 = 1;
@@ -73,13 +79,18 @@ async fn request_in_order<D: Dialect>(dialect: &D, queue: &Queue<D::Statement>, 
             granted => return Ok(granted),
         }
     }
-    let entering = queue.start_entering(claim);
-    if let Some(held) = refusal.as_ref().filter(|_| entering.is_none() && !has_entry) {
-        return Ok(Attempt::Held(Contention::new(held.by.clone(), BURST_RETRY_INTERVAL).with_leased_entry()));
+    let (limit, known) = match &refusal {
+        Some(held) => (MAX_ENTERING, (!has_entry).then(|| held.by.clone())),
+        None => (MAX_EXTENDING, state(claim).far_behind.clone()),
+    };
+    let entering = queue.start_entering(claim, limit);
+    if let Some(by) = known.filter(|_| entering.is_excess) {
+        return Ok(Attempt::Held(Contention::new(by, BURST_RETRY_INTERVAL).with_leased_entry()));
     }
     let standing = enter(dialect, queue, claim).await?;
     drop(entering);
     let share = claim.share();
+    state(claim).far_behind = standing.is_distant(share).then(|| standing.by.clone());
     // Only the first waiter leaves a mark, which would otherwise keep out the readers ahead of it.
     let needs_mark = standing.ahead == 0 && share.is_exclusive() && !standing.by.share.is_exclusive();
     if !standing.admits(share) && !needs_mark {

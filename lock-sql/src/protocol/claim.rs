@@ -4,11 +4,11 @@ use std::any::Any;
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use lock_core::Claim;
 use lock_core::kit::locked;
+use lock_core::{Claim, HeldBy};
 use tokio::time::Instant;
 
-use crate::layout::queue::Standing;
+use crate::protocol::standing::Standing;
 
 /// How often a writer that waits for readers asks again. That extends its mark, which keeps new readers out and lasts
 /// twice as long.
@@ -59,6 +59,8 @@ pub(crate) struct WaiterState {
     pub(crate) is_called: bool,
     /// What the last request found, for the wait that follows it.
     pub(crate) position: Option<Position>,
+    /// Who was in the way, if the claim was last seen far from the front.
+    pub(crate) far_behind: Option<HeldBy>,
     pub(crate) progress: Option<Progress>,
 }
 

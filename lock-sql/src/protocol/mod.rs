@@ -3,6 +3,7 @@
 pub(crate) mod acquire;
 pub(crate) mod claim;
 pub(crate) mod convert;
+pub(crate) mod entry;
 pub(crate) mod prune;
 pub(crate) mod publish;
 pub(crate) mod queue;
@@ -11,6 +12,7 @@ pub(crate) mod realm;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod runs;
+pub(crate) mod standing;
 pub(crate) mod wait;
 
 use std::time::Duration;

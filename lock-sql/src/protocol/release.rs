@@ -9,7 +9,7 @@ use crate::client::Response as _;
 use crate::layout::record::to_micros;
 use crate::protocol::Dialect;
 use crate::protocol::claim::may_have_mark;
-use crate::protocol::queue::leave;
+use crate::protocol::entry::leave;
 
 /// Releases the claim's lease or mark, and its queue entry.
 pub async fn release<D: Dialect>(dialect: &D, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {

@@ -8,10 +8,11 @@ use std::time::Duration;
 use lock_core::{Claim, Contention, PollInterval, Result};
 use tokio::time::{Instant, sleep};
 
-use crate::layout::queue::Standing;
 use crate::protocol::Dialect;
 use crate::protocol::claim::{Position, Progress, state};
-use crate::protocol::queue::{Queue, look};
+use crate::protocol::entry::look;
+use crate::protocol::queue::Queue;
+use crate::protocol::standing::Standing;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 
@@ -19,7 +20,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 pub async fn wait<D: Dialect>(dialect: &D, claim: &Claim, held: &Contention) -> Result<()> {
     let position = state(claim).position.take();
     let (Some(queue), Some(Position::Waiting(standing))) = (dialect.queue(), &position) else {
-        // Without a position, the claim has yet to enter the queue.
+        // Without a position, the claim has to enter the queue or extend its entry first.
         let is_outside = position.is_none() && held.has_leased_entry;
         return if is_outside { std::future::pending().await } else { dialect.wait(claim, held).await };
     };
@@ -28,7 +29,9 @@ pub async fn wait<D: Dialect>(dialect: &D, claim: &Claim, held: &Contention) -> 
     } else if standing.is_at_front(claim.share()) {
         dialect.wait(claim, held).await?;
     } else {
-        return dialect.departure(claim, standing.predecessor.as_deref().unwrap_or_default()).await;
+        dialect.departure(claim, standing.predecessor.as_deref().unwrap_or_default()).await?;
+        state(claim).far_behind = None;
+        return Ok(());
     }
     state(claim).is_called = true;
     Ok(())
@@ -43,14 +46,24 @@ async fn poll<D: Dialect>(
     standing: &Standing,
 ) -> Result<()> {
     let (mut ahead, mut is_at_front) = (standing.ahead, standing.is_at_front(claim.share()));
+    let mut permit = None;
     loop {
         let pause = next_pause(claim, if is_at_front { 0 } else { ahead }, queue.poll_interval);
-        if is_at_front && pause == queue.poll_interval {
+        if is_at_front && permit.is_none() {
+            permit = queue.fast_pollers.try_acquire().ok();
+        }
+        if is_at_front && (permit.is_none() || pause == queue.poll_interval) {
+            drop(permit);
             // The dialect can serve many names with one statement.
             return dialect.wait(claim, held).await;
         }
         sleep(pause).await;
+        let slot = (!is_at_front && ahead > 1).then(|| queue.distant_polls.try_acquire());
+        if matches!(slot, Some(Err(_))) {
+            continue;
+        }
         let standing = look(dialect, queue, claim).await?;
+        state(claim).far_behind.take_if(|_| !standing.is_distant(claim.share()));
         if standing.admits(claim.share()) {
             return Ok(());
         }

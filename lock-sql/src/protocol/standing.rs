@@ -1,0 +1,99 @@
+//! [`Standing`]: where a claim stands in the queue, and the admission rule.
+
+use std::time::Duration;
+
+use lock_core::{HeldBy, Share};
+
+use crate::client::Response;
+use crate::layout::queue::MAX_AHEAD;
+use crate::layout::record::Description;
+
+/// The holders of a name, and the entries ahead of one claim.
+#[derive(Debug, Default)]
+pub(crate) struct Standing {
+    /// The lease that ends first, or else the first waiter.
+    pub(crate) by: HeldBy,
+    pub(crate) holders: u64,
+    pub(crate) is_share: bool,
+    pub(crate) ahead: u64,
+    pub(crate) predecessor: Option<String>,
+    /// When a lease or an entry in the way ends, unless it is extended.
+    pub(crate) changes_in: Option<Duration>,
+    is_holder: bool,
+    least_held: Option<u64>,
+    least_ahead: Option<u64>,
+}
+
+impl Standing {
+    /// Decodes the reply to `look` or `enter`. `held_by` decodes a lease.
+    pub(crate) fn read<R: Response>(reply: &R, held_by: impl Fn(&R::Row) -> Option<HeldBy>) -> Option<Standing> {
+        let number = |column| reply.rows().find_map(|row| reply.number(row, column)).map(|n| n.max(0).unsigned_abs());
+        let by = match reply.rows().find(|row| reply.number(row, "holders").is_some()) {
+            Some(row) => held_by(row)?,
+            None => reply.rows().find_map(|row| read_waiter(reply, row)).unwrap_or_default(),
+        };
+        Some(Standing {
+            holders: number("holders").unwrap_or(0),
+            is_share: number("is_share") == Some(1),
+            ahead: number("ahead")?,
+            predecessor: reply.rows().find_map(|row| reply.text(row, "predecessor")).map(str::to_owned),
+            changes_in: number("lapses_in").map(Duration::from_micros).into_iter().chain(by.remaining).min(),
+            is_holder: number("own") == Some(1),
+            least_held: number("least_held"),
+            least_ahead: number("least_ahead"),
+            by,
+        })
+    }
+
+    /// Returns true if the queue lets the claim be granted now.
+    pub(crate) fn admits(&self, share: Share) -> bool {
+        let limit = [self.least_held, self.least_ahead].into_iter().flatten().fold(share.limit().into(), u64::min);
+        self.is_holder || self.ahead < MAX_AHEAD && self.holders + self.ahead < limit
+    }
+
+    /// Returns true if at least two others must be served before the claim.
+    pub(crate) fn is_distant(&self, share: Share) -> bool {
+        self.ahead > 1 && !self.is_at_front(share)
+    }
+
+    /// Returns true if only holders can be in the claim's way: it is first, or a reader behind readers.
+    pub(crate) fn is_at_front(&self, share: Share) -> bool {
+        let are_readers = share == Share::Read && self.least_ahead == Some(share.limit().into());
+        self.ahead == 0 || are_readers && self.ahead < MAX_AHEAD
+    }
+}
+
+/// Decodes a queue entry.
+pub(crate) fn read_waiter<R: Response>(reply: &R, row: &R::Row) -> Option<HeldBy> {
+    let mut by = HeldBy::holder(reply.text(row, "waiter")?.parse().ok()?);
+    by.held_for = reply.number(row, "waited").map(|micros| Duration::from_micros(micros.max(0).unsigned_abs()));
+    let description = reply.text(row, "waiter_info").and_then(|info| serde_json::from_str::<Description>(info).ok());
+    if let Some(description) = description {
+        (by.share, by.info) = (description.share, Some(description.info));
+    }
+    Some(by)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_smallest_limit_among_holders_and_entries_ahead_decides() {
+        let (readers, two) = (Some(u64::from(u32::MAX)), Share::Permit(2.try_into().unwrap()));
+        for (holders, least_held, ahead, least_ahead, share, is_admitted, is_at_front) in [
+            (0, None, 0, None, Share::Lock, true, true),
+            (0, None, 1, Some(1), Share::Lock, false, false),
+            (1, Some(1), 3, readers, Share::Read, false, true),
+            (5, readers, 3, readers, Share::Read, true, true),
+            (5, readers, 3, Some(1), Share::Read, false, false),
+            (0, None, MAX_AHEAD, readers, Share::Read, false, false),
+            (0, None, 1, Some(2), two, true, false),
+            (1, Some(2), 1, Some(2), two, false, false),
+        ] {
+            let standing = Standing { holders, least_held, ahead, least_ahead, ..Standing::default() };
+            let found = (standing.admits(share), standing.is_at_front(share));
+            assert_eq!(found, (is_admitted, is_at_front), "{share:?}: {standing:?}");
+        }
+    }
+}
