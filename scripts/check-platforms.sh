@@ -11,7 +11,10 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/platforms
 oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 
 # The stores whose crates promise the oldest Rust, as features of the facade.
-stores() { grep -l "^rust-version = \"$oldest\"" lock-*/Cargo.toml | sed 's|^lock-\(.*\)/.*|\1|' | grep -xE 'consul|etcd|mysql|postgres|redis|sqlite|zk'; }
+stores() {
+  grep -l "^rust-version = \"$oldest\"" lock-*/Cargo.toml | sed 's|^lock-\(.*\)/.*|\1|; s/object-store/s3/' |
+    grep -xE 'consul|etcd|kubernetes|mysql|postgres|redis|s3|sqlite|zk'
+}
 
 # The dependencies that say they need a newer Rust, one a line.
 too_new() {

@@ -7,6 +7,7 @@ program share their server.
 
 import argparse
 import contextlib
+import functools
 import json
 import os
 import re
@@ -23,7 +24,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "test-logs"
 STORES = ["consul", "etcd", "mysql", "postgres", "redis", "sqlite", "zk"]
-CARGO_TEST = ["cargo", "test", "--workspace", "--all-features", "--locked"]
+# Only the full tier installs their servers.
+FULL_TIER_STORES = ["kubernetes", "s3"]
 
 # Packages whose tests name the store that they use.
 CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
@@ -126,9 +128,25 @@ class Job:
         return failures if found else "\n".join(output.splitlines()[-60:])
 
 
-def build(*targets: str) -> dict[str, Job]:
+@functools.cache
+def cargo_test(full: bool) -> list[str]:
+    """The tier's cargo command. The standard tier leaves out the Kubernetes client, which is slow to compile."""
+    command = ["cargo", "test", "--workspace", "--locked"]
+    if full:
+        return [*command, "--all-features"]
+    metadata = subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT)
+    features = [
+        f"{package['name']}/{feature}"
+        for package in json.loads(metadata)["packages"]
+        for feature in package["features"]
+        if feature not in ("kubernetes", "all-stores")
+    ]
+    return [*command, "--exclude=lock-kubernetes", f"--features={','.join(features)}"]
+
+
+def build(full: bool, *targets: str) -> dict[str, Job]:
     """Builds the tests, with cargo's progress on the terminal, and returns the programs by name."""
-    command = [*CARGO_TEST, "--no-run", "--message-format=json-render-diagnostics", *targets]
+    command = [*cargo_test(full), "--no-run", "--message-format=json-render-diagnostics", *targets]
     built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:
         sys.exit("test.sh: the tests do not compile")
@@ -157,12 +175,12 @@ def on_releases(programs: dict[str, Job], store: str) -> Iterator[Job]:
 
 def plan(full: bool, store: str | None) -> list[Job]:
     """The jobs of this tier and store, in the order in which they start."""
-    programs = build() | (build("--test", "*") if full else {})
+    programs = build(full) | (build(full, "--test", "*") if full else {})
     jobs = []
     for job in programs.values():
         if job.package != "examples" and full:
             job.command.append("--include-ignored")
-        if store in (None, job.package.removeprefix("lock-")):
+        if store in (None, job.package.removeprefix("lock-").replace("object-store", "s3")):
             jobs.append(job)
         elif store and job.package in CROSS_STORE:
             for word in [store, "redlock"] if store == "redis" else [store]:
@@ -171,7 +189,7 @@ def plan(full: bool, store: str | None) -> list[Job]:
         if full and store in (None, name):
             jobs.extend(on_releases(programs, name))
     if not store:
-        jobs.append(Job("doctests", [*CARGO_TEST, "--doc"]))
+        jobs.append(Job("doctests", [*cargo_test(full), "--doc"]))
         jobs.append(Job("links", ["scripts/check-links.py"]))
     if full and not store:
         jobs.append(Job("semver", ["scripts/check-semver.sh"]))
@@ -218,8 +236,10 @@ def kill_leftovers(jobs: list[Job]) -> list[str]:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="./test.sh")
     parser.add_argument("--full", action="store_true")
-    parser.add_argument("store", nargs="?", choices=STORES)
+    parser.add_argument("store", nargs="?", choices=STORES + FULL_TIER_STORES)
     arguments = parser.parse_args()
+    if arguments.store in FULL_TIER_STORES and not arguments.full:
+        parser.error(f"{arguments.store} is tested only with --full")
     started = time.monotonic()
     jobs = plan(arguments.full, arguments.store)
     built = time.monotonic()

@@ -1,5 +1,5 @@
 //! Distributed locks with lease renewal and fencing tokens, on Redis, etcd, ZooKeeper, Consul,
-//! PostgreSQL, MySQL and SQLite.
+//! PostgreSQL, MySQL, SQLite, Kubernetes and S3.
 //!
 //! Enable a store with a Cargo feature and select it with a URL. The API is the same for every store.
 //!
@@ -42,6 +42,8 @@
 //! | `etcd` | etcd: `etcd://10.0.0.1,10.0.0.2/app`; needs `protoc` to build |
 //! | `consul` | Consul: `consul://10.0.0.1,10.0.0.2/app` |
 //! | `zk` | ZooKeeper: `zk://10.0.0.1,10.0.0.2/app` |
+//! | `kubernetes` | Kubernetes Leases: `kubernetes://locks`; needs a version feature of `k8s-openapi` |
+//! | `s3` | S3: `s3://my-bucket/locks` |
 //! | `blocking` | `leasehold::blocking`, a synchronous API |
 //! | `test-util` | `leasehold::testing`, a test store with fault injection |
 //! | `sqlx-pool` | PostgreSQL and MySQL over your own `sqlx` pool, with fencing in its transactions |
@@ -190,6 +192,14 @@ pub fn registry() -> Registry {
     let registry = registry.with(lock_zk::ZkDriver);
     #[cfg(not(feature = "zk"))]
     let registry = registry.without(&["zk", "zks"], "zk");
+    #[cfg(feature = "kubernetes")]
+    let registry = registry.with(lock_kubernetes::KubernetesDriver);
+    #[cfg(not(feature = "kubernetes"))]
+    let registry = registry.without(&["kubernetes"], "kubernetes");
+    #[cfg(feature = "s3")]
+    let registry = registry.with(lock_object_store::S3Driver);
+    #[cfg(not(feature = "s3"))]
+    let registry = registry.without(&["s3"], "s3");
     registry
 }
 
@@ -300,6 +310,18 @@ pub mod testing {
 #[cfg(feature = "zk")]
 pub mod zk {
     pub use lock_zk::*;
+}
+
+/// The Kubernetes store.
+#[cfg(feature = "kubernetes")]
+pub mod kubernetes {
+    pub use lock_kubernetes::*;
+}
+
+/// The S3 store.
+#[cfg(feature = "s3")]
+pub mod s3 {
+    pub use lock_object_store::*;
 }
 
 #[cfg(doctest)]

@@ -13,7 +13,7 @@ use leasehold::sqlite::SqliteStore;
 use leasehold::zk::ZkStore;
 use leasehold::{MemoryStore, Quorum, Severity};
 
-const PAGES: [(&str, &str, &[&str]); 9] = [
+const PAGES: &[(&str, &str, &[&str])] = &[
     ("docs/guides/operators.md", include_str!("../docs/guides/operators.md"), MemoryStore::FINDING_CODES),
     ("docs/stores/sqlite.md", include_str!("../docs/stores/sqlite.md"), SqliteStore::FINDING_CODES),
     ("docs/stores/redis.md", include_str!("../docs/stores/redis.md"), RedisStore::FINDING_CODES),
@@ -23,6 +23,10 @@ const PAGES: [(&str, &str, &[&str]); 9] = [
     ("docs/stores/consul.md", include_str!("../docs/stores/consul.md"), ConsulStore::FINDING_CODES),
     ("docs/stores/zk.md", include_str!("../docs/stores/zk.md"), ZkStore::FINDING_CODES),
     ("docs/stores/redlock.md", include_str!("../docs/stores/redlock.md"), Quorum::FINDING_CODES),
+    #[cfg(feature = "kubernetes")]
+    ("docs/stores/kubernetes.md", include_str!("../docs/stores/kubernetes.md"), leasehold::kubernetes::FINDING_CODES),
+    #[cfg(feature = "s3")]
+    ("docs/stores/s3.md", include_str!("../docs/stores/s3.md"), leasehold::s3::FINDING_CODES),
 ];
 
 const HEADER: &str = "| code | severity | meaning | what to do |";
@@ -36,7 +40,7 @@ fn rows(page: &str) -> Vec<Vec<&str>> {
 
 #[test]
 fn each_store_has_a_table_of_its_codes_in_the_order_of_its_answer() {
-    for (page, text, codes) in PAGES {
+    for &(page, text, codes) in PAGES {
         let listed: Vec<_> = rows(text).iter().map(|row| row[0].trim_matches('`')).collect();
         assert_eq!(listed, codes, "{page}");
     }

@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use leasehold::{Error, Result};
 use lock_testkit::{
-    Consul, Etcd, MariaDb, PostgresServer, RedisServer, ReplicatedRedis, Server, ZooKeeper, redlock_url,
+    Consul, Etcd, Kubernetes, MariaDb, Minio, PostgresServer, RedisServer, ReplicatedRedis, Server, ZooKeeper,
+    redlock_url,
 };
 
 use crate::deployment::Deployment;
@@ -45,6 +46,8 @@ const KINDS: &[Kind] = &[
     Kind { name: "redlock", servers: &[5, 3], start: redlock },
     Kind { name: "sqlite", servers: &[1], start: |_| sqlite() },
     Kind { name: "zk", servers: &[1, 3, 5], start: zk },
+    Kind { name: "kubernetes", servers: &[1], start: |_| kubernetes(Kubernetes::start()) },
+    Kind { name: "s3", servers: &[1], start: |_| s3(Minio::start()) },
 ];
 
 /// A server that has each write on its disk before it answers.
@@ -107,6 +110,15 @@ fn etcd(servers: usize) -> Deployment {
     let cluster = Etcd::start(servers);
     let url = format!("etcd://{}?response_timeout=1s", cluster.endpoints().join(","));
     Deployment::served(&[url], Servers::Cluster(Box::new(cluster)))
+}
+
+fn kubernetes(cluster: Kubernetes) -> Deployment {
+    cluster.create_namespace("locks");
+    single(format!("{}&response_timeout=1s", cluster.admin_url("locks")), cluster)
+}
+
+fn s3(server: Minio) -> Deployment {
+    single(format!("{}&durable=true&response_timeout=1s", server.url("app")), server)
 }
 
 fn mysql(server: MariaDb) -> Deployment {

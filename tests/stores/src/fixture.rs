@@ -6,8 +6,8 @@ use std::time::Duration;
 use leasehold::store::LockStore;
 use leasehold::{Clock, MemoryStore, StoreUrl, registry};
 use lock_testkit::{
-    Consul, Disk, Etcd, MariaDb, PooledPostgres, PostgresServer, Proxy, RedisServer, ReplicatedPostgres,
-    ReplicatedRedis, Server, WallClock, ZooKeeper, new_folder, redlock_url,
+    Consul, Disk, Etcd, Kubernetes, MariaDb, Minio, PooledPostgres, PostgresServer, Proxy, RedisServer,
+    ReplicatedPostgres, ReplicatedRedis, Server, WallClock, ZooKeeper, new_folder, redlock_url,
 };
 use tempfile::TempDir;
 
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 #[derive(Debug)]
 pub struct Fixture {
     pub name: &'static str,
-    /// True for another configuration of a store that has a row already.
+    /// True if only the full tier runs it: another configuration of a store, or a server that only that tier installs.
     pub is_variant: bool,
     make: fn(Needs) -> Deployment,
 }
@@ -47,6 +47,8 @@ pub const FIXTURES: &[Fixture] = &[
     store("sqlite", |_| Deployment::of(Store::File(new_folder()))),
     store("zk", zk),
     variant("zk, 3 servers", |_| zk_ensemble(ZooKeeper::start(3))),
+    variant("kubernetes", |_| kubernetes()),
+    variant("s3", |_| s3()),
 ];
 
 const fn store(name: &'static str, make: fn(Needs) -> Deployment) -> Fixture {
@@ -68,6 +70,17 @@ fn consul(servers: usize) -> Deployment {
 fn etcd(members: usize) -> Deployment {
     let cluster = Etcd::start(members);
     Deployment::served(format!("etcd://{}", cluster.endpoints().join(",")), cluster)
+}
+
+fn kubernetes() -> Deployment {
+    let cluster = Kubernetes::start();
+    let (url, _) = cluster.deploy("locks", include_str!("../../../docs/deploy/kubernetes-role.yaml"));
+    Deployment::served(url + "&response_timeout=30s", cluster)
+}
+
+fn s3() -> Deployment {
+    let server = Minio::start();
+    Deployment::served(server.url("app") + "&durable=true&connect_timeout=30s&response_timeout=30s", server)
 }
 
 fn mysql(needs: Needs) -> Deployment {

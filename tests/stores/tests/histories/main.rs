@@ -2,7 +2,7 @@
 //! give up, convert, renew, are paused and killed, and lose connections and replies. The checker of
 //! histories finds nothing. It does find an operator who takes locks away behind the holders' backs.
 //!
-//! `cargo test -p store-tests --test histories`. `LEASEHOLD_HISTORY_SECONDS=60` lets each run go on for
+//! `cargo test -p store-tests --all-features --test histories`. `LEASEHOLD_HISTORY_SECONDS=60` lets each run go on for
 //! that long. A run that breaks a law leaves a page that shows it.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
@@ -20,7 +20,8 @@ use lock_torture::{Plan, ServedStore, Verdict};
 
 use crate::thief::Thief;
 
-const STORES: [&str; 8] = ["consul", "etcd", "mysql", "postgres", "redis", "redlock", "sqlite", "zk"];
+const STORES: [&str; 10] =
+    ["consul", "etcd", "kubernetes", "mysql", "postgres", "redis", "redlock", "s3", "sqlite", "zk"];
 /// Number of leases after which a run has said enough.
 const LEASES: usize = 200;
 /// Number of runs among which a thief must have been seen.
