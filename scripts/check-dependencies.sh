@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Holds the crates against the table "Crates" in ARCHITECTURE.md.
+# Holds the crates against the diagram in ARCHITECTURE.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -18,11 +18,11 @@ tree() {
 direct() { tree "$@" --depth 1 | grep -vx "$1" || true; }
 only() { grep -Evx "$1" || true; }
 
-ours='leasehold|lock-[a-z]+'
+ours='leasehold|lock-[a-z-]+'
 # `lock-fence` is held to the rules of a store.
 stores=$(for crate in lock-*/; do
   crate=${crate%/}
-  case $crate in lock-core | lock-sql | lock-conformance | lock-testkit | lock-torture | lock-cli) ;; *) echo "$crate" ;; esac
+  case $crate in lock-core | lock-cas | lock-sql | lock-conformance | lock-testkit | lock-torture | lock-cli) ;; *) echo "$crate" ;; esac
 done)
 [ -n "$stores" ] || wrong "no store was found"
 
@@ -40,8 +40,12 @@ extra=$(direct leasehold --all-features --edges normal,build | only "lock-core|$
 extra=$(direct leasehold --all-features --edges dev | grep -Ex "$(echo $stores | tr ' ' '|')" || true)
 [ -z "$extra" ] || wrong "the examples, benches and tests of leasehold import stores directly:" $extra
 
-for crate in $stores lock-sql lock-conformance; do
-  case $crate in lock-mysql | lock-postgres) allowed='lock-core|lock-sql' ;; *) allowed=lock-core ;; esac
+for crate in $stores lock-cas lock-sql lock-conformance; do
+  case $crate in
+    lock-mysql | lock-postgres) allowed='lock-core|lock-sql' ;;
+    lock-kubernetes | lock-object-store) allowed='lock-core|lock-cas' ;;
+    *) allowed=lock-core ;;
+  esac
   extra=$(tree "$crate" --all-features --edges normal,build | grep -Ex "$ours" | only "$crate|$allowed" || true)
   [ -z "$extra" ] || wrong "$crate imports, of ours," $extra
 done

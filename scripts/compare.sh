@@ -11,7 +11,7 @@
 # The published page comes from one whole run, so the last three write to target/performance instead.
 #
 # To compare with an earlier build, set LEASEHOLD_BENCH_BASELINE to its benchmark executable, whose path
-# `cargo bench -p store-benches --no-run` prints. Its results are printed and saved, but are not shown on the page.
+# `cargo bench -p store-benches --all-features --no-run` prints. Its results are printed and saved, but are not shown on the page.
 set -euo pipefail
 if [ -n "${LEASEHOLD_BENCH_BASELINE:-}" ]; then
   LEASEHOLD_BENCH_BASELINE=$(realpath -e "$LEASEHOLD_BENCH_BASELINE")
@@ -35,10 +35,11 @@ data=$PWD/$out/performance/figures.json
 
 measure() {
   ./test.sh --install
+  scripts/install-test-tools.sh --cloud
   { type -P mvn && type -P javac; } >/dev/null ||
     echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
   benches/peers/build
-  cargo bench --locked --package store-benches --bench stores --no-run
+  cargo bench --locked --package store-benches --all-features --bench stores --no-run
   # A fleet behind the proxy needs more than the usual 1,024 file descriptors.
   ulimit -n "$(ulimit -Hn)"
   # On a disk, a store that syncs would measure the disk and little else.
@@ -49,7 +50,7 @@ measure() {
     chmod 755 "$directory"
     export TMPDIR=$directory
   fi
-  cargo bench --quiet --locked --package store-benches --bench stores -- --peers --data "$data" "${options[@]}"
+  cargo bench --quiet --locked --package store-benches --all-features --bench stores -- --peers --data "$data" "${options[@]}"
 }
 
 [ "$measures" = 0 ] || measure

@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use lock_testkit::{Consul, Etcd, MariaDb, PostgresServer, RedisServer, ZooKeeper};
+use lock_testkit::{Consul, Etcd, Kubernetes, MariaDb, Minio, PostgresServer, RedisServer, ZooKeeper};
 use sqlx::{MySqlPool, PgPool};
 use tokio::runtime::Runtime;
 
@@ -84,6 +84,17 @@ pub(crate) fn sqlite() -> Deployment {
     let directory = tempfile::tempdir().expect("a directory");
     let path = |name| directory.path().join(name).display().to_string();
     Deployment::new(format!("sqlite:{}", path("locks.db")), path("bare.db"), None, directory)
+}
+
+pub(crate) fn kubernetes() -> Deployment {
+    let cluster = Kubernetes::start();
+    let (url, _) = cluster.deploy("locks", include_str!("../../docs/deploy/kubernetes-role.yaml"));
+    Deployment::new(url.clone(), url, None, cluster)
+}
+
+pub(crate) fn s3() -> Deployment {
+    let server = Minio::start();
+    Deployment::new(server.url("bench"), server.url("bench"), None, server)
 }
 
 pub(crate) fn redis() -> Deployment {

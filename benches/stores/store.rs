@@ -147,6 +147,20 @@ pub(crate) const STORES: &[Store] = &[
         clients: &[LEASEHOLD],
     },
     Store {
+        name: "kubernetes",
+        title: "Kubernetes",
+        start: deployment::kubernetes,
+        parts: &[Part::Serial],
+        clients: &[LEASEHOLD, builtin("bare-kubernetes", "one GET and two PUTs, through the store's client")],
+    },
+    Store {
+        name: "s3",
+        title: "S3 (MinIO)",
+        start: deployment::s3,
+        parts: &[Part::Serial],
+        clients: &[LEASEHOLD, builtin("bare-s3", "one GET and two PUTs, through the store's client")],
+    },
+    Store {
         name: "etcd",
         title: "etcd",
         start: deployment::etcd,

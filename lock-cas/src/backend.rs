@@ -141,6 +141,13 @@ pub struct Update {
     pub occupancy: Occupancy,
 }
 
+impl Update {
+    /// Creates an update of a name that nobody holds.
+    pub fn new(body: String) -> Update {
+        Update { body, occupancy: Occupancy::Free }
+    }
+}
+
 /// Who has a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Occupancy {

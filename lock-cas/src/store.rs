@@ -53,6 +53,11 @@ impl<B: Backend> CasStore<B> {
         Ok(CasStore { records: Arc::new(Records::new(client, config, clock.clone(), realm)), guarantees })
     }
 
+    /// Returns the backend. Writing a lock's record through it breaks that lock.
+    pub fn backend(&self) -> &B {
+        &self.records.client.backend
+    }
+
     /// Deletes the records of free names that have no run records and were last written `idle` ago, and returns
     /// their number. It needs [`Backend::delete`].
     ///

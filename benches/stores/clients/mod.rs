@@ -1,6 +1,7 @@
 //! The clients in Rust that are measured: leasehold, and what the clients of the servers offer.
 
 mod bare;
+mod cas;
 mod consul;
 mod etcd;
 mod leasehold;
@@ -24,6 +25,8 @@ pub(crate) async fn work(arguments: &[String]) -> Result<()> {
         "bare-consul" => consul::work(address, ttl).await,
         "bare-etcd" => etcd::work_bare(address).await,
         "lock-rpc" => etcd::work_rpc(address).await,
+        "bare-kubernetes" => cas::work_kubernetes(address).await,
+        "bare-s3" => cas::work_s3(address).await,
         "bare-mysql" => mysql::work_bare(address).await,
         "get-lock" => mysql::work_named(address).await,
         "bare-postgres" => postgres::work_bare(address).await,

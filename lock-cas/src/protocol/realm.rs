@@ -2,14 +2,14 @@
 
 use lock_core::{Error, ErrorKind, Realm, Result};
 
-use crate::backend::{Backend, Occupancy, Stamp, Update};
+use crate::backend::{Backend, Stamp, Update};
 use crate::client::Client;
 use crate::layout::keys;
 use crate::layout::record::{RealmRecord, decode, encode, foreign};
 
 /// Returns a record with a new realm. No other body equals it.
 pub(crate) fn fresh_record(kind: &str) -> Update {
-    Update { body: encode(&RealmRecord { realm: Realm::fresh(kind) }), occupancy: Occupancy::Free }
+    Update::new(encode(&RealmRecord { realm: Realm::fresh(kind) }))
 }
 
 /// Reads the realm, and creates it if there is none.
