@@ -16,8 +16,8 @@ use crate::protocol::queue::Queue;
 use crate::protocol::standing::Standing;
 
 const MAX_PAUSE_MS: u64 = 10;
-/// The number of claims that enter the queue of one name at a time. The core withdraws most of a larger burst.
-const MAX_ENTERING: usize = 64;
+/// The number of claims that enter the queue of one name at a time, so that a burst makes no call time out.
+const MAX_ENTERING: usize = 8;
 /// The same for distant waiters that extend their entries. On a slow connection, they would delay every handover.
 const MAX_EXTENDING: usize = 4;
 /// When a claim that exceeded one of these limits tries again.

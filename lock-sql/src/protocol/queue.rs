@@ -15,7 +15,7 @@ use crate::layout::queue::QueueStatements;
 /// How long the table is left alone after it turned out to be missing or forbidden.
 const SUSPENSION: Duration = Duration::from_secs(10);
 /// With calls for more names in flight, the connection is saturated, and could not keep further entries alive.
-const MAX_ENTERING_NAMES: usize = 16;
+const MAX_ENTERING_NAMES: usize = 8;
 /// The number of names that are polled quickly, each with its own statements, which delay the store's other calls.
 const MAX_FAST_POLLERS: usize = 8;
 /// The number of concurrent polls by waiters further back. Others skip theirs, so that grants do not wait behind them.
