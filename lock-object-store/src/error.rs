@@ -30,7 +30,8 @@ pub(crate) fn of_status(place: &str, status: StatusCode, code: &str, effect: Eff
         (301 | 307, _) | (_, "AuthorizationHeaderMalformed") => {
             (InvalidConfig, Effect::None, "set region= or AWS_REGION to the bucket's region")
         }
-        (_, "RequestTimeTooSkewed") => (Denied, Effect::None, "correct this machine's clock"),
+        // It ends by itself when the clock is synchronised.
+        (_, "RequestTimeTooSkewed") => (Unavailable, Effect::None, "correct this machine's clock"),
         (_, "AccessDenied") => (Denied, Effect::None, "allow s3:GetObject, s3:PutObject and s3:ListBucket"),
         (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken") => (Denied, Effect::None, "check the access key"),
         (501, _) => (InvalidConfig, Effect::None, "use a server that supports conditional writes"),

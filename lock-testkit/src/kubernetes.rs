@@ -45,8 +45,7 @@ impl Kubernetes {
     pub fn start() -> Kubernetes {
         let mut command = Command::new(Release::Kubernetes134.program_or_on_path("kube-apiserver"));
         let (folder, port, etcd) = (tempfile::tempdir().expect("a folder"), free_port(), Etcd::start(1));
-        let key = "ecparam -name prime256v1 -genkey -noout -out accounts.key";
-        run(Command::new("openssl").args(key.split(' ')).current_dir(&folder));
+        create_keys(folder.path());
         fs::write(folder.path().join("tokens"), format!("{ADMIN_TOKEN},admin,1,system:masters\n")).expect("a file");
         command.current_dir(&folder).args([
             &format!("--etcd-servers=http://{}", etcd.endpoints()[0]),
@@ -158,6 +157,23 @@ impl Kubernetes {
         );
         fs::write(self.kubeconfig(name), text).expect("a file");
         self.kubeconfig(name)
+    }
+}
+
+/// The server's own certificate would be valid only from now on, which a client with a clock that is behind refuses.
+fn create_keys(folder: &Path) {
+    let settings = "[ca]\ndefault_ca=a\n[a]\ndatabase=index\nserial=serial\nnew_certs_dir=.\ndefault_md=sha256\npolicy=p\n\
+                    x509_extensions=e\n[p]\ncommonName=supplied\n[e]\nsubjectAltName=IP:127.0.0.1\n";
+    fs::create_dir(folder.join("certs")).expect("a folder");
+    fs::write(folder.join("index"), "").and_then(|()| fs::write(folder.join("ca.cnf"), settings)).expect("a file");
+    for words in [
+        "ecparam -name prime256v1 -genkey -noout -out accounts.key",
+        "ecparam -name prime256v1 -genkey -noout -out certs/apiserver.key",
+        "req -new -key certs/apiserver.key -out request -subj /CN=apiserver",
+        "ca -batch -notext -config ca.cnf -selfsign -rand_serial -keyfile certs/apiserver.key -in request \
+         -out certs/apiserver.crt -startdate 20200101000000Z -days 3650",
+    ] {
+        run(Command::new("openssl").args(words.split(' ')).current_dir(folder));
     }
 }
 
