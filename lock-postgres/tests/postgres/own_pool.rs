@@ -8,7 +8,7 @@ use lock_postgres::{PostgresConfig, PostgresStore};
 use lock_testkit::PgBouncer;
 use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions};
 
-use crate::fixture::{Table, codes, locks, until, warnings};
+use crate::fixture::{LONG, Table, codes, locks, until, warnings};
 
 /// The pool of a program, whose connections are named after the table.
 async fn pool(table: &Table, size: u32) -> PgPool {
@@ -44,7 +44,8 @@ async fn there_is_no_connection_beside_the_pool_but_the_one_that_listens() {
     let store = borrow(&table, &pool).await;
     assert_eq!(store.guarantees().waiting, WaitStyle::Queued);
     until("the end of the one that looked for a pooler", || count(&table).1 == 0).await;
-    let locks = locks(&store);
+    // A call that times out on a busy machine is withdrawn for a whole TTL, which keeps the store alive.
+    let locks = Locks::builder_of(store.clone()).ttl(LONG).call_timeout(lock_testkit::WAIT_TIMEOUT).build();
     let mut tasks = tokio::task::JoinSet::new();
     for task in 0..64 {
         let locks = locks.clone();
