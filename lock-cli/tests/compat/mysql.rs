@@ -30,7 +30,8 @@ impl Store for MySql {
 
     fn dump(&self) -> String {
         let mut dump = String::new();
-        for table in self.query("show tables").lines() {
+        // The wait queue is an addition that releases ignore.
+        for table in self.query("show tables").lines().filter(|table| !table.ends_with("_queue")) {
             let create = self.query(&format!("show create table {table}"));
             writeln!(dump, "{};", create.split_once('\t').unwrap().1.trim()).unwrap();
             let literal = |line: &str| match line.split('\t').collect::<Vec<_>>()[..] {

@@ -34,6 +34,8 @@ impl Store for Postgres {
 
     fn dump(&self) -> String {
         let mut pg_dump = Command::new(Path::new(self.server.psql_command().get_program()).with_file_name("pg_dump"));
+        // The wait queue is an addition that releases ignore.
+        pg_dump.arg("--exclude-table=*_queue");
         let dump = stdout(pg_dump.args(["--inserts", "--no-owner", &self.server.url()]).env("PGTZ", "UTC"));
         let is_setup = |line: &str| ["--", "SET ", "SELECT ", "\\"].iter().any(|start| line.starts_with(start));
         // The triggers that keep tokens rising after a manual delete. Releases work unchanged with or without them.
