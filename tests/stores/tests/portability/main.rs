@@ -38,8 +38,8 @@ async fn compare(store: &str) {
     let url = deployment.url().unwrap();
     compare_at(&url).await;
     if store == "postgres" {
-        differences::check_names(&format!("{url}&mode=advisory")).await;
         compare_at(&format!("{url}&mode=advisory&key_form=sqlx")).await;
+        differences::check_names(&format!("{url}&mode=advisory")).await;
     }
 }
 
