@@ -42,14 +42,16 @@ async fn there_is_no_connection_beside_that_of_the_program() {
     assert_eq!(store.guarantees().waiting, WaitStyle::Queued);
     let locks = locks(&store);
     let guard = locks.lock("job").acquire().await.unwrap();
-    let waiter = tokio::spawn(locks.lock("job").acquire());
+    // Either may be first in the queue, so each releases by itself.
+    let take_turn = async |lock: lock_core::Lock| lock.acquire().await?.release().await;
+    let waiter = tokio::spawn(take_turn(locks.lock("job")));
     let elsewhere = Locks::builder_of(store.clone()).ttl(Duration::from_secs(2)).build();
-    let far = tokio::spawn(elsewhere.lock("job").acquire());
+    let far = tokio::spawn(take_turn(elsewhere.lock("job")));
     guard.renew().await.unwrap();
     assert_eq!(count_connections(&server), 1);
     drop(guard);
-    drop(waiter.await.unwrap().unwrap());
-    far.await.unwrap().unwrap().release().await.unwrap();
+    waiter.await.unwrap().unwrap();
+    far.await.unwrap().unwrap();
     assert_eq!(count_connections(&server), 1);
 }
 
