@@ -27,6 +27,7 @@ pub enum RaiseOutcome {
 
 /// A store's answer to a request.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "boxing a variant would break every store")]
 pub enum Attempt {
     /// The claim was granted.
     Granted(Lease),

@@ -7,10 +7,11 @@ use percent_encoding::percent_decode_str;
 pub(crate) const HIDDEN: &str = "***";
 
 /// Schemes of the stores and of their other clients, without suffixes such as `s` and `+unix`.
-const STORES: [&str; 15] = [
+const STORES: [&str; 17] = [
     "consul",
     "etcd",
     "jdbc",
+    "kubernetes",
     "mariadb",
     "mysql",
     "mysql2",
@@ -19,6 +20,7 @@ const STORES: [&str; 15] = [
     "postgresql",
     "redis",
     "redlock",
+    "s3",
     "sqlite",
     "valkey",
     "zk",
@@ -78,6 +80,8 @@ pub fn resembles_store_url(text: &str) -> bool {
     let is_url = text.split_once(':').is_some_and(|(scheme, rest)| match store(scheme).filter(|_| is_word(scheme)) {
         Some("jdbc") => rest.contains(':'),
         Some("sqlite") if rest.ends_with(".db") || rest.contains(".sqlite") => true,
+        // An object's address is a natural lock name.
+        Some("s3") => rest.starts_with('/') && rest.contains(['@', '?']),
         Some(_) => rest.starts_with('/') || rest.starts_with("%2f"),
         None => false,
     });
@@ -237,6 +241,7 @@ mod tests {
             "redis//:{}@h",
             "redis://{}@h",
             "redis://app:{}",
+            "s3://key:{}",
             "rdis://app:{}@h",
             "postgres:{}@h",
             "jdbc:mysql://app:{}@h/db",
@@ -277,7 +282,9 @@ mod tests {
         for url in ["rediss://h", "Redis:/h", "sqlite:a.db", "jdbc:mysql://h", "a:b@tcp(h)/d", "host=h dbname=d"] {
             assert!(resembles_store_url(url), "{url}");
         }
-        for name in ["postgres:backup", "https://example.com", "dump postgres://h", "host=web1", "user:a@b.c", ""] {
+        for name in
+            ["postgres:backup", "https://example.com", "dump postgres://h", "host=web1", "user:a@b.c", "s3://b/k", ""]
+        {
             assert!(!resembles_store_url(name), "{name}");
         }
     }

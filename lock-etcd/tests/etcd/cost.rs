@@ -130,6 +130,7 @@ async fn a_release_in_a_long_queue_is_not_sent_to_every_process() {
     let mut store = patient_store(etcd.endpoints()).await;
     let mut holder = Claim::queueing(name.clone(), secs(60));
     assert!(matches!(store.request(&holder).await.unwrap(), Attempt::Granted(_)));
+    #[allow(clippy::async_yields_async, reason = "the caller awaits the task later")]
     let join = async |store: Arc<EtcdStore>| {
         let (claim, held) = enqueue(&store, &name).await;
         tokio::spawn(async move {

@@ -240,6 +240,7 @@ async fn a_handover_between_processes_costs_six_requests_and_wakes_one_waiter() 
     const PROCESSES: u64 = 4;
     const HANDOVERS: u64 = 100;
     let (zookeeper, name) = (ZooKeeper::start(1), unique_name("fleet"));
+    #[allow(clippy::async_yields_async, reason = "the caller awaits the task later")]
     let enqueue = async |store: Arc<ZkStore>| {
         let waiter = claim(&name);
         let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("two holders") };
