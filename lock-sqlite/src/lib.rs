@@ -23,7 +23,7 @@
 //! - One writer at a time. A process paused inside its transaction blocks every lock in the file until it
 //!   resumes or exits. A transaction lasts about one disk write.
 //! - Waiters are served in order, but they poll: after a long hold, a handover between processes can take
-//!   [`SqliteConfig::poll_interval`].
+//!   [`poll_interval`](field@SqliteConfig::poll_interval).
 
 mod admin;
 mod client;

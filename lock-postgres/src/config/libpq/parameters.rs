@@ -96,7 +96,6 @@ impl Parameters {
     }
 
     /// Returns true if one of them decides how a connection is opened.
-    #[cfg(feature = "sqlx-pool")]
     pub(crate) fn concerns_connections(&self) -> bool {
         self.0.keys().any(|key| !["application_name", "connect_timeout"].contains(key))
     }
