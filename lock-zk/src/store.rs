@@ -27,10 +27,6 @@ pub struct ZkStore {
     guarantees: Guarantees,
 }
 
-// Part of the released API. The shared state is behind mutexes and atomics, which a caller's panic cannot leave half changed.
-impl std::panic::UnwindSafe for ZkStore {}
-impl std::panic::RefUnwindSafe for ZkStore {}
-
 impl ZkStore {
     /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
     pub const FINDING_CODES: &'static [&'static str] = &[
