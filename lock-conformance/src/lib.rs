@@ -59,6 +59,7 @@ mod killable_servers;
 mod report;
 mod requirement;
 mod rotation;
+mod shared_server;
 mod sharing;
 mod stall_monitor;
 pub mod steps;
@@ -75,6 +76,7 @@ pub use self::harness::{run, run_each};
 pub use self::killable_servers::{KillableServers, ServerControls};
 pub use self::report::{Outcome, Report, Verdict};
 pub use self::rotation::{Rotation, survive_rotation};
+pub use self::shared_server::SharedServer;
 pub use self::suite::Suite;
 
 /// Faults between a program and its store, for any [`LockStore`](lock_core::LockStore).
