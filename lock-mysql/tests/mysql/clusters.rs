@@ -10,8 +10,7 @@ use lock_mysql::FenceCondition;
 use lock_testkit::{MariaDb, MySqlGroup};
 use sqlx::MySqlPool;
 
-use crate::fence::passes;
-use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, try_open, until, warnings};
+use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, passes, try_open, until, warnings};
 use crate::queue::serve_in_order;
 use crate::runs::keep_record;
 

@@ -32,15 +32,6 @@ async fn tables_that_are_gone_or_became_untransactional_are_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_realm_that_this_process_does_not_know_yet_is_an_error() {
-    let table = Table::new().await;
-    let (store, other) = (table.open().await, table.open().await);
-    other.new_realm().await.unwrap();
-    assert_eq!(found(&*store).await, [(Severity::Error, "realm")]);
-    assert_eq!(found(&*other).await, []);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_stops_syncing_is_a_warning_and_breaks_what_was_promised() {
     let server = MariaDb::start(&[]);
     init(&server.url()).await.unwrap();

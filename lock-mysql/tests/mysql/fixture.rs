@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 pub(crate) use lock_conformance::steps::{codes, grant, grant_eventually, name, patient, request, warnings};
-use lock_core::{Guarantees, LockStore, Locks, Registry, Result};
+use lock_core::{Claim, FencingToken, Guarantees, LockStore, Locks, Registry, Result};
 use lock_mysql::{MySqlConfig, MySqlDriver, MySqlStore};
 use lock_testkit::{MariaDb, Proxy, WAIT_TIMEOUT};
-use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection};
+use sqlx::{AssertSqlSafe, Connection as _, MySql, MySqlConnection, Transaction};
 
 /// Far longer than any test: a test that passes did not wait for the end of such a lease.
 pub(crate) const LONG: Duration = Duration::from_secs(600);
@@ -130,4 +130,16 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
         assert!(started.elapsed() < WAIT_TIMEOUT, "{what}: not within {WAIT_TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+/// Returns true if this statement of the fence admits the holder.
+pub(crate) async fn passes(
+    transaction: &mut Transaction<'_, MySql>,
+    check: &str,
+    claim: &Claim,
+    token: &FencingToken,
+) -> Result<bool, sqlx::Error> {
+    let check = sqlx::query(AssertSqlSafe(check.to_owned()));
+    let check = check.bind(claim.name().to_string()).bind(token.number()).bind(claim.holder().to_string());
+    Ok(check.fetch_optional(&mut **transaction).await?.is_some())
 }

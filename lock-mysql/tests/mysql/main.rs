@@ -6,16 +6,12 @@ mod advisory;
 mod blocking;
 mod clusters;
 mod connections;
-mod credentials;
 mod diagnosis;
 mod failover;
-mod fence;
-mod fence_sql;
 mod fixture;
 mod holders;
 mod like_the_client;
 mod limits;
-mod load;
 mod maintenance;
 mod mysql_releases;
 #[cfg(feature = "sqlx-pool")]

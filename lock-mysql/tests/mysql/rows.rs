@@ -1,73 +1,12 @@
 //! The statements beside other transactions.
 
-use std::io::Write as _;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Clock, LockStore, RenewalBatch, RenewalOutcome};
-use lock_testkit::{MariaDb, Process};
+use lock_core::{Claim, LockStore};
+use lock_testkit::MariaDb;
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, init, locks, name, open, until};
-
-/// A transaction of another client that stays open, and has locked the row of a name.
-pub(crate) struct RowLock(Process);
-
-impl RowLock {
-    pub(crate) async fn take(table: &Table, row: &str) -> RowLock {
-        let mut command = table.server.client();
-        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let mut process = Process::start(&mut command);
-        let text = format!("begin; select 1 from {} where name = '{row}' for update;\n", table.name);
-        process.child().stdin.as_mut().unwrap().write_all(text.as_bytes()).unwrap();
-        let free = format!("select count(*) from {} where name = '{row}' for update skip locked", table.name);
-        until("the lock of the row", || table.server.sql(&free) == "0").await;
-        RowLock(process)
-    }
-
-    pub(crate) fn release(mut self) {
-        self.0.child().stdin.as_mut().unwrap().write_all(b"rollback;\n").unwrap();
-        drop(self.0.child().stdin.take());
-        self.0.wait();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_that_another_transaction_has_locked_is_held_and_granted_to_nobody_later() {
-    let table = Table::new().await;
-    let store = table.open().await;
-    let first = Claim::new(name("job"), LONG);
-    grant(&*store, &first).await;
-    store.release(&first, Duration::ZERO).await.unwrap();
-    let other = RowLock::take(&table, "job").await;
-    let claim = Claim::new(name("job"), LONG);
-    assert!(matches!(store.request(&claim).await.unwrap(), Attempt::Held(_)));
-    other.release();
-    assert_eq!(table.server.sql(&format!("select state from {}", table.name)), "free");
-    grant(&*store, &Claim::new(name("job"), LONG)).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_that_is_locked_holds_up_no_other_renewal() {
-    let table = Table::new().await;
-    let store = table.open().await;
-    let claims: Vec<_> = (0..20).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
-    for claim in &claims {
-        grant(&*store, claim).await;
-    }
-    let other = RowLock::take(&table, "job 7").await;
-    let batch = RenewalBatch::new(&Clock::system(), claims.clone());
-    let failure = store.renew(&batch).await.unwrap_err().to_string();
-    for (number, entry) in batch.iter().enumerate() {
-        let expected = (number != 7).then_some(RenewalOutcome::HeldFor(LONG));
-        assert_eq!(entry.outcome(), expected, "of job {number}");
-    }
-    assert!(failure.contains("locked the row"), "{failure}");
-    other.release();
-    let again = RenewalBatch::new(&Clock::system(), [claims[7].clone()]);
-    store.renew(&again).await.unwrap();
-    assert_eq!(again.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(LONG)));
-}
+use crate::fixture::{Table, grant_eventually, init, locks, name, open};
 
 /// Takes turns on two names; returns the tokens of each, in their order.
 async fn take_turns(store: Arc<dyn LockStore>, turns: usize) -> Vec<(usize, u64)> {

@@ -3,13 +3,10 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use lock_core::{
-    Attempt, BreakMode, Claim, Clock, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Share, Space,
-};
+use lock_core::{Attempt, BreakMode, Claim, LockStore, Share, Space};
 use sqlx::mysql::{MySqlPool, MySqlPoolOptions};
 
-use crate::fence::{ISOLATION_LEVELS, begin, passes};
-use crate::fixture::{LONG, Table, grant, grant_eventually, name, open, until};
+use crate::fixture::{LONG, Table, grant, grant_eventually, name, passes, until};
 
 const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
 
@@ -47,69 +44,14 @@ async fn shares_that_nobody_released_are_removed_with_their_names_and_no_token_c
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_that_come_at_the_same_time_do_not_keep_each_other_out() {
-    let table = Table::new().await;
-    let mut tasks = tokio::task::JoinSet::new();
-    for _ in 0..6 {
-        let store = open(&table.url("&connections=2")).await;
-        for _ in 0..2 {
-            let store = store.clone();
-            tasks.spawn(async move {
-                for _ in 0..40 {
-                    let reader = claim_of(Share::Read);
-                    let attempt = store.request(&reader).await.unwrap();
-                    assert!(matches!(attempt, Attempt::Granted(_)), "refused beside readers alone: {attempt:?}");
-                    store.release(&reader, Duration::ZERO).await.unwrap();
-                }
-            });
-        }
-    }
-    tasks.join_all().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whom_a_share_excludes_waits_for_the_transaction_that_it_fences() {
-    let table = Table::new().await;
-    let (pool, store) = (pool(&table).await, table.open().await);
-    let fence = store.fence_condition();
-    for (share, others, excluded, check) in [
-        (Share::Read, Share::Read, Share::Lock, fence.check_read()),
-        (TWO, TWO, Share::Permit(NonZeroU32::MIN), fence.check_permit()),
-    ] {
-        let claim = claim_of(share);
-        let token = grant(&*store, &claim).await;
-        let mut transaction = pool.begin().await.unwrap();
-        assert!(passes(&mut transaction, check, &claim, &token).await.unwrap(), "{share}");
-        let batch = RenewalBatch::new(&Clock::system(), [claim.clone()]);
-        store.renew(&batch).await.unwrap();
-        assert_eq!(batch.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(LONG)), "{share}");
-        assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{share}");
-
-        let beside = claim_of(others);
-        grant(&*store, &beside).await;
-        store.release(&beside, Duration::ZERO).await.unwrap();
-        let next = claim_of(excluded);
-        for _ in 0..2 {
-            let attempt = store.request(&next).await.unwrap();
-            assert!(matches!(attempt, Attempt::Held(_)), "granted beside a fenced transaction: {attempt:?}");
-        }
-        transaction.commit().await.unwrap();
-        assert!(grant_eventually(&*store, &next).await > token);
-        let mut late = pool.begin().await.unwrap();
-        assert!(!passes(&mut late, check, &claim, &token).await.unwrap(), "{share}: it was released");
-        late.rollback().await.unwrap();
-        store.release(&next, Duration::ZERO).await.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_writer_becomes_a_reader_only_after_its_fenced_transaction() {
     let table = Table::new().await;
     let (pool, store) = (pool(&table).await, table.open().await);
-    for isolation in ISOLATION_LEVELS {
+    for isolation in ["read uncommitted", "read committed", "repeatable read", "serializable"] {
         let claim = claim_of(Share::Write);
         let token = grant(&*store, &claim).await;
-        let mut transaction = begin(&pool, isolation).await.unwrap();
+        let begin = format!("set transaction isolation level {isolation}; start transaction");
+        let mut transaction = pool.begin_with(sqlx::AssertSqlSafe(begin)).await.unwrap();
         assert!(passes(&mut transaction, store.fence_condition().check(), &claim, &token).await.unwrap());
         let refused = store.converter().unwrap().convert(&claim, token.number(), Share::Read).await.unwrap_err();
         assert!(refused.is_retryable() && !refused.may_have_taken_effect(), "{isolation}: {refused:?}");

@@ -10,36 +10,6 @@ use crate::failover::{LOGS, follow};
 use crate::fixture::{LONG, Table, codes, grant, init, name, open, session, shared_server, try_open, until, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn making_them_again_or_at_the_same_time_changes_nothing() {
-    let table = Table::new().await;
-    let store = table.open().await;
-    let claim = Claim::new(name("job"), LONG);
-    let token = grant(&*store, &claim).await;
-    let tasks: Vec<_> = (0..6)
-        .map(|_| {
-            let url = table.url_of("root", "");
-            tokio::spawn(async move { init(&url).await })
-        })
-        .collect();
-    for task in tasks {
-        task.await.unwrap().unwrap();
-    }
-    let again = table.open().await;
-    assert_eq!(again.realm(), store.realm());
-    assert_eq!(grant(&*again, &claim).await, token);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_printed_statements_make_them_by_hand_in_a_database_of_their_own() {
-    let server = shared_server();
-    let url = format!("{}?table=by-hand.lease", server.url());
-    let script = Registry::new().with(MySqlDriver).init_script(&url.parse().unwrap()).unwrap().unwrap();
-    server.sql(&script);
-    server.sql(&script);
-    grant(&*open(&url).await, &Claim::new(name("job"), LONG)).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_missing_of_another_layout_or_not_transactional_is_refused_with_what_to_do() {
     let table = Table::new().await;
     let missing = try_open(&format!("{}?table=nowhere", table.server.url())).await.err().unwrap();

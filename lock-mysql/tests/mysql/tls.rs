@@ -14,31 +14,6 @@ fn start(authority: &Authority, certificate: &str, options: &[&str]) -> MariaDb 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_are_not() {
-    let (ours, theirs) = (Authority::new(), Authority::new());
-    ours.sign("server", "IP:127.0.0.1");
-    ours.sign("wrong", "DNS:elsewhere.test");
-    ours.sign_expired("expired", "IP:127.0.0.1");
-    let full = |server: &MariaDb, authority: &Authority| {
-        format!("{}?sslmode=verify-full&ca={}", server.url(), authority.file("ca.pem"))
-    };
-    let server = start(&ours, "server", &[]);
-    init(&full(&server, &ours)).await.unwrap();
-    let held = open(&full(&server, &ours)).await;
-    grant(&*held, &Claim::new(name("job"), LONG)).await;
-    let (wrong, expired) = (start(&ours, "wrong", &[]), start(&ours, "expired", &[]));
-    for (what, url) in [
-        ("another authority", full(&server, &theirs)),
-        ("another name", full(&wrong, &ours)),
-        ("an expired certificate", full(&expired, &ours)),
-    ] {
-        let error = try_open(&url).await.err().unwrap();
-        assert_eq!(error.kind(), ErrorKind::Denied, "{what}: {error}");
-        assert!(!error.may_have_taken_effect());
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_mode_does_what_it_says_where_a_program_links_two_kinds_of_tls() {
     let ours = Authority::new();
     ours.sign("server", "DNS:elsewhere.test");

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use lock_core::Claim;
 use lock_testkit::Proxy;
 
-use crate::fixture::{LONG, Table, grant, locks, name, open, until};
+use crate::fixture::{LONG, Table, locks, open, until};
 
 /// Number of statements that the server has run, of any kind.
 fn count_statements(table: &Table) -> u64 {
@@ -56,15 +55,6 @@ async fn a_waiter_of_another_process_learns_of_a_release() {
         waiter.await.unwrap().unwrap().release().await.unwrap();
         guard = here.lock("job").acquire().await.unwrap();
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lease_that_nobody_gives_back_is_waited_out() {
-    let table = Table::new().await;
-    let store = table.open().await;
-    let token = grant(&*store, &Claim::new(name("job"), Duration::from_millis(700))).await;
-    let next = locks(&table.open().await).lock("job").acquire().await.unwrap();
-    assert!(*next.token_if_any().unwrap() > token);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

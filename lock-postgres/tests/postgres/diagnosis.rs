@@ -45,15 +45,6 @@ async fn a_table_that_is_gone_is_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_realm_that_this_process_does_not_know_yet_is_an_error() {
-    let table = Table::new().await;
-    let (store, other) = (table.open().await, table.open().await);
-    other.new_realm().await.unwrap();
-    assert_eq!(found(&*store).await, [(Severity::Error, "realm")]);
-    assert_eq!(found(&*other).await, []);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_does_not_sync_is_a_warning() {
     let server = PostgresServer::start(&["fsync=off"]);
     init(&server.url()).await.unwrap();

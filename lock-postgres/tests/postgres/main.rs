@@ -5,11 +5,9 @@
 mod advisory;
 mod commits;
 mod connections;
-mod credentials;
 mod diagnosis;
 mod failover;
 mod fence;
-mod fence_sql;
 mod fixture;
 mod libpq;
 mod limits;

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Clock, LockStore, RenewalBatch, RenewalOutcome, Space};
+use lock_core::{Attempt, Claim, LockStore, Space};
 use lock_postgres::PostgresStore;
 use lock_testkit::{PgBouncer, PostgresServer, Process};
 
@@ -41,47 +41,6 @@ pub(crate) async fn until_locked(table: &Table, row: &str) {
 
 pub(crate) fn lock_row(table: &Table, row: &str) -> OpenTransaction {
     OpenTransaction::begin(&table.server, &format!("select 1 from {} where name = '{row}' for update", table.name))
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn asking_waits_for_no_row_that_another_transaction_has_locked() {
-    let table = Table::new().await;
-    let store = table.open().await;
-    let first = Claim::new(name("job"), LONG);
-    grant(&*store, &first).await;
-    store.release(&first, Duration::ZERO).await.unwrap();
-    let other = lock_row(&table, "job");
-    until_locked(&table, "job").await;
-    let claim = Claim::new(name("job"), LONG);
-    assert!(matches!(store.request(&claim).await.unwrap(), Attempt::Held(_)));
-    store.release(&claim, Duration::ZERO).await.unwrap();
-    other.end();
-    // It was not granted after the request had returned.
-    assert_eq!(table.server.psql(&format!("select holder is null from {}", table.name)), "t");
-    grant(&*store, &Claim::new(name("job"), LONG)).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_that_is_locked_holds_up_no_other_renewal() {
-    let table = Table::new().await;
-    let store = table.open().await;
-    let claims: Vec<_> = (0..20).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
-    for claim in &claims {
-        grant(&*store, claim).await;
-    }
-    let other = lock_row(&table, "job 7");
-    until_locked(&table, "job 7").await;
-    let batch = RenewalBatch::new(&Clock::system(), claims.clone());
-    let failure = store.renew(&batch).await.unwrap_err().to_string();
-    for (number, entry) in batch.iter().enumerate() {
-        let expected = (number != 7).then_some(RenewalOutcome::HeldFor(LONG));
-        assert_eq!(entry.outcome(), expected, "of job {number}");
-    }
-    assert!(failure.contains("locked the row"), "{failure}");
-    other.end();
-    let again = RenewalBatch::new(&Clock::system(), [claims[7].clone()]);
-    store.renew(&again).await.unwrap();
-    assert_eq!(again.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(LONG)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

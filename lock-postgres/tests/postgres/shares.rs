@@ -1,19 +1,16 @@
 //! Readers and permits beside tables, programs and transactions of others.
 
 use std::num::NonZeroU32;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lock_core::{
-    Attempt, BreakMode, Claim, Clock, ErrorKind, LockStore, Locks, Offer, Offers, RaiseOutcome, ReleaseOutcome,
-    RenewalBatch, RenewalOutcome, Share, Space,
+    Attempt, BreakMode, Claim, ErrorKind, LockStore, Offer, Offers, RaiseOutcome, ReleaseOutcome, Share, Space,
 };
-use lock_postgres::PostgresStore;
 use lock_testkit::WAIT_TIMEOUT;
+use sqlx::AssertSqlSafe;
 use sqlx::postgres::{PgPool, PgPoolOptions};
-use sqlx::{AssertSqlSafe, PgConnection};
 
-use crate::fixture::{LONG, Table, codes, grant, grant_eventually, init, locks, name, open, until, warnings};
+use crate::fixture::{LONG, Table, codes, grant, init, locks, name, open, until, warnings};
 
 const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
 
@@ -199,29 +196,6 @@ async fn a_share_whose_row_was_locked_for_a_moment_is_released() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_that_come_at_the_same_time_do_not_keep_each_other_out() {
-    let table = Table::new().await;
-    let mut tasks = tokio::task::JoinSet::new();
-    for _ in 0..6 {
-        let store = open(&table.url("&connections=2")).await;
-        for _ in 0..2 {
-            let store = store.clone();
-            tasks.spawn(async move {
-                for _ in 0..40 {
-                    let reader = claim_of(Share::Read);
-                    let attempt = store.request(&reader).await.unwrap();
-                    assert!(matches!(attempt, Attempt::Granted(_)), "refused beside readers alone: {attempt:?}");
-                    store.release(&reader, Duration::ZERO).await.unwrap();
-                }
-            });
-        }
-    }
-    while let Some(done) = tasks.join_next().await {
-        done.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_permit_stays_taken_and_a_broken_one_does_not() {
     let table = Table::new().await;
     let store = table.open().await;
@@ -259,77 +233,24 @@ async fn the_raised_token_of_a_reader_is_below_that_of_every_later_writer() {
     assert!(grant(&*store, &claim_of(Share::Write)).await.number() > 100);
 }
 
-/// A transaction that is fenced by a share.
-struct Fenced {
-    pool: PgPool,
-    store: Arc<PostgresStore>,
-}
-
-impl Fenced {
-    async fn new(table: &Table) -> Fenced {
-        let pool = PgPoolOptions::new().max_connections(4).connect(&table.server.url()).await.unwrap();
-        Fenced { pool, store: table.open().await }
-    }
-
-    async fn passes(&self, connection: &mut PgConnection, claim: &Claim, token: u64) -> bool {
-        let check = sqlx::query(AssertSqlSafe(self.store.fence_condition().check_share().to_owned()));
-        let check = check.bind(claim.name().to_string()).bind(token as i64).bind(claim.holder().to_string());
-        check.fetch_optional(connection).await.unwrap().is_some()
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whom_a_share_excludes_waits_for_the_transaction_that_it_fences() {
-    let table = Table::new().await;
-    let fenced = Fenced::new(&table).await;
-    let store = &*fenced.store;
-    for (share, others, excluded) in
-        [(Share::Read, Share::Read, Share::Lock), (TWO, TWO, Share::Permit(NonZeroU32::MIN))]
-    {
-        let claim = claim_of(share);
-        let token = grant(store, &claim).await.number();
-        let mut transaction = fenced.pool.begin().await.unwrap();
-        assert!(fenced.passes(&mut transaction, &claim, token).await, "{share}");
-        assert!(!fenced.passes(&mut transaction, &claim, token + 1).await, "{share}: another token");
-        let batch = RenewalBatch::new(&Clock::system(), [claim.clone()]);
-        store.renew(&batch).await.unwrap();
-        assert_eq!(batch.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(LONG)), "{share}");
-        assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{share}");
-
-        let beside = claim_of(others);
-        grant(store, &beside).await;
-        store.release(&beside, Duration::ZERO).await.unwrap();
-        let next = claim_of(excluded);
-        for _ in 0..3 {
-            let attempt = store.request(&next).await.unwrap();
-            assert!(matches!(attempt, Attempt::Held(_)), "granted beside a fenced transaction: {attempt:?}");
-        }
-        let mut late = fenced.pool.begin().await.unwrap();
-        assert!(!fenced.passes(&mut late, &claim, token).await, "{share}: it was released");
-        transaction.commit().await.unwrap();
-        assert!(grant_eventually(store, &next).await.number() > token);
-        store.release(&next, Duration::ZERO).await.unwrap();
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_writer_becomes_a_reader_only_after_its_fenced_transaction() {
     let table = Table::new().await;
-    let fenced = Fenced::new(&table).await;
-    let locks = Locks::builder_of(fenced.store.clone()).ttl(LONG).build();
+    let (pool, store) = (PgPool::connect(&table.server.url()).await.unwrap(), table.open().await);
+    let locks = locks(&store);
     let writer = locks.rw_lock("job").write().await.unwrap();
     let token = writer.token_if_any().unwrap().number() as i64;
-    let mut transaction = fenced.pool.begin().await.unwrap();
-    let check = sqlx::query(AssertSqlSafe(fenced.store.fence_condition().check().to_owned()));
+    let mut transaction = pool.begin().await.unwrap();
+    let check = sqlx::query(AssertSqlSafe(store.fence_condition().check().to_owned()));
     let check = check.bind("job").bind(token).bind(writer.holder().to_string());
     assert!(check.fetch_optional(&mut *transaction).await.unwrap().is_some());
     let converting = tokio::spawn(writer.downgrade());
     for _ in 0..3 {
-        let attempt = fenced.store.request(&claim_of(Share::Read)).await.unwrap();
+        let attempt = store.request(&claim_of(Share::Read)).await.unwrap();
         assert!(matches!(attempt, Attempt::Held(_)), "a reader beside the writer's transaction: {attempt:?}");
     }
     transaction.commit().await.unwrap();
     let reader = converting.await.unwrap().unwrap();
-    grant(&*fenced.store, &claim_of(Share::Read)).await;
+    grant(&*store, &claim_of(Share::Read)).await;
     reader.release().await.unwrap();
 }

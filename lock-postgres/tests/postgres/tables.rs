@@ -3,41 +3,10 @@
 use std::io::Write as _;
 use std::process::Stdio;
 
-use lock_core::{Claim, ErrorKind, LockStore, Registry};
-use lock_postgres::PostgresDriver;
+use lock_core::{Claim, ErrorKind, LockStore};
 use lock_testkit::PostgresServer;
 
-use crate::fixture::{LONG, Table, grant, init, name, open, open_any, shared_server, try_open, until};
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn making_them_again_or_at_the_same_time_changes_nothing() {
-    let table = Table::new().await;
-    let store = table.open().await;
-    let claim = Claim::new(name("job"), LONG);
-    let token = grant(&*store, &claim).await;
-    let tasks: Vec<_> = (0..6)
-        .map(|_| {
-            let url = table.url("");
-            tokio::spawn(async move { init(&url).await })
-        })
-        .collect();
-    for task in tasks {
-        task.await.unwrap().unwrap();
-    }
-    let again = open(&table.url("")).await;
-    assert_eq!(again.realm(), store.realm());
-    assert_eq!(grant(&*again, &claim).await, token);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_printed_statements_make_them_by_hand() {
-    let server = shared_server();
-    let url = format!("{}?table=by_hand.lease", server.url());
-    let script = Registry::new().with(PostgresDriver).init_script(&url.parse().unwrap()).unwrap().unwrap();
-    server.psql(&script);
-    server.psql(&script);
-    grant(&*open(&url).await, &Claim::new(name("job"), LONG)).await;
-}
+use crate::fixture::{LONG, Table, grant, init, name, open_any, try_open, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_missing_newer_or_of_the_other_mode_is_refused_with_what_to_do() {

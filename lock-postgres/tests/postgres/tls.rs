@@ -6,39 +6,6 @@ use lock_testkit::{Authority, PostgresServer};
 use crate::fixture::{LONG, grant, init, name, open, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_are_not() {
-    let (ours, theirs) = (Authority::new(), Authority::new());
-    ours.sign("server", "IP:127.0.0.1");
-    ours.sign("wrong", "DNS:elsewhere.test");
-    ours.sign_expired("expired", "IP:127.0.0.1");
-    let start = |certificate: &str| {
-        let (pem, key) = (ours.file(&format!("{certificate}.pem")), ours.file(&format!("{certificate}.key")));
-        PostgresServer::start(&["ssl=on", &format!("ssl_cert_file={pem}"), &format!("ssl_key_file={key}")])
-    };
-    let full = |server: &PostgresServer, authority: &Authority| {
-        format!("{}?sslmode=verify-full&ca={}", server.url(), authority.file("ca.pem"))
-    };
-    let server = start("server");
-    init(&full(&server, &ours)).await.unwrap();
-    grant(&*open(&full(&server, &ours)).await, &Claim::new(name("job"), LONG)).await;
-    let uses_tls =
-        "select count(*) > 0 from pg_stat_ssl join pg_stat_activity using (pid) where ssl and usename = 'postgres'";
-    let held = open(&full(&server, &ours)).await;
-    assert_eq!(server.psql(uses_tls), "t");
-    drop(held);
-    let (wrong, expired) = (start("wrong"), start("expired"));
-    for (what, url) in [
-        ("another authority", full(&server, &theirs)),
-        ("another name", full(&wrong, &ours)),
-        ("an expired certificate", full(&expired, &ours)),
-    ] {
-        let error = try_open(&url).await.err().unwrap();
-        assert_eq!(error.kind(), ErrorKind::Denied, "{what}: {error}");
-        assert!(!error.may_have_taken_effect());
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_mode_does_what_it_says_where_a_program_links_two_kinds_of_tls() {
     let ours = Authority::new();
     ours.sign("server", "DNS:elsewhere.test");

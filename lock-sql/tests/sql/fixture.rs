@@ -10,6 +10,7 @@ use lock_mysql::MySqlDriver;
 use lock_postgres::PostgresDriver;
 use lock_testkit::{Proxy, WAIT_TIMEOUT};
 
+use crate::application::{Pool, Transaction};
 use crate::server::Server;
 
 /// Far longer than any test: a test that passes did not wait for the end of such a lease.
@@ -59,6 +60,13 @@ impl<S: Server> Table<S> {
 
     pub(crate) async fn open(&self) -> Arc<dyn LockStore> {
         open(&self.url("")).await
+    }
+
+    /// Locks the row of a name in another client's transaction.
+    pub(crate) async fn lock_row(&self, row: &str) -> Transaction {
+        let mut other = Pool::connect(&self.server.url()).await.begin().await;
+        other.run(format!("select 1 from {} where name = '{row}' for update", self.name), &[]).await.unwrap();
+        other
     }
 
     /// Opens a store that reaches the server through a proxy.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use lock_conformance::steps::name;
-use lock_core::{Attempt, Claim, LockStore, Locks, ReleaseOutcome};
+use lock_core::{Attempt, Claim, ErrorKind, LockStore, Locks, ReleaseOutcome};
 use lock_testkit::Proxy;
 use tokio::task::JoinSet;
 
@@ -156,7 +156,40 @@ async fn leave_a_request_unpolled<S: Server>(keys: &str) {
     assert!(matches!(unpolled.await.unwrap(), Attempt::Granted(_)));
 }
 
+async fn one_that_fails_harms_no_other_that_goes_along<S: Server>() {
+    let table = Table::<S>::new().await;
+    let store = open(&table.url(&format!("&connections={}", S::FEWEST_CONNECTIONS))).await;
+    let claims: Vec<_> = (0..40).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
+    table.server.refuse_job_7(&table.name);
+    for (number, attempt) in request_all(&store, &claims).await.into_iter().enumerate() {
+        match (number, attempt) {
+            (7, attempt) => assert_eq!(attempt.unwrap_err().kind(), ErrorKind::Protocol, "its error is its own"),
+            (_, attempt) => assert!(matches!(attempt.unwrap(), Attempt::Granted(_)), "job {number}"),
+        }
+    }
+    // The release of a locked row fails after a while, and no other release waits with it.
+    let other = table.lock_row("job 9").await;
+    let mut released = JoinSet::new();
+    for (number, claim) in claims.iter().cloned().enumerate() {
+        let store = store.clone();
+        released.spawn(async move { (number, store.release(&claim, Duration::ZERO).await) });
+    }
+    // The row stays locked meanwhile: whoever waited for it would fail too.
+    while let Some(found) = released.join_next().await {
+        let (number, found) = found.unwrap();
+        match number {
+            7 => assert_eq!(found.unwrap(), ReleaseOutcome::NotHeld),
+            9 => assert!(found.is_err_and(|error| error.is_retryable() && !error.may_have_taken_effect())),
+            _ => assert_eq!(found.unwrap(), ReleaseOutcome::Held, "job {number}"),
+        }
+    }
+    other.rollback().await;
+    assert_eq!(store.release(&claims[9], Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+}
+
 on_both_servers! {
+    #[ignore = "full tier"]
+    one_that_fails_harms_no_other_that_goes_along,
     #[ignore = "full tier"]
     renewals_wait_for_nobody_however_many_ask,
     #[ignore = "full tier"]

@@ -1,10 +1,17 @@
 //! The scenarios that are the same on PostgreSQL and MariaDB.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
+mod application;
 mod faults;
+mod fence;
+mod fence_function;
+mod fence_schedules;
 mod fixture;
 mod idle;
 mod load;
+mod login;
 mod pruning;
 mod queue;
+mod rows;
 mod server;
+mod tables;

@@ -1,0 +1,46 @@
+//! Passwords and certificates.
+
+use lock_conformance::steps::{grant, name};
+use lock_conformance::{Rotation, survive_rotation};
+use lock_core::{Claim, ErrorKind};
+use lock_testkit::Authority;
+
+use crate::fixture::{LONG, init, on_both_servers, open, registry, try_open};
+use crate::server::Server;
+
+async fn a_password_changes_while_locks_are_held_and_nothing_is_lost<S: Server>() {
+    let (first, second) = ("first password", "second password");
+    let server = S::start_with_password(first).await;
+    let url = server.url().replace(&format!("{}@", S::ADMIN), "");
+    let rotation = Rotation { url: &url, user: Some("app"), first, second, ttl: LONG };
+    survive_rotation(&registry(), rotation, || server.change_password(second)).await;
+}
+
+async fn the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_are_not<S: Server>() {
+    let (ours, theirs) = (Authority::new(), Authority::new());
+    ours.sign("server", "IP:127.0.0.1");
+    ours.sign("wrong", "DNS:elsewhere.test");
+    ours.sign_expired("expired", "IP:127.0.0.1");
+    let [server, wrong, expired] = ["server", "wrong", "expired"].map(|name| S::start_with_tls(&ours, name));
+    let full = |server: &S, authority: &Authority| {
+        format!("{}?sslmode=verify-full&ca={}", server.url(), authority.file("ca.pem"))
+    };
+    init(&full(&server, &ours)).await;
+    let store = open(&full(&server, &ours)).await;
+    grant(&*store, &Claim::new(name("job"), LONG)).await;
+    assert_ne!(server.sql(S::COUNT_TLS_CONNECTIONS), "0");
+    for (what, url) in [
+        ("another authority", full(&server, &theirs)),
+        ("another name", full(&wrong, &ours)),
+        ("an expired certificate", full(&expired, &ours)),
+    ] {
+        let error = try_open(&url).await.err().unwrap();
+        assert_eq!(error.kind(), ErrorKind::Denied, "{what}: {error}");
+        assert!(!error.may_have_taken_effect());
+    }
+}
+
+on_both_servers! {
+    a_password_changes_while_locks_are_held_and_nothing_is_lost,
+    the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_are_not,
+}

@@ -1,0 +1,82 @@
+//! Statements beside the transactions of other clients.
+
+use std::time::Duration;
+
+use lock_conformance::steps::{grant, name};
+use lock_core::{Attempt, Claim, Clock, RenewalBatch, RenewalOutcome, Share};
+
+use crate::fixture::{LONG, Table, locks, on_both_servers, open};
+use crate::server::Server;
+
+async fn asking_waits_for_no_row_that_another_transaction_has_locked<S: Server>() {
+    let table = Table::<S>::new().await;
+    let store = table.open().await;
+    let first = Claim::new(name("job"), LONG);
+    grant(&*store, &first).await;
+    store.release(&first, Duration::ZERO).await.unwrap();
+    let other = table.lock_row("job").await;
+    let claim = Claim::new(name("job"), LONG);
+    assert!(matches!(store.request(&claim).await.unwrap(), Attempt::Held(_)));
+    other.rollback().await;
+    // It was not granted after the request had returned.
+    assert_eq!(table.server.sql(&format!("select count(*) from {} where {}", table.name, S::IS_HELD)), "0");
+    grant(&*store, &Claim::new(name("job"), LONG)).await;
+}
+
+async fn a_row_that_is_locked_holds_up_no_other_renewal<S: Server>() {
+    let table = Table::<S>::new().await;
+    let store = table.open().await;
+    let claims: Vec<_> = (0..20).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
+    for claim in &claims {
+        grant(&*store, claim).await;
+    }
+    let other = table.lock_row("job 7").await;
+    let batch = RenewalBatch::new(&Clock::system(), claims.clone());
+    let failure = store.renew(&batch).await.unwrap_err().to_string();
+    for (number, entry) in batch.iter().enumerate() {
+        let expected = (number != 7).then_some(RenewalOutcome::HeldFor(LONG));
+        assert_eq!(entry.outcome(), expected, "of job {number}");
+    }
+    assert!(failure.contains("locked the row"), "{failure}");
+    other.rollback().await;
+    let again = RenewalBatch::new(&Clock::system(), [claims[7].clone()]);
+    store.renew(&again).await.unwrap();
+    assert_eq!(again.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(LONG)));
+}
+
+async fn readers_that_come_at_the_same_time_do_not_keep_each_other_out<S: Server>() {
+    let table = Table::<S>::new().await;
+    let mut tasks = tokio::task::JoinSet::new();
+    for _ in 0..6 {
+        let store = open(&table.url("&connections=2")).await;
+        for _ in 0..2 {
+            let store = store.clone();
+            tasks.spawn(async move {
+                for _ in 0..40 {
+                    let reader = Claim::new(name("job"), LONG).with_share(Share::Read);
+                    let attempt = store.request(&reader).await.unwrap();
+                    assert!(matches!(attempt, Attempt::Granted(_)), "refused beside readers alone: {attempt:?}");
+                    store.release(&reader, Duration::ZERO).await.unwrap();
+                }
+            });
+        }
+    }
+    while let Some(done) = tasks.join_next().await {
+        done.unwrap();
+    }
+}
+
+async fn a_lease_that_nobody_gives_back_is_waited_out<S: Server>() {
+    let table = Table::<S>::new().await;
+    let store = table.open().await;
+    let token = grant(&*store, &Claim::new(name("job"), Duration::from_millis(700))).await;
+    let next = locks(&table.open().await).lock("job").acquire().await.unwrap();
+    assert!(*next.token_if_any().unwrap() > token);
+}
+
+on_both_servers! {
+    asking_waits_for_no_row_that_another_transaction_has_locked,
+    a_row_that_is_locked_holds_up_no_other_renewal,
+    readers_that_come_at_the_same_time_do_not_keep_each_other_out,
+    a_lease_that_nobody_gives_back_is_waited_out,
+}

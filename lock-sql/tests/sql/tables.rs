@@ -1,0 +1,50 @@
+//! Creating the tables, and their realm.
+
+use lock_conformance::steps::{grant, name, warnings};
+use lock_core::{Claim, Severity};
+
+use crate::fixture::{LONG, Table, init, on_both_servers, open, registry};
+use crate::server::Server;
+
+async fn making_them_again_or_at_the_same_time_changes_nothing<S: Server>() {
+    let table = Table::<S>::new().await;
+    let store = table.open().await;
+    let claim = Claim::new(name("job"), LONG);
+    let token = grant(&*store, &claim).await;
+    let tasks: Vec<_> = (0..6)
+        .map(|_| {
+            let url = format!("{}?table={}", table.server.url(), table.name);
+            tokio::spawn(async move { init(&url).await })
+        })
+        .collect();
+    for task in tasks {
+        task.await.unwrap();
+    }
+    let again = table.open().await;
+    assert_eq!(again.realm(), store.realm());
+    assert_eq!(grant(&*again, &claim).await, token);
+}
+
+async fn the_printed_statements_make_them_by_hand<S: Server>() {
+    let server = S::shared();
+    let url = format!("{}?table={}", server.url(), S::QUALIFIED_TABLE);
+    let script = registry().init_script(&url.parse().unwrap()).unwrap().unwrap();
+    server.sql(&script);
+    server.sql(&script);
+    grant(&*open(&url).await, &Claim::new(name("job"), LONG)).await;
+}
+
+async fn a_new_realm_that_this_process_does_not_know_yet_is_an_error<S: Server>() {
+    let table = Table::<S>::new().await;
+    let (store, other) = (table.open().await, table.open().await);
+    other.new_realm().await.unwrap();
+    let found: Vec<_> = warnings(&*store).await.iter().map(|finding| (finding.severity, finding.code)).collect();
+    assert_eq!(found, [(Severity::Error, "realm")]);
+    assert_eq!(warnings(&*other).await, []);
+}
+
+on_both_servers! {
+    making_them_again_or_at_the_same_time_changes_nothing,
+    the_printed_statements_make_them_by_hand,
+    a_new_realm_that_this_process_does_not_know_yet_is_an_error,
+}
