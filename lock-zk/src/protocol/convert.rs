@@ -1,6 +1,5 @@
 //! Upgrades and downgrades: the holder's node is replaced by one of another share with the same number.
 
-use lock_core::kit::locked;
 use lock_core::{Claim, Holder, Lease, Result, Share};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode};
 
@@ -143,7 +142,6 @@ impl Conversion {
         {
             return Ok(None);
         }
-        locked(&session.known_holders).remove(&old);
         Ok(EntryName::parse(new, folder.space))
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct LastEntry {
     pub(super) path: String,
     pub(super) end: Arc<EntryEnd>,
     /// Who has the lock, as far as this session knows.
-    pub(super) holder: HeldBy,
+    pub(super) holder: Option<Arc<HeldBy>>,
 }
 
 /// The end of an entry, for the one after it.
@@ -76,9 +76,9 @@ impl LastEntries {
     }
 
     /// Records who has the lock.
-    pub(super) fn set_holder(&self, folder: &str, holder: &HeldBy) {
+    pub(super) fn set_holder(&self, folder: &str, holder: HeldBy) {
         if let Some(last) = locked(&self.0).get_mut(folder) {
-            last.holder = holder.clone();
+            last.holder = Some(Arc::new(holder));
         }
     }
 
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     fn entry(number: i64) -> LastEntry {
-        LastEntry { number, path: number.to_string(), end: Arc::default(), holder: HeldBy::default() }
+        LastEntry { number, path: number.to_string(), end: Arc::default(), holder: None }
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::future::{FutureExt as _, select_all};
-use lock_core::kit::locked;
 use lock_core::{Claim, HeldBy, LockName, Result, Space};
 use zookeeper_client::{Client as ZkClient, OneshotWatcher};
 
@@ -21,9 +20,6 @@ pub(crate) async fn publish(claim: &Claim, value: &[u8]) -> Result<bool> {
     let change = ClaimState::of(claim).begin_change().await;
     let Some(entry) = QueueEntry::of(claim).filter(|entry| entry.granted) else { return Ok(false) };
     let (session, holder, mut data) = (entry.session.clone(), claim.holder(), value.to_vec());
-    if let Some(path) = entry.node_path() {
-        locked(&session.known_holders).remove(&path);
-    }
     let fresh = claim_record(claim, session.ttl, entry.since, None);
     let publish = move |client: ZkClient| async move {
         let _change = change;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use lock_core::kit::locked;
 use lock_core::{Claim, Holder, ReleaseOutcome, Result};
 use zookeeper_client::Client as ZkClient;
 
@@ -44,9 +43,6 @@ pub(super) async fn withdraw(
     vacancy: Option<Vacancy>,
 ) -> CallResult<bool> {
     let (session, path) = (&entry.session, entry.node_path());
-    if let Some(path) = &path {
-        locked(&session.known_holders).remove(path);
-    }
     let is_alive = session.client.may_be_alive();
     let was_held = if let Some(path) = path.filter(|_| is_alive && has_one_node(claim, entry) && vacancy.is_none()) {
         let found = session.writes.send(Write::Delete(path)).await?.or_missing().writing("releasing")?.is_some();

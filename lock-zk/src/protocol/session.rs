@@ -1,12 +1,12 @@
 //! A ZooKeeper session that carries leases.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use lock_core::kit::{SessionHandle, SingleFlight, locked};
-use lock_core::{Claim, Clock, HeldBy, LossReason, Moment, Result, Session, runtime};
+use lock_core::{Claim, Clock, LossReason, Moment, Result, Session, runtime};
 use tokio::sync::RwLock;
 use zookeeper_client::StateWatcher;
 
@@ -42,8 +42,6 @@ pub(crate) struct ZkSession {
     /// A second renewal beside the one in flight would only slow both. `None` means that the session has ended.
     pub(super) renewal: SingleFlight<Option<Renewed>>,
     pub(super) renewal_began: Mutex<Option<Moment>>,
-    /// The holders on this session by node path, so that its waiters need not read those nodes.
-    pub(super) known_holders: Mutex<HashMap<String, HeldBy>>,
     path_bytes: Arc<AtomicUsize>,
     /// Read-locked while a node moves to another session: its claim has left, but it is not an orphan.
     pub(super) moves: RwLock<()>,
@@ -95,7 +93,6 @@ impl ZkSession {
             client,
             renewal: SingleFlight::default(),
             renewal_began: Mutex::default(),
-            known_holders: Mutex::default(),
             path_bytes: Arc::default(),
             moves: RwLock::default(),
             uncontended: Uncontended::default(),

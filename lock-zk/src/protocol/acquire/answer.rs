@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use lock_core::kit::{locked, unix_seconds};
+use lock_core::kit::unix_seconds;
 use lock_core::{Attempt, Claim, Contention, HeldBy, Share};
 
 use super::placeholder;
@@ -34,12 +34,8 @@ pub(super) async fn answer(
     let (session, folder, predecessor) = (&entry.session, &entry.folder, queue.predecessor(position));
     let awaited = predecessor.map(|name| Predecessor { path: folder.entry_path(name), end: None, is_adjacent: false });
     entry.update(claim, |entry| entry.predecessor = awaited);
-    let known = locked(&session.known_holders).get(&folder.entry_path(&queue.entries[0])).cloned();
-    let mut by = match known {
-        Some(by) => by,
-        None => cx.obstacle(entry.read_node(&queue.entries[0]).await?)?,
-    };
-    session.last_entries.set_holder(&folder.path, &by);
+    let mut by = cx.obstacle(entry.read_node(&queue.entries[0]).await?)?;
+    session.last_entries.set_holder(&folder.path, by.clone());
     by.ahead = claim.queues().then(|| u32::try_from(position).unwrap_or(u32::MAX));
     let mut held = contention(claim, session, by).with_version(queue.entries_before(position) as u64);
     if predecessor.is_some_and(|name| name.form == Form::Vacancy) {
@@ -82,7 +78,6 @@ fn grant(cx: &Context, claim: &Claim, entry: &QueueEntry, node: &EntryNode) -> A
     let mut by = HeldBy::holder(claim.holder());
     (by.info, by.token) = (Some(claim.info().clone()), Some(cx.token(node.token)));
     (by.share, by.value) = (claim.share(), claim.value().map(|value| value.to_vec()));
-    entry.session.last_entries.set_holder(&entry.folder.path, &by);
-    locked(&entry.session.known_holders).insert(entry.folder.node_path(&node.name), by);
+    entry.session.last_entries.set_holder(&entry.folder.path, by);
     Attempt::Granted(cx.lease(&entry.session, node.token))
 }

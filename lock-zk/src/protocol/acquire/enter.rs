@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::{OptionFuture, join};
 use lock_core::kit::unix_seconds;
-use lock_core::{Attempt, Claim, Effect, Error, ErrorKind, HeldBy, Share, Space};
+use lock_core::{Attempt, Claim, Effect, Error, ErrorKind, Share, Space};
 use zookeeper_client::{Client as ZkClient, Error as ZkError};
 
 use super::answer::{answer, contention};
@@ -141,11 +141,11 @@ fn record_creation(
 fn follow_last_entry(claim: &Claim, new: &NewNode) -> Option<Attempt> {
     let entry = QueueEntry::of(claim).filter(|entry| entry.folder.space == Space::Locks)?;
     let (path, end) = (entry.folder.node_path(&new.name), entry.end.clone());
-    let added = LastEntry { number: new.number, path, end, holder: HeldBy::default() };
+    let added = LastEntry { number: new.number, path, end, holder: None };
     let last = entry.session.last_entries.add(&entry.folder.path, added).filter(|_| may_follow(claim, &entry))?;
     let predecessor = Predecessor { path: last.path, is_adjacent: !last.end.is_leaving(), end: Some(last.end) };
     entry.update(claim, |entry| entry.predecessor = Some(predecessor));
-    Some(Attempt::Held(contention(claim, &entry.session, last.holder)))
+    Some(Attempt::Held(contention(claim, &entry.session, last.holder.as_deref().cloned().unwrap_or_default())))
 }
 
 /// Returns `true` if the claim can wait for whichever entry is ahead. A fixed lease is kept by retrying instead.
