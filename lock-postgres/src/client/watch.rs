@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::client::failover::PrimaryCheck;
 use crate::client::pool::Pool;
 use crate::error;
-use crate::layout::queue::DEPARTURE_MARK;
+use crate::layout::queue::{DEPARTURE_MARK, END_MARK};
 use crate::layout::statement::{Statement, Value};
 
 /// The one connection on which this process receives notifications of releases, and its
@@ -76,7 +76,7 @@ pub(crate) struct Subscription {
     name: String,
     sender: Option<Arc<watch::Sender<Notifications>>>,
     notifications: watch::Receiver<Notifications>,
-    /// The count up to which origins have been checked.
+    /// The count when it began.
     seen: usize,
 }
 
@@ -99,9 +99,12 @@ impl Subscribers {
 
     fn notify(&self, payload: &str) {
         let (name, origin) = payload.rsplit_once(DEPARTURE_MARK).unwrap_or((payload, ""));
-        let sender = self.locked().get(name).and_then(WeakSender::upgrade);
-        if let Some(sender) = sender {
-            sender.send_modify(|all| all.add(origin));
+        // In this order: `recv_from` subscribes to the second before it checks the first.
+        for key in std::iter::once(name).chain((!origin.is_empty()).then(|| payload.trim_end_matches(END_MARK))) {
+            let sender = self.locked().get(key).and_then(WeakSender::upgrade);
+            if let Some(sender) = sender {
+                sender.send_modify(|all| all.add(origin));
+            }
         }
     }
 
@@ -244,14 +247,23 @@ impl Subscription {
         let _ = self.notifications.changed().await;
     }
 
-    /// Waits for a notification that is, or may have been, from `origin`.
-    pub(crate) async fn recv_from(&mut self, origin: &str) {
-        let seen = &mut self.seen;
-        let has_come = |all: &Notifications| {
-            let new = all.count.wrapping_sub(std::mem::replace(seen, all.count));
-            new > all.origins.len() || all.origins.iter().take(new).any(|from| from.is_empty() || from == origin)
-        };
-        drop(self.notifications.wait_for(has_come).await);
+    /// Waits for a notification that is, or may have been, from `holder`. Returns true if its lease has ended.
+    pub(crate) async fn recv_from(self, holder: &str) -> bool {
+        // A narrower subscription keeps the departures of others from waking the caller.
+        let mut own = self.subscribers.subscribe(&format!("{}{DEPARTURE_MARK}{holder}", self.name));
+        if let Some(has_ended) = self.received_from(holder) {
+            return has_ended;
+        }
+        drop(self);
+        own.recv().await;
+        own.received_from(holder) == Some(true)
+    }
+
+    fn received_from(&self, holder: &str) -> Option<bool> {
+        let all = self.notifications.borrow();
+        let new = all.count.wrapping_sub(self.seen);
+        let found = all.origins.iter().take(new).find(|origin| origin.is_empty() || origin.starts_with(holder));
+        found.map(|origin| origin.ends_with(END_MARK)).or((new > all.origins.len()).then_some(false))
     }
 }
 
@@ -296,5 +308,21 @@ mod tests {
         b.recv().await;
         drop((a, also_a, b));
         assert!(subscribers.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_departure_reaches_only_the_successor_whenever_it_arrives() {
+        let subscribers = Arc::new(Subscribers::default());
+        for (origin, has_ended) in [("a", false), ("a!", true)] {
+            let (early, late) = (subscribers.subscribe("\u{3}job"), subscribers.subscribe("\u{3}job"));
+            let mut late = std::pin::pin!(late.recv_from("a"));
+            subscribers.notify("\u{3}job\u{3}b!");
+            assert!(timeout(Duration::ZERO, &mut late).await.is_err());
+            subscribers.notify(&format!("{DEPARTURE_MARK}job{DEPARTURE_MARK}{origin}"));
+            assert_eq!((early.recv_from("a").await, late.await), (has_ended, has_ended));
+        }
+        let lost = subscribers.subscribe("\u{3}job");
+        subscribers.notify_all();
+        assert!(!lost.recv_from("a").await, "a broken connection gives nobody a turn");
     }
 }

@@ -1,5 +1,6 @@
 //! The SQL for the queue table, and the parts that it adds to the statements that grant.
 
+use lock_core::Contention;
 use lock_sql::{MAX_AHEAD, QueueStatements, Turn};
 
 use crate::config::table::Table;
@@ -8,6 +9,30 @@ use crate::layout::statement::Statement;
 
 /// Delimits the name in the notification of a departure, which ends with the holder. No lock name contains it.
 pub(crate) const DEPARTURE_MARK: char = '\u{3}';
+
+/// Follows the holder in that notification if its exclusive lease has ended, so that its successor can go.
+pub(crate) const END_MARK: char = '!';
+
+/// The columns that announce the end of an exclusive lease, if it is `$awaited`: to those that watch the name, and to
+/// the holder's successor in the queue.
+macro_rules! notify_end {
+    ($awaited:literal, $name:literal, $holder:literal) => {
+        concat!(
+            "case when ",
+            $awaited,
+            " then pg_notify({channel}, ",
+            $name,
+            ") end, case when ",
+            $awaited,
+            " then pg_notify({channel}, chr(3) || ",
+            $name,
+            " || chr(3) || ",
+            $holder,
+            " || '!') end"
+        )
+    };
+}
+pub(crate) use notify_end;
 
 const NOTIFY_DEPARTURE: &str = "pg_notify({channel}, chr(3) || z.name || chr(3) || z.holder)";
 
@@ -58,7 +83,8 @@ const PRUNE: &str = "delete from {q} where (name, holder) in (
 
 /// Deletes the entries of the `{served}` holders, and the lapsed entries that they passed.
 const DEQUEUE: &str = ",
-    gone as (delete from {q} z where z.name = $1 and z.holder in ({served}) returning z.place, {notify}),
+    gone as (delete from {q} z where z.name = $1 and z.holder in ({served}) returning z.place,
+        case when {tells_successor} then {notify} end),
     passed as (
         delete from {q} where name = $1 and holder = any (array(
             select z.holder from {q} z
@@ -81,17 +107,24 @@ pub(crate) fn statements(table: &Table) -> QueueStatements<Statement> {
 ///
 /// `{is_reserved}` is true if waiters keep the claim out, `{is_awaited}` if the release must be announced to the next
 /// waiter, and `{dequeue}` follows the last common table expression.
+///
+/// Every notification wakes all listening backends. So the grant of an exclusive lease sends none, and leaves that to
+/// the release. The exception is a lease that can expire before the successor next extends its entry.
 pub(crate) fn for_turn(sql: &str, turn: Turn, name: &str, served: &str) -> String {
     // As `exists`, the planner could hash the whole table.
-    let has_entry = |condition: &str| {
-        let entries = format!("{{q}} z where z.name = {name} and z.expires_at > clock_timestamp(){condition}");
-        format!("((select true from {entries} limit 1) is not null)")
-    };
+    let has_entry = format!(
+        "((select true from {{q}} z where z.name = {name} and z.expires_at > clock_timestamp() limit 1) is not null)"
+    );
     let (is_reserved, is_awaited, dequeue) = match turn {
-        Turn::Unqueued => ("false".to_owned(), "false".to_owned(), ""),
-        Turn::Newcomer => (has_entry(""), "false".to_owned(), ""),
-        Turn::Admitted => ("false".to_owned(), has_entry(" and z.holder <> $2"), DEQUEUE),
+        Turn::Unqueued => ("false", "false", ""),
+        Turn::Newcomer => (&*has_entry, "false", ""),
+        Turn::Admitted => ("false", "true", DEQUEUE),
     };
-    let sql = sql.replace("{is_reserved}", &is_reserved).replace("{is_awaited}", &is_awaited);
-    sql.replace("{dequeue}", &dequeue.replace("{served}", served).replace("{notify}", NOTIFY_DEPARTURE))
+    let tells_successor = match sql.contains("{is_awaited}") {
+        true => format!("$3 < {}", (Contention::ENTRY_TTL / 2).as_micros()),
+        false => "true".to_owned(),
+    };
+    let dequeue = dequeue.replace("{served}", served).replace("{tells_successor}", &tells_successor);
+    let sql = sql.replace("{is_reserved}", is_reserved).replace("{is_awaited}", is_awaited);
+    sql.replace("{dequeue}", &dequeue.replace("{notify}", NOTIFY_DEPARTURE))
 }

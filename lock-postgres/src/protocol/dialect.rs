@@ -94,7 +94,7 @@ impl Dialect for Context {
         wait::watch_departures(self, claim);
     }
 
-    async fn departure(&self, claim: &Claim, holder: &str) -> Result<()> {
+    async fn departure(&self, claim: &Claim, holder: &str) -> Result<bool> {
         wait::departure(self, claim, holder).await
     }
 

@@ -72,11 +72,10 @@ pub(super) fn watch_departures(cx: &Context, claim: &Claim) {
     *locked(departures(claim)) = cx.wakeups.is_listening().then_some(subscription);
 }
 
-pub(super) async fn departure(cx: &Context, claim: &Claim, holder: &str) -> Result<()> {
+pub(super) async fn departure(cx: &Context, claim: &Claim, holder: &str) -> Result<bool> {
     match take_departures(claim) {
-        Some(mut subscription) => subscription.recv_from(holder).await,
+        Some(subscription) => Ok(subscription.recv_from(holder).await),
         // The departure may have been missed, so the claim has to read the queue again.
-        None => cx.wakeups.ensure_listening().await?,
+        None => cx.wakeups.ensure_listening().await.map(|()| false),
     }
-    Ok(())
 }

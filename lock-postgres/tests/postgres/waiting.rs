@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use lock_core::{Claim, LockStore};
+use lock_core::{Attempt, BreakMode, Claim, Contention, LockStore, Share, Space};
 use lock_testkit::Proxy;
+use tokio::time::timeout;
 
-use crate::fixture::{LONG, Table, grant, locks, name, open, until};
+use crate::fixture::{LONG, Table, grant, grant_eventually, locks, name, open, until};
 
 /// Number of connections of the table that match.
 fn count_connections(table: &Table, which: &str) -> usize {
@@ -70,15 +71,6 @@ async fn a_waiter_whose_connection_broke_is_told_all_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lease_that_nobody_gives_back_is_waited_out() {
-    let table = Table::new().await;
-    let store = table.open().await;
-    let token = grant(&*store, &Claim::new(name("job"), Duration::from_millis(700))).await;
-    let next = locks(&table.open().await).lock("job").acquire().await.unwrap();
-    assert!(*next.token_if_any().unwrap() > token);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_told_where_nobody_waits() {
     let table = Table::new().await;
     let store = table.open().await;
@@ -106,4 +98,49 @@ async fn a_connection_that_died_without_a_word_is_noticed_while_somebody_waits()
     // and requests again.
     let next = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("in time").unwrap().unwrap();
     next.release().await.unwrap();
+}
+
+/// Requests a held lock. Its entry is made to last, so that the test does not depend on the machine's speed.
+async fn enqueue(table: &Table, store: &dyn LockStore, claim: &Claim) -> Contention {
+    let Attempt::Held(held) = store.request(claim).await.unwrap() else { panic!("a held lock was granted") };
+    table.server.psql(&format!("update {}_queue set expires_at = now() + interval '1 hour'", table.name));
+    held
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_second_waiter_sleeps_through_the_grant_ahead_and_is_told_of_its_end() {
+    let table = Table::new().await;
+    let (store, other) = (&*table.open().await, &*table.open().await);
+    for end in ["release", "linger", "break", "downgrade", "expiry"] {
+        let ttl = if end == "expiry" { Duration::from_millis(500) } else { LONG };
+        let holder = Claim::new(name(end), LONG);
+        let first = Claim::queueing(name(end), ttl).with_share(Share::Write);
+        let second = Claim::queueing(name(end), LONG).with_share(Share::Read);
+        grant(store, &holder).await;
+        enqueue(&table, store, &first).await;
+        let mut held = enqueue(&table, other, &second).await;
+        if end == "release" {
+            // The store's first wait only opens the listening connection.
+            other.wait(&second, &held).await.unwrap();
+            held = enqueue(&table, other, &second).await;
+        }
+        let mut waiting = other.wait(&second, &held);
+        store.release(&holder, Duration::ZERO).await.unwrap();
+        let token = grant(store, &first).await.number();
+        if end != "expiry" {
+            assert!(timeout(Duration::from_millis(200), &mut waiting).await.is_err(), "{end}: woken by the grant");
+        }
+        match end {
+            "release" => drop(store.release(&first, Duration::ZERO).await.unwrap()),
+            "linger" => drop(store.release(&first, Duration::from_millis(1)).await.unwrap()),
+            "break" => {
+                let seen = store.inspect(first.name(), Space::Locks).await.unwrap();
+                store.break_lock(first.name(), &seen[0], BreakMode::Now).await.unwrap().unwrap();
+            }
+            "downgrade" => drop(store.converter().unwrap().convert(&first, token, Share::Read).await.unwrap()),
+            _ => {}
+        }
+        timeout(lock_testkit::WAIT_TIMEOUT, waiting).await.expect(end).unwrap();
+        assert!(grant_eventually(other, &second).await.number() > token, "{end}");
+    }
 }

@@ -75,7 +75,8 @@ pub trait Dialect: Send + Sync {
     fn watch_departures(&self, _claim: &Claim) {}
 
     /// Waits until `holder` may have left the queue since [`watch_departures`](Dialect::watch_departures).
-    fn departure(&self, _claim: &Claim, _holder: &str) -> impl Future<Output = Result<()>> + Send {
+    /// Returns true if it has had an exclusive lease since, which has ended.
+    fn departure(&self, _claim: &Claim, _holder: &str) -> impl Future<Output = Result<bool>> + Send {
         std::future::pending()
     }
 

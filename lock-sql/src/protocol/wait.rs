@@ -15,6 +15,7 @@ use crate::protocol::queue::Queue;
 use crate::protocol::standing::Standing;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+const IMAGINED_TURNS: u32 = 4;
 
 /// Waits until another request may succeed, or may find the claim further ahead.
 pub async fn wait<D: Dialect>(dialect: &D, claim: &Claim, held: &Contention) -> Result<()> {
@@ -29,9 +30,11 @@ pub async fn wait<D: Dialect>(dialect: &D, claim: &Claim, held: &Contention) -> 
     } else if standing.is_at_front(claim.share()) {
         dialect.wait(claim, held).await?;
     } else {
-        dialect.departure(claim, standing.predecessor.as_deref().unwrap_or_default()).await?;
+        let has_ended = dialect.departure(claim, standing.predecessor.as_deref().unwrap_or_default()).await?;
         state(claim).far_behind = None;
-        return Ok(());
+        if !has_ended {
+            return Ok(());
+        }
     }
     state(claim).is_called = true;
     Ok(())
@@ -72,7 +75,8 @@ async fn poll<D: Dialect>(
 }
 
 /// At the front, the pause grows with the time spent there. Further back, it is half of the expected time until the
-/// claim gets there, at the pace of the queue so far.
+/// claim gets there, at the pace of the queue so far. A few imagined turns keep one slow turn from making everybody
+/// oversleep, which would slow the queue down further.
 fn next_pause(claim: &Claim, ahead: u64, longest: Duration) -> Duration {
     let (now, ahead) = (Instant::now(), u32::try_from(ahead).unwrap_or(u32::MAX));
     let mut state = state(claim);
@@ -83,6 +87,6 @@ fn next_pause(claim: &Claim, ahead: u64, longest: Duration) -> Duration {
         }
         return PollInterval::new(SHORTEST_PAUSE, longest).after(now - start.since);
     }
-    let pace = (now - start.since) / start.ahead.saturating_sub(ahead).max(1);
+    let pace = (now - start.since) / (start.ahead.saturating_sub(ahead) + IMAGINED_TURNS);
     (pace / 2).max(SHORTEST_PAUSE).min(longest) * ahead
 }

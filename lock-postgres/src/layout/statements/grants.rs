@@ -8,6 +8,7 @@
 //! A share that has ended counts until its row is removed, and a row that another transaction has
 //! locked is not removed: it was just renewed, or its holder's transaction is fenced by it.
 
+use crate::layout::queue::notify_end;
 use crate::layout::record::row_columns;
 
 /// The shares in the way of the name `$1`. `k` has a row if the name's row, which `c` has locked, is
@@ -128,7 +129,7 @@ pub(super) const TAKE_OVER: &str = concat!(
              holder = $2,
              token = case when l.holder = $2 then l.token else l.token + 1 end,
              since = case when l.holder = $2 then l.since else clock_timestamp() end,
-             waited_for = case when l.holder = $2 then l.waited_for else {is_awaited} end,
+             waited_for = {is_awaited} or coalesce(l.holder = $2, false) and l.waited_for,
              info = $4,
              revoked = false,
              expires_at = clock_timestamp() + $3 * interval '1 microsecond'
@@ -161,7 +162,9 @@ pub(super) const DOWNGRADE: &str = concat!(
          for update of l skip locked),
      u as (
          update {t} l set holder = $6, token = l.token + 1, info = null, waited_for = false, expires_at = {far}
-         from c where l.name = c.name returning case when c.waited_for then pg_notify({channel}, $1) end),
+         from c where l.name = c.name returning ",
+    notify_end!("c.waited_for", "$1", "$2"),
+    "),
      i as (
          insert into {s} (name, holder, token, most, since, expires_at, info)
          select c.name, c.holder, c.token, $5, c.since, c.expires_at, $3 from c, (select count(*) from u) as done

@@ -12,7 +12,7 @@ mod shares;
 use lock_sql::{ByTurn, CommonStatements, LeaseStatements};
 
 use crate::config::table::Table;
-use crate::layout::queue::for_turn;
+use crate::layout::queue::{for_turn, notify_end};
 use crate::layout::record::row_columns;
 use crate::layout::statement::Statement;
 
@@ -161,14 +161,17 @@ const RENEW: &str = "with w as materialized (
 
 /// Releases a lock. It sends a notification only if a waiter is registered: all notifications of a
 /// server go through one queue. Like every release, it leaves a newer lease of the same holder alone.
-const RELEASE: &str = "update {t} set holder = null, info = null, revoked = false
+const RELEASE: &str = concat!(
+    "update {t} set holder = null, info = null, revoked = false
     where name = $1 and holder = $2 and token <= $3
-    returning 1::bigint as entry, expires_at > clock_timestamp() as held, false as locked,
-        case when waited_for then pg_notify({channel}, $1) end";
+    returning 1::bigint as entry, expires_at > clock_timestamp() as held, false as locked, ",
+    notify_end!("waited_for", "$1", "$2")
+);
 
 /// The same for a batch. A row that another transaction has locked is left out, so that it does not
 /// delay the others.
-const RELEASE_BATCH: &str = "with w as materialized (
+const RELEASE_BATCH: &str = concat!(
+    "with w as materialized (
         select * from unnest($1::text[], $2::text[], $3::bigint[]) with ordinality as w(name, holder, token, entry)),
     c as materialized (
         select w.* from w join {t} l on l.name = w.name and l.holder = w.holder and l.token <= w.token
@@ -176,15 +179,19 @@ const RELEASE_BATCH: &str = "with w as materialized (
     u as (
         update {t} l set holder = null, info = null, revoked = false
         from c where l.name = c.name and l.holder = c.holder
-        returning c.entry, l.name, l.expires_at > clock_timestamp() as held, l.waited_for)
-    select u.entry, u.held, case when u.waited_for then pg_notify({channel}, u.name) end, false as locked from u
+        returning c.entry, l.name, c.holder, l.expires_at > clock_timestamp() as held, l.waited_for)
+    select u.entry, u.held, false as locked, ",
+    notify_end!("u.waited_for", "u.name", "u.holder"),
+    " from u
     union all
-    select w.entry, null, null, true from w join {t} l on l.name = w.name and l.holder = w.holder
-    where l.token <= w.token and w.entry not in (select u.entry from u)";
+    select w.entry, null, true, null, null from w join {t} l on l.name = w.name and l.holder = w.holder
+    where l.token <= w.token and w.entry not in (select u.entry from u)"
+);
 
 /// Releases a lock that lingers for `$4` microseconds if it was held: a holder that does not exist
 /// (`$5`) has it meanwhile. Waiters are notified, since its end has changed.
-const RELEASE_LINGERING: &str = "with o as materialized (
+const RELEASE_LINGERING: &str = concat!(
+    "with o as materialized (
         select l.name, l.expires_at > clock_timestamp() as held, l.waited_for from {t} l
         where l.name = $1 and l.holder = $2 and l.token <= $3 for no key update),
     u as (
@@ -195,7 +202,10 @@ const RELEASE_LINGERING: &str = "with o as materialized (
             waited_for = false,
             expires_at = case when o.held then clock_timestamp() + $4 * interval '1 microsecond' else l.expires_at end
         from o where l.name = o.name)
-    select held as changed, case when waited_for then pg_notify({channel}, $1) end from o";
+    select held as changed, ",
+    notify_end!("waited_for", "$1", "$2"),
+    " from o"
+);
 
 /// Replaces the description of a holder, with the value in it. Its release is announced from then
 /// on, to those who observe it.
@@ -248,7 +258,9 @@ const FREE: &str = concat!(
      u as (
          update {t} l set holder = null, info = null, revoked = false, token = l.token + 1 from o where l.name = o.name
          returning l.token)
-     select true as changed, u.token as used, case when l.waited_for then pg_notify({channel}, $1) end, ",
+     select true as changed, u.token as used, ",
+    notify_end!("l.waited_for", "$1", "$2"),
+    ", ",
     row_columns!(),
     " from o l, u, {m} m where m.id = 1"
 );
