@@ -33,13 +33,15 @@ const STANDING: &str = concat!(
      join {s} l on l.name = $1 and l.holder = (
          select holder from {s} where name = $1 and expires_at > utc_timestamp(6) order by expires_at limit 1)
      where m.id = 1;
-     select count(*) as ahead, min(most) as least_ahead,
-         timestampdiff(microsecond, utc_timestamp(6), min(expires_at)) as lapses_in
-     from (select most, expires_at from {q}
-         where name = $1 and place <= {place} and (place < {place} or holder < $2) and expires_at > utc_timestamp(6)
-         order by place desc limit {max_ahead}) a;
+     {ahead};
      {waiters} limit 1"
 );
+
+const AHEAD: &str = "select count(*) as ahead, min(most) as least_ahead,
+        timestampdiff(microsecond, utc_timestamp(6), min(expires_at)) as lapses_in
+    from (select most, expires_at from {q}
+        where name = $1 and place <= {place} and (place < {place} or holder < $2) and expires_at > utc_timestamp(6)
+        order by place desc limit {max_ahead}) a";
 
 const PLACE: &str = "coalesce((select o.place from {q} o where o.name = $1 and o.holder = $2), 9223372036854775807)";
 
@@ -64,11 +66,12 @@ const DEQUEUE: &str = "select coalesce(max(place), 0) into @place from {q}
     delete from {q} where name = $1 and place < @place and expires_at <= utc_timestamp(6) and @passed > 0;";
 
 pub(crate) fn statements() -> QueueStatements<Statement> {
-    let standing = STANDING.replace("{waiters}", WAITERS).replace("{place}", PLACE);
-    let standing = standing.replace("{max_ahead}", &MAX_AHEAD.to_string());
+    let ahead = AHEAD.replace("{place}", PLACE).replace("{max_ahead}", &MAX_AHEAD.to_string());
+    let standing = STANDING.replace("{waiters}", WAITERS).replace("{ahead}", &ahead);
     QueueStatements {
         enter: Statement::new("entering the queue", format!("{TAKE_PLACE}; {standing}")),
         look: Statement::new("waiting for a lock", standing),
+        look_ahead: Statement::new("waiting for a lock", ahead),
         leave: Statement::new("leaving the queue", LEAVE),
         waiters: Statement::new("listing waiters", WAITERS),
         prune: Statement::new("removing old rows", PRUNE),

@@ -94,8 +94,10 @@ const DEQUEUE: &str = ",
 pub(crate) fn statements(table: &Table) -> QueueStatements<Statement> {
     let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
     let standing = STANDING.replace("{waiters}", WAITERS).replace("{max_ahead}", &MAX_AHEAD.to_string());
+    let look = || make("waiting for a lock", &standing.replace("{place}", FIND_PLACE));
     QueueStatements {
-        look: make("waiting for a lock", &standing.replace("{place}", FIND_PLACE)),
+        look: look(),
+        look_ahead: look(),
         enter: make("entering the queue", &standing.replace("{place}", TAKE_PLACE)),
         leave: make("leaving the queue", &LEAVE.replace("{notify}", NOTIFY_DEPARTURE)),
         waiters: make("listing waiters", WAITERS),

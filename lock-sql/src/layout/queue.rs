@@ -14,6 +14,8 @@ pub struct QueueStatements<S> {
     ///   until one of them lapses (`lapses_in`). With notifications, also the `predecessor` whose departure matters.
     /// - The first live entry, as in `waiters`.
     pub look: S,
+    /// Like `look`, but it may leave out everything except the entries ahead.
+    pub look_ahead: S,
     /// `(name, holder, limit, description, time)`: creates or extends an entry, and returns what `look` does.
     pub enter: S,
     /// `(name, holder)`: deletes an entry.

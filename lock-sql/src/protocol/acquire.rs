@@ -60,7 +60,7 @@ async fn try_once<D: Dialect>(dialect: &D, queue: &Queue<D::Statement>, claim: &
         Attempt::Held(held) if held.version == RESERVED => {}
         attempt => return Ok(attempt),
     }
-    let standing = look(dialect, queue, claim).await?;
+    let standing = look(dialect, &queue.statements.look, claim).await?;
     match standing.admits(claim.share()) {
         true => ask(dialect, claim, Turn::Admitted).await,
         false => Ok(Attempt::Held(contention(&standing))),

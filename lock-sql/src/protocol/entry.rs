@@ -45,10 +45,10 @@ pub(crate) async fn standing<D: Dialect>(
     Standing::read(&reply, |row| dialect.held_by(&reply, row)).ok_or_else(|| reply.unexpected())
 }
 
-/// Reads where the claim stands.
-pub(crate) async fn look<D: Dialect>(dialect: &D, queue: &Queue<D::Statement>, claim: &Claim) -> Result<Standing> {
+/// Reads where the claim stands, with `look` or `look_ahead`.
+pub(crate) async fn look<D: Dialect>(dialect: &D, statement: &D::Statement, claim: &Claim) -> Result<Standing> {
     let values = [row_name_of(claim).into(), claim.holder().into(), u64::from(claim.share().limit()).into()];
-    standing(dialect, &queue.statements.look, &values).await
+    standing(dialect, statement, &values).await
 }
 
 /// Creates or extends the claim's entry, and reads where it stands.

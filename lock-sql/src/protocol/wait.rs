@@ -65,7 +65,13 @@ async fn poll<D: Dialect>(
         if matches!(slot, Some(Err(_))) {
             continue;
         }
-        let standing = look(dialect, queue, claim).await?;
+        // Holders can only keep a claim out, so they need not be read while the entries ahead already do.
+        let statements = &queue.statements;
+        let mut standing =
+            look(dialect, if is_at_front { &statements.look } else { &statements.look_ahead }, claim).await?;
+        if !is_at_front && standing.admits(claim.share()) {
+            standing = look(dialect, &statements.look, claim).await?;
+        }
         state(claim).far_behind.take_if(|_| !standing.is_distant(claim.share()));
         if standing.admits(claim.share()) {
             return Ok(());
