@@ -94,7 +94,8 @@ impl LockStore for Mutant {
     }
 
     async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.inner.waiters(&self.name(name), space).await
+        let waiters = self.inner.waiters(&self.name(name), space).await?;
+        Ok(waiters.into_iter().map(|by| self.outer_view(by)).collect())
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
