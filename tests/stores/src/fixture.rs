@@ -236,7 +236,11 @@ impl Deployment {
             server.crash();
         }
         self.disk.as_mut().expect("the scenario needs a disk").lose_power();
-        if let Store::Served { server, .. } = &mut self.store {
+        if let Store::Served { server, url } = &mut self.store {
+            // Only its clock, which has whole seconds, keeps the tokens of a lost object rising. A reboot takes longer.
+            if url.starts_with("s3:") {
+                std::thread::sleep(Duration::from_secs(3));
+            }
             server.recover();
         }
     }
