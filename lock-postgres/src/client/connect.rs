@@ -191,7 +191,12 @@ pub(crate) async fn check_server(
         return Err(Error::invalid_config(text));
     }
     let may = |column: &str| row.try_get::<bool, _>(column).map_err(unexpected);
-    let sql = format!("{}; {}", set_local(SEARCH_PATH), ServerState::query(may("may_read_defaults")?));
+    let query = ServerState::query(may("may_read_defaults")?);
+    let sql = match kind {
+        // The mark came with the session's search path.
+        ConnectionKind::Direct => query,
+        ConnectionKind::Pooled => format!("{}; {query}", set_local(SEARCH_PATH)),
+    };
     let system = if may("may_ask")? { "(select system_identifier::text from pg_control_system())" } else { "''" };
     let first = sqlx::raw_sql(sqlx::AssertSqlSafe(format!("{sql}, {system} as system")));
     let found = first.fetch_one(&mut *client).await.map_err(failure)?;

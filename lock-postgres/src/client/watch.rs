@@ -14,6 +14,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::client::Client;
+use crate::client::connection::{SEARCH_PATH, set_local};
 use crate::client::failover::PrimaryCheck;
 use crate::client::pool::Pool;
 use crate::error;
@@ -101,10 +102,22 @@ impl Subscribers {
         let (name, origin) = payload.rsplit_once(DEPARTURE_MARK).unwrap_or((payload, ""));
         // In this order: `recv_from` subscribes to the second before it checks the first.
         for key in std::iter::once(name).chain((!origin.is_empty()).then(|| payload.trim_end_matches(END_MARK))) {
-            let sender = self.locked().get(key).and_then(WeakSender::upgrade);
-            if let Some(sender) = sender {
-                sender.send_modify(|all| all.add(origin));
-            }
+            self.notify_key(key, origin);
+        }
+    }
+
+    fn notify_key(&self, key: &str, origin: &str) {
+        let Some(sender) = self.locked().get(key).and_then(WeakSender::upgrade) else { return };
+        sender.send_modify(|all| all.add(origin));
+        // The woken subscriber may have left while this reference kept its entry.
+        drop(sender);
+        self.remove_if_unused(key);
+    }
+
+    fn remove_if_unused(&self, key: &str) {
+        let mut senders = self.locked();
+        if senders.get(key).is_some_and(|sender| sender.strong_count() == 0) {
+            senders.remove(key);
         }
     }
 
@@ -113,8 +126,8 @@ impl Subscribers {
     }
 
     fn notify_all(&self) {
-        let all: Vec<_> = self.locked().values().filter_map(WeakSender::upgrade).collect();
-        all.iter().for_each(|sender| sender.send_modify(|all| all.add("")));
+        let keys: Vec<_> = self.locked().keys().cloned().collect();
+        keys.iter().for_each(|key| self.notify_key(key, ""));
     }
 }
 
@@ -173,7 +186,7 @@ async fn listen(client: Arc<Client>, subscribers: Arc<Subscribers>, state: watch
     match open_listener(&client, &channel).await {
         Ok((mut listener, mut check)) => {
             // Listening again changes nothing, and keeps the connection recognisable in `pg_stat_activity`.
-            check.sql = format!("listen {channel}; {}", check.sql).into();
+            check.sql = format!("listen {channel}; {}; {}", set_local(SEARCH_PATH), check.sql).into();
             state.send_replace(ListenerState::Listening);
             forward(&mut listener, check, client.config().response_timeout, &subscribers).await;
             // In this order: whoever subscribes later listens anew, and whoever subscribed before
@@ -269,11 +282,8 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let mut senders = self.subscribers.locked();
         self.sender = None;
-        if senders.get(&self.name).is_some_and(|sender| sender.strong_count() == 0) {
-            senders.remove(&self.name);
-        }
+        self.subscribers.remove_if_unused(&self.name);
     }
 }
 
@@ -307,6 +317,24 @@ mod tests {
         subscribers.notify_all();
         b.recv().await;
         drop((a, also_a, b));
+        assert!(subscribers.is_empty());
+    }
+
+    #[test]
+    fn a_subscriber_that_leaves_while_it_is_notified_leaves_no_entry() {
+        struct Leave(Mutex<Option<Subscription>>);
+        impl std::task::Wake for Leave {
+            fn wake(self: Arc<Self>) {
+                locked(&self.0).take();
+            }
+        }
+        let subscribers = Arc::new(Subscribers::default());
+        let subscription = subscribers.subscribe("job");
+        let mut notifications = subscription.notifications.clone();
+        let waker = Arc::new(Leave(Mutex::new(Some(subscription)))).into();
+        let mut changed = std::pin::pin!(notifications.changed());
+        assert!(changed.as_mut().poll(&mut std::task::Context::from_waker(&waker)).is_pending());
+        subscribers.notify("job");
         assert!(subscribers.is_empty());
     }
 
