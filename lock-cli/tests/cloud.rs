@@ -1,4 +1,4 @@
-//! The command on Kubernetes and MinIO, where no server expires a dead holder's lease.
+//! The command on Kubernetes and MinIO.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
@@ -6,7 +6,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use lock_testkit::{Kubernetes, Minio, Process};
+use lock_testkit::{Authority, Kubernetes, Minio, Process};
 
 const TTL: Duration = Duration::from_secs(12);
 
@@ -43,4 +43,31 @@ fn a_fresh_try_follows_a_killed_holder_on_kubernetes() {
 fn a_fresh_try_follows_a_killed_holder_on_s3() {
     let server = Minio::start();
     a_fresh_try_follows_a_killed_holder(&format!("{}&connect_timeout=30s", server.url("app")));
+}
+
+#[test]
+fn s3_uses_the_aws_variables_and_verifies_the_certificate() {
+    let (ours, theirs) = (Authority::new(), Authority::new());
+    ours.sign("server", "IP:127.0.0.1");
+    let server = Minio::start_with_tls(ours.file("server.pem").as_ref(), ours.file("server.key").as_ref());
+    let (key_id, secret) = Minio::LOGIN.split_once(':').unwrap();
+    let run = |authority: Option<&Authority>, secret: &str| {
+        let ca = authority.map(|authority| format!("&ca={}", authority.file("ca.pem"))).unwrap_or_default();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
+        command
+            .env_clear()
+            .env("LEASEHOLD_STORE", format!("s3://locks/app?connect_timeout=30s&response_timeout=30s{ca}"));
+        command.envs([("AWS_ACCESS_KEY_ID", key_id), ("AWS_SECRET_ACCESS_KEY", secret)]);
+        command.env("AWS_ENDPOINT_URL", server.endpoint());
+        let output = command.args(["run", "--try", "job", "--", "/bin/true"]).output().unwrap();
+        (output.status.success(), String::from_utf8(output.stderr).unwrap())
+    };
+    let (is_granted, errors) = run(Some(&ours), secret);
+    assert!(is_granted, "{errors}");
+    for (authority, secret, remedy) in
+        [(Some(&theirs), secret, "ca="), (None, secret, "ca="), (Some(&ours), "mistyped", "access key")]
+    {
+        let (is_granted, errors) = run(authority, secret);
+        assert!(!is_granted && errors.contains(remedy) && !errors.contains(secret), "{errors}");
+    }
 }

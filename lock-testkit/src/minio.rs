@@ -1,5 +1,6 @@
 //! [`Minio`]: an S3 server.
 
+use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
@@ -16,6 +17,7 @@ const SIGNED: [&str; 4] = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--header", "x
 pub struct Minio {
     daemon: Daemon,
     port: u16,
+    scheme: &'static str,
     _folder: (TempDir, KillOnExit),
 }
 
@@ -29,7 +31,22 @@ impl Minio {
     ///
     /// If it is not installed, or does not start.
     pub fn start() -> Minio {
-        let (folder, port) = (new_folder(), free_port());
+        Minio::launch(new_folder(), "http")
+    }
+
+    /// Like [`start`](Minio::start), but it serves only HTTPS, with this certificate and key.
+    pub fn start_with_tls(certificate: &Path, key: &Path) -> Minio {
+        let folder = new_folder();
+        let certs = folder.path().join("certs");
+        std::fs::create_dir(&certs).expect("a directory");
+        for (from, to) in [(certificate, "public.crt"), (key, "private.key")] {
+            std::fs::copy(from, certs.join(to)).expect("a copy of the certificate");
+        }
+        Minio::launch(folder, "https")
+    }
+
+    fn launch(folder: TempDir, scheme: &'static str) -> Minio {
+        let port = free_port();
         let (user, password) = Minio::LOGIN.split_once(':').expect("BUG: a login has a colon");
         let mut command = Command::new(Release::Minio2025.program_or_on_path("minio"));
         command.args(["server", "--quiet", "--address", &format!("127.0.0.1:{port}"), "--certs-dir"]);
@@ -38,15 +55,15 @@ impl Minio {
         // It must open no other port, and contact no other host.
         command.envs(["MINIO_BROWSER", "MINIO_UPDATE", "MINIO_CALLHOME_ENABLE"].map(|name| (name, "off")));
         let (daemon, removal) = (Daemon::new(command, folder.path().join("log")), KillOnExit::remove(folder.path()));
-        let mut minio = Minio { daemon, port, _folder: (folder, removal) };
+        let mut minio = Minio { daemon, port, scheme, _folder: (folder, removal) };
         minio.recover();
         until("a bucket", || minio.request("PUT", "/locks", "").filter(|(status, _)| matches!(status, 200 | 409)));
         minio
     }
 
-    /// Its address, as `http://host:port`.
+    /// Its address, as `SCHEME://host:port`.
     pub fn endpoint(&self) -> String {
-        format!("http://127.0.0.1:{}", self.port)
+        format!("{}://127.0.0.1:{}", self.scheme, self.port)
     }
 
     /// The URL of a store under this prefix, with the endpoint and the administrator's key.
@@ -78,7 +95,8 @@ impl Minio {
 }
 
 fn request(endpoint: &str, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
-    let mut options = [&SIGNED[..], &["--user", Minio::LOGIN]].concat();
+    // A test may give the server a certificate that is meant to be refused.
+    let mut options = [&SIGNED[..], &["--user", Minio::LOGIN, "--insecure"]].concat();
     if !body.is_empty() {
         options.extend(["--data-raw", body]);
     }
