@@ -112,7 +112,7 @@ pub(crate) fn statements(table: &Table) -> QueueStatements<Statement> {
 ///
 /// Every notification wakes all listening backends. So the grant of an exclusive lease sends none, and leaves that to
 /// the release. The exception is a lease that can expire before the successor next extends its entry.
-pub(crate) fn for_turn(sql: &str, turn: Turn, name: &str, served: &str) -> String {
+pub(crate) fn for_turn(sql: &str, turn: Turn, name: &str, served: &str, is_exclusive: bool) -> String {
     // As `exists`, the planner could hash the whole table.
     let has_entry = format!(
         "((select true from {{q}} z where z.name = {name} and z.expires_at > clock_timestamp() limit 1) is not null)"
@@ -122,7 +122,7 @@ pub(crate) fn for_turn(sql: &str, turn: Turn, name: &str, served: &str) -> Strin
         Turn::Newcomer => (&*has_entry, "false", ""),
         Turn::Admitted => ("false", "true", DEQUEUE),
     };
-    let tells_successor = match sql.contains("{is_awaited}") {
+    let tells_successor = match is_exclusive {
         true => format!("$3 < {}", (Contention::ENTRY_TTL / 2).as_micros()),
         false => "true".to_owned(),
     };

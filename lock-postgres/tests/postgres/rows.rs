@@ -1,62 +1,29 @@
 //! The statements beside other transactions.
 
-use std::io::Write as _;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Attempt, Claim, LockStore, Space};
 use lock_postgres::PostgresStore;
-use lock_testkit::{PgBouncer, PostgresServer, Process};
+use lock_testkit::{PgBouncer, PostgresServer};
+use sqlx::{AssertSqlSafe, PgPool};
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, init, name, open, until};
-
-/// A transaction of another client that stays open.
-pub(crate) struct OpenTransaction(Process);
-
-impl OpenTransaction {
-    fn begin(server: &PostgresServer, statement: &str) -> OpenTransaction {
-        let mut command = server.psql_command();
-        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let mut process = Process::start(&mut command);
-        let text = format!("begin; {statement}; select 'mark of {statement_len}';\n", statement_len = statement.len());
-        process.child().stdin.as_mut().unwrap().write_all(text.as_bytes()).unwrap();
-        OpenTransaction(process)
-    }
-
-    pub(crate) fn end(mut self) {
-        self.0.child().stdin.as_mut().unwrap().write_all(b"rollback;\n").unwrap();
-        drop(self.0.child().stdin.take());
-        self.0.wait();
-    }
-}
-
-pub(crate) async fn until_locked(table: &Table, row: &str) {
-    let free = format!(
-        "select count(*) from (select 1 from {} where name = '{row}' for update skip locked) as free",
-        table.name
-    );
-    until("the lock of the row", || table.server.psql(&free) == "0").await;
-}
-
-pub(crate) fn lock_row(table: &Table, row: &str) -> OpenTransaction {
-    OpenTransaction::begin(&table.server, &format!("select 1 from {} where name = '{row}' for update", table.name))
-}
+use crate::fixture::{LONG, Table, grant, grant_eventually, init, name, open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiter_does_not_block_the_connection_behind_a_locked_row() {
     let table = Table::new().await;
     let (store, holder) = (table.open().await, Claim::new(name("job"), LONG));
     grant(&*store, &holder).await;
-    let other = lock_row(&table, "job");
-    until_locked(&table, "job").await;
+    let mut other = PgPool::connect(&table.server.url()).await.unwrap().begin().await.unwrap();
+    sqlx::query(AssertSqlSafe(format!("select from {} for update", table.name))).execute(&mut *other).await.unwrap();
     let claim = Claim::new(name("job"), LONG);
     let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("it is held") };
     let mut waiting = store.wait(&claim, &held);
     // A statement that waits for the row fails after the lock timeout of one second.
     let early = tokio::time::timeout(Duration::from_secs(2), &mut waiting).await;
     assert!(early.is_err(), "{early:?}");
-    other.end();
+    other.rollback().await.unwrap();
     let (waited, released) = tokio::join!(waiting, store.release(&holder, Duration::ZERO));
     waited.and(released).unwrap();
 }

@@ -296,17 +296,18 @@ impl Statements {
         };
         Statements {
             common: common(table, has_shares),
-            request: ByTurn::new(|turn| of_claims(&for_turn(REQUEST, turn, "w.name", ""))),
+            request: ByTurn::new(|turn| of_claims(&for_turn(REQUEST, turn, "w.name", "", true))),
             insert: of_claims(INSERT),
             release: SingleOrBatch {
                 single: write("releasing a lock", RELEASE),
                 batch: write("releasing a lock", RELEASE_BATCH),
             },
             take_over: ByTurn::new(|turn| {
-                write("acquiring a lock", &for_turn(grants::TAKE_OVER, turn, "$1", "select holder from u"))
+                write("acquiring a lock", &for_turn(grants::TAKE_OVER, turn, "$1", "select holder from u", true))
             }),
             grant: ByTurn::new(|turn| {
-                let sql = for_turn(grants::GRANT, turn, "$1", "select holder from i union all select holder from e");
+                let served = "select holder from i union all select holder from e";
+                let sql = for_turn(grants::GRANT, turn, "$1", served, false);
                 write("acquiring a shared lock", &sql.replace("{is_asking}", grants::IS_ASKING))
             }),
             insert_free: make("acquiring a shared lock", grants::INSERT_FREE),
