@@ -6,6 +6,7 @@
 //! | file | content |
 //! |---|---|
 //! | `until.rs` | waiting for a condition |
+//! | `conclude.rs` | repeating a test whose precondition was missed |
 //! | `tier.rs` | the test tier that is running |
 //! | `port.rs` | private ports |
 //! | `process.rs`, `kill_on_exit.rs` | a child process; its end when the test program exits early |
@@ -24,6 +25,7 @@ mod authority;
 mod clock;
 mod cluster;
 mod compat;
+mod conclude;
 mod consul;
 mod curl;
 mod daemon;
@@ -52,6 +54,7 @@ pub use self::clock::WallClock;
 pub use self::cluster::Cluster;
 #[doc(hidden)]
 pub use self::compat::*;
+pub use self::conclude::{Inconclusive, conclude, conclude_async};
 pub use self::consul::{Consul, ConsulServer};
 pub use self::disk::Disk;
 pub use self::etcd::{Etcd, EtcdGrpcProxy, EtcdMember};
@@ -72,5 +75,5 @@ pub use self::redis::{
 pub use self::release::Release;
 pub use self::server::Server;
 pub use self::tier::{is_full_tier, may_use_root};
-pub use self::until::{WAIT_TIMEOUT, until};
+pub use self::until::{Check, WAIT_TIMEOUT, bounded, equal, eventually, until, wait_until};
 pub use self::zookeeper::{ZooKeeper, ZooKeeperServer};
