@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::poll_interval::PollInterval;
 use super::session::Session;
-use crate::words::{FencingToken, HeldBy, Realm};
+use crate::words::{FencingToken, HeldBy, LockName, Realm};
 
 /// The record that a store keeps for a [`Quorum`](crate::Quorum), with the realm of its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,6 +96,20 @@ impl Contention {
     /// How long a [leased queue entry](Contention::with_leased_entry) lasts after a request. It bounds the delay
     /// that a dead or paused waiter causes.
     pub const ENTRY_TTL: Duration = Duration::from_secs(2);
+
+    /// For this workspace's tests: the queue entries of a name that contains this text last for a minute, so that a
+    /// test of their order does not race their expiry. It is part of the name because all clients must agree on it.
+    #[doc(hidden)]
+    pub const LONG_ENTRY_MARKER: &str = "leasehold-test-long-entries";
+
+    /// The TTL of this name's queue entries: [`ENTRY_TTL`](Contention::ENTRY_TTL), except in tests.
+    #[doc(hidden)]
+    pub fn entry_ttl(name: &LockName) -> Duration {
+        match name.as_str().contains(Contention::LONG_ENTRY_MARKER) {
+            true => Duration::from_secs(60),
+            false => Contention::ENTRY_TTL,
+        }
+    }
 
     /// The lock is held by `by`; retry after `retry_after` at the latest.
     pub fn new(by: HeldBy, retry_after: Duration) -> Contention {

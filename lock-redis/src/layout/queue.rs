@@ -44,7 +44,10 @@ mod tests {
 
     #[test]
     fn the_script_has_the_entry_ttl_of_the_contract() {
-        let definition = format!("local ENTRY_TTL, WINDOW = {},", Contention::ENTRY_TTL.as_millis());
+        let marker = Contention::LONG_ENTRY_MARKER;
+        let [long, usual] =
+            [marker, "job"].map(|name| Contention::entry_ttl(&LockName::new(name).unwrap()).as_millis());
+        let definition = format!("local ENTRY_TTL = string.find(key, '{marker}', 1, true) and {long} or {usual}\n");
         assert!(include_str!("scripts/queue.lua").contains(&definition));
     }
 }

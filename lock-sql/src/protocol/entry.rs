@@ -67,7 +67,7 @@ pub(crate) async fn enter<D: Dialect>(dialect: &D, queue: &Queue<D::Statement>, 
         claim.holder().into(),
         u64::from(claim.share().limit()).into(),
         Description::with(claim, claim.share(), None).into(),
-        to_micros(Contention::ENTRY_TTL).into(),
+        to_micros(Contention::entry_ttl(claim.name())).into(),
     ];
     standing(dialect, &queue.statements.enter, &values).await
 }

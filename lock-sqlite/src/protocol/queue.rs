@@ -62,7 +62,7 @@ pub(super) fn enter(tx: &mut Transaction<'_>, key: &Key, claim: &Claim) -> OpRes
         }
         tx.db.execute_batch(queue::CREATE)?;
     }
-    let (now, until) = (tx.now(), tx.after(Contention::ENTRY_TTL));
+    let (now, until) = (tx.now(), tx.after(Contention::entry_ttl(claim.name())));
     let (holder, most, writes) = (bytes_of(claim.holder()), claim.share().limit(), claim.share() == Share::Write);
     if !tx.execute(Sql::ExtendEntry, key, params![holder, most, writes, until])? {
         let info = serde_json::to_string(claim.info()).unwrap_or_default();

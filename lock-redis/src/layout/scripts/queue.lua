@@ -5,8 +5,10 @@
 -- Returns the steps for the claim with this entry, which is empty if the claim does not queue. No
 -- step raises an error: without privileges or memory, locks work as if there were no queue.
 local function open_queue(key, entry)
-  -- The first is `Contention::ENTRY_TTL`. The second limits the entries that a call looks at.
-  local ENTRY_TTL, WINDOW = 2000, 128
+  -- The same as `Contention::entry_ttl`.
+  local ENTRY_TTL = string.find(key, 'leasehold-test-long-entries', 1, true) and 60000 or 2000
+  -- Limits the entries that a call looks at.
+  local WINDOW = 128
   local arrival, now, position
   local is_usable = pcall(function()
     local time = redis.call('TIME')
