@@ -44,17 +44,23 @@ impl Withdrawal {
     /// claim stays in doubt, the withdrawal continues in the background.
     pub(crate) async fn try_until(mut self, retry_until: Option<Moment>) -> Result<ReleaseOutcome> {
         let (mut pause, mut may_be_applied) = (MIN_RETRY_DELAY, false);
+        let mut failure = None;
         let released = loop {
             match self.attempt().await {
                 Err(error)
                     if error.is_retryable() && retry_until.is_some_and(|until| self.engine.clock.now() < until) =>
                 {
                     may_be_applied |= error.may_have_taken_effect();
+                    failure = Some(error);
                     self.engine.clock.sleep_until(self.engine.clock.now().after(pause)).await;
                     pause = (pause * 2).min(Duration::from_secs(1));
                 }
                 // An earlier attempt may be the reason why nothing is held.
                 Ok(_) if may_be_applied => break Ok(ReleaseOutcome::Held),
+                // The lease may have expired during the retries, which is not a loss before the release.
+                Ok(ReleaseOutcome::NotHeld) if retry_until.is_some_and(|until| self.engine.clock.now() >= until) => {
+                    break failure.map_or(Ok(ReleaseOutcome::NotHeld), Err);
+                }
                 released => break released,
             }
         };

@@ -5,7 +5,7 @@ use std::fmt;
 use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
 use crate::locks::{Guard, LockGuard, Validity};
-use crate::words::{Moment, Result};
+use crate::words::{Effect, Error, ErrorKind, LossReason, Moment, Result};
 
 /// A run of a [`Job`](crate::Job) that is recorded as started, and holds the job's lock.
 ///
@@ -48,7 +48,9 @@ impl<G: Guard> Run<G> {
     ///
     /// # Errors
     ///
-    /// As [`LockGuard::release`], or the store's error if the outcome could not be recorded.
+    /// [`Lost`](ErrorKind::Lost) if the lease was lost during the work, but not if it expired while the write
+    /// was retried. Otherwise the store's error if the outcome could not be recorded, or as
+    /// [`LockGuard::release`].
     ///
     /// # Cancel safety
     ///
@@ -101,12 +103,23 @@ impl<G: Guard> Run<G> {
                 runs.splice(at..=at, record.clone());
             }
         };
-        let recorded = self.log.update(None, self.validity().ttl(), change).await;
-        if let Err(error) = &recorded {
+        let was_held = self.validity().check().is_ok();
+        let recorded = self.log.update(None, self.validity().ttl(), change).await.map_err(|error| {
             let (name, period) = (&self.log.name, self.period());
             tracing::warn!(%name, period, %error, "could not record the outcome of a run");
+            let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
+            let text = format!("could not record the outcome of \"{name}\" for {period}: {error}");
+            Error::new(error.kind(), effect, text).with_source(error)
+        });
+        // A break may have happened during the work, however late it is noticed.
+        let ended_later = was_held && self.validity().check().is_err_and(|loss| loss != LossReason::NotHeld);
+        match self.guard.release().await {
+            Err(error) if error.kind() == ErrorKind::Lost => match ended_later {
+                true => recorded,
+                false => Err(error),
+            },
+            released => recorded.and(released),
         }
-        self.guard.release().await.and(recorded)
     }
 }
 

@@ -9,6 +9,7 @@ mod detached;
 mod elections;
 mod holders;
 #[cfg(feature = "test-util")]
+mod job_outages;
 mod jobs;
 #[cfg(feature = "test-util")]
 mod late_calls;
