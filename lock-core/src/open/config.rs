@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
 use super::connect::Connect;
-use super::likely_mistake::{parse_duration, warn_of_mistake};
+use super::likely_mistake::{parse_duration, warn_of_mistake, warn_of_other_locks};
 use super::redact::redact_value;
 use super::registry::Registry;
 use super::url::{StoreUrl, parse_host};
@@ -188,7 +188,7 @@ impl Config {
             Some(url) => Profile { url: Some(url), url_env: None, store: None, ..found.clone() },
             None => {
                 if let Some(path) = found.relative_sqlite_path() {
-                    warn_of_mistake(format_args!(
+                    warn_of_other_locks(format_args!(
                         "the profile {name:?} has the relative SQLite path {path:?}, so each working directory has \
                          its own locks; use an absolute path"
                     ));
@@ -291,7 +291,7 @@ fn parse_url(text: &str) -> Result<StoreUrl> {
         let directory = Path::new(relative).parent().unwrap_or(Path::new(""));
         let [here, in_root] = [".", "/"].map(|base| Path::new(base).join(directory).canonicalize().ok());
         if in_root.is_none() || here.is_some() && here != in_root {
-            warn_of_mistake(format_args!(
+            warn_of_other_locks(format_args!(
                 "sqlite:///{relative} is the absolute path /{relative}, not a relative one as in SQLAlchemy; write \
                  sqlite:{relative} or sqlite:/{relative}"
             ));

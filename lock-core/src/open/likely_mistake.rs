@@ -3,12 +3,18 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-/// The `tracing` target of [`warn_of_mistake`]. The `leasehold` command prints these events even without `-v`.
+/// The `tracing` target of [`warn_of_mistake`]. The `leasehold` command prints these events on a terminal, and
+/// those with a `may_not_exclude` field everywhere.
 pub const MISTAKE_TARGET: &str = "leasehold::input";
 
 /// Logs a warning about a setting that is accepted but probably wrong. The text must not contain secrets.
 pub fn warn_of_mistake(text: impl Display) {
     tracing::warn!(target: MISTAKE_TARGET, "{text}");
+}
+
+/// Like [`warn_of_mistake`], for a setting that may select other locks than the intended ones.
+pub(crate) fn warn_of_other_locks(text: impl Display) {
+    tracing::warn!(target: MISTAKE_TARGET, may_not_exclude = true, "{text}");
 }
 
 /// Explains how a valid duration is read, if that is probably not what was meant, as with `5M` and `1 0s`.

@@ -206,7 +206,7 @@ impl MySqlConfig {
         } else if port.is_some() && hosts.iter().all(|(_, own)| own.is_some_and(|own| Some(own) != port)) {
             return Err(Error::invalid_config("the port is given twice; remove port= from the URL"));
         } else if hosts.iter().any(|(_, own)| own.or(port).is_none()) && default_port.is_some_and(|it| it != "3306") {
-            tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "mysql",
+            tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "mysql", may_not_exclude = true,
                 "MYSQL_TCP_PORT is ignored for a host in the URL, which uses 3306; add the port to the URL");
         }
         self.hosts = hosts.into_iter().map(|(host, own)| (host, own.or(port).unwrap_or(Self::DEFAULT_PORT))).collect();

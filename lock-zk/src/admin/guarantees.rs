@@ -79,6 +79,7 @@ async fn probe_tick(client: &Arc<Client>, longest: Option<Duration>) -> Result<D
     if is_tick_doubtful(shortest, longest) {
         tracing::warn!(
             target: lock_core::kit::MISTAKE_TARGET,
+            may_not_exclude = true,
             "cannot derive ZooKeeper's tickTime from its session timeouts, and assuming {tick:?} is unsafe if it is \
              more than twice that; set tick= in the URL"
         );

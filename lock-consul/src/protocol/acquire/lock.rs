@@ -84,6 +84,7 @@ async fn take(cx: &Context, claim: &Claim, carrier: &Carrier, seen: &Pair) -> Re
         let (name, key) = (claim.name(), &pair.key);
         tracing::warn!(
             target: lock_core::kit::MISTAKE_TARGET,
+            may_not_exclude = true,
             "`consul lock` holds {key}, which does not exclude \"{name}\"; lock \"{name}/.lock\" instead"
         );
     }

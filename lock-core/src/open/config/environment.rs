@@ -2,7 +2,7 @@
 
 use std::env::{self, VarError};
 
-use crate::open::likely_mistake::warn_of_mistake;
+use crate::open::likely_mistake::warn_of_other_locks;
 use crate::words::{Error, Result};
 
 /// The store that the environment names for a profile, if it does.
@@ -10,7 +10,7 @@ pub(super) fn override_of(profile: &str) -> Result<Option<String>> {
     let variable = override_variable(profile);
     match env::var(&variable) {
         Ok(url) if url.is_empty() => {
-            warn_of_mistake(format_args!("{variable} is empty, so the profile's own store is used"));
+            warn_of_other_locks(format_args!("{variable} is empty, so the profile's own store is used"));
             Ok(None)
         }
         Ok(url) => Ok(Some(url)),

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use percent_encoding::percent_decode_str;
 
 use super::{StoreUrl, keywords, stray_text};
-use crate::open::likely_mistake::warn_of_mistake;
+use crate::open::likely_mistake::warn_of_other_locks;
 use crate::open::redact::{is_go_dsn, redact_value};
 use crate::words::{Error, Result};
 
@@ -79,7 +79,7 @@ impl FromStr for StoreUrl {
             url = url.with_key(key, decode(value)?);
         }
         if let Some(mistake) = stray_text::find(&url, text, path, keys) {
-            warn_of_mistake(mistake);
+            warn_of_other_locks(mistake);
         }
         Ok(url)
     }

@@ -33,7 +33,7 @@ pub(super) fn is_etcdctl_check_due(cx: &Context, claim: &Claim) -> bool {
 /// Logs a warning if `etcdctl lock` holds or awaits this name. A failed read is ignored.
 pub(super) async fn warn_of_etcdctl(cx: &Context, name: &LockName) {
     if let Ok(Some(warning)) = tokio::time::timeout(cx.client.timeout, etcdctl_warning(cx, name)).await {
-        tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, "{warning}");
+        tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, may_not_exclude = true, "{warning}");
     }
 }
 
