@@ -20,8 +20,8 @@ spec:
               image: registry.example.com/report:1
               # --wait exceeds the TTL, so that a replacement pod outlasts a dead pod's lease.
               # --retry lets a replacement pod or another cluster repeat a failed run.
-              command: ["leasehold", "run", "--wait", "2m", "--conflict-exit-code", "0", "--once-per", "1d",
-                        "--retry", "nightly-report", "--", "/app/build-report"]
+              command: ["leasehold", "run", "--ttl", "5m", "--wait", "10m", "--conflict-exit-code", "0",
+                        "--once-per", "1d", "--retry", "nightly-report", "--", "/app/build-report"]
               env:
                 - name: LEASEHOLD_STORE
                   valueFrom: { secretKeyRef: { name: leasehold, key: url } }

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 use leasehold::{Error, FencingToken, Leader, LockGuard, Permit, ReadGuard, Run, Sequencer, Validity};
+use tokio::task::JoinSet;
 
 use crate::supervise::Leases;
 
@@ -132,13 +133,25 @@ impl Holding {
         self.0.iter().for_each(|guard| guard.free_at_once());
     }
 
-    /// Gives all of them back, at the same time: one that gets no answer holds up no other.
-    pub(crate) async fn release(self, work: Work) -> Result<(), Error> {
-        let releases: Vec<_> = self.0.into_iter().map(|guard| tokio::spawn(guard.give_back(work.clone()))).collect();
-        let mut released = Ok(());
-        for release in releases {
-            released = released.and(release.await.expect("BUG: a release panicked"));
-        }
+    /// Records the outcome and releases all names concurrently. Returns `None` if `deadline` completes first; the
+    /// releases then continue in the background.
+    pub(crate) async fn release(self, work: Work, deadline: impl Future<Output = ()>) -> Option<Result<(), Error>> {
+        let mut releases: JoinSet<_> = self.0.into_iter().map(|guard| guard.give_back(work.clone())).collect();
+        let all = async {
+            let mut errors = Vec::new();
+            while let Some(released) = releases.join_next().await {
+                errors.extend(released.expect("BUG: a release panicked").err());
+            }
+            // A loss decides the exit code, whichever answer came first.
+            errors.into_iter().min_by_key(|error| error.loss().is_none()).map_or(Ok(()), Err)
+        };
+        let released = tokio::select! {
+            biased;
+            released = all => Some(released),
+            () = deadline => None,
+        };
+        // Closing the store waits only for guards that have been dropped.
+        releases.shutdown().await;
         released
     }
 }

@@ -10,7 +10,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::failure::Failure;
-use crate::output;
+use crate::output::{self, Mistake};
 
 /// Prefixes of our own log targets: those of the stores, and those of the library and this command.
 const OWN_TARGETS: [&str; 2] = ["lock_", "leasehold"];
@@ -54,9 +54,11 @@ struct Mistakes;
 
 impl<S: Subscriber> Layer<S> for Mistakes {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let may_not_exclude = event.fields().any(|field| field.name() == "may_not_exclude");
+        let mistake = if may_not_exclude { Mistake::MayNotExclude } else { Mistake::Harmless };
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
             if field.name() == "message" {
-                output::print_mistake(&format!("{value:?}"));
+                output::print_mistake(&mistake(format!("{value:?}")));
             }
         });
     }

@@ -1,7 +1,7 @@
 //! Output: escaped text, notices on standard error, results on standard output.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -76,7 +76,14 @@ pub(crate) fn held_by(holders: &[HeldBy]) -> String {
     }
 }
 
-/// Prints one line on standard error that only helps people: none with `--quiet`.
+/// Prints advice, only on a terminal: cron mails any other output, on every run.
+pub(crate) fn print_advice(message: &str) {
+    if io::stderr().is_terminal() {
+        print_notice(message);
+    }
+}
+
+/// Reports on standard error what the command is doing or has done, except with `--quiet`.
 pub(crate) fn print_notice(message: &str) {
     if !is_quiet() {
         print_warning(message);
@@ -93,11 +100,24 @@ pub(crate) fn print_log(line: &str) {
     let _ = io::stderr().write_all((escape(&secrets::in_message(line)) + "\n").as_bytes());
 }
 
-/// Points out a likely mistake, once per process and not with `--quiet`.
-pub(crate) fn print_mistake(message: &str) {
+/// Input that is valid, but probably not what was meant.
+#[derive(Debug)]
+pub(crate) enum Mistake {
+    /// Locks still exclude. It is printed as [advice](print_advice).
+    Harmless(String),
+    /// Locks may not exclude the holders that the user expects. It is always printed.
+    MayNotExclude(String),
+}
+
+/// Points out a likely mistake, once per process.
+pub(crate) fn print_mistake(mistake: &Mistake) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    if locked(&PRINTED).insert(message.to_owned()) {
-        print_notice(&format!("warning: {message}"));
+    let (print, message): (fn(&str), _) = match mistake {
+        Mistake::Harmless(message) => (print_advice, message),
+        Mistake::MayNotExclude(message) => (print_warning, message),
+    };
+    if locked(&PRINTED).insert(message.clone()) {
+        print(&format!("warning: {message}"));
     }
 }
 

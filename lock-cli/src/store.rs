@@ -10,6 +10,7 @@ use leasehold::{Config, HolderInfo, LockName, Profile, StoreUrl};
 
 use crate::cli::StoreArgs;
 use crate::failure::Failure;
+use crate::output::Mistake;
 use crate::{environment, output, secrets};
 
 const MAX_CONFIG_BYTES: u64 = 1024 * 1024;
@@ -25,9 +26,9 @@ pub(crate) fn chosen(args: &StoreArgs) -> Result<Profile, Failure> {
         None => {
             let default = Profile::at(default_url()?);
             if let Some(ignored) = ignored_choice(&default) {
-                output::print_mistake(&format!(
+                output::print_mistake(&Mistake::MayNotExclude(format!(
                     "{ignored}, so this command uses a local SQLite file; set --store or LEASEHOLD_STORE"
-                ));
+                )));
             }
             Ok(default)
         }
@@ -55,20 +56,21 @@ pub(crate) fn named(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
     if let Some(url) = &args.url {
         return Ok(Some(Profile::at(url)));
     }
+    let has_file = args.config.is_some() || matches!(variable("LEASEHOLD_CONFIG", false), Ok(Some(_)));
     if args.config.is_none()
         && args.profile.is_none()
-        && let Some(url) = variable("LEASEHOLD_STORE")?
+        && let Some(url) = variable("LEASEHOLD_STORE", has_file)?
     {
         let not_text = |_| Failure::config("LEASEHOLD_STORE is not valid UTF-8; percent-encode the URL");
         return Ok(Some(Profile::at(url.into_string().map_err(not_text)?)));
     }
     let file = match &args.config {
         Some(file) => Some(file.clone()),
-        None => variable("LEASEHOLD_CONFIG")?.map(PathBuf::from),
+        None => variable("LEASEHOLD_CONFIG", has_file)?.map(PathBuf::from),
     };
     let name = match &args.profile {
         Some(name) => Some(name.clone()),
-        None => variable("LEASEHOLD_PROFILE")?.map(|name| name.to_string_lossy().into_owned()),
+        None => variable("LEASEHOLD_PROFILE", has_file)?.map(|name| name.to_string_lossy().into_owned()),
     };
     match (file, name) {
         (Some(file), name) => profile(&file, name).map(Some),
@@ -82,13 +84,14 @@ pub(crate) fn named(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
     }
 }
 
-/// Reads a variable that selects the store. An empty one is usually a missing secret, and falling back
-/// to another store would not exclude the holders on other hosts.
-fn variable(name: &str) -> Result<Option<OsString>, Failure> {
+/// Reads a variable that selects the store. An empty one is usually a missing secret, and falling back to the
+/// local store would not exclude other hosts. It counts as unset only if a configuration file selects the store.
+fn variable(name: &str, has_file: bool) -> Result<Option<OsString>, Failure> {
     match std::env::var_os(name) {
-        Some(value) if value.as_encoded_bytes().trim_ascii().is_empty() => {
-            Err(Failure::config(format!("{name} is empty; give it a value, or unset it")))
-        }
+        Some(value) if value.as_encoded_bytes().trim_ascii().is_empty() => match has_file {
+            true => Ok(None),
+            false => Err(Failure::config(format!("{name} is empty; give it a value, or unset it"))),
+        },
         value => Ok(value),
     }
 }
@@ -113,11 +116,11 @@ fn profile(file: &Path, name: Option<String>) -> Result<Profile, Failure> {
     };
     let profile = config.profile(&name).map_err(|error| refused(error.to_string()))?;
     if let Some(info) = profile.holder_info.as_ref().filter(|info| info.len() > HolderInfo::MAX_TEXT_BYTES) {
-        output::print_mistake(&format!(
+        output::print_mistake(&Mistake::Harmless(format!(
             "holder-info is cut from {} to {} bytes",
             info.len(),
             HolderInfo::MAX_TEXT_BYTES
-        ));
+        )));
     }
     Ok(profile)
 }

@@ -37,6 +37,11 @@ impl Ahead {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((by.clone(), Instant::now()));
     }
 
+    /// True if the store has named a holder.
+    pub(crate) fn is_known(&self) -> bool {
+        self.now().is_some()
+    }
+
     /// The current holder, with its times brought up to date.
     fn now(&self) -> Option<HeldBy> {
         let (mut by, at) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;

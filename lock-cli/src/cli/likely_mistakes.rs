@@ -7,8 +7,10 @@ use clap::ArgMatches;
 use leasehold::HolderInfo;
 use leasehold::store::kit::{duration_mistake, resembles_store_url};
 
+use crate::output::Mistake::{self, Harmless, MayNotExclude};
+
 /// The warnings for these words, which `command` parsed as `matches`.
-pub(super) fn find(command: &clap::Command, matches: &ArgMatches, words: &[OsString]) -> Vec<String> {
+pub(super) fn find(command: &clap::Command, matches: &ArgMatches, words: &[OsString]) -> Vec<Mistake> {
     if let Some((name, matches)) = matches.subcommand() {
         return command.find_subcommand(name).map(|command| find(command, matches, words)).unwrap_or_default();
     }
@@ -19,18 +21,22 @@ pub(super) fn find(command: &clap::Command, matches: &ArgMatches, words: &[OsStr
         // The arguments of the user's command are not ours to judge.
         let values = matches.get_raw(id).into_iter().flatten().take(if id == "command" { 1 } else { usize::MAX });
         warnings.extend(values.filter_map(|value| value.to_str()).filter_map(|value| match id {
-            _ if is_time => duration_mistake(value),
+            _ if is_time => duration_mistake(value).map(Harmless),
             "name" | "prefix" | "also" | "or" if resembles_store_url(value) => {
                 let role = if id == "prefix" { "a name prefix" } else { "a lock name" };
-                Some(format!("{value:?} looks like a store URL but is used as {role}; to select a store, use --store"))
+                let text =
+                    format!("{value:?} looks like a store URL but is used as {role}; to select a store, use --store");
+                Some(MayNotExclude(text))
             }
-            "name" | "also" | "or" if command.get_name() == "run" && is_lock_file(value) => Some(format!(
-                "{value:?} is used as a lock name, not as a file, so it does not exclude flock(1) on that path"
-            )),
-            "name" => split_duration(value, "the lock name", words),
-            "command" => split_duration(value, "the command", words),
+            "name" | "also" | "or" if command.get_name() == "run" && is_lock_file(value) => {
+                Some(MayNotExclude(format!(
+                    "{value:?} is used as a lock name, not as a file, so it does not exclude flock(1) on that path"
+                )))
+            }
+            "name" => split_duration(value, "the lock name", words).map(MayNotExclude),
+            "command" => split_duration(value, "the command", words).map(Harmless),
             "info" if value.len() > HolderInfo::MAX_TEXT_BYTES => {
-                Some(format!("--info is cut from {} to {} bytes", value.len(), HolderInfo::MAX_TEXT_BYTES))
+                Some(Harmless(format!("--info is cut from {} to {} bytes", value.len(), HolderInfo::MAX_TEXT_BYTES)))
             }
             _ => None,
         }));

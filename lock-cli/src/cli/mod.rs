@@ -52,7 +52,7 @@ pub(crate) struct Cli {
     pub(crate) quiet: bool,
     /// Warnings about this command line.
     #[arg(skip)]
-    pub(crate) likely_mistakes: Vec<String>,
+    pub(crate) likely_mistakes: Vec<crate::output::Mistake>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -248,7 +248,7 @@ mod tests {
                 let words: Vec<_> = line.split(' ').map(|word| word.replace("URL", &url)).collect();
                 words.iter().for_each(|word| crate::secrets::remember(word));
                 let words: Vec<_> = path.iter().copied().chain(words.iter().map(String::as_str)).collect();
-                let said = parse(&words).map_or_else(|complaint| complaint, |cli| cli.likely_mistakes.join(" "));
+                let said = parse(&words).map_or_else(|complaint| complaint, |cli| format!("{:?}", cli.likely_mistakes));
                 assert!(!crate::secrets::in_message(&said).contains("S3c"), "{words:?}: {said}");
             }
         }

@@ -5,23 +5,27 @@ use std::time::Duration;
 
 use leasehold::{Error, ErrorKind, HolderInfo, Leader, LockName, Locks};
 
-use super::acquire::{close, connect, grace, wait, with_terms};
+use super::acquire::{grace, with_terms};
 use super::held_command::{HeldCommand, Outcome};
+use super::lifecycle::Lifecycle;
 use crate::cli::{Elect, OnFailure, StoreArgs};
 use crate::failure::{self, Failure};
 use crate::holding::Holding;
-use crate::supervise::Signals;
 use crate::waiting_line::WaitingLine;
 use crate::{output, store};
 
 /// Delay before the next campaign after one that failed.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// The same after a refused login. It is longer, because servers log and count each refusal.
+const DENIED_RETRY_DELAY: Duration = Duration::from_secs(2);
+
 /// Runs the command as the leader, each time that this process is elected, until it ends by itself.
 pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let name = store::name(&args.name)?;
     args.check_value()?;
     let store = store::chosen(store_args)?;
+    let has_own_wait = args.terms.wait.is_some();
     args.terms.complete(&store);
     let command = HeldCommand {
         command: &args.command,
@@ -30,10 +34,11 @@ pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitC
         at_most: None,
         on_failure: OnFailure::Keep,
     };
-    let mut signals = Signals::new()?;
-    let locks = connect(&mut args.terms, &store, &mut signals).await?;
-    let ended = lead(&locks, &name, &args, &command, &mut signals).await;
-    close(&locks, &name, args.terms.ttl()).await;
+    let (mut lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await?;
+    // A standby that ended at the profile's wait could not succeed the leader.
+    args.terms.wait = args.terms.wait.filter(|_| has_own_wait);
+    let ended = lead(&locks, &name, &args, &command, &mut lifecycle).await;
+    lifecycle.close(&locks, &name, args.terms.ttl()).await;
     ended
 }
 
@@ -42,37 +47,50 @@ async fn lead(
     name: &LockName,
     args: &Elect,
     command: &HeldCommand<'_>,
-    signals: &mut Signals,
+    lifecycle: &mut Lifecycle,
 ) -> Result<ExitCode, Failure> {
+    let mut has_led = false;
     loop {
         let mut line = WaitingLine::new(format!("\"{name}\"")).up_to(args.terms.wait);
-        let election = with_terms!(locks.election(name), &args.terms, line.ahead());
+        // Without a wait, an outage of one TTL is an error, which `campaign` reports and retries.
+        let election = with_terms!(locks.election(name), &args.terms, line.ahead(), None);
         let value = args.value.clone().unwrap_or_else(|| HolderInfo::of_this_process("").host);
-        let leader = wait(campaign(&election, &value), &mut line, signals).await?;
+        let ahead = line.ahead();
+        let was_admitted = move || has_led || ahead.is_known();
+        let leader = lifecycle.wait(campaign(&election, &value, was_admitted), &mut line).await??;
+        has_led = true;
         drop(line);
-        match command.run(Holding::one(leader), signals).await {
+        match command.run(Holding::one(leader), lifecycle).await {
             Outcome::Ended(ended) => return ended,
             Outcome::Lost(failure) => output::print_warning(&format!("{}; campaigning again", failure.message())),
         }
-        if let Some(signal) = signals.end_request() {
+        if let Some(signal) = lifecycle.stop_request() {
             return Err(Failure::ended_by(signal));
         }
     }
 }
 
-/// Campaigns until it is elected. A store that does not answer is waited for: a candidate that ended
-/// then would be missing after the outage.
-async fn campaign(election: &leasehold::Election, value: &str) -> Result<Leader, Error> {
-    let mut is_told = false;
+/// Campaigns until it is elected. A candidate that ended during an outage or a password rotation would be
+/// missing afterwards. A refusal is final only if the store has never admitted this candidate.
+async fn campaign(
+    election: &leasehold::Election,
+    value: &str,
+    was_admitted: impl Fn() -> bool,
+) -> Result<Leader, Error> {
+    let mut reported = None;
     loop {
-        match election.campaign(value).await {
-            Err(error) if error.is_retryable() && error.kind() != ErrorKind::Contended => {
-                if !std::mem::replace(&mut is_told, true) {
-                    output::print_notice(&format!("waiting for the store: {}", failure::with_causes(&error)));
-                }
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-            answer => return answer,
+        let error = match election.campaign(value).await {
+            Ok(leader) => return Ok(leader),
+            Err(error) => error,
+        };
+        let (print, delay): (fn(&str), _) = match error.kind() {
+            ErrorKind::Denied if was_admitted() => (output::print_warning, DENIED_RETRY_DELAY),
+            kind if error.is_retryable() && kind != ErrorKind::Contended => (output::print_notice, RETRY_DELAY),
+            _ => return Err(error),
+        };
+        if reported.replace(error.kind()) != Some(error.kind()) {
+            print(&format!("waiting for the store: {}", failure::with_causes(&error)));
         }
+        tokio::time::sleep(delay).await;
     }
 }

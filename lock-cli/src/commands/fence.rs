@@ -34,7 +34,9 @@ async fn run_writer(args: FenceRun) -> Result<ExitCode, Failure> {
     let of_realm = leases.iter().position(|(_, token)| Some(token.realm()) == realm.as_ref());
     let (name, token) = leases.swap_remove(of_realm.unwrap_or_default());
     if let Some(warning) = warning(&fence) {
-        output::print_notice(&format!("the fence {} {warning}", args.file.display()));
+        let may_not_exclude = matches!(fence.filesystem(), Some(Filesystem::Shared(_)));
+        let print = if may_not_exclude { output::print_warning } else { output::print_notice };
+        print(&format!("the fence {} {warning}", args.file.display()));
     }
     let mut signals = Signals::new()?;
     let pass = tokio::select! {

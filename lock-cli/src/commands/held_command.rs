@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use leasehold::{Error, ErrorKind, LockName, LossReason, Validity};
 
+use super::lifecycle::Lifecycle;
 use crate::cli::OnFailure;
 use crate::failure::{self, Failure, status};
 use crate::holding::{Holding, Work};
-use crate::supervise::{Ending, Job, Signals, StopPolicy, StopReason, supervise};
+use crate::supervise::{Ending, Job, StopPolicy, StopReason};
 use crate::{environment, output};
 
 /// A command that runs while names are held.
@@ -42,14 +43,14 @@ struct Lease {
 }
 
 impl HeldCommand<'_> {
-    /// Runs it, and gives the names back.
-    pub(super) async fn run(&self, holding: Holding, signals: &mut Signals) -> Outcome {
+    /// Runs it, and releases the names. Before running it again, check [`Lifecycle::stop_request`].
+    pub(super) async fn run(&self, holding: Holding, lifecycle: &mut Lifecycle) -> Outcome {
         let began = Instant::now();
         let leases = holding.leases();
         let job = environment::describe(&holding, Job::new(self.command).env(environment::OUTER_STORE, &self.store));
         let length = self.at_most.map_or(leases.ttl(), |limit| limit.min(leases.ttl()));
         let policy = StopPolicy::new(length, self.grace);
-        let ending = supervise(job, &leases, policy, signals).await;
+        let ending = lifecycle.run(job, &leases, policy).await;
         if self.frees(&ending) {
             holding.waive_hold();
         }
@@ -57,12 +58,14 @@ impl HeldCommand<'_> {
         // The grant was a little earlier, and the command is stopped before the limit.
         let used = began.elapsed() + policy.grace + 2 * policy.lead;
         let is_over = self.at_most.is_some_and(|limit| used >= limit);
-        // A release with a minimum hold is retried for up to one TTL, which the user may cut short.
-        let released = tokio::select! {
-            biased;
-            released = holding.release(work(&ending, is_over)) => released,
-            _ = signals.next_terminating() => Err(Error::refused(ErrorKind::Cancelled, "interrupted by a signal")),
-        };
+        let is_job = holding.period().is_some();
+        let released = lifecycle.release(holding, work(&ending, is_over)).await.unwrap_or_else(|| {
+            let text = match is_job {
+                true => "could not record the outcome or release the lock in the time left after a signal",
+                false => "the store did not answer in the time left after a signal",
+            };
+            Err(lease.loss.map_or_else(|| Error::refused(ErrorKind::Cancelled, text), Error::from))
+        });
         match ending {
             Err(failure) => Outcome::Ended(Err(failure)),
             Ok(Ending::Stopped(StopReason::OuterEnds)) => Outcome::Ended(Ending::Stopped(StopReason::OuterEnds).code()),
@@ -72,7 +75,7 @@ impl HeldCommand<'_> {
                 Outcome::Ended(Err(Failure::new(status::LOST, text)))
             }
             Ok(Ending::Stopped(why)) => Outcome::Lost(lease.lost(why)),
-            Ok(ending) => Outcome::Ended(lease.check_release(released).and_then(|()| ending.code())),
+            Ok(ending) => Outcome::Ended(lease.check_release(released, is_job).and_then(|()| ending.code())),
         }
     }
 
@@ -104,9 +107,9 @@ impl Lease {
         Failure::new(status::LOST, text)
     }
 
-    /// Fails if the lease was lost before the release, and prints a notice if the outcome of the
-    /// release is unknown.
-    fn check_release(self, released: Result<(), Error>) -> Result<(), Failure> {
+    /// Fails if the lease was lost before the release, and warns if the release or the outcome of a job
+    /// was not confirmed.
+    fn check_release(self, released: Result<(), Error>, is_job: bool) -> Result<(), Failure> {
         let Err(error) = released else { return Ok(()) };
         let name = self.name;
         if error.kind() == ErrorKind::Lost {
@@ -114,10 +117,14 @@ impl Lease {
             let text = format!("the lease on \"{name}\" was lost before the command ended: {why}");
             return Err(Failure::new(status::LOST, text));
         }
-        output::print_warning(&format!(
-            "could not confirm the release of \"{name}\"; it may stay held for up to {}: {error}",
-            output::format_duration(self.ttl)
-        ));
+        let ttl = output::format_duration(self.ttl);
+        output::print_warning(&match is_job {
+            true => format!(
+                "the command has ended, but its run may show as abandoned, which --retry repeats, and \"{name}\" may \
+                 stay held for up to {ttl}: {error}"
+            ),
+            false => format!("could not confirm the release of \"{name}\"; it may stay held for up to {ttl}: {error}"),
+        });
         Ok(())
     }
 }
@@ -128,6 +135,7 @@ fn work(ending: &Result<Ending, Failure>, is_over: bool) -> Work {
         Ok(Ending::Exited(0)) => return Work::Succeeded,
         Ok(Ending::NotStarted(..) | Ending::Stopped(StopReason::TooLate)) => return Work::NotStarted,
         Ok(Ending::Exited(code)) => format!("exit code {code}"),
+        Ok(Ending::Interrupted { code, signal }) => format!("interrupted by signal {signal}, exit code {code}"),
         Ok(Ending::Killed(signal)) => format!("signal {signal}"),
         Ok(Ending::Stopped(StopReason::NotRenewed(_))) if is_over => "time limit".to_owned(),
         Ok(Ending::Stopped(_)) => "lease lost".to_owned(),

@@ -1,5 +1,5 @@
-//! The commands, one file each. `acquire` and `held_command` have what `run` and `elect` share,
-//! `holders` what `status`, `list` and `break` do, and `changes` what `status` and `wait` do.
+//! The commands, one file each. `acquire`, `lifecycle` and `held_command` have what `run` and `elect`
+//! share, `holders` what `status`, `list` and `break` do, and `changes` what `status` and `wait` do.
 
 mod acquire;
 mod break_lock;
@@ -12,6 +12,7 @@ mod held_command;
 mod holders;
 mod init;
 mod leader;
+mod lifecycle;
 mod list;
 mod name_status;
 mod outage;
@@ -54,7 +55,7 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
     if cli.quiet {
         output::be_quiet();
     }
-    cli.likely_mistakes.iter().for_each(|mistake| output::print_mistake(mistake));
+    cli.likely_mistakes.iter().for_each(output::print_mistake);
     let store = &cli.store;
     match cli.command {
         Command::Run(args) => return run::run(args, store).await,

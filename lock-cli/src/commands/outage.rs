@@ -1,6 +1,5 @@
 //! [`retry`]: lets `--wait` cover a store that is unavailable, as during a switch-over.
 
-use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
 use leasehold::Error;
@@ -32,8 +31,8 @@ pub(super) async fn retry<T>(
         };
         tracing::debug!(error, "waiting for the store");
         // A script gets one line, with the outcome.
-        if pause == FIRST_PAUSE && std::io::stderr().is_terminal() {
-            output::print_notice(&format!("waiting for the store: {error}"));
+        if pause == FIRST_PAUSE {
+            output::print_advice(&format!("waiting for the store: {error}"));
         }
         tokio::time::sleep(pause.min(left)).await;
         pause = (pause * 2).min(LONGEST_PAUSE);

@@ -6,13 +6,14 @@ use std::process::ExitCode;
 
 use leasehold::{Error, Lock, LockName, Locks, Share, Start};
 
-use super::acquire::{close, connect, grace, or_signal, wait, with_terms};
+use super::acquire::{grace, with_terms};
 use super::held_command::{HeldCommand, Outcome};
+use super::lifecycle::Lifecycle;
 use super::runs;
 use crate::cli::{Run, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::holding::Holding;
-use crate::supervise::{Job, Leases, Signals, StopPolicy, supervise};
+use crate::supervise::{Job, Leases, StopPolicy};
 use crate::waiting_line::{Ahead, WaitingLine};
 use crate::{environment, output, store};
 
@@ -21,6 +22,7 @@ pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCod
     let names = [&args.name].into_iter().chain(&args.also).chain(&args.or).map(|name| store::name(name));
     let names = names.collect::<Result<Vec<_>, _>>()?;
     let store = store::chosen(store_args)?;
+    let is_standby = args.once.retry && args.terms.wait.is_none();
     args.terms.complete(&store);
     if args.try_once {
         // The profile's wait would apply to connecting.
@@ -33,10 +35,13 @@ pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCod
         at_most: args.at_most,
         on_failure: args.on_failure,
     };
-    let mut signals = Signals::new()?;
-    let locks = connect(&mut args.terms, &store, &mut signals).await?;
-    let ended = hold(&locks, &names, &args, &held, &mut signals).await;
-    close(&locks, &names[0], args.terms.ttl()).await;
+    let (mut lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await?;
+    if is_standby {
+        // A standby that ended at the profile's wait could not take over a failed run.
+        args.terms.wait = None;
+    }
+    let ended = hold(&locks, &names, &args, &held, &mut lifecycle).await;
+    lifecycle.close(&locks, &names[0], args.terms.ttl()).await;
     ended.map_err(|failure| failure.with_conflict_status(args.conflict_exit_code))
 }
 
@@ -45,15 +50,15 @@ async fn hold(
     names: &[LockName],
     args: &Run,
     held: &HeldCommand<'_>,
-    signals: &mut Signals,
+    lifecycle: &mut Lifecycle,
 ) -> Result<ExitCode, Failure> {
-    if args.reentrant && is_held_around(locks, &names[0], share(args), signals).await? {
+    if args.reentrant && is_held_around(locks, &names[0], share(args), lifecycle).await? {
         // It ends with the command around it, whose variables and deadline it has.
         let policy = StopPolicy::new(args.terms.ttl(), held.grace);
-        return supervise(Job::new(&args.command), &Leases::default(), policy, signals).await?.code();
+        return lifecycle.run(Job::new(&args.command), &Leases::default(), policy).await?.code();
     }
     if args.hold_at_least.is_some() && locks.guarantees().limits.stretches_hold {
-        output::print_notice(
+        output::print_advice(
             "this store can keep the lock for longer than --hold-at-least, as after a server restart; for a \
              scheduled job use --once-per",
         );
@@ -62,17 +67,17 @@ async fn hold(
     let holding = match job(locks.lock(&names[0]), args, &line.ahead())? {
         Some(job) => {
             let starting = async { if args.try_once { job.try_start().await } else { job.start().await.map(Some) } };
-            match wait(starting, &mut line, signals).await? {
+            match lifecycle.wait_for_start(starting, (locks, &names[0]), &mut line).await? {
                 Some(Start::Started(run)) => Some(Holding::one(run)),
                 Some(Start::Skipped(run)) => return Err(runs::skipped(&names[0], &run)),
                 None => None,
             }
         }
-        None => wait(acquire(locks, names, args, &line.ahead()), &mut line, signals).await?,
+        None => lifecycle.wait(acquire(locks, names, args, &line.ahead()), &mut line).await??,
     };
     let Some(holding) = holding else { return Err(contended(locks, names, args).await) };
     drop(line);
-    match held.run(holding, signals).await {
+    match held.run(holding, lifecycle).await {
         Outcome::Ended(ended) => ended,
         Outcome::Lost(failure) => Err(failure),
     }
@@ -94,12 +99,17 @@ fn share(args: &Run) -> Share {
 }
 
 /// Asks the store if a command around this one holds the name, and no less of it than is wanted.
-async fn is_held_around(locks: &Locks, name: &LockName, wanted: Share, signals: &mut Signals) -> Result<bool, Failure> {
+async fn is_held_around(
+    locks: &Locks,
+    name: &LockName,
+    wanted: Share,
+    lifecycle: &mut Lifecycle,
+) -> Result<bool, Failure> {
     let around = environment::holders(name);
     if around.is_empty() {
         return Ok(false);
     }
-    let holders = or_signal(locks.inspect_in(wanted.space(), name), signals).await?;
+    let holders = lifecycle.or_signal(locks.inspect_in(wanted.space(), name)).await??;
     let is_around = |holder| around.contains(&holder);
     let Some(by) = holders.iter().find(|by| !by.vacant && by.holder.is_some_and(is_around)) else { return Ok(false) };
     if by.share.limit() <= wanted.limit() {

@@ -2,11 +2,11 @@
 
 use leasehold::{BreakMode, ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockName, Locks, LossReason};
 
-use super::acquire::{close, connect, wait, with_terms};
+use super::acquire::with_terms;
 use super::holders;
+use super::lifecycle::Lifecycle;
 use crate::cli::{Acquire, Extend, Release, StoreArgs, Terms};
 use crate::failure::{Failure, status};
-use crate::supervise::Signals;
 use crate::waiting_line::WaitingLine;
 use crate::{output, store};
 
@@ -16,12 +16,11 @@ pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(),
     store::require_persistent(&store)?;
     let (ttl, wait) = (Some(args.ttl), args.wait.or(store.wait));
     let mut terms = Terms { ttl, wait, info: args.info, lock_delay: None, correctness: false, grace: None };
-    let mut signals = Signals::new()?;
-    let locks = connect(&mut terms, &store, &mut signals).await?;
-    let acquired = detach(&locks, &name, &terms, args.json, &mut signals).await;
+    let (mut lifecycle, locks) = Lifecycle::connect(&mut terms, &store).await?;
+    let acquired = detach(&locks, &name, &terms, args.json, &mut lifecycle).await;
     if acquired.is_err() {
         // A place that is left in the store's queue would be granted later, for the whole TTL.
-        close(&locks, &name, args.ttl).await;
+        lifecycle.close(&locks, &name, args.ttl).await;
     }
     acquired
 }
@@ -31,14 +30,14 @@ async fn detach(
     name: &LockName,
     terms: &Terms,
     json: bool,
-    signals: &mut Signals,
+    lifecycle: &mut Lifecycle,
 ) -> Result<(), Failure> {
     if locks.require(&Guarantees::NONE.leases(LeaseNeeds::NONE.outlives_process())).is_err() {
         return Err(Failure::config("this store releases locks when the process exits; use `leasehold run` instead"));
     }
     let mut line = WaitingLine::new(format!("\"{name}\""));
     let lock = with_terms!(locks.lock(name), terms, line.ahead()).fixed();
-    let guard = wait(lock.acquire(), &mut line, signals).await?;
+    let guard = lifecycle.wait(lock.acquire(), &mut line).await??;
     drop(line);
     let printed = print(locks, &guard, json).await;
     match printed {

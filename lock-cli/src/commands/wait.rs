@@ -1,5 +1,7 @@
 //! `leasehold wait`: waits until nobody holds a name.
 
+use std::time::Duration;
+
 use tokio::time::{Instant, timeout_at};
 
 use super::changes::Changes;
@@ -18,7 +20,7 @@ pub(crate) async fn run(args: Wait, store_args: &StoreArgs) -> Result<(), Failur
     let mut changes = Changes::of(&locks, &name).await;
     loop {
         let is_over = until.is_some_and(|until| Instant::now() >= until);
-        let mut left = until.map(|until| until.saturating_duration_since(Instant::now()));
+        let mut left = Some(until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now())));
         let held = outage::retry(&mut left, async || holders::inspect(&locks, &name).await).await?;
         if held.is_empty() {
             return Ok(());
@@ -28,6 +30,7 @@ pub(crate) async fn run(args: Wait, store_args: &StoreArgs) -> Result<(), Failur
             let text = format!("\"{name}\" {}; the wait timed out after {limit}", output::held_by(&held));
             return Err(Failure::new(status::NOT_FREE, text));
         }
+        tracing::debug!(%name, "waiting for the holder");
         match until {
             Some(until) => _ = timeout_at(until, changes.next()).await,
             None => changes.next().await,

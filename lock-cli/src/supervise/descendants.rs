@@ -71,12 +71,27 @@ pub(crate) fn is_empty(root: Pid, spared: &[Pid]) -> bool {
     (0..2).all(|_| below(root, |process| !spared.contains(&process.pid)).is_empty())
 }
 
-/// True if no process of this group lives below `root`, except those that ignore `signal`.
-pub(crate) fn has_ended(root: Pid, group: Pid, signal: Option<Signal>) -> bool {
-    let ignores = |process: &Process| signal.is_some_and(|signal| process.ignored & (1 << (signal.as_raw() - 1)) != 0);
-    let counts = |process: &Process| process.group == group.as_raw_nonzero().get() && !ignores(process);
+/// A living process of a group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Member {
+    /// The process ID and the start time, which together are never reused.
+    pub(crate) id: (Pid, u64),
+    ignored: u64,
+}
+
+impl Member {
+    pub(crate) fn ignores(&self, signal: Signal) -> bool {
+        self.ignored & (1 << (signal.as_raw() - 1)) != 0
+    }
+}
+
+/// The processes of this group below `root`. Some are listed twice.
+pub(crate) fn members(root: Pid, group: Pid) -> Vec<Member> {
     // Two walks, as in `is_empty`.
-    (0..2).all(|_| !below(root, |_| true).iter().any(counts))
+    let all = (0..2).flat_map(|_| below(root, |_| true));
+    all.filter(|process| process.group == group.as_raw_nonzero().get())
+        .map(|process| Member { id: (process.pid, process.started), ignored: process.ignored })
+        .collect()
 }
 
 /// True if this process has ended and its children have a new parent.

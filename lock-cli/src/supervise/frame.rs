@@ -14,7 +14,7 @@ pub(crate) enum Order {
     Start(u64),
     /// The lease is valid until then.
     Extend(u64),
-    /// Send this signal to the command's group, and from then on wait for the whole group.
+    /// Send this signal to the command's group.
     Signal(i32),
     /// The lease is lost: stop the command now.
     Stop,
@@ -34,6 +34,8 @@ pub(crate) enum Report {
     Stopping { by_outer: bool },
     /// A signal has stopped the command for a while.
     Suspended(i32),
+    /// This forwarded signal asked the running command to stop, or has ended it.
+    Interrupted(i32),
     /// The command has ended after a signal, and other processes of its group are slow to follow.
     Draining,
     /// The command ended by itself with this status.
@@ -90,6 +92,7 @@ impl Report {
             Report::NotStarted(error) => encode(b'N', number(error)),
             Report::Stopping { by_outer } => encode(b'T', u64::from(by_outer)),
             Report::Suspended(signal) => encode(b'Z', number(signal)),
+            Report::Interrupted(signal) => encode(b'I', number(signal)),
             Report::Draining => encode(b'D', 0),
             Report::Exited(status) => encode(b'X', number(status)),
             Report::Killed(signal) => encode(b'K', number(signal)),
@@ -104,6 +107,7 @@ impl Report {
             b'N' => Ok(Report::NotStarted(number)),
             b'T' => Ok(Report::Stopping { by_outer: number != 0 }),
             b'Z' => Ok(Report::Suspended(number)),
+            b'I' => Ok(Report::Interrupted(number)),
             b'D' => Ok(Report::Draining),
             b'X' => Ok(Report::Exited(number)),
             b'K' => Ok(Report::Killed(number)),
@@ -167,7 +171,9 @@ mod tests {
         }
         let stopping = [true, false].map(|by_outer| Report::Stopping { by_outer });
         let reports = [Report::Started(i32::MAX), Report::NotStarted(2), Report::Suspended(20), Report::Draining];
-        for report in reports.into_iter().chain(stopping).chain([Report::Exited(255), Report::Killed(9)]) {
+        for report in
+            reports.into_iter().chain(stopping).chain([Report::Interrupted(15), Report::Exited(255), Report::Killed(9)])
+        {
             assert_eq!(Report::from_frame(report.to_frame()).unwrap(), report);
         }
         assert!(Order::from_frame([0; FRAME_BYTES]).is_err() && Report::from_frame([b'S'; FRAME_BYTES]).is_err());

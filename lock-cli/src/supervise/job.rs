@@ -48,6 +48,8 @@ impl Job {
 pub(crate) enum Ending {
     /// By itself, with this status.
     Exited(i32),
+    /// With this exit code, after a forwarded signal asked it to stop. Its work may be incomplete.
+    Interrupted { code: i32, signal: i32 },
     /// By this signal, which was not ours.
     Killed(i32),
     /// It could not be started; the system's error number.
@@ -84,7 +86,7 @@ impl Ending {
     /// The exit status for this end.
     pub(crate) fn code(self) -> Result<ExitCode, Failure> {
         match self {
-            Ending::Exited(code) => Ok(ExitCode::from(code as u8)),
+            Ending::Exited(code) | Ending::Interrupted { code, .. } => Ok(ExitCode::from(code as u8)),
             Ending::Killed(signal) => Ok(ExitCode::from(status::SIGNALLED.saturating_add(signal as u8))),
             Ending::NotStarted(number, command) => {
                 let error = std::io::Error::from_raw_os_error(number);

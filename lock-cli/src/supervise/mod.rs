@@ -25,6 +25,7 @@
 mod boot_time;
 mod deadline_file;
 mod descendants;
+mod forwarded;
 mod frame;
 mod job;
 mod leases;

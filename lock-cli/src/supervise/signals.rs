@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::task::Poll;
 
-use rustix::process::Signal;
+use rustix::process::{Signal, getpid, kill_process};
 use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
 
 use super::mask::InheritedMask;
@@ -17,14 +17,14 @@ const FORWARDED: [Signal; 7] =
     [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::WINCH];
 
 /// The signals by which people and service managers ask for the end.
-const ENDING: [Signal; 3] = [Signal::INT, Signal::TERM, Signal::QUIT];
+pub(super) const STOP_SIGNALS: [Signal; 3] = [Signal::INT, Signal::TERM, Signal::QUIT];
 
 /// The signals that this process receives, from now on, instead of being ended by them.
 #[derive(Debug)]
 pub(crate) struct Signals {
     inherited: InheritedMask,
     streams: Vec<(i32, Stream)>,
-    end_request: Option<i32>,
+    stop_request: Option<i32>,
 }
 
 impl Signals {
@@ -34,7 +34,7 @@ impl Signals {
     pub(crate) fn new() -> Result<Signals, Failure> {
         let inherited = InheritedMask::unblock()
             .map_err(|error| Failure::system(format!("cannot receive blocked signals: {error}")))?;
-        let mut signals = Signals { inherited, streams: Vec::new(), end_request: None };
+        let mut signals = Signals { inherited, streams: Vec::new(), stop_request: None };
         let ignored = ignored();
         for signal in FORWARDED.map(Signal::as_raw) {
             if ignored & bit(signal) == 0 {
@@ -74,10 +74,14 @@ impl Signals {
         Ok(())
     }
 
-    /// The last signal that asked for the end, whoever received it: a command that is begun again
-    /// after a loss is not begun after it.
-    pub(crate) fn end_request(&self) -> Option<i32> {
-        self.end_request
+    /// The last signal that asked this process to stop: INT, TERM or QUIT at any time, and any other that ended
+    /// the command or arrived while none ran. No further command may be started after it.
+    pub(crate) fn stop_request(&self) -> Option<i32> {
+        self.stop_request
+    }
+
+    pub(super) fn request_stop(&mut self, signal: i32) {
+        self.stop_request = Some(signal);
     }
 
     /// The next signal.
@@ -95,13 +99,14 @@ impl Signals {
             Poll::Pending
         })
         .await;
-        if ENDING.map(Signal::as_raw).contains(&signal) {
-            self.end_request = Some(signal);
+        tracing::debug!(signal, "received a signal");
+        if STOP_SIGNALS.map(Signal::as_raw).contains(&signal) {
+            self.stop_request = Some(signal);
         }
         signal
     }
 
-    /// The next signal that ends a process which does not handle it.
+    /// The next signal that ends a process which does not handle it. For use while no command runs.
     ///
     /// # Cancel safety
     ///
@@ -109,8 +114,14 @@ impl Signals {
     pub(crate) async fn next_terminating(&mut self) -> i32 {
         loop {
             let signal = self.next().await;
-            if signal != Signal::WINCH.as_raw() {
-                return signal;
+            match Signal::from_named_raw(signal) {
+                Some(Signal::WINCH | Signal::CONT) => {}
+                // The handler that an earlier command needed cannot be removed.
+                Some(Signal::TSTP) => _ = kill_process(getpid(), Signal::STOP),
+                _ => {
+                    self.request_stop(signal);
+                    return signal;
+                }
             }
         }
     }

@@ -58,9 +58,13 @@ pub(crate) async fn supervise(
         had_terminal: Terminal::is_wanted(),
         suspend_by: None,
         stopped: None,
+        interrupted: None,
         early: Vec::new(),
     };
     let ending = supervisor.run(leases, signals, &mut children).await;
+    if let Some(signal) = supervisor.interrupted {
+        signals.request_stop(signal);
+    }
     supervisor.end(watchdog).await;
     ending
 }
@@ -120,6 +124,8 @@ struct Supervisor {
     suspend_by: Option<u64>,
     /// The reason of a final stop.
     stopped: Option<StopReason>,
+    /// The forwarded signal that asked the command to stop, or ended it.
+    interrupted: Option<i32>,
     /// Signals that arrived before the command ran.
     early: Vec<i32>,
 }
@@ -230,6 +236,7 @@ impl Supervisor {
                 let group = self.group.map_or(0, |group| group.as_raw_nonzero().get());
                 output::print_notice(&format!("keeping the lock until the command's process group {group} has ended"));
             }
+            Report::Interrupted(signal) => self.interrupted = Some(signal),
             Report::Suspended(signal) => self.on_suspended(signal),
             Report::NotStarted(error) if error == rustix::io::Errno::TIMEDOUT.raw_os_error() => {
                 return Some(Ending::Stopped(StopReason::TooLate));
@@ -240,7 +247,10 @@ impl Supervisor {
             Report::Exited(_) | Report::Killed(_) if self.stopped.is_some() => {
                 return self.stopped.take().map(Ending::Stopped);
             }
-            Report::Exited(status) => return Some(Ending::Exited(status)),
+            Report::Exited(code) => {
+                let interrupted = |signal| Ending::Interrupted { code, signal };
+                return Some(self.interrupted.map_or(Ending::Exited(code), interrupted));
+            }
             Report::Killed(signal) => return Some(Ending::Killed(signal)),
         }
         None

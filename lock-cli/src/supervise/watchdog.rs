@@ -59,7 +59,7 @@ async fn serve(
             biased;
             frame = link.next() => match frame.map(Order::from_frame) {
                 Some(Ok(Order::Extend(deadline))) => watch.extend(deadline),
-                Some(Ok(Order::Signal(signal))) => watch.forward(signal),
+                Some(Ok(Order::Signal(signal))) => watch.forward(signal, &link),
                 Some(Ok(Order::Stop)) => watch.stop_now(&link),
                 Some(Ok(Order::Start(_))) | Some(Err(_)) => {}
                 Some(Ok(Order::Exit)) => return Ok(ExitCode::SUCCESS),

@@ -8,9 +8,11 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, getpid, kill_process_group, waitid};
 
 use super::deadline_file::DeadlineFile;
+use super::forwarded::Forwarded;
 use super::frame::{FrameSocket, Report};
 use super::mask::InheritedMask;
 use super::run_limit::{RunLimit, nanos};
+use super::signals::STOP_SIGNALS;
 use super::spawn::spawn;
 use super::stop_policy::{KILL_TIMEOUT, StopPolicy};
 use super::watchdog_order::WatchdogOrder;
@@ -45,8 +47,7 @@ pub(super) struct WatchedCommand {
     gone_by: Option<u64>,
     /// The end of the command itself.
     end: Option<Report>,
-    /// A signal was forwarded to the group, so the lock is kept until all of the group has ended.
-    is_signalled: bool,
+    forwarded: Forwarded,
     /// When to tell the user that the rest of the group has not ended.
     notice_at: Option<u64>,
     /// The end was reported to the supervisor. Processes that are left then belong to the user.
@@ -75,7 +76,7 @@ impl WatchedCommand {
             kill_at: None,
             gone_by: None,
             end: None,
-            is_signalled: false,
+            forwarded: Forwarded::default(),
             notice_at: None,
             has_reported: false,
         };
@@ -134,11 +135,21 @@ impl WatchedCommand {
     }
 
     /// Sends a signal that `leasehold` received to the command's group.
-    pub(super) fn forward(&mut self, signal: i32) {
-        if let Some(signal) = Signal::from_named_raw(signal) {
-            self.is_signalled = true;
-            let _ = kill_process_group(self.group, signal);
+    pub(super) fn forward(&mut self, signal: i32, link: &FrameSocket) {
+        let Some(signal) = Signal::from_named_raw(signal) else { return };
+        let members = descendants::members(getpid(), self.group);
+        self.forwarded.add(signal, &members);
+        let is_noticed = !descendants::are_visible() || members.iter().any(|member| !member.ignores(signal));
+        if STOP_SIGNALS.contains(&signal) && is_noticed && self.end.or_else(|| self.read_end()).is_none() {
+            link.send(Report::Interrupted(signal.as_raw()).to_frame());
         }
+        let _ = kill_process_group(self.group, signal);
+    }
+
+    /// How the command has ended, if it has. It stays unreaped.
+    fn read_end(&self) -> Option<Report> {
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+        end_of(&waitid(WaitId::Pid(self.group), options).ok()??)
     }
 
     /// Stops the command: SIGTERM now, SIGKILL after the grace, and before the deadline in any
@@ -174,47 +185,47 @@ impl WatchedCommand {
             return;
         }
         self.publish_deadline();
-        let wait = |options| waitid(WaitId::Pid(self.group), options | WaitIdOptions::NOHANG).ok().flatten();
-        if let Some(status) = wait(WaitIdOptions::STOPPED).and_then(|status| status.stopping_signal()) {
+        let stopped = waitid(WaitId::Pid(self.group), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG).ok().flatten();
+        if let Some(status) = stopped.and_then(|status| status.stopping_signal()) {
             link.send(Report::Suspended(status).to_frame());
         }
         if self.end.is_none() {
-            self.end = wait(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).and_then(|status| end_of(&status));
+            self.end = self.read_end();
             self.notice_at = self.end.map(|_| boot_time::now().saturating_add(nanos(NOTICE_DELAY)));
         }
-        if let Some(end) = self.end.filter(|_| self.is_finished()) {
+        if let Some(end) = self.end.filter(|end| self.is_finished(*end)) {
             if let Some(file) = self.inner_deadline.as_ref().filter(|_| self.kill_at.is_none()) {
                 file.write(u64::MAX);
             }
             self.has_reported = true;
+            if let Some(signal) = self.forwarded.fatal(end) {
+                link.send(Report::Interrupted(signal.as_raw()).to_frame());
+            }
             link.send(end.to_frame());
         } else if self.kill_at.is_none() && self.notice_at.take_if(|at| boot_time::until(*at).is_zero()).is_some() {
             link.send(Report::Draining.to_frame());
         }
     }
 
-    /// Whether all has ended that must end: the command, after a signal its group, and after a stop
-    /// everything below it.
-    fn is_finished(&self) -> bool {
+    /// Whether all has ended that must end: the command, after a signal the processes that it
+    /// concerns, and after a stop everything below it.
+    fn is_finished(&self, end: Report) -> bool {
         if self.kill_at.is_some() {
             let given_up = self.gone_by.is_some_and(|at| boot_time::until(at).is_zero());
             let is_empty = || descendants::is_empty(getpid(), &[]);
-            return given_up || if descendants::are_visible() { is_empty() } else { self.has_group_ended(None) };
+            return given_up || if descendants::are_visible() { is_empty() } else { self.is_group_gone() };
         }
-        if self.is_signalled {
-            return self.has_group_ended(None);
+        if !self.forwarded.awaits_group(end) {
+            return true;
         }
-        // A terminal signals the group directly. A shell's background jobs ignore that, and may never end.
-        let by_terminal = |signal: &Signal| self.end == Some(Report::Killed(signal.as_raw()));
-        let signal = [Signal::INT, Signal::QUIT, Signal::HUP].into_iter().find(by_terminal);
-        signal.is_none() || self.has_group_ended(signal)
+        if !descendants::are_visible() {
+            return self.is_group_gone();
+        }
+        !descendants::members(getpid(), self.group).iter().any(|member| self.forwarded.awaits(member, end))
     }
 
-    /// Whether the group of the ended command is empty, except for processes known to ignore `signal`.
-    fn has_group_ended(&self, signal: Option<Signal>) -> bool {
-        if descendants::are_visible() {
-            return descendants::has_ended(getpid(), self.group, signal);
-        }
+    /// Whether the group of the ended command is empty, where its processes cannot be listed.
+    fn is_group_gone(&self) -> bool {
         // The unreaped command would count as a member. The remaining members keep the id reserved.
         let _ = waitid(WaitId::Pid(self.group), WaitIdOptions::EXITED | WaitIdOptions::NOHANG);
         descendants::is_group_gone(self.group)

@@ -63,9 +63,12 @@ fn an_empty_variable_or_a_profile_without_a_file_never_selects_the_local_store()
         }
     }
     assert!(!place.path("state").exists());
-    // Nor does it fall through to another source.
-    let said = say(leasehold(&place, &["list"]).env("LEASEHOLD_STORE", "").env("LEASEHOLD_CONFIG", "service.toml"));
-    assert!(said.code == Some(78) && said.err.contains("LEASEHOLD_STORE"), "{said:?}");
+    // With a configuration file there is no fallback to the local store.
+    std::fs::write(place.path("one.toml"), format!("[locks.a]\nurl = '{}'", place.store())).unwrap();
+    for name in ["LEASEHOLD_STORE", "LEASEHOLD_PROFILE"] {
+        let said = say(leasehold(&place, &["run", "job", "true"]).env(name, "").env("LEASEHOLD_CONFIG", "one.toml"));
+        assert_eq!((said.code, said.err.as_str(), place.path("locks.db").exists()), (Some(0), "", true), "{name}");
+    }
     // A variable that is overridden is not read.
     let mut run = leasehold(&place, &["--store", "sqlite:a.db", "run", "job", "--", "true"]);
     assert_eq!(say(run.env("LEASEHOLD_STORE", "")).code, Some(0));

@@ -25,9 +25,9 @@ const NAMES: [&str; 8] = ["timeout", "setsid", "nohup", "daemon", "job", "inner"
 /// Writes when it began.
 const NEXT: &str = "read t _ < /proc/uptime; echo $t > new";
 
-fn leavers(place: &Place) -> Running {
+fn leavers(place: &Place, ttl: &str) -> Running {
     std::fs::write(place.path("tick"), TICK).unwrap();
-    let holder = place.run(&["--ttl", "3s", "demo"], LEAVERS);
+    let holder = place.run(&["--ttl", ttl, "demo"], LEAVERS);
     for name in NAMES {
         place.line(name);
     }
@@ -52,8 +52,8 @@ fn pid_in(place: &Place, name: &str) -> Pid {
 #[test]
 fn nothing_that_a_command_has_started_outlives_the_lease_of_a_killed_leasehold() {
     let place = Place::new();
-    let holder = leavers(&place);
-    let waiter = place.run(&["--ttl", "3s", "demo"], NEXT);
+    let holder = leavers(&place, "6s");
+    let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
     holder.signal(Signal::KILL);
     assert_eq!(waiter.end().code, Some(0));
     nobody_wrote_late(&place);
@@ -62,8 +62,8 @@ fn nothing_that_a_command_has_started_outlives_the_lease_of_a_killed_leasehold()
 #[test]
 fn nothing_that_a_command_has_started_outlives_a_broken_lease() {
     let place = Place::new();
-    let holder = leavers(&place);
-    let waiter = place.run(&["--ttl", "3s", "demo"], NEXT);
+    let holder = leavers(&place, "6s");
+    let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
     assert_eq!(place.say(&["break", "demo"]).code, Some(0));
     let said = holder.end();
     assert_eq!(said.code, Some(76), "{said:?}");
@@ -78,7 +78,7 @@ fn nothing_that_a_command_has_started_outlives_a_broken_lease() {
 #[test]
 fn nothing_that_a_command_has_started_outlives_its_killed_watchdog() {
     let place = Place::new();
-    let holder = leavers(&place);
+    let holder = leavers(&place, "1h");
     kill_process(pid_in(&place, "watchdog"), Signal::KILL).unwrap();
     let said = holder.end();
     assert_eq!(said.code, Some(76), "{said:?}");
@@ -119,7 +119,7 @@ fn an_inner_run_ends_with_the_outer_lease_although_nobody_is_left_to_stop_it() {
         \"$LEASEHOLD\" run -q --ttl 1h inner -- sh tick inner 2> said; echo $? > status; exec sleep 600";
     let holder = place.run(&["--ttl", "3s", "demo"], script);
     place.line("inner");
-    let waiter = place.run(&["--ttl", "3s", "demo"], NEXT);
+    let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
     holder.signal(Signal::STOP);
     kill_process(pid_in(&place, "watchdog"), Signal::KILL).unwrap();
     assert_eq!(place.line("status"), "76");

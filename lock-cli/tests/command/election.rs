@@ -2,16 +2,15 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{ChildStdout, Stdio};
-use std::time::Duration;
 
 use rustix::process::Signal;
 
 use crate::place::{Place, Running, WAIT_TIMEOUT, runs, until};
 
 /// A candidate that shows this value, and writes a line into the file of this name each time that it leads.
-fn candidate(place: &Place, value: &str, script: &str) -> Running {
+fn candidate(place: &Place, value: &str, ttl: &str, script: &str) -> Running {
     let script = format!("echo $LEASEHOLD_TOKEN $$ >> {value}; {script}");
-    place.elect(&["--ttl", "6s", "--value", value, "scheduler"], &script)
+    place.elect(&["--ttl", ttl, "--value", value, "scheduler"], &script)
 }
 
 /// The token and the process of a leader's last line.
@@ -61,10 +60,10 @@ fn the_next_one_leads_after_a_leader_that_was_killed_and_each_change_is_shown_on
     let place = Place::used();
     let watch = Watch::begin(&place);
     assert_eq!(watch.next(), "", "nobody leads yet");
-    let first = candidate(&place, "one", "exec sleep 600");
+    let first = candidate(&place, "one", "6s", "exec sleep 600");
     assert_eq!(watch.next_leader(), "one");
     place.line("one");
-    let second = candidate(&place, "other", "while ! test -e go; do sleep 0.02; done; exit 4");
+    let second = candidate(&place, "other", "1h", "while ! test -e go; do sleep 0.02; done; exit 4");
     assert_eq!(place.say(&["leader", "scheduler"]).out, "one\n");
 
     let (token, command) = term(&place, "one");
@@ -78,15 +77,16 @@ fn the_next_one_leads_after_a_leader_that_was_killed_and_each_change_is_shown_on
     let second = second.end();
     assert_eq!(second.code, Some(4), "it ends as its command does: {second:?}");
     assert_eq!(watch.next(), "", "it has resigned");
-    assert!(watch.lines.recv_timeout(Duration::from_millis(300)).is_err(), "a line without a change");
     let nobody = place.say(&["leader", "scheduler"]);
     assert_eq!((nobody.code, nobody.out.as_str()), (Some(1), ""), "{nobody:?}");
+    let _third = candidate(&place, "third", "1h", "exec sleep 600");
+    assert_eq!(watch.next(), "third", "a line without a change");
 }
 
 #[test]
 fn a_leader_that_was_evicted_campaigns_again_until_it_is_told_to_end() {
     let place = Place::used();
-    let leader = candidate(&place, "one", "exec sleep 600");
+    let leader = candidate(&place, "one", "6s", "exec sleep 600");
     place.line("one");
     let evicted = place.say(&["break", "--now", "scheduler"]);
     assert_eq!(evicted.code, Some(0), "{evicted:?}");
@@ -131,11 +131,9 @@ fn a_candidate_outlasts_a_store_that_does_not_answer() {
     let candidate = Running::begin_saying(&mut candidate, said.into());
     place.line("said");
     // Nobody can write any more, and so nobody can be elected after the holder's end.
-    let blocker = rusqlite::Connection::open(place.path("locks.db")).unwrap();
-    blocker.busy_timeout(WAIT_TIMEOUT).unwrap();
-    blocker.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let blocker = place.block_store();
     holder.signal(Signal::KILL);
     until("a word about the store", || place.read("said").contains("waiting for the store: ").then_some(()));
-    blocker.execute_batch("ROLLBACK").unwrap();
+    drop(blocker);
     assert_eq!(candidate.end().out, "elected\n");
 }

@@ -1,7 +1,5 @@
 //! What two hosts do with one store, on each of them.
 
-use std::time::Duration;
-
 use lock_testkit::{Consul, Etcd, MariaDb, PostgresServer, RedisServer, ZooKeeper};
 use rustix::process::Signal;
 
@@ -16,10 +14,8 @@ fn runs_a_job_once(url: &str) {
     let hosts = [Place::at(url.to_owned()), Place::at(url.to_owned())];
     let start = |host: &Place| host.run(&["--try", "--hold-at-least", "23h", "nightly"], "echo ran >> log");
     let first = start(&hosts[0]);
-    std::thread::sleep(Duration::from_millis(300));
     let second = start(&hosts[1]);
     let ends = [first.end(), second.end(), start(&hosts[0]).end(), start(&hosts[1]).end()];
-    // On a busy machine the second may be the faster one.
     let mut codes = ends.each_ref().map(|end| end.code.unwrap());
     codes.sort_unstable();
     assert_eq!(codes, [0, 75, 75, 75], "{ends:?}");
@@ -29,7 +25,7 @@ fn runs_a_job_once(url: &str) {
 /// After a leader that was killed a candidate on another host leads.
 fn replaces_a_killed_leader(url: &str) {
     let hosts = [Place::at(url.to_owned()), Place::at(url.to_owned())];
-    let campaign = |host: &Place| host.elect(&["--ttl", "3s", "scheduler"], LEAD);
+    let campaign = |host: &Place| host.elect(&["--ttl", "6s", "scheduler"], LEAD);
     let leader = campaign(&hosts[0]);
     let command = hosts[0].line("terms").parse().unwrap();
     let _candidate = campaign(&hosts[1]);

@@ -35,7 +35,7 @@ fn nobody_wrote_late(place: &Place, pids: [i32; 2]) {
 fn the_command_of_a_killed_leasehold_ends_before_the_next_holder_begins() {
     let place = Place::new();
     let (holder, pids) = stubborn(&place, &["--ttl", "3s", "demo"]);
-    let waiter = place.run(&["--ttl", "3s", "demo"], NEXT);
+    let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
     holder.signal(Signal::KILL);
     let waiter = waiter.end();
     assert_eq!(waiter.code, Some(0), "{waiter:?}");
@@ -47,7 +47,7 @@ fn the_command_of_a_killed_leasehold_ends_before_the_next_holder_begins() {
 fn the_command_of_a_stopped_leasehold_ends_before_the_next_holder_begins() {
     let place = Place::new();
     let (holder, pids) = stubborn(&place, &["--ttl", "3s", "demo"]);
-    let waiter = place.run(&["--ttl", "3s", "demo"], NEXT);
+    let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
     holder.signal(Signal::STOP);
     let waiter = waiter.end();
     assert_eq!(waiter.code, Some(0), "{waiter:?}");
@@ -63,14 +63,12 @@ fn the_command_of_a_stopped_leasehold_ends_before_the_next_holder_begins() {
 fn a_store_that_does_not_answer_ends_the_command_before_its_lease_ends() {
     let place = Place::new();
     let (holder, pids) = stubborn(&place, &["--ttl", "3s", "demo"]);
-    let waiter = place.run(&["--ttl", "3s", "demo"], NEXT);
+    let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
     // Nobody can write any more: renewals wait, and are not answered.
-    let blocker = rusqlite::Connection::open(place.path("locks.db")).unwrap();
-    blocker.busy_timeout(crate::place::WAIT_TIMEOUT).unwrap();
-    blocker.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let blocker = place.block_store();
     until("the end of the command", || (!pids.into_iter().any(runs)).then_some(()));
     let ended = now();
-    blocker.execute_batch("ROLLBACK").unwrap();
+    drop(blocker);
     let (holder, waiter) = (holder.end(), waiter.end());
     assert_eq!(holder.code, Some(76), "{holder:?}");
     assert!(holder.err.contains("the last renewal failed: "), "{holder:?}");
@@ -123,7 +121,7 @@ fn a_broken_lock_ends_its_command() {
     let (holder, pids) = stubborn(&place, &["--ttl", "3s", "--grace", "200ms", "demo"]);
     let broken = place.say(&["break", "demo", "--json"]).json();
     assert_eq!(broken["used_up_token"].as_u64(), broken["token"].as_u64().map(|token| token + 1));
-    let waiter = place.run(&["--ttl", "3s", "demo"], NEXT);
+    let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
     let holder = holder.end();
     assert_eq!(holder.code, Some(76), "{holder:?}");
     assert!(holder.err.contains("the lock was broken or has expired"), "{holder:?}");
@@ -166,7 +164,7 @@ fn a_killed_watchdog_ends_the_command_at_once() {
 fn a_stopped_watchdog_is_continued() {
     let place = Place::new();
     let script = "echo $PPID > watchdog; while ! test -e go; do sleep 0.02; done";
-    let holder = place.run(&["--ttl", "10s", "demo"], script);
+    let holder = place.run(&["--ttl", "1h", "demo"], script);
     let watchdog: i32 = place.line("watchdog").parse().unwrap();
     rustix::process::kill_process(rustix::process::Pid::from_raw(watchdog).unwrap(), Signal::STOP).unwrap();
     std::fs::write(place.path("go"), "").unwrap();

@@ -38,6 +38,7 @@ mod loss;
 mod mistakes;
 mod once;
 mod operators;
+mod outages;
 #[cfg(all(
     feature = "consul",
     feature = "etcd",
@@ -47,6 +48,7 @@ mod operators;
     feature = "zk"
 ))]
 mod periods;
+mod phases;
 mod place;
 mod recipes;
 #[cfg(feature = "redis")]

@@ -5,6 +5,9 @@ use std::process::{Child, Command, Stdio};
 
 pub(crate) use lock_testkit::{WAIT_TIMEOUT, until};
 
+/// A script that ends after [`Place::go`].
+pub(crate) const UNTIL_GO: &str = "while ! test -e go; do sleep 0.02; done";
+
 /// A folder of its own, with a store of its own.
 pub(crate) struct Place {
     folder: tempfile::TempDir,
@@ -69,6 +72,19 @@ impl Place {
     /// Campaigns in the background, and runs a script as the leader.
     pub(crate) fn elect(&self, args: &[&str], script: &str) -> Running {
         Running::begin(&mut self.leasehold(&with_script("elect", args, script)))
+    }
+
+    /// Lets [`UNTIL_GO`] end.
+    pub(crate) fn go(&self) {
+        std::fs::write(self.path("go"), "").unwrap();
+    }
+
+    /// Blocks all writes to the SQLite store until the result is dropped.
+    pub(crate) fn block_store(&self) -> rusqlite::Connection {
+        let blocker = rusqlite::Connection::open(self.path("locks.db")).unwrap();
+        blocker.busy_timeout(WAIT_TIMEOUT).unwrap();
+        blocker.execute_batch("BEGIN EXCLUSIVE").unwrap();
+        blocker
     }
 
     /// What stands in a file; empty if it is not there.
@@ -156,6 +172,14 @@ impl Drop for Running {
             let _ = child.wait();
         }
     }
+}
+
+/// Whether these tests were started with this signal ignored, as in the background of a script:
+/// then it stays so.
+pub(crate) fn is_ignored(signal: rustix::process::Signal) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let set = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
+    u64::from_str_radix(set.trim(), 16).unwrap() & (1 << (signal.as_raw() - 1)) != 0
 }
 
 /// The letter of a process's state; `None` if there is no such process.

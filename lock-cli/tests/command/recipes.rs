@@ -5,10 +5,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::place::{Place, Running, until};
-
-/// Ends when the file `go` is there.
-const UNTIL_GO: &str = "while ! test -e go; do sleep 0.02; done";
+use crate::place::{Place, Running, UNTIL_GO, until};
 
 /// Begins, writes into `began`, and ends when the file `go` is there.
 fn held(place: &Place, args: &[&str], file: &str) -> Running {
@@ -17,26 +14,22 @@ fn held(place: &Place, args: &[&str], file: &str) -> Running {
     running
 }
 
-fn go(place: &Place) {
-    std::fs::write(place.path("go"), "").unwrap();
-}
-
 #[test]
 fn a_job_that_two_hosts_start_at_about_the_same_time_runs_once() {
     let place = Place::new();
     let start = || place.run(&["--try", "--hold-at-least", "23h", "nightly"], "echo ran >> log");
-    let first = start();
-    std::thread::sleep(Duration::from_millis(300));
-    let ends = [first.end(), start().end()];
-    let codes: Vec<_> = ends.iter().map(|end| end.code).collect();
-    assert_eq!((codes.as_slice(), place.read("log").as_str()), (&[Some(0), Some(75)][..], "ran\n"), "{ends:?}");
-    assert!(ends[1].err.contains("; it stays blocked for 22h 59m"), "{ends:?}");
+    let ends = [start(), start()].map(Running::end);
+    let mut codes = ends.each_ref().map(|end| end.code);
+    codes.sort_unstable();
+    assert_eq!((codes, place.read("log").as_str()), ([Some(0), Some(75)], "ran\n"), "{ends:?}");
+    let late = start().end();
+    assert!(late.code == Some(75) && late.err.contains("; it stays blocked for 22h 5"), "{late:?}");
 
     let json = place.say(&["status", "nightly", "--json"]).json();
     assert_eq!((&json["held"], &json["vacant"]), (&false.into(), &true.into()), "{json}");
     assert!(json["remaining_ms"].as_u64().unwrap() > 22 * 3_600_000, "{json}");
     let shown = place.say(&["status", "nightly"]).out;
-    assert!(shown.starts_with("vacant: nobody holds it") && shown.contains("free in    22h 59m"), "{shown}");
+    assert!(shown.starts_with("vacant: nobody holds it") && shown.contains("free in    22h 5"), "{shown}");
 
     assert_eq!(place.say(&["break", "nightly"]).code, Some(1), "nobody is there to evict");
     let freed = place.say(&["break", "--now", "nightly"]);
@@ -76,7 +69,7 @@ fn readers_run_together_and_a_writer_alone() {
     assert!(listed.lines().count() == 2 && listed.lines().all(|line| line.contains("\tread\t")), "{listed}");
 
     let writer = place.run(&["--write", "data"], "test -e go && echo wrote");
-    go(&place);
+    place.go();
     assert_eq!(writer.end().out, "wrote\n");
     assert!(readers.map(Running::end).iter().all(|end| end.code == Some(0)));
     assert!(!place.path("bad").exists());
@@ -91,7 +84,7 @@ fn no_more_commands_run_than_there_are_slots() {
     assert_eq!(place.say(&["run", "--try", "render", "--", "true"]).code, Some(0), "a lock has a name of its own");
     let shown = place.say(&["status", "render"]).out;
     assert_eq!(shown.matches("share      permit of 2").count(), 2, "{shown}");
-    go(&place);
+    place.go();
     assert!(both.map(Running::end).iter().all(|end| end.code == Some(0)));
     assert_eq!(place.say(&third).code, Some(0));
 }
@@ -107,7 +100,7 @@ fn several_names_are_held_together_or_none_is() {
     let said = place.say(&["run", "--try", "a", "--also", "b", "--", "true"]);
     assert!(said.code == Some(75) && said.err.contains("\"b\" is held by"), "{said:?}");
     assert_eq!(place.say(&["list"]).out.lines().count(), 1, "the others were given back");
-    go(&place);
+    place.go();
     holder.end();
     // Two that name them in different orders never wait for each other for ever.
     let twice =
@@ -140,7 +133,7 @@ fn one_of_several_names_is_enough_and_the_command_knows_which() {
     let third = place.say(&["run", "--try", "gpu-0", "--or", "gpu-1", "--", "true"]);
     assert_eq!(third.code, Some(75), "{third:?}");
     let waiter = place.run(&gpus, "echo in");
-    go(&place);
+    place.go();
     assert_eq!(waiter.end().out, "in\n");
     assert!(both.map(Running::end).iter().all(|end| end.code == Some(0)));
     assert_eq!(place.say(&["list"]).out, "", "the other one was given back");
@@ -167,7 +160,7 @@ fn a_readers_token_is_not_taken_for_that_of_a_writer() {
     // A later reader comes to the fence first: that must not keep the earlier one out.
     let said = place.run(&["--read", "data"], &format!("echo \"${{LEASEHOLD_TOKEN-none}}\"; {fence}")).end();
     assert_eq!((said.code, said.out.as_str()), (Some(0), "none\n"), "{said:?}");
-    go(&place);
+    place.go();
     let early = early.end();
     assert_eq!(early.code, Some(0), "{early:?}");
 
@@ -261,7 +254,7 @@ fn one_of_several_holders_is_evicted_and_the_others_stay() {
         (&place.line("other").into(), 1),
         "{json}"
     );
-    go(&place);
+    place.go();
     assert_eq!(other.end().code, Some(0));
 }
 
@@ -270,9 +263,9 @@ fn those_who_wait_are_served_when_it_is_free() {
     let place = Place::used();
     let holder = held(&place, &["data"], "held");
     let readers = ["one", "other"].map(|file| place.run(&["--read", "data"], &format!("echo > {file}")));
-    std::thread::sleep(Duration::from_millis(100));
+    until("two waiters", || place.say(&["status", "--json", "data"]).json()["waiters"].get(1).cloned());
     assert!(!place.path("one").exists() && !place.path("other").exists());
-    go(&place);
+    place.go();
     assert_eq!(holder.end().code, Some(0));
     assert!(readers.map(Running::end).iter().all(|end| end.code == Some(0)));
     until("both readers", || (place.path("one").exists() && place.path("other").exists()).then_some(()));

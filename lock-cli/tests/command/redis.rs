@@ -86,3 +86,32 @@ fn the_wait_covers_a_store_that_is_down_at_the_start() {
     redis.start_again();
     assert_eq!(waiting.map(|running| running.end().code), [Some(0); 4]);
 }
+
+#[test]
+fn waiters_and_candidates_outlast_a_restart_and_a_refused_login() {
+    let mut redis =
+        RedisServer::start(&[PERSISTENT, &["--user", "app", "on", ">secret", "~*", "&*", "+@all"]].concat());
+    let place = Place::at(url(&redis).replace("redis://", "redis://app:secret@"));
+    let logs = |log: &str, text: &str| lock_testkit::until(text, || place.read(log).contains(text).then_some(()));
+    let start = |args: &[&str]| {
+        let log = std::fs::File::create(place.path(args[0])).unwrap();
+        crate::place::Running::begin_saying(&mut place.leasehold(&[&["-v"], args].concat()), log.into())
+    };
+    let holder = place.say(&["acquire", "--ttl", "1h", "demo"]).out;
+    let standby = start(&["elect", "demo", "true"]);
+    logs("elect", "waiting for \"demo\"");
+    redis.cli(&["acl", "setuser", "app", "off"]);
+    redis.cli(&["client", "kill", "user", "app"]);
+    logs("elect", "leasehold: waiting for the store");
+    redis.cli(&["acl", "setuser", "app", "on"]);
+
+    let observer = start(&["wait", "demo"]);
+    logs("wait", "waiting for the holder");
+    redis.kill();
+    logs("wait", "waiting for the store");
+    redis.start_again();
+    lock_testkit::until("the release", || {
+        (place.say(&["release", "demo", "--holder", holder.trim()]).code != Some(69)).then_some(())
+    });
+    assert_eq!([standby.end().code, observer.end().code], [Some(0); 2], "{}", place.read("elect"));
+}

@@ -15,7 +15,7 @@ fn holder(place: &Place, args: &[&str]) -> Running {
 
 /// One holder at a time: who tries is refused, who waits is served next, and tokens rise.
 pub(crate) fn exclude(place: &Place) {
-    let first = holder(place, &["--ttl", "30s", "--info", "nightly build", "demo"]);
+    let first = holder(place, &["--ttl", "60s", "--info", "nightly build", "demo"]);
     for args in
         [&["run", "--try", "demo", "--", "touch", "bad"][..], &["run", "--wait", "200ms", "demo", "--", "touch", "bad"]]
     {
@@ -27,7 +27,7 @@ pub(crate) fn exclude(place: &Place) {
     let other = place.say(&["run", "--try", "other", "--", "echo", "entered"]);
     assert_eq!((other.code, other.out.as_str()), (Some(0), "entered\n"), "{other:?}");
 
-    let second = place.run(&["--ttl", "30s", "demo"], "echo $LEASEHOLD_TOKEN; exit 3");
+    let second = place.run(&["--ttl", "60s", "demo"], "echo $LEASEHOLD_TOKEN; exit 3");
     std::fs::write(place.path("go"), "").unwrap();
     let (first, second) = (first.end(), second.end());
     assert_eq!((first.code, second.code), (Some(0), Some(3)), "{first:?} {second:?}");
@@ -49,7 +49,8 @@ pub(crate) fn share(place: &Place) {
     assert_eq!((slots.code, tries(&["--slots", "2", "pool"])), (Some(75), Some(0)), "two fit, and no third: {slots:?}");
 
     let job = ["--hold-at-least", "1h", "job"];
-    assert_eq!([tries(&job), tries(&job)], [Some(0), Some(75)]);
+    let first = place.say(&[&["run", "--try"][..], &job, &["true"]].concat());
+    assert_eq!((first.code, first.err.as_str(), tries(&job)), (Some(0), "", Some(75)), "cron mails any output");
 
     let script = "\"$LEASEHOLD\" leader scheduler; exit 3";
     let leader = place.say(&["elect", "--value", "10.0.0.7", "scheduler", "--", "sh", "-c", script]);
@@ -91,11 +92,11 @@ pub(crate) fn cannot_be_reached(url: String) {
 }
 
 /// The server ends for good while one holds and one waits: the holder's command is stopped before
-/// its lease ends, and the waiter says that there is no store.
+/// its lease ends, and the waiter says at its limit that there is no store.
 pub(crate) fn dies(place: &Place, kill: impl FnOnce()) {
     let holding = holder(place, &["--ttl", "6s", "demo"]);
     let said = File::create(place.path("waiter says")).unwrap();
-    let waiting = place.run_saying(&["--ttl", "6s", "demo"], "touch bad", said.into());
+    let waiting = place.run_saying(&["--wait", "20s", "demo"], "touch bad", said.into());
     // It says so after a while.
     place.line("waiter says");
     kill();

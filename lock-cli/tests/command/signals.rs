@@ -2,15 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::place::{Place, runs, state, until};
-
-/// Whether these tests were started with this signal ignored, as in the background of a script:
-/// then it stays so.
-fn is_ignored(signal: Signal) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let set = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
-    u64::from_str_radix(set.trim(), 16).unwrap() & (1 << (signal.as_raw() - 1)) != 0
-}
+use crate::place::{Place, UNTIL_GO, is_ignored, runs, state, until};
 
 #[test]
 fn signals_reach_the_command() {
@@ -168,4 +160,70 @@ fn signalled_processes_that_are_still_ending_do_not_outlive_the_lease() {
     let outlived = runs(server);
     std::fs::write(place.path("go"), "").unwrap();
     assert_eq!((running.end().code, outlived), (Some(76), false));
+}
+
+#[test]
+fn a_signal_that_arrives_with_the_exit_of_the_command_does_not_prevent_the_release() {
+    let place = Place::new();
+    let running = place.run(&["--hold-at-least", "1h", "demo"], &format!("echo $$ > pid; {UNTIL_GO}"));
+    let (command, leasehold) = (place.line("pid").parse().unwrap(), running.pid().as_raw_nonzero().get());
+    running.signal(Signal::STOP);
+    until("a stopped leasehold", || (state(leasehold) == Some('T')).then_some(()));
+    place.go();
+    until("the end of the command", || (!runs(command)).then_some(()));
+    running.signal(Signal::TERM);
+    running.signal(Signal::CONT);
+    let said = running.end();
+    assert_eq!((said.code, said.err.as_str()), (Some(0), ""));
+    assert_eq!(place.say(&["status", "--json", "demo"]).json()["vacant"], true, "the minimum hold was written");
+}
+
+#[test]
+fn helpers_of_a_command_that_survived_a_signal_do_not_keep_the_lock() {
+    // The helper reports whether the lock was released while it lived.
+    let helper = "sh -c 'echo > helper; \"$LEASEHOLD\" wait -q --wait 1m demo; echo $? > freed' &";
+    for (signal, before, after) in [
+        (Signal::USR1, "", helper),
+        (Signal::TERM, "", helper),
+        (Signal::HUP, &*format!("nohup {helper}"), ""),
+        (Signal::INT, helper, ""),
+    ] {
+        if is_ignored(signal) {
+            continue;
+        }
+        let place = Place::new();
+        let script = format!("trap 'echo > go' USR1 TERM HUP INT; {before} echo > ready; {UNTIL_GO}; {after} exit 0");
+        let running = place.run(&["demo"], &script);
+        place.line(if before.is_empty() { "ready" } else { "helper" });
+        running.signal(signal);
+        assert_eq!((running.end().code, place.line("freed").as_str()), (Some(0), "0"), "{signal:?}");
+    }
+}
+
+#[test]
+fn a_script_that_exits_on_sigterm_keeps_the_lock_for_its_server() {
+    let place = Place::new();
+    let running =
+        place.run(&["demo"], &format!("trap 'exit 0' TERM; {} & wait", START_SCRIPT.trim_end_matches("; true")));
+    let script = place.line("script").parse().unwrap();
+    running.signal(Signal::TERM);
+    place.line("stopping");
+    until("the end of the script", || (!runs(script)).then_some(()));
+    let next = place.say(&["run", "--wait", "500ms", "demo", "--", "true"]);
+    place.go();
+    assert_eq!((next.code, running.end().code), (Some(75), Some(0)));
+}
+
+#[test]
+fn a_job_that_ignores_sigterm_succeeds() {
+    let place = Place::new();
+    let log = std::fs::File::create(place.path("log")).unwrap();
+    let script = format!("trap '' TERM; echo > ready; {UNTIL_GO}");
+    let running = place.run_saying(&["-v", "--once-for", "today", "demo"], &script, log.into());
+    place.line("ready");
+    running.signal(Signal::TERM);
+    until("the signal", || place.read("log").contains("received a signal").then_some(()));
+    place.go();
+    assert_eq!(running.end().code, Some(0));
+    assert_eq!(place.say(&["status", "--json", "demo"]).json()["runs"][0]["outcome"], "succeeded");
 }

@@ -136,7 +136,7 @@ fn with_few_file_descriptors_it_runs_or_says_why_not() {
     let place = Place::new();
     let mut codes = Vec::new();
     for limit in [4, 6, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 24, 32, 64] {
-        let script = format!("ulimit -n {limit}; exec \"$0\" run --wait 10s --ttl 10s demo -- sh -c 'exit 3'");
+        let script = format!("ulimit -n {limit}; exec \"$0\" run --wait 10s demo -- sh -c 'exit 3'");
         let said = Running::begin(&mut through(&place, &["sh", "-c", &script], &[])).end();
         assert!(!said.err.contains("panicked"), "{limit}: {said:?}");
         match said.code {

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use crate::place::{Place, runs, state, until};
 
 /// A screen with a process at it.
-struct Screen {
+pub(crate) struct Screen {
     parser: Arc<Mutex<vt100::Parser>>,
     keys: Box<dyn std::io::Write + Send>,
     child: Box<dyn portable_pty::Child + Send + Sync>,
@@ -19,7 +19,7 @@ struct Screen {
 impl Screen {
     /// Runs a program of this place at a new terminal, with nothing in its environment but what it
     /// needs.
-    fn run(place: &Place, program: &str, args: &[&str]) -> Screen {
+    pub(crate) fn run(place: &Place, program: &str, args: &[&str]) -> Screen {
         let size = PtySize { rows: 24, cols: 100, ..PtySize::default() };
         let pair = native_pty_system().openpty(size).unwrap();
         let mut command = CommandBuilder::new(program);
@@ -50,11 +50,11 @@ impl Screen {
         Screen::run(place, assert_cmd::cargo::cargo_bin!("leasehold").to_str().unwrap(), args)
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.parser.lock().unwrap().screen().contents()
     }
 
-    fn shows(&self, text: &str) {
+    pub(crate) fn shows(&self, text: &str) {
         until(&format!("{text:?} on the screen"), || self.text().contains(text).then_some(()));
     }
 

@@ -1,8 +1,10 @@
-//! Input that is valid but probably a mistake keeps its meaning, and gets one warning.
+//! Input that is valid but probably a mistake keeps its meaning, and gets one warning: advice only on a terminal,
+//! and always if locks may not exclude.
 
 use std::process::Command;
 
 use crate::place::{Place, Said};
+use crate::terminal::Screen;
 
 /// The command with the words of this line, and only the default store.
 fn leasehold(place: &Place, line: &str) -> Command {
@@ -27,21 +29,16 @@ fn warns(command: &mut Command, says: &str) -> Said {
 #[test]
 fn on_the_command_line() {
     let place = Place::new();
-    let long_info = format!("--info {} a", "x".repeat(257));
     let absolute = format!("--store sqlite://{} a", place.path("a.db").display());
     for (options, name, says) in [
-        ("--wait 5M a", "a", "for minutes, write 5m"),
-        ("-v --wait 5M a", "a", "for minutes, write 5m"),
-        ("--ttl '1 0s' a", "a", "read as 10s"),
+        ("-v redis://h", "redis://h", "use --store"),
+        ("-q redis://h", "redis://h", "use --store"),
         ("--wait 1m 30s", "30s", "write 1m30s"),
         ("redis://h", "redis://h", "use --store"),
         ("/var/lock/a.lock", "/var/lock/a.lock", "does not exclude flock"),
-        (long_info.as_str(), "a", "cut from 257 to 256 bytes"),
         ("--store 'sqlite:${STATE}.db' a", "a", "unexpanded variable"),
         ("--store 'sqlite:a.db # main' a", "a", "does not start a comment"),
         ("--store sqlite:100%.db a", "a", "%25"),
-        ("--store sqlite:a.db?busy_timeout=1%200s a", "a", "read as 10s"),
-        ("-q --wait 5M a", "a", ""),
         ("--wait '1m 30s' postgres:backup", "postgres:backup", ""),
         ("--store sqlite:%23.db /jobs/a", "/jobs/a", ""),
         (absolute.as_str(), "a", ""),
@@ -61,9 +58,37 @@ fn on_the_command_line() {
 #[test]
 fn in_a_profile() {
     let place = Place::new();
+    for settings in ["url = 'sqlite:a.db'", "store = { scheme = 'sqlite', path = 'a.db' }"] {
+        std::fs::write(place.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
+        assert_eq!(warns(&mut leasehold(&place, "--config c.toml init --print"), "relative SQLite path").code, Some(0));
+    }
+}
+
+/// Checks that the line succeeds with this advice on a terminal, and without any when piped or with `-q`.
+fn advises(place: &Place, line: &str, says: &str) {
+    assert_eq!(warns(&mut leasehold(place, line), "").code, Some(0), "{line}");
+    for (quiet, is_shown) in [("", !says.is_empty()), ("-q", false)] {
+        let screen =
+            Screen::run(place, "sh", &["-c", &format!("\"$LEASEHOLD\" {quiet} {line} >/dev/null; echo \"code $?\"")]);
+        screen.shows("code 0");
+        let text = screen.text();
+        assert_eq!(text.matches("leasehold: warning: ").count(), usize::from(is_shown), "{quiet} {line}: {text}");
+        assert!(!is_shown || text.contains(says), "{says}: {text}");
+    }
+}
+
+#[test]
+fn advice_is_printed_only_on_a_terminal() {
+    let place = Place::new();
+    for (options, says) in [
+        ("--wait 5M", "for minutes, write 5m"),
+        ("--ttl '6 0s'", "read as 1m"),
+        (&format!("--info {}", "x".repeat(257)), "cut from 257 to 256 bytes"),
+        ("--store 'sqlite:a.db?busy_timeout=1%200s'", "read as 10s"),
+    ] {
+        advises(&place, &format!("run {options} a true"), says);
+    }
     for (settings, password, says) in [
-        ("url = 'sqlite:a.db'", "", "relative SQLite path"),
-        ("store = { scheme = 'sqlite', path = 'a.db' }", "", "relative SQLite path"),
         ("url = 'memory:'\nwait = '5M'", "", "months"),
         ("url = 'memory://default:@h'\npassword-file = 'pw'", "right", "pw is not used"),
         ("url = 'memory:'\npassword-file = 'pw'", "\n", "pw is empty"),
@@ -73,7 +98,7 @@ fn in_a_profile() {
     ] {
         std::fs::write(place.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
         std::fs::write(place.path("pw"), password).unwrap();
-        assert_eq!(warns(&mut leasehold(&place, "--config c.toml init --print"), says).code, Some(0));
+        advises(&place, "--config c.toml init --print", says);
     }
 }
 

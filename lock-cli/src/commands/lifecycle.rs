@@ -1,0 +1,180 @@
+//! [`Lifecycle`]: the phases of a command that holds a lock, and what a signal does in each.
+
+use std::future::Future;
+use std::pin::pin;
+use std::time::Duration;
+
+use leasehold::{Error, Guarantees, HolderInfo, LockName, Locks, Profile, Start};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+use super::outage;
+use crate::cli::Terms;
+use crate::failure::Failure;
+use crate::holding::{Holding, Work};
+use crate::supervise::{Ending, Job, Leases, Signals, StopPolicy, supervise};
+use crate::waiting_line::WaitingLine;
+use crate::{output, store};
+
+/// Time limit for the outcome and the release after a signal. With [`CLOSE_TIMEOUT`] it stays within the 10 s that
+/// the deployment guide tells service managers to allow.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time limit for the releases that continue in the background.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The phases in their order. Those from `Waiting` to `Releasing` may be repeated.
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    /// A signal ends the process.
+    Connecting,
+    /// A signal withdraws the request, or undoes a grant and the start of a run, and ends the process.
+    Waiting,
+    /// Signals are forwarded to the command.
+    Running,
+    /// A signal, now or earlier, limits the time for retries. The exit code stays the command's.
+    Releasing,
+    /// Signals are ignored, because the phase has a time limit.
+    Closing,
+}
+
+impl Phase {
+    fn enter(self) {
+        tracing::debug!(phase = ?self, "entering");
+    }
+}
+
+/// Takes a process through the [phases](Phase), and owns its signals meanwhile.
+pub(super) struct Lifecycle {
+    signals: Signals,
+    /// The profile's call timeout, which extends the time limits for a slow store.
+    call_timeout: Duration,
+}
+
+impl Lifecycle {
+    /// Opens the store. Time spent waiting for it is taken off the wait.
+    pub(super) async fn connect(terms: &mut Terms, store: &Profile) -> Result<(Lifecycle, Locks), Failure> {
+        let mut lifecycle =
+            Lifecycle { signals: Signals::new()?, call_timeout: store.call_timeout.unwrap_or_default() };
+        Phase::Connecting.enter();
+        // Only `terms` limits a wait, so that a standby can have no limit.
+        let mut store = store.clone();
+        store.wait = None;
+        let attempt = async || {
+            let mut connect = store.connect(&leasehold::registry())?;
+            if let Some(info) = &terms.info {
+                connect = connect.holder_info(info);
+            }
+            if terms.correctness {
+                connect = connect.require(Guarantees::FOR_CORRECTNESS);
+            }
+            connect.await
+        };
+        let locks = lifecycle.or_signal(outage::retry(&mut terms.wait, attempt)).await??;
+        store::require_persistent(&store)?;
+        Ok((lifecycle, locks))
+    }
+
+    /// The signal that asked this process to stop, in any phase so far. No further command may be started after it.
+    pub(super) fn stop_request(&self) -> Option<i32> {
+        self.signals.stop_request()
+    }
+
+    /// The output of `work`, unless a signal comes first. `work` must be cancel safe.
+    pub(super) async fn or_signal<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Failure> {
+        tokio::select! {
+            biased;
+            signal = self.signals.next_terminating() => Err(Failure::ended_by(signal)),
+            output = work => Ok(output),
+        }
+    }
+
+    /// Waits for the output of `acquiring`, and shows the holder meanwhile. Fails after a signal.
+    pub(super) async fn wait<T>(
+        &mut self,
+        acquiring: impl Future<Output = T>,
+        line: &mut WaitingLine,
+    ) -> Result<T, Failure> {
+        Phase::Waiting.enter();
+        let mut acquiring = pin!(acquiring);
+        let mut ticks = interval(WaitingLine::REDRAW_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.or_signal(async {
+            loop {
+                tokio::select! {
+                    biased;
+                    output = &mut acquiring => return output,
+                    _ = ticks.tick() => line.draw(),
+                }
+            }
+        })
+        .await
+    }
+
+    /// Like [`wait`](Lifecycle::wait), for the start of a job. After a signal, a start that is being recorded is
+    /// completed and cancelled, because dropping it would use up the period.
+    pub(super) async fn wait_for_start(
+        &mut self,
+        starting: impl Future<Output = Result<Option<Start>, Error>>,
+        (locks, name): (&Locks, &LockName),
+        line: &mut WaitingLine,
+    ) -> Result<Option<Start>, Failure> {
+        let mut starting = pin!(starting);
+        let interrupted = match self.wait(starting.as_mut(), line).await {
+            Ok(start) => return Ok(start?),
+            Err(interrupted) => interrupted,
+        };
+        let own = HolderInfo::of_this_process("");
+        let is_own = |info: &HolderInfo| info.pid == own.pid && info.host == own.host;
+        let still_waiting = async {
+            let holders = locks.inspect(name).await.unwrap_or_default();
+            if holders.iter().any(|by| by.info.as_ref().is_some_and(is_own)) {
+                std::future::pending::<()>().await;
+            }
+        };
+        let undo = async {
+            tokio::select! {
+                biased;
+                start = starting => match start {
+                    Ok(Some(Start::Started(run))) => run.cancel().await.is_ok(),
+                    _ => true,
+                },
+                () = still_waiting => true,
+            }
+        };
+        if timeout(RELEASE_TIMEOUT.max(self.call_timeout), undo).await != Ok(true) {
+            output::print_warning(&format!(
+                "the command was not started, but \"{name}\" may have an abandoned run; check `leasehold status`"
+            ));
+        }
+        Err(interrupted)
+    }
+
+    /// Runs the command until it ends or is stopped.
+    pub(super) async fn run(&mut self, job: Job, leases: &Leases, policy: StopPolicy) -> Result<Ending, Failure> {
+        Phase::Running.enter();
+        supervise(job, leases, policy, &mut self.signals).await
+    }
+
+    /// Records the outcome and releases the names. Returns `None` if the time after a signal was not enough.
+    pub(super) async fn release(&mut self, holding: Holding, work: Work) -> Option<Result<(), Error>> {
+        Phase::Releasing.enter();
+        let deadline = async {
+            if self.signals.stop_request().is_none() {
+                self.signals.next_terminating().await;
+            }
+            sleep(RELEASE_TIMEOUT.max(self.call_timeout)).await;
+        };
+        holding.release(work, deadline).await
+    }
+
+    /// Waits for the withdrawals and releases that continue in the background.
+    pub(super) async fn close(self, locks: &Locks, name: &LockName, ttl: Duration) {
+        Phase::Closing.enter();
+        if timeout(CLOSE_TIMEOUT.max(self.call_timeout), locks.close()).await.is_err() {
+            output::print_warning(&format!(
+                "releasing \"{name}\" timed out; it may stay held for up to {}",
+                output::format_duration(ttl)
+            ));
+        }
+    }
+}
