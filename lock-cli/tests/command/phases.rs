@@ -12,7 +12,7 @@ enum Phase {
     Connecting,
     /// Another holder has the lock.
     Waiting,
-    /// The lock is free, and the store has not answered the request.
+    /// The other holder has released the lock, and the store has not granted it yet.
     Granting,
     /// The command runs, and dies from the signal.
     Running,
@@ -87,18 +87,35 @@ impl Case {
             |text: &str| until(&format!("{text} in {self:?}"), || place.read("log").contains(text).then_some(()));
         let pid = || place.line("pid").parse::<i32>().unwrap();
         let ends = |pid| until("the end of the command", || (!runs(pid)).then_some(()));
-        let holder = (self.phase == Phase::Waiting).then(|| place.say(&["acquire", "--ttl", "1h", "demo"]).out);
-        let mut blocker = matches!(self.phase, Phase::Connecting | Phase::Granting).then(|| place.block_store());
+        let mut holder = matches!(self.phase, Phase::Waiting | Phase::Granting)
+            .then(|| place.say(&["acquire", "--ttl", "1h", "demo"]).out);
+        let mut blocker = (self.phase == Phase::Connecting).then(|| place.block_store());
+
+        let release = |holder: String| {
+            assert_eq!(place.say(&["release", "demo", "--holder", holder.trim()]).code, Some(0), "{self:?}");
+        };
 
         let running = self.start(&place);
+        let suspend = || {
+            // It must not be stopped inside a transaction.
+            let _blocker = place.block_store();
+            running.signal(Signal::STOP);
+            until("a stopped leasehold", || (state(running.pid().as_raw_nonzero().get()) == Some('T')).then_some(()));
+        };
         match self.phase {
             Phase::Connecting => logs("phase=Connecting"),
-            Phase::Waiting | Phase::Granting => logs("phase=Waiting"),
+            Phase::Waiting => logs("phase=Waiting"),
+            Phase::Granting => {
+                logs("phase=Waiting");
+                suspend();
+                release(holder.take().unwrap());
+                blocker = Some(place.block_store());
+                running.signal(Signal::CONT);
+            }
             Phase::Running | Phase::Handling | Phase::Draining => _ = pid(),
             Phase::Exited => {
-                let (command, leasehold) = (pid(), running.pid().as_raw_nonzero().get());
-                running.signal(Signal::STOP);
-                until("a stopped leasehold", || (state(leasehold) == Some('T')).then_some(()));
+                let command = pid();
+                suspend();
                 place.go();
                 ends(command);
             }
@@ -117,7 +134,7 @@ impl Case {
         send();
         match self.phase {
             Phase::Exited => running.signal(Signal::CONT),
-            _ => logs("received a signal"),
+            _ => logs(&format!("received a signal signal={}\n", self.signal.as_raw())),
         }
         if self.twice {
             send();
@@ -134,9 +151,7 @@ impl Case {
 
         let code = running.end().code;
         let context = format!("{self:?}\n{}", place.read("log"));
-        if let Some(holder) = holder {
-            assert_eq!(place.say(&["release", "demo", "--holder", holder.trim()]).code, Some(0), "{context}");
-        }
+        holder.into_iter().for_each(release);
         if self.phase == Phase::Connecting {
             assert_eq!(place.say(&["init"]).code, Some(0), "{context}");
         }
