@@ -35,23 +35,13 @@
 //!
 //! | Feature | Enables |
 //! |---|---|
-//! | `sqlite` | SQLite, for the processes of one machine: `sqlite:/var/lib/app/locks.db` |
-//! | `redis` | Redis, including Sentinel, Cluster and Redlock: `redis://10.0.0.1` |
-//! | `postgres` | PostgreSQL: `postgres://app@10.0.0.1/orders`; needs Rust 1.94 |
-//! | `mysql` | MySQL and MariaDB: `mysql://app@10.0.0.1/orders`; needs Rust 1.94 |
-//! | `etcd` | etcd: `etcd://10.0.0.1,10.0.0.2/app`; needs `protoc` to build |
-//! | `consul` | Consul: `consul://10.0.0.1,10.0.0.2/app` |
-//! | `zk` | ZooKeeper: `zk://10.0.0.1,10.0.0.2/app` |
-//! | `kubernetes` | Kubernetes Leases: `kubernetes://locks`; needs a version feature of `k8s-openapi` |
-//! | `s3` | S3: `s3://my-bucket/locks` |
-//! | `blocking` | `leasehold::blocking`, a synchronous API |
-//! | `test-util` | `leasehold::testing`, a test store with fault injection |
-//! | `sqlx-pool` | PostgreSQL and MySQL over your own `sqlx` pool, with fencing in its transactions |
-//! | `redis-connection` | Redis over your own connection from the `redis` crate |
-//! | `etcd-client` | etcd over your own client from the `etcd-client` crate |
-//! | `http` | `leasehold::http`, a `tower` layer that fences HTTP services |
-//! | `object-store` | `leasehold::object_store`, fenced writes to S3 and similar stores |
-//! | `metrics` | metrics through the `metrics` crate, for Prometheus and others |
+//! | `sqlite`, `redis`, `postgres`, `mysql`, `etcd`, `consul`, `zk`, `kubernetes`, `s3` | a store, with its TLS or SQLite library |
+//! | the same names with `-base`, as in `redis-base` | the store alone, for a program that has its own TLS or SQLite |
+//! | `tls-ring`, `tls-aws-lc-rs` | TLS for the `-base` stores |
+//! | `sqlx-pool`, `redis-connection`, `etcd-client` | a store on your own pool or client |
+//! | `blocking`, `test-util`, `http`, `object-store`, `metrics` | a synchronous API, a test store, two fences, and metrics |
+//!
+//! `docs/reference/features.md` describes each, and lists the versions of the client crates.
 //!
 //! # API overview
 //!
@@ -105,6 +95,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod compat;
+mod stores;
 
 pub use lock_core::{AllOf, AnyOf, MultiGuard};
 pub use lock_core::{BreakMode, Eviction, HeldBy, Holder, HolderInfo, Share, Space};
@@ -127,6 +118,7 @@ pub use lock_core::{Member, MemoryStore, Quorum};
 
 #[doc(hidden)]
 pub use self::compat::*;
+pub use self::stores::*;
 
 /// Traits and types for implementing a store.
 ///
@@ -158,49 +150,6 @@ pub mod store {
         Registry, StoreKind, StoreParts, StoreUrl, Tls, TlsFiles,
     };
     pub use lock_core::{kit, random, runtime};
-}
-
-/// Returns the registry of the stores enabled by Cargo features.
-pub fn registry() -> Registry {
-    let registry = Registry::new().with(MemoryDriver);
-    #[cfg(feature = "consul")]
-    let registry = registry.with(lock_consul::ConsulDriver);
-    #[cfg(not(feature = "consul"))]
-    let registry = registry.without(&["consul", "consuls"], "consul");
-    #[cfg(feature = "etcd")]
-    let registry = registry.with(lock_etcd::EtcdDriver);
-    #[cfg(not(feature = "etcd"))]
-    let registry = registry.without(&["etcd", "etcds"], "etcd");
-    #[cfg(feature = "mysql")]
-    let registry = registry.with(lock_mysql::MySqlDriver);
-    #[cfg(not(feature = "mysql"))]
-    let registry = registry.without(&["mysql", "mariadb"], "mysql");
-    #[cfg(feature = "postgres")]
-    let registry = registry.with(lock_postgres::PostgresDriver);
-    #[cfg(not(feature = "postgres"))]
-    let registry = registry.without(&["postgres", "postgresql"], "postgres");
-    #[cfg(feature = "redis")]
-    let registry = registry.with(lock_redis::RedisDriver).with(lock_core::QuorumDriver::redlock());
-    #[cfg(not(feature = "redis"))]
-    let registry =
-        registry.without(&["redis", "rediss", "redis+unix", "redis-sentinel", "redis-cluster", "redlock"], "redis");
-    #[cfg(feature = "sqlite")]
-    let registry = registry.with(lock_sqlite::SqliteDriver);
-    #[cfg(not(feature = "sqlite"))]
-    let registry = registry.without(&["sqlite"], "sqlite");
-    #[cfg(feature = "zk")]
-    let registry = registry.with(lock_zk::ZkDriver);
-    #[cfg(not(feature = "zk"))]
-    let registry = registry.without(&["zk", "zks"], "zk");
-    #[cfg(feature = "kubernetes")]
-    let registry = registry.with(lock_kubernetes::KubernetesDriver);
-    #[cfg(not(feature = "kubernetes"))]
-    let registry = registry.without(&["kubernetes"], "kubernetes");
-    #[cfg(feature = "s3")]
-    let registry = registry.with(lock_object_store::S3Driver);
-    #[cfg(not(feature = "s3"))]
-    let registry = registry.without(&["s3"], "s3");
-    registry
 }
 
 /// Returns a future that connects to the store at this URL. Equivalent to `registry().connect(url)`.
@@ -251,28 +200,10 @@ pub mod blocking {
     }
 }
 
-/// The Consul store.
-#[cfg(feature = "consul")]
-pub mod consul {
-    pub use lock_consul::*;
-}
-
-/// The etcd store.
-#[cfg(feature = "etcd")]
-pub mod etcd {
-    pub use lock_etcd::*;
-}
-
 /// A fence for HTTP services, as a `tower` layer, and a request header for their clients.
 #[cfg(feature = "http")]
 pub mod http {
     pub use lock_fence::http::*;
-}
-
-/// The MySQL and MariaDB store.
-#[cfg(feature = "mysql")]
-pub mod mysql {
-    pub use lock_mysql::*;
 }
 
 /// Fenced writes to object stores such as S3, Google Cloud Storage and Azure.
@@ -281,47 +212,11 @@ pub mod object_store {
     pub use lock_fence::object_store::*;
 }
 
-/// The PostgreSQL store.
-#[cfg(feature = "postgres")]
-pub mod postgres {
-    pub use lock_postgres::*;
-}
-
-/// The Redis store.
-#[cfg(feature = "redis")]
-pub mod redis {
-    pub use lock_redis::*;
-}
-
-/// The SQLite store.
-#[cfg(feature = "sqlite")]
-pub mod sqlite {
-    pub use lock_sqlite::*;
-}
-
 /// A test store that issues fencing tokens, and can lose locks, delay calls or fail on demand. See
 /// `docs/guides/testing.md`.
 #[cfg(feature = "test-util")]
 pub mod testing {
     pub use lock_core::testing::*;
-}
-
-/// The ZooKeeper store.
-#[cfg(feature = "zk")]
-pub mod zk {
-    pub use lock_zk::*;
-}
-
-/// The Kubernetes store.
-#[cfg(feature = "kubernetes")]
-pub mod kubernetes {
-    pub use lock_kubernetes::*;
-}
-
-/// The S3 store.
-#[cfg(feature = "s3")]
-pub mod s3 {
-    pub use lock_object_store::*;
 }
 
 #[cfg(doctest)]

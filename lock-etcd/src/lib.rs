@@ -53,6 +53,10 @@ mod layout;
 mod protocol;
 mod store;
 
+/// The version of `etcd-client` that [`EtcdStore::from_client`] accepts.
+#[cfg(feature = "etcd-client")]
+pub use etcd_client;
+
 #[doc(hidden)]
 pub use self::compat::*;
 pub use self::config::EtcdConfig;

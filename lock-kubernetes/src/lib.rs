@@ -18,6 +18,8 @@
 //! # }
 //! ```
 //!
+//! A program that has its own client enables `kubernetes-base` instead, and calls [`connect_with`].
+//!
 //! The protocol is [`lock_cas`]. A lock and client-go's leader election on the same Lease exclude each other.
 
 mod client;
@@ -27,6 +29,9 @@ mod error;
 mod layout;
 mod store;
 
+/// The version of `http` in the signature of [`connect_with`].
+pub use http;
+
 pub use self::config::KubernetesConfig;
 pub use self::driver::KubernetesDriver;
-pub use self::store::{FINDING_CODES, KubernetesStore, LeaseVersion, Leases, connect};
+pub use self::store::{FINDING_CODES, KubernetesStore, LeaseVersion, Leases, connect, connect_with};

@@ -3,20 +3,21 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use k8s_openapi::api::coordination::v1::Lease;
+use bytes::Bytes;
+use http::{Request, Response};
 use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Update, on_background};
 use lock_core::{Clock, Effect, Error, Fact, Fault, Faults, Finding, Result, async_trait};
 
-use crate::client::Client;
+use crate::client::{Client, Transport};
 use crate::config::KubernetesConfig;
-use crate::layout;
+use crate::layout::{self, Lease};
 
 /// The codes of the store's findings, in order.
 pub const FINDING_CODES: &[&str] = &["durability", "conditional-writes", "clock", "realm", "privileges"];
 
 pub(crate) const SURVIVES: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]);
 
-/// A lock store on the Leases of one namespace. [`connect`] opens it.
+/// A lock store on the Leases of one namespace. [`connect`] or [`connect_with`] opens it.
 pub type KubernetesStore = CasStore<Leases>;
 
 /// The backend of a [`KubernetesStore`].
@@ -31,20 +32,83 @@ pub struct LeaseVersion(Arc<Lease>);
 ///
 /// # Errors
 ///
-/// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an unusable kubeconfig or a missing namespace,
+/// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an unusable kubeconfig or a missing namespace, or without
+/// the built-in client,
 /// [`Denied`](lock_core::ErrorKind::Denied) for a missing privilege, or a failure to reach the server.
 ///
 /// # Cancel safety
 ///
 /// Dropping the future leaves at most the Lease `lh-realm`.
 pub async fn connect(config: KubernetesConfig, clock: &Clock) -> Result<KubernetesStore> {
+    #[cfg(feature = "kubeconfig")]
+    let client = Client::configured(config.clone());
+    #[cfg(not(feature = "kubeconfig"))]
+    let client = std::future::ready(Err(Error::invalid_config(
+        "no Kubernetes client is compiled in; pass yours to `kubernetes::connect_with`, or enable leasehold's feature \
+         `kubernetes`",
+    )));
+    open(client, config, clock).await
+}
+
+/// Like [`connect`], but with the application's client, such as that of any version of `kube`.
+///
+/// `send` receives a clone of `client` and a request with a path but no host. It must add the server and the
+/// credentials, and return the response whatever its status. Renewals depend on the runtime that drives the client.
+///
+/// ```no_run
+/// # use kube_client as kube;
+/// use lock_core::{Clock, Locks};
+/// use lock_kubernetes::{KubernetesConfig, connect_with};
+///
+/// # async fn example(client: kube::Client) -> lock_core::Result<()> {
+/// let send = |client: kube::Client, request| async move { client.send(request).await };
+/// let locks = Locks::new(connect_with(client, send, KubernetesConfig::new("locks"), &Clock::system()).await?);
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Errors
+///
+/// As [`connect`], and [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if `config` names a kubeconfig, a
+/// context or a server.
+///
+/// # Cancel safety
+///
+/// As [`connect`].
+pub async fn connect_with<C, F, In, Out, E>(
+    client: C,
+    send: impl Fn(C, Request<In>) -> F + Send + Sync + 'static,
+    config: KubernetesConfig,
+    clock: &Clock,
+) -> Result<KubernetesStore>
+where
+    C: Clone + Send + Sync + 'static,
+    F: Future<Output = Result<Response<Out>, E>> + Send + 'static,
+    In: From<Vec<u8>>,
+    Out: http_body::Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
+    E: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    if config.kubeconfig.is_some() || config.context.is_some() || config.server.is_some() {
+        return Err(Error::invalid_config(
+            "kubeconfig, context and server do not apply to your own client; remove them",
+        ));
+    }
+    let client = Client::new(Transport::new(client, send), "the client's server".to_owned(), config.namespace.clone());
+    open(std::future::ready(Ok(client)), config, clock).await
+}
+
+async fn open(
+    client: impl Future<Output = Result<Client>> + Send + 'static,
+    config: KubernetesConfig,
+    clock: &Clock,
+) -> Result<KubernetesStore> {
     config.check()?;
     let mut cas = CasConfig::new("kubernetes");
     let durability = Fact::documented("durability", "a write is acknowledged after etcd has committed it");
     cas.facts.push(durability.protects(SURVIVES).declared_durable(config.durable));
     (cas.probes_writes, cas.response_timeout, cas.clock_skew) = (false, config.response_timeout, config.clock_skew);
     let (client, may_watch) = on_background(async move {
-        let (limit, client) = (config.response_timeout, Client::new(config).await?);
+        let (limit, client) = (config.response_timeout, client.await?);
         let may_watch = tokio::time::timeout(limit, client.may("watch")).await;
         let may_watch = may_watch.map_err(|_| Error::no_answer(&client.server, limit, Effect::None))??;
         Ok((client, may_watch))

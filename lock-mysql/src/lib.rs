@@ -43,6 +43,9 @@ mod protocol;
 mod store;
 
 pub use lock_core::kit::sql::{FailOver, TlsMode};
+/// The version of `sqlx` whose pools and transactions this crate accepts.
+#[cfg(feature = "sqlx-pool")]
+pub use sqlx;
 
 pub use self::admin::init::init;
 pub use self::advisory::AdvisoryStore;

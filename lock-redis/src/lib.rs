@@ -41,6 +41,9 @@ mod protocol;
 mod store;
 
 pub use lock_core::kit::sql::FailOver;
+/// The version of `redis` whose connections this crate accepts.
+#[cfg(feature = "redis-connection")]
+pub use redis;
 
 #[cfg(feature = "redis-connection")]
 pub use self::client::own_connection::OwnConnection;

@@ -105,20 +105,24 @@ pub(super) fn options(config: &EtcdConfig) -> Result<ConnectOptions> {
     if let Some((user, password)) = &config.login {
         options = options.with_user(user, password);
     }
-    if let Some(tls) = &config.tls {
-        options = options.with_tls(load_tls(tls)?);
+    match &config.tls {
+        Some(tls) => with_tls(options, tls),
+        None => Ok(options),
     }
-    Ok(options)
 }
 
-fn load_tls(tls: &Tls) -> Result<etcd_client::TlsOptions> {
-    let files = tls.load()?;
-    let mut options = match &files.ca {
-        Some(ca) => etcd_client::TlsOptions::new().ca_certificate(etcd_client::Certificate::from_pem(ca.bytes())),
-        None => etcd_client::TlsOptions::new().with_native_roots(),
-    };
+#[cfg(any(feature = "tls-ring", feature = "tls-aws-lc-rs"))]
+fn with_tls(options: ConnectOptions, tls: &Tls) -> Result<ConnectOptions> {
+    let files = tls.load_files()?;
+    // The client's feature for the system's CAs would also change which CAs the application's gRPC clients trust.
+    let mut tls = etcd_client::TlsOptions::new().trust_anchors(files.roots()?.roots);
     if let Some((certificate, key)) = &files.identity {
-        options = options.identity(etcd_client::Identity::from_pem(certificate.bytes(), key.bytes()));
+        tls = tls.identity(etcd_client::Identity::from_pem(certificate.bytes(), key.bytes()));
     }
-    Ok(options)
+    Ok(options.with_tls(tls))
+}
+
+#[cfg(not(any(feature = "tls-ring", feature = "tls-aws-lc-rs")))]
+fn with_tls(_: ConnectOptions, _: &Tls) -> Result<ConnectOptions> {
+    Err(Tls::not_compiled_in())
 }

@@ -27,6 +27,9 @@ mod refusal;
 mod service;
 mod upload;
 
+/// The version of `http` in this module's signatures.
+pub use ::http;
+
 pub use self::header::{SEQUENCER, set_sequencer};
 pub use self::layer::FenceLayer;
 pub use self::path::name_from_path;

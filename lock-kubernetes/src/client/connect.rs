@@ -1,15 +1,34 @@
-//! Finds the cluster and the credentials.
+//! The built-in client, which finds the cluster and the credentials.
 
 use std::env;
 
 use kube_client::Config;
 use kube_client::config::{KubeConfigOptions, Kubeconfig};
-use lock_core::{Error, Result};
+use lock_core::{Effect, Error, Result, Tls};
 
+use super::{Client, Transport};
 use crate::config::KubernetesConfig;
-use crate::error;
+use crate::error::kube as error;
 
-pub(super) async fn cluster(config: &KubernetesConfig) -> Result<Config> {
+impl Client {
+    /// Builds a client whose tasks run on the current runtime.
+    pub(crate) async fn configured(config: KubernetesConfig) -> Result<Client> {
+        let cluster = cluster(&config).await?;
+        // `kube` accepts no provider, and panics if the program has two and no default.
+        Tls::install_provider()?;
+        let authority = cluster.cluster_url.authority().map_or("", |authority| authority.as_str());
+        let server = authority.rsplit('@').next().unwrap_or_default().to_owned();
+        let name = server.clone();
+        // This may run a credential plugin.
+        let build = move || cluster.try_into().map_err(|error| error::of_client(&name, &error, Effect::None));
+        let interrupted = |_| Error::invalid_config("cannot build a Kubernetes client; check the kubeconfig");
+        let client: kube_client::Client = tokio::task::spawn_blocking(build).await.map_err(interrupted)??;
+        let transport = Transport::new(client, |client, request| async move { client.send(request).await });
+        Ok(Client::new(transport, server, config.namespace))
+    }
+}
+
+async fn cluster(config: &KubernetesConfig) -> Result<Config> {
     let mut cluster = load(config).await?;
     if let Some(server) = &config.server {
         let parsed = server.parse().ok().filter(|_| server.starts_with("https://"));

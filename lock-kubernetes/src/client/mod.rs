@@ -1,31 +1,38 @@
 //! [`Client`]: requests for the Leases of one namespace. The typed API of `kube` would hide the `Date` header.
 
+#[cfg(feature = "kubeconfig")]
 mod connect;
+mod transport;
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt as _;
-use k8s_openapi::List;
-use k8s_openapi::api::coordination::v1::Lease;
-use kube_client::client::Body;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::config::KubernetesConfig;
+use self::transport::Body;
+pub(crate) use self::transport::Transport;
 use crate::error;
+use crate::layout::Lease;
 
 const FAILED_WATCH_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Client {
-    inner: kube_client::Client,
+    transport: Transport,
     /// The host and port, for messages.
     pub(crate) server: String,
     pub(crate) namespace: String,
     /// The path of the namespace's Leases.
     leases: String,
+}
+
+#[derive(serde::Deserialize)]
+struct Page {
+    items: Option<Vec<Lease>>,
+    metadata: Value,
 }
 
 struct Reply {
@@ -35,20 +42,9 @@ struct Reply {
 }
 
 impl Client {
-    /// Builds a client whose tasks run on the current runtime.
-    pub(crate) async fn new(config: KubernetesConfig) -> Result<Client> {
-        // `kube` panics if the program has two providers and no default.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let cluster = connect::cluster(&config).await?;
-        let authority = cluster.cluster_url.authority().map_or("", |authority| authority.as_str());
-        let server = authority.rsplit('@').next().unwrap_or_default().to_owned();
-        let name = server.clone();
-        // This may run a credential plugin.
-        let build = move || cluster.try_into().map_err(|error| error::of_client(&name, &error, Effect::None));
-        let interrupted = |_| Error::invalid_config("cannot build a Kubernetes client; check the kubeconfig");
-        let inner = tokio::task::spawn_blocking(build).await.map_err(interrupted)??;
-        let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases", config.namespace);
-        Ok(Client { inner, server, namespace: config.namespace, leases })
+    pub(crate) fn new(transport: Transport, server: String, namespace: String) -> Client {
+        let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases");
+        Client { transport, server, namespace, leases }
     }
 
     /// Reads from the cluster's storage, since the request allows no cached version.
@@ -95,9 +91,9 @@ impl Client {
         let (mut names, mut next) = (Vec::new(), String::new());
         loop {
             let path = format!("{}?labelSelector={label}&limit=500&continue={next}", self.leases);
-            let page: List<Lease> = self.parse(&self.call(Method::GET, &path, Value::Null).await?, "list")?;
-            names.extend(page.items.into_iter().filter_map(|lease| lease.metadata.name));
-            next = page.metadata.continue_.unwrap_or_default();
+            let page: Page = self.parse(&self.call(Method::GET, &path, Value::Null).await?, "list")?;
+            names.extend(page.items.into_iter().flatten().filter_map(|lease| lease.metadata.name));
+            next = page.metadata["continue"].as_str().unwrap_or_default().to_owned();
             if next.is_empty() {
                 return Ok(names);
             }
@@ -128,20 +124,20 @@ impl Client {
 
     async fn send(&self, method: Method, path: &str, body: Value) -> Result<Response<Body>> {
         let effect = effect_of(&method);
-        let body = if body.is_null() { Body::empty() } else { body.to_string().into_bytes().into() };
+        let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let request = Request::builder().method(method).uri(path).header(header::CONTENT_TYPE, "application/json");
         let request = request.header(header::USER_AGENT, "leasehold").body(body);
         let request =
             request.map_err(|error| Error::refused(ErrorKind::Protocol, format!("invalid request: {error}")))?;
-        self.inner.send(request).await.map_err(|error| error::of_client(&self.server, &error, effect))
+        self.transport.send(request).await.map_err(|error| error::of_client(&self.server, &error, effect))
     }
 
     async fn call(&self, method: Method, path: &str, body: Value) -> Result<Reply> {
         let effect = effect_of(&method);
         let (head, body) = self.send(method, path, body).await?.into_parts();
         let date = head.headers.get(header::DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
-        let body = body.collect_bytes().await.map_err(|error| error::of_client(&self.server, &error, effect))?;
-        Ok(Reply { status: head.status, date, body: body.into() })
+        let body = body.collect().await.map_err(|error| error::of_client(&self.server, &error, effect))?;
+        Ok(Reply { status: head.status, date, body: body.to_bytes().into() })
     }
 
     fn parse<T: DeserializeOwned>(&self, reply: &Reply, verb: &str) -> Result<T> {

@@ -3,14 +3,17 @@
 //! client-go keeps annotations when it takes a Lease over. So a second annotation repeats the `holderIdentity` that was
 //! written with the record, and the record's leases are void once the two differ.
 
+mod lease;
+
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::{Duration, SystemTime};
 
-use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
-use k8s_openapi::jiff::Timestamp;
+use jiff::Timestamp;
 use lock_cas::{MAX_TOKENS_PER_WRITE, Occupancy, Rival, Stored, Update};
 use lock_core::{Error, Result};
+
+pub(crate) use self::lease::Lease;
+use self::lease::{LeaseSpec, Time};
 
 pub(crate) const LABEL: &str = "leasehold";
 const RECORD: &str = "leasehold/record";
@@ -35,7 +38,7 @@ fn rival(lease: &Lease, spec: &LeaseSpec, holder: &str) -> Rival {
     let ttl = Duration::from_secs(spec.lease_duration_seconds.unwrap_or(i32::MAX).unsigned_abs().into());
     // The server dates each client's last change, in whole seconds. `renewTime` is on the rival's clock.
     let changes = lease.metadata.managed_fields.iter().flatten();
-    let changed = changes.filter_map(|change| Some(SystemTime::from(change.time.as_ref()?.0))).max();
+    let changed = changes.filter_map(|change| SystemTime::try_from(change.time.as_ref()?.0).ok()).max();
     let ends = changed.and_then(|changed| changed.checked_add(Duration::from_secs(1) + ttl));
     Rival { name: holder.to_owned(), beat: beat.finish(), ttl, ends }
 }
@@ -56,9 +59,9 @@ pub(crate) fn encode(name: &str, before: Option<&Lease>, update: &Update) -> Lea
             identity
         }
     };
+    (lease.api_version, lease.kind) = ("coordination.k8s.io/v1".to_owned(), "Lease".to_owned());
     let metadata = &mut lease.metadata;
-    // The server keeps its own list if none is sent.
-    (metadata.name, metadata.managed_fields) = (Some(name.to_owned()), None);
+    metadata.name = Some(name.to_owned());
     metadata.labels.get_or_insert_default().insert(LABEL.to_owned(), "true".to_owned());
     let annotations = [(RECORD.to_owned(), update.body.clone()), (HOLDER.to_owned(), holder)];
     metadata.annotations.get_or_insert_default().extend(annotations);
@@ -73,9 +76,9 @@ fn hold(spec: &mut LeaseSpec, identity: &str, remaining: Duration, now: Timestam
         spec.lease_transitions = Some(spec.lease_transitions.and_then(|count| count.checked_add(1)).unwrap_or(0));
     }
     if is_new {
-        (spec.holder_identity, spec.acquire_time) = (Some(identity.to_owned()), Some(MicroTime(now)));
+        (spec.holder_identity, spec.acquire_time) = (Some(identity.to_owned()), Some(Time(now)));
     }
-    spec.renew_time = Some(MicroTime(now));
+    spec.renew_time = Some(Time(now));
     spec.lease_duration_seconds = Some(i32::try_from(remaining.as_secs().saturating_add(1)).unwrap_or(i32::MAX));
 }
 

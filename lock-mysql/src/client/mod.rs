@@ -7,6 +7,7 @@ pub(crate) mod failover;
 pub(crate) mod login;
 pub(crate) mod pool;
 pub(crate) mod reply;
+mod tls;
 pub(crate) mod variables;
 
 use std::sync::Arc;

@@ -6,6 +6,7 @@ use lock_core::{Error, Result};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, S3ConditionalPut};
 use object_store::{RetryConfig, StaticCredentialProvider};
 
+use super::signing::Hashes;
 use super::transport::Transport;
 use crate::config::S3Config;
 
@@ -43,9 +44,14 @@ pub(super) fn build(config: &S3Config) -> Result<(AmazonS3, Option<String>)> {
         // The store decides what a failed write may have done, and whether to repeat it.
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
         .with_http_connector(Transport::new(config)?)
+        .with_crypto_provider(Arc::new(Hashes))
         .build();
-    let invalid =
-        |error| Error::invalid_config(format!("cannot set up the S3 client ({error}); check the AWS_ variables"));
+    let invalid = |error: object_store::Error| match std::error::Error::source(&error).and_then(|it| it.downcast_ref())
+    {
+        // From the transport.
+        Some(own) => Error::clone(own),
+        None => Error::invalid_config(format!("cannot set up the S3 client ({error}); check the AWS_ variables")),
+    };
     Ok((built.map_err(invalid)?, endpoint))
 }
 

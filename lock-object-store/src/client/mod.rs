@@ -1,6 +1,7 @@
 //! [`Client`]: conditional reads and writes of the objects in one directory, with the server's time.
 
 mod connect;
+mod signing;
 mod transport;
 
 use std::fmt;

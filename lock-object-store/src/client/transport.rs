@@ -1,21 +1,19 @@
 //! [`Transport`]: HTTP for `object_store`, which otherwise hides a response's `Date`, status and error code.
 
+use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use http::{Method, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::{self, connect};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use lock_core::{Result, Tls, async_trait};
+use lock_core::{Result, Tls, TlsFiles, async_trait};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
 
 use crate::config::S3Config;
 
@@ -40,48 +38,41 @@ pub(super) struct Reply {
 
 #[derive(Debug)]
 pub(super) struct Transport {
-    authorities: Option<Vec<CertificateDer<'static>>>,
+    files: TlsFiles,
     connect_timeout: Duration,
 }
 
 impl Transport {
     pub(super) fn new(config: &S3Config) -> Result<Transport> {
-        let ca = config.ca.as_ref().map(|ca| Tls::with_ca(ca).load()).transpose()?.and_then(|files| files.ca);
-        let authorities = ca.map(|ca| CertificateDer::pem_slice_iter(ca.bytes()).flatten().collect());
-        Ok(Transport { authorities, connect_timeout: config.connect_timeout })
+        let files = config.ca.as_ref().map_or_else(Tls::default, Tls::with_ca).load_files()?;
+        Ok(Transport { files, connect_timeout: config.connect_timeout })
     }
 }
 
 impl HttpConnector for Transport {
     /// It is called for the bucket, and for a credential service.
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let is_plain = options.get_config_value(&ClientConfigKey::AllowHttp).as_deref() == Some("true");
-        let mut roots = RootCertStore::empty();
-        if !is_plain {
-            let system = || rustls_native_certs::load_native_certs().certs;
-            roots.add_parsable_certificates(self.authorities.clone().unwrap_or_else(system));
-        }
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })?;
-        let https =
-            HttpsConnectorBuilder::new().with_tls_config(tls.with_root_certificates(roots).with_no_client_auth());
-        let https = if is_plain { https.https_or_http() } else { https.https_only() };
         let mut tcp = connect::HttpConnector::new();
-        tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(self.connect_timeout));
         let mut pool = legacy::Client::builder(TokioExecutor::new());
         pool.pool_timer(TokioTimer::new()).pool_idle_timeout(MAX_IDLE);
-        Ok(HttpClient::new(Connections(pool.build(https.enable_http1().wrap_connector(tcp)))))
+        if options.get_config_value(&ClientConfigKey::AllowHttp).as_deref() == Some("true") {
+            return Ok(HttpClient::new(Connections(pool.build(tcp))));
+        }
+        tcp.enforce_http(false);
+        let tls = self.files.client_config();
+        let tls = tls.map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })?;
+        let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1();
+        Ok(HttpClient::new(Connections(pool.build(https.wrap_connector(tcp)))))
     }
 }
 
 #[derive(Debug)]
-struct Connections(legacy::Client<HttpsConnector<connect::HttpConnector>, HttpRequestBody>);
+struct Connections<C>(legacy::Client<C, HttpRequestBody>);
 
 #[async_trait]
-impl HttpService for Connections {
+impl<C: connect::Connect + Clone + fmt::Debug + Send + Sync + 'static> HttpService for Connections<C> {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let trace = request.extensions().get::<Arc<Trace>>().cloned().unwrap_or_default();
         let _ = trace.sent.set(());

@@ -6,17 +6,16 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use lock_core::{Effect, Error, ErrorKind, Result};
-use redis::aio::MultiplexedConnection;
 use redis::io::tcp::{TcpSettings, socket2::TcpKeepalive};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, FromRedisValue, IntoConnectionInfo, ProtocolVersion,
     RedisConnectionInfo, RedisError, RedisResult,
 };
 
-use super::connection::Handle;
+use super::connection::{Handle, Multiplexed};
 use super::endpoint::Endpoint;
 use super::primary::Primary;
-use super::tls::TlsSettings;
+use super::tls::{self, TlsSettings};
 use super::watch::Subscriptions;
 use crate::config::{EnvPassword, RedisConfig, Topology};
 use crate::error;
@@ -112,7 +111,7 @@ impl Connector {
         address: ConnectionAddr,
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
-    ) -> Result<MultiplexedConnection> {
+    ) -> Result<Multiplexed> {
         let mut passwords = self.config.env_passwords.iter().filter(|_| login.password().is_none());
         let mut from_env = login.username().and_then(|_| passwords.next());
         loop {
@@ -137,6 +136,9 @@ impl Connector {
         let failure = error::classify_connect(&self.endpoint.to_string(), error);
         let hint = match (error::tls_cause(error), from_env) {
             (Some(rustls::Error::InvalidCertificate(why)), _) => self.tls.as_ref().and_then(|tls| tls.remedy(why)),
+            _ if error.kind() == redis::ErrorKind::InvalidClientConfig && self.lacks_authorities() => {
+                Some("no system CA certificates were found; set ca to a CA file".to_owned())
+            }
             _ if !error::is_wrong_password(error) => None,
             (_, Some(env)) => Some(format!("the password is from {}", env.variable)),
             (_, None) => likely_mistake(login).map(str::to_owned),
@@ -147,22 +149,16 @@ impl Connector {
         }
     }
 
+    fn lacks_authorities(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.connector.is_none())
+    }
+
     async fn open_as(
         &self,
         address: ConnectionAddr,
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
-    ) -> RedisResult<MultiplexedConnection> {
-        // No Nagle delay for small messages; keepalive notices a host that vanished.
-        let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
-        let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive);
-        let is_tls = matches!(address, ConnectionAddr::TcpTls { .. });
-        let info = address.into_connection_info()?;
-        let info = info.set_redis_settings(login.clone()).set_tcp_settings(tcp);
-        let client = match &self.tls {
-            Some(tls) if is_tls => tls.client(info),
-            _ => Client::open(info),
-        };
+    ) -> RedisResult<Multiplexed> {
         // Each call sets its own deadline.
         let settings = AsyncConnectionConfig::new()
             .set_connection_timeout(None)
@@ -171,7 +167,21 @@ impl Connector {
                 subscriptions.on_push(&push);
                 Ok::<(), ()>(())
             });
-        client?.get_multiplexed_async_connection_with_config(&settings).await
+        // No Nagle delay for small messages; keepalive notices a host that vanished.
+        let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
+        let tls = self.tls.as_ref().filter(|_| matches!(address, ConnectionAddr::TcpTls { .. }));
+        if let (Some(connector), ConnectionAddr::TcpTls { host, port, .. }) =
+            (tls.and_then(|tls| tls.connector.as_ref()), &address)
+        {
+            return Multiplexed::over(tls::connect(connector, host, *port, &keepalive).await?, login, settings).await;
+        }
+        let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive);
+        let info = address.into_connection_info()?.set_redis_settings(login.clone()).set_tcp_settings(tcp);
+        let client = match tls {
+            Some(tls) => tls.client(info)?,
+            None => Client::open(info)?,
+        };
+        client.get_multiplexed_async_connection_with_config(&settings).await.map(Multiplexed::from)
     }
 
     /// Asks all sentinels at once for the master, and connects to the one that most of them name
@@ -183,7 +193,7 @@ impl Connector {
         service: &str,
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
-    ) -> Result<(MultiplexedConnection, Endpoint)> {
+    ) -> Result<(Multiplexed, Endpoint)> {
         let (host, port) = self.nominated_master(sentinels, service).await?;
         let mut connection = self.open(self.address(&host, port), login, subscriptions).await?;
         let master = Endpoint::Address(host, port);
@@ -229,12 +239,12 @@ impl Connector {
 
     /// The answer of the sentinel at this address, over a connection of its own.
     pub(crate) async fn ask_sentinel<T: FromRedisValue>(&self, query: &Cmd) -> Result<T> {
-        let answer = query.query_async(&mut self.open_sentinel(Arc::default()).await?).await;
+        let answer = query.query_async(&mut *self.open_sentinel(Arc::default()).await?).await;
         answer.map_err(|error| error::classify_connect(&self.endpoint.to_string(), &error))
     }
 
     /// Connects to the sentinel at this address.
-    pub(super) async fn open_sentinel(&self, subscriptions: Arc<Subscriptions>) -> Result<MultiplexedConnection> {
+    pub(super) async fn open_sentinel(&self, subscriptions: Arc<Subscriptions>) -> Result<Multiplexed> {
         let Endpoint::Address(host, port) = &self.endpoint else {
             return Err(Error::invalid_config(format!("{} is not a sentinel address", self.endpoint)));
         };
@@ -254,8 +264,8 @@ pub(crate) fn master_query(service: &str) -> Cmd {
 
 /// The role that a server reports; `None` if this user may not ask. The first write then fails on
 /// a replica.
-async fn query_role(connection: &mut MultiplexedConnection) -> Option<String> {
-    let role: Vec<redis::Value> = redis::cmd("ROLE").query_async(connection).await.ok()?;
+async fn query_role(connection: &mut Multiplexed) -> Option<String> {
+    let role: Vec<redis::Value> = redis::cmd("ROLE").query_async(&mut **connection).await.ok()?;
     redis::from_redis_value(role.into_iter().next()?).ok()
 }
 

@@ -1,10 +1,14 @@
 //! One open connection, and the replies that arrive on it.
 
+use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use lock_core::{Error, Result, Retention};
-use redis::{Cmd, FromRedisValue, Pipeline, RedisResult, Value};
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, Pipeline, RedisConnectionInfo, RedisResult, Value};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
 
 use super::endpoint::Endpoint;
 use super::watch::Subscriptions;
@@ -13,9 +17,51 @@ use crate::error;
 /// The client crate's handle to a connection that the store opened, or that the application lent.
 #[derive(Clone)]
 pub(super) enum Handle {
-    Multiplexed(redis::aio::MultiplexedConnection),
+    Multiplexed(Multiplexed),
     #[cfg(feature = "redis-connection")]
     Managed(redis::aio::ConnectionManager),
+}
+
+/// A multiplexed connection that stops sending when its last clone is dropped.
+#[derive(Clone)]
+pub(super) struct Multiplexed {
+    connection: MultiplexedConnection,
+    /// The task that drives a stream of ours. The client crate manages those of its own streams.
+    _driver: Option<Arc<JoinSet<()>>>,
+}
+
+impl Multiplexed {
+    /// Logs in over a connected stream.
+    pub(super) async fn over(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        login: &RedisConnectionInfo,
+        settings: AsyncConnectionConfig,
+    ) -> RedisResult<Multiplexed> {
+        let (connection, driver) = MultiplexedConnection::new_with_config(login, stream, settings).await?;
+        let mut task = JoinSet::new();
+        task.spawn(driver);
+        Ok(Multiplexed { connection, _driver: Some(Arc::new(task)) })
+    }
+}
+
+impl From<MultiplexedConnection> for Multiplexed {
+    fn from(connection: MultiplexedConnection) -> Multiplexed {
+        Multiplexed { connection, _driver: None }
+    }
+}
+
+impl Deref for Multiplexed {
+    type Target = MultiplexedConnection;
+
+    fn deref(&self) -> &MultiplexedConnection {
+        &self.connection
+    }
+}
+
+impl DerefMut for Multiplexed {
+    fn deref_mut(&mut self) -> &mut MultiplexedConnection {
+        &mut self.connection
+    }
 }
 
 /// Calls and awaits a method that both kinds of handle have.

@@ -46,7 +46,7 @@ async fn listen(sentinel: &Connector, service: &str, named: &mut Option<(String,
     let query = master_query(service);
     loop {
         let seen = current_version();
-        let master: Option<(String, u16)> = timeout(limit, query.query_async(&mut connection)).await.ok()?.ok()?;
+        let master: Option<(String, u16)> = timeout(limit, query.query_async(&mut *connection)).await.ok()?.ok()?;
         if let Some((host, port)) = master.clone().filter(|_| master != *named) {
             sentinel.primary.as_ref()?.announce(&Endpoint::Address(host, port));
         }

@@ -23,7 +23,7 @@ impl From<ConnectionManager> for OwnConnection {
 
 impl From<MultiplexedConnection> for OwnConnection {
     fn from(connection: MultiplexedConnection) -> OwnConnection {
-        OwnConnection(Handle::Multiplexed(connection))
+        OwnConnection(Handle::Multiplexed(connection.into()))
     }
 }
 

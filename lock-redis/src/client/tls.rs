@@ -1,17 +1,32 @@
-//! [`TlsSettings`]: the certificates, and how far the server is verified.
+//! [`TlsSettings`]: TLS connections, and how far the server is verified.
+//!
+//! The store does its own handshake. The `redis` crate's TLS features would change the application's connections too.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use lock_core::Result;
-use redis::{Client, ClientTlsConfig, ConnectionAddr, ConnectionInfo, RedisResult, TlsCertificates};
-use rustls::CertificateError;
+use futures_util::future::select_ok;
+use lock_core::{Result, Tls, TlsFiles};
+use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
+use redis::{Client, ConnectionAddr, ConnectionInfo, ErrorKind, RedisResult};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::pki_types::ServerName;
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, ClientConfig, DEFAULT_VERSIONS};
+use tokio::net::{TcpStream, lookup_host};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use crate::config::RedisConfig;
 
 /// The certificates, and how far the server is verified.
 #[derive(Clone)]
 pub(crate) struct TlsSettings {
-    certificates: TlsCertificates,
+    /// `None` if the system has no CAs. The application may have compiled some into the `redis` crate, so that crate
+    /// then does the handshake.
+    pub(super) connector: Option<TlsConnector>,
+    #[cfg(feature = "redis-rustls")]
+    files: Arc<TlsFiles>,
     ca: Option<PathBuf>,
     verifies_certificate: bool,
     verifies_hostname: bool,
@@ -21,16 +36,22 @@ impl TlsSettings {
     /// Loads the files of a configuration; `None` without TLS.
     pub(crate) fn load(config: &RedisConfig) -> Result<Option<TlsSettings>> {
         let Some(tls) = &config.tls else { return Ok(None) };
-        let files = tls.load()?;
-        let client_tls = files.identity.map(|(certificate, key)| ClientTlsConfig {
-            client_cert: certificate.bytes().to_vec(),
-            client_key: key.bytes().to_vec(),
-        });
+        Tls::provider()?;
+        let files = tls.load_files()?;
+        let verifies_certificate = config.verify_certificate || tls.ca.is_some();
+        let verifies_hostname = config.verify_certificate && config.verify_hostname;
+        let can_delegate = cfg!(feature = "redis-rustls") || (verifies_hostname && files.identity.is_none());
+        let connector = match client_config(&files, verifies_certificate, verifies_hostname) {
+            Err(_) if can_delegate && files.roots().is_err() => Tls::install_provider().map(|()| None)?,
+            config => Some(TlsConnector::from(Arc::new(config?))),
+        };
         Ok(Some(TlsSettings {
-            certificates: TlsCertificates { client_tls, root_cert: files.ca.map(|ca| ca.bytes().to_vec()) },
+            connector,
+            #[cfg(feature = "redis-rustls")]
+            files: Arc::new(files),
             ca: tls.ca.clone(),
-            verifies_certificate: config.verify_certificate || tls.ca.is_some(),
-            verifies_hostname: config.verify_certificate && config.verify_hostname,
+            verifies_certificate,
+            verifies_hostname,
         }))
     }
 
@@ -48,12 +69,20 @@ impl TlsSettings {
         ConnectionAddr::TcpTls { host: host.to_owned(), port, insecure: !self.verifies_certificate, tls_params: None }
     }
 
-    /// A client for an [`address`](TlsSettings::address).
+    /// A client for an [`address`](TlsSettings::address) that does the handshake itself.
     pub(crate) fn client(&self, info: ConnectionInfo) -> RedisResult<Client> {
-        let info = Client::build_with_tls(info, self.certificates.clone())?.get_connection_info().clone();
-        let mut address = info.addr().clone();
-        address.set_danger_accept_invalid_hostnames(!self.verifies_hostname);
-        Client::open(info.set_addr(address))
+        #[cfg(feature = "redis-rustls")]
+        let info = {
+            let client_tls = self.files.identity.as_ref().map(|(certificate, key)| redis::ClientTlsConfig {
+                client_cert: certificate.bytes().to_vec(),
+                client_key: key.bytes().to_vec(),
+            });
+            let client = Client::build_with_tls(info, redis::TlsCertificates { client_tls, root_cert: None })?;
+            let mut address = client.get_connection_info().addr().clone();
+            address.set_danger_accept_invalid_hostnames(!self.verifies_hostname);
+            client.get_connection_info().clone().set_addr(address)
+        };
+        Client::open(info)
     }
 
     /// What to do about a refused server certificate.
@@ -70,4 +99,43 @@ impl TlsSettings {
             _ => return None,
         })
     }
+}
+
+fn client_config(files: &TlsFiles, verifies_certificate: bool, verifies_hostname: bool) -> Result<ClientConfig> {
+    if verifies_hostname {
+        return files.client_config();
+    }
+    if !verifies_certificate {
+        let mut config = files.client_config_with(DEFAULT_VERSIONS, |_, _, _, _| Ok(()))?;
+        // As with `redis-cli --insecure`.
+        config.enable_sni = false;
+        return Ok(config);
+    }
+    let (roots, algorithms) = (files.roots()?, Tls::provider()?.signature_verification_algorithms.all);
+    files.client_config_with(DEFAULT_VERSIONS, move |own, intermediates, _, now| {
+        let own = ParsedCertificate::try_from(own)?;
+        verify_server_cert_signed_by_trust_anchor(&own, &roots, intermediates, now, algorithms)
+    })
+}
+
+/// Tries all addresses of the host at once, as the `redis` crate does, and returns the first to complete a handshake.
+pub(super) async fn connect(
+    connector: &TlsConnector,
+    host: &str,
+    port: u16,
+    keepalive: &TcpKeepalive,
+) -> RedisResult<TlsStream<TcpStream>> {
+    let invalid = (ErrorKind::InvalidClientConfig, "invalid host name");
+    let name = &ServerName::try_from(host.to_owned()).map_err(|_| invalid)?;
+    let attempt = |address| async move {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        SockRef::from(&stream).set_tcp_keepalive(keepalive)?;
+        connector.connect(name.clone(), stream).await
+    };
+    let attempts: Vec<_> = lookup_host((host, port)).await?.map(attempt).map(Box::pin).collect();
+    if attempts.is_empty() {
+        return Err(invalid.into());
+    }
+    Ok(select_ok(attempts).await?.0)
 }

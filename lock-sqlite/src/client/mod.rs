@@ -2,6 +2,7 @@
 
 mod batch;
 pub(crate) mod file;
+pub(crate) mod library;
 mod machine;
 mod op;
 mod setup;

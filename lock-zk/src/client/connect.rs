@@ -38,7 +38,7 @@ impl Dialer {
         let resolver = ServerResolver::new(&config)?;
         let mut connector = login::with_login(ZkClient::connector().with_fail_eagerly(), config.login.as_ref());
         if let Some(tls) = &config.tls {
-            connector = connector.with_tls(tls::options(tls)?);
+            connector = tls::configure(connector, tls)?;
         }
         Ok(Dialer { config, resolver, connector, clock: clock.clone() })
     }
@@ -83,8 +83,10 @@ impl Dialer {
         let connector =
             connector.with_session_timeout(ttl).with_connection_timeout(self.config.response_timeout_of(ttl));
         let client = match &self.config.tls {
-            None => connector.connect(servers).await,
+            #[cfg(feature = "tls-aws-lc-rs")]
             Some(_) => connector.secure_connect(servers).await,
+            // In a build without TLS, `Dialer::new` has refused such a configuration.
+            _ => connector.connect(servers).await,
         };
         client.reading("opening a ZooKeeper session")
     }

@@ -8,6 +8,7 @@ pub(crate) mod nodes;
 mod resolve;
 pub(crate) mod server_time;
 pub(crate) mod session;
+#[cfg_attr(not(feature = "tls-aws-lc-rs"), path = "no_tls.rs")]
 pub(crate) mod tls;
 
 use std::future::ready;

@@ -7,11 +7,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use lock_core::kit::certificate_refusal;
 use lock_core::{Error, ErrorKind, Result, Tls, runtime};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tokio::net::TcpStream;
-use zookeeper_client::TlsOptions;
+use zookeeper_client::{Connector, TlsOptions};
 
 use super::resolve::split;
 use crate::config::{ZkConfig, missing_ca};
@@ -19,13 +18,17 @@ use crate::config::{ZkConfig, missing_ca};
 /// The limit on connecting, and on each read and write.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads the certificate files.
-pub(super) fn options(tls: &Tls) -> Result<TlsOptions> {
-    let files = tls.load()?;
+/// Reads the certificate files, and gives them to the connector.
+pub(super) fn configure(connector: Connector, tls: &Tls) -> Result<Connector> {
+    let files = tls.load_files()?;
     let ca = files.ca.as_ref().ok_or_else(missing_ca)?;
-    let options = TlsOptions::new().with_pem_ca(ca.text()?).map_err(|error| ca.refuse(error))?;
-    let Some((certificate, key)) = &files.identity else { return Ok(options) };
-    options.with_pem_identity(certificate.text()?, key.text()?).map_err(|error| certificate.refuse(error))
+    Tls::install_provider()?;
+    let mut options = TlsOptions::new().with_pem_ca(ca.text()?).map_err(|error| ca.refuse(error))?;
+    if let Some((certificate, key)) = &files.identity {
+        let identified = options.with_pem_identity(certificate.text()?, key.text()?);
+        options = identified.map_err(|error| certificate.refuse(error))?;
+    }
+    Ok(connector.with_tls(options))
 }
 
 /// Replaces a failure to connect by the refusal of a certificate, if that happens at every server.
@@ -39,12 +42,7 @@ pub(crate) async fn explain(error: Error, config: &ZkConfig) -> Error {
 }
 
 fn client_config(tls: &Tls) -> Option<Arc<ClientConfig>> {
-    let (files, mut roots) = (tls.load().ok()?, RootCertStore::empty());
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(files.ca.as_ref()?.bytes()).flatten());
-    let builder = ClientConfig::builder().with_root_certificates(roots);
-    let Some((certificate, key)) = &files.identity else { return Some(Arc::new(builder.with_no_client_auth())) };
-    let chain = CertificateDer::pem_slice_iter(certificate.bytes()).flatten().collect();
-    builder.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key.bytes()).ok()?).ok().map(Arc::new)
+    tls.load_files().ok()?.client_config().ok().map(Arc::new)
 }
 
 async fn refusal(server: String, tls: Arc<ClientConfig>) -> Option<String> {

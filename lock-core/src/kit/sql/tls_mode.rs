@@ -14,9 +14,8 @@ pub enum TlsMode {
     Prefer,
     /// Always TLS; the server is not authenticated.
     Require,
-    /// The server's certificate must be of a trusted authority. In this mode the client takes the
-    /// TLS provider that the process has chosen for `rustls`; if it has chosen none, `ring` is made
-    /// its choice.
+    /// The server's certificate must be from a trusted CA. For MySQL, this mode installs a `rustls` crypto provider
+    /// if the process has none.
     VerifyCa,
     /// And be made out to this host.
     VerifyFull,

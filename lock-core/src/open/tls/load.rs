@@ -1,9 +1,7 @@
 //! [`Tls::load`]: checks certificate files and converts them to plain PEM, for every store.
 
-use std::sync::Arc;
-
 use pem::{EncodeConfig, LineEnding, Pem};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
@@ -20,15 +18,23 @@ impl Tls {
     ///
     /// A file may be DER, or PEM in UTF-8 or UTF-16 with any line ends, indentation and surrounding text. One
     /// file may hold both the certificate and its key. If the program has installed no `rustls` crypto
-    /// provider, this installs `ring`.
+    /// provider, this installs the one that is compiled in; with the feature `tls`, that is `ring`.
     ///
     /// # Errors
     ///
     /// As [`read`](Tls::read), and [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for unusable contents.
     /// The message names the file and the remedy.
     pub fn load(&self) -> Result<TlsFiles> {
-        let _ = ring::default_provider().install_default();
-        let provider = CryptoProvider::get_default().expect("BUG: a provider was just installed");
+        Tls::install_provider()?;
+        self.load_files()
+    }
+
+    /// Like [`load`](Tls::load), but installs no crypto provider.
+    ///
+    /// # Errors
+    ///
+    /// As [`load`](Tls::load).
+    pub fn load_files(&self) -> Result<TlsFiles> {
         let mut files = self.read()?;
         if let Some(ca) = &mut files.ca {
             let mut authorities = certificates(ca)?;
@@ -39,14 +45,38 @@ impl Tls {
             ca.set_certificates(&authorities);
         }
         if let Some((certificate, key)) = &mut files.identity {
-            load_identity(certificate, key, provider)?;
+            load_identity(certificate, key)?;
         }
         Ok(files)
     }
 }
 
-fn load_identity(certificate: &mut PemFile, key: &mut PemFile, provider: &Arc<CryptoProvider>) -> Result<()> {
+fn load_identity(certificate: &mut PemFile, key: &mut PemFile) -> Result<()> {
     let (der, mut chain) = (private_key(key)?, certificates(certificate)?);
+    // Without a provider, the client uses another TLS library, which checks the pair itself.
+    if let Ok(provider) = Tls::provider() {
+        let own = find_own_certificate(&chain, &der, certificate, key, &provider)?;
+        // TLS wants the client's own certificate first, but people also save chains from the root down.
+        chain[..=own].rotate_right(1);
+    }
+    certificate.set_certificates(&chain);
+    let label = match der {
+        PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+        PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+        _ => "PRIVATE KEY",
+    };
+    key.set(&[Pem::new(label, der.secret_der())]);
+    Ok(())
+}
+
+/// Returns the position of the certificate that belongs to the key. The files are for error messages.
+fn find_own_certificate(
+    chain: &[CertificateDer<'static>],
+    der: &PrivateKeyDer<'static>,
+    certificate: &PemFile,
+    key: &PemFile,
+    provider: &CryptoProvider,
+) -> Result<usize> {
     let signer = provider.key_provider.load_private_key(der.clone_key()).map_err(|_| {
         key.refuse(
             "the key is damaged or of an unsupported type; use RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519",
@@ -56,28 +86,16 @@ fn load_identity(certificate: &mut PemFile, key: &mut PemFile, provider: &Arc<Cr
         Err(rustls::Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(()),
         paired => paired,
     };
-    // TLS wants the client's own certificate first, but people also save chains from the root down.
-    let Some(own) = chain.iter().position(|own| pair(own).is_ok()) else {
-        return Err(match pair(&chain[0]) {
-            Err(error) if format!("{error:?}").contains("UnsupportedCertVersion") => certificate.refuse(
-                "X.509 version 1 certificates are not supported; reissue it with an extension, such as \
-                 extendedKeyUsage=clientAuth",
-            ),
-            Err(rustls::Error::InvalidCertificate(why)) => {
-                certificate.refuse(format_args!("the certificate cannot be used ({why}); reissue it"))
-            }
-            _ => key.mismatch(certificate),
-        });
-    };
-    chain[..=own].rotate_right(1);
-    certificate.set_certificates(&chain);
-    let label = match der {
-        PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
-        PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
-        _ => "PRIVATE KEY",
-    };
-    key.set(&[Pem::new(label, der.secret_der())]);
-    Ok(())
+    chain.iter().position(|own| pair(own).is_ok()).ok_or_else(|| match pair(&chain[0]) {
+        Err(error) if format!("{error:?}").contains("UnsupportedCertVersion") => certificate.refuse(
+            "X.509 version 1 certificates are not supported; reissue it with an extension, such as \
+             extendedKeyUsage=clientAuth",
+        ),
+        Err(rustls::Error::InvalidCertificate(why)) => {
+            certificate.refuse(format_args!("the certificate cannot be used ({why}); reissue it"))
+        }
+        _ => key.mismatch(certificate),
+    })
 }
 
 /// The certificates of a file, of which there is at least one.

@@ -1,7 +1,11 @@
 //! [`Tls`]: the files of a TLS connection.
 
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-base")]
+mod client;
+#[cfg(feature = "tls-base")]
 mod load;
+#[cfg(feature = "tls-base")]
+mod provider;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -88,7 +92,7 @@ impl Tls {
         Err(Error::invalid_config(text))
     }
 
-    /// Reads the files without checking their contents. Stores use `load`, which needs the feature `tls`.
+    /// Reads the files without checking their contents. Stores use `load`, which needs the feature `tls-base`.
     ///
     /// # Errors
     ///

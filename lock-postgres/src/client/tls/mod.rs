@@ -4,8 +4,10 @@ mod relay;
 mod verifier;
 
 use std::net::SocketAddr;
+use std::sync::Once;
 
-use lock_core::Tls;
+use lock_core::kit::MISTAKE_TARGET;
+use lock_core::{Error, Tls};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 
 /// Everything that is needed to open a connection to one server.
@@ -34,27 +36,60 @@ impl Endpoint {
     where
         F: Future<Output = sqlx::Result<T>>,
     {
-        let mut options = self.options.clone();
-        let is_plain = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow);
-        let Some(tls) = self.tls.as_ref().filter(|_| !is_plain) else {
-            if let Some(address) = self.address {
-                options = options.host(&address.ip().to_string()).port(address.port());
-            }
-            return connect(options).await;
+        let mode = self.options.get_ssl_mode();
+        let Some(tls) = self.tls.as_ref().filter(|_| !matches!(mode, PgSslMode::Disable | PgSslMode::Allow)) else {
+            return connect(self.addressed_options()).await;
         };
-        let files = tls.load().map_err(|error| sqlx::Error::Configuration(error.into()))?;
+        let files = tls.load_files().map_err(invalid)?;
         // sqlx reads these variables itself, and cannot be told to forget them.
         let is_set = |variable| std::env::var_os(variable).is_some();
         let has_stray_identity = files.identity.is_none() && (is_set("PGSSLCERT") || is_set("PGSSLKEY"));
-        if files.ca.is_some() || self.address.is_some() || self.needs_tls13 || has_stray_identity {
+        let has_stray_file = has_stray_identity || is_set("PGSSLROOTCERT");
+        let sqlx_has_tls = sqlx_core::net::tls::available();
+        let suits_sqlx = sqlx_has_tls && files.ca.is_none() && !self.needs_tls13 && !has_stray_file;
+        match Tls::provider() {
+            // For `verify-ca`, sqlx would need a default provider for the whole process.
+            Ok(_) if suits_sqlx && self.address.is_none() && !matches!(mode, PgSslMode::VerifyCa) => {}
             // Boxed, because the TLS state would enlarge every future that may connect.
-            return Box::pin(relay::open(self, &files, connect)).await;
+            Ok(_) => return Box::pin(relay::open(self, &files, connect)).await,
+            // The application's sqlx has native-tls.
+            Err(_) if suits_sqlx && self.name_resolves_to_address().await => {}
+            Err(why) if !sqlx_has_tls && matches!(mode, PgSslMode::Prefer) && files.ca.is_none() => {
+                warn_unencrypted(&why);
+                return connect(self.addressed_options()).await;
+            }
+            Err(why) => return Err(invalid(why)),
         }
-        // Replaces what sqlx took from PGSSLROOTCERT.
-        options = options.ssl_root_cert_from_pem(Vec::new());
+        let mut options = self.options.clone();
         if let Some((certificate, key)) = &files.identity {
             options = options.ssl_client_cert_from_pem(certificate.bytes()).ssl_client_key_from_pem(key.bytes());
         }
         connect(options).await
     }
+
+    /// The options, with the address in place of the host's name.
+    fn addressed_options(&self) -> PgConnectOptions {
+        let options = self.options.clone();
+        self.address
+            .iter()
+            .fold(options, |options, address| options.host(&address.ip().to_string()).port(address.port()))
+    }
+
+    /// False for a `hostaddr` that a connection by name would miss.
+    async fn name_resolves_to_address(&self) -> bool {
+        let Some(address) = self.address else { return true };
+        let found = tokio::net::lookup_host((self.options.get_host(), self.options.get_port())).await;
+        found.is_ok_and(|mut found| found.any(|found| found == address))
+    }
+}
+
+fn invalid(error: Error) -> sqlx::Error {
+    sqlx::Error::Configuration(error.into())
+}
+
+fn warn_unencrypted(why: &Error) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        tracing::warn!(target: MISTAKE_TARGET, store = "postgres", "connecting unencrypted: {why}, or set sslmode=disable");
+    });
 }

@@ -3,7 +3,8 @@
 //! sqlx always trusts the system's CAs besides a named one, cannot check one name while it connects to another
 //! address, and accepts neither a socket nor a TLS configuration. Without the relay, the store would
 //! accept servers that psql refuses (`tls_works_as_in_psql`), and lose `hostaddr`
-//! (`a_waiter_is_notified_over_a_connection_with_a_named_ca_and_address`).
+//! (`a_waiter_is_notified_over_a_connection_with_a_named_ca_and_address`). It also gives TLS to an application
+//! whose sqlx has none.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -38,7 +39,9 @@ pub(super) async fn open<T, F>(
 where
     F: Future<Output = sqlx::Result<T>>,
 {
-    let far = connect_to_server(endpoint, files).await?;
+    let Some(far) = connect_to_server(endpoint, files).await? else {
+        return connect(endpoint.addressed_options()).await;
+    };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     // Any local user can reach the port, so our client proves itself with a secret in place of the database.
     let (options, secret) = (endpoint.options.clone(), random::hex128());
@@ -61,7 +64,8 @@ where
     }
 }
 
-async fn connect_to_server(endpoint: &Endpoint, files: &TlsFiles) -> sqlx::Result<Box<dyn Stream>> {
+/// Returns `None` if neither the server nor sqlx has TLS, and the mode allows that. sqlx can then connect directly.
+async fn connect_to_server(endpoint: &Endpoint, files: &TlsFiles) -> sqlx::Result<Option<Box<dyn Stream>>> {
     let (host, mode) = (endpoint.options.get_host(), endpoint.options.get_ssl_mode());
     let mut stream = match endpoint.address {
         Some(address) => TcpStream::connect(address).await?,
@@ -76,14 +80,14 @@ async fn connect_to_server(endpoint: &Endpoint, files: &TlsFiles) -> sqlx::Resul
                 let text = "offers no TLS, so the CA file is not used; set sslmode=verify-full to require it";
                 tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "{host} {text}");
             }
-            return Ok(Box::new(stream));
+            return Ok(if sqlx_core::net::tls::available() { Some(Box::new(stream)) } else { None });
         }
         b'N' => return Err(sqlx::Error::Tls("server does not support TLS".into())),
         _ => return Err(sqlx::Error::Protocol("unexpected response to the request for TLS".to_owned())),
     }
-    let config = client_config(mode, files, endpoint.needs_tls13).map_err(sqlx::Error::Tls)?;
+    let config = client_config(mode, files, endpoint.needs_tls13).map_err(|error| sqlx::Error::Tls(error.into()))?;
     let name = ServerName::try_from(host.to_owned()).map_err(|error| sqlx::Error::Tls(error.into()))?;
-    Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?))
+    Ok(Some(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?)))
 }
 
 /// Waits for the client that knows `secret`, and returns it with its startup message for `database`.

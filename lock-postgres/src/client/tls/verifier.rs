@@ -1,97 +1,40 @@
 //! [`client_config`]: verifies a server's certificate as libpq does.
 
-use std::sync::Arc;
-
-use lock_core::TlsFiles;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use lock_core::{Result, Tls, TlsFiles};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::CertificateDer;
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
-use sqlx::error::BoxDynError;
+use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 use sqlx::postgres::PgSslMode;
 
 /// A named CA is verified against in every mode, and replaces the system's.
-pub(super) fn client_config(mode: PgSslMode, files: &TlsFiles, needs_tls13: bool) -> Result<ClientConfig, BoxDynError> {
-    let certificates = |pem: &[u8]| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    let trusted = match (&files.ca, mode) {
-        (Some(ca), _) => Some(certificates(ca.bytes())?),
-        (None, PgSslMode::VerifyCa | PgSslMode::VerifyFull) => Some(rustls_native_certs::load_native_certs().certs),
-        (None, _) => None,
-    };
-    let provider = Arc::new(crypto::ring::default_provider());
-    let algorithms = provider.signature_verification_algorithms;
-    let verifier = Verifier { trusted, checks_name: matches!(mode, PgSslMode::VerifyFull), algorithms };
-    let mut versions = rustls::DEFAULT_VERSIONS.to_vec();
-    versions.retain(|version| !needs_tls13 || version.version == rustls::ProtocolVersion::TLSv1_3);
-    let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions)?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-    Ok(match &files.identity {
-        Some((certificate, key)) => builder
-            .with_client_auth_cert(certificates(certificate.bytes())?, PrivateKeyDer::from_pem_slice(key.bytes())?)?,
-        None => builder.with_no_client_auth(),
-    })
-}
-
-#[derive(Debug)]
-struct Verifier {
-    /// `None` accepts every certificate.
-    trusted: Option<Vec<CertificateDer<'static>>>,
-    checks_name: bool,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
+pub(super) fn client_config(mode: PgSslMode, files: &TlsFiles, needs_tls13: bool) -> Result<ClientConfig> {
+    let versions: &[_] = if needs_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };
+    if files.ca.is_none() && !matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull) {
+        return files.client_config_with(versions, |_, _, _, _| Ok(()));
+    }
+    let (trusted, algorithms) = (files.authorities(), Tls::provider()?.signature_verification_algorithms.all);
+    files.client_config_with(versions, move |own, intermediates, name, now| {
         let (parsed, mut roots) = (ParsedCertificate::try_from(own)?, RootCertStore::empty());
         roots.add_parsable_certificates(trusted.iter().cloned());
         let is_named = trusted.iter().any(|certificate| certificate.as_ref() == own.as_ref());
-        match verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, self.algorithms.all) {
+        match verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms) {
             // `openssl req -x509` marks a self-signed certificate as a CA. Its dates are checked before that.
             Err(error) if is_named && format!("{error:?}").contains("CaUsedAsEndEntity") => {}
             verified => verified?,
         }
-        if self.checks_name {
-            match verify_server_name(&parsed, name) {
-                Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }))
-                    if presented.is_empty() && has_common_name(own, &name.to_str()) => {}
-                verified => verified?,
-            }
+        if !matches!(mode, PgSslMode::VerifyFull) {
+            return Ok(());
         }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+        match verify_server_name(&parsed, name) {
+            Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }))
+                if presented.is_empty() && has_common_name(own, &name.to_str()) =>
+            {
+                Ok(())
+            }
+            verified => verified,
+        }
+    })
 }
 
 /// Compares the subject's common name, which libpq uses for a certificate without alternative names.

@@ -16,7 +16,7 @@ use self::identity::{Inode, WalFiles};
 use self::path::{LockFile, gone};
 use self::presence::{Presence, SharedLock};
 use super::machine::Machine;
-use super::setup;
+use super::{library, setup};
 use crate::config::SqliteConfig;
 use crate::error::{self, OpenError};
 
@@ -38,6 +38,7 @@ pub(crate) struct OpenFile {
 impl OpenFile {
     /// Opens the file; with `known`, only that one.
     pub(crate) fn open(config: &SqliteConfig, known: Option<Inode>) -> Result<OpenFile, OpenError> {
+        library::check(rusqlite::version_number())?;
         let deadline = Instant::now() + config.busy_timeout;
         loop {
             match OpenFile::try_open(config, known, deadline) {

@@ -1,9 +1,7 @@
-//! Turns the client's failures and the server's refusals into one line each.
+//! The failures of the built-in client.
 
-use http::StatusCode;
 use kube_client::client::AuthError;
 use kube_client::config::KubeconfigError;
-use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
 pub(crate) fn of_kubeconfig(error: &KubeconfigError) -> Error {
@@ -37,28 +35,7 @@ pub(crate) fn of_client(server: &str, error: &kube_client::Error, effect: Effect
         }
         other => return Error::invalid_config(format!("cannot use {server} ({other}); check the kubeconfig")),
     };
-    match certificate_refusal(&why) {
-        Some(why) => Error::refused(ErrorKind::Denied, format!("cannot connect to {server}: {why}")),
-        None => Error::new(ErrorKind::Unavailable, effect, format!("no response from Kubernetes at {server}: {why}")),
-    }
-}
-
-/// A refusal to `verb` Leases. `message` is the server's.
-pub(crate) fn of_status(status: StatusCode, message: &str, verb: &str, namespace: &str, effect: Effect) -> Error {
-    let message = message.lines().next().unwrap_or_default();
-    let failed = format!("cannot {verb} Leases in the namespace {namespace:?}");
-    let (kind, effect, text) = match status.as_u16() {
-        401 => (ErrorKind::Denied, Effect::None, "the credentials were rejected; renew them".to_owned()),
-        403 => {
-            let remedy = "check that the namespace exists, and bind the Role in docs/deploy/kubernetes-role.yaml";
-            (ErrorKind::Denied, Effect::None, format!("{message}; {remedy}"))
-        }
-        404 => (ErrorKind::InvalidConfig, Effect::None, "it does not exist; create it first".to_owned()),
-        429 => (ErrorKind::Unavailable, Effect::None, "the server is limiting requests; retry later".to_owned()),
-        408 | 500.. => (ErrorKind::Unavailable, effect, format!("{status} {message}")),
-        _ => (ErrorKind::Protocol, effect, format!("{status} {message}")),
-    };
-    Error::new(kind, effect, format!("{failed}: {text}"))
+    super::no_response(server, &why, effect)
 }
 
 /// The innermost cause, after the error itself if `with_context`.

@@ -1,0 +1,50 @@
+//! The TLS options of a connection.
+
+use std::sync::Once;
+
+use lock_core::kit::MISTAKE_TARGET;
+use lock_core::kit::sql::TlsMode;
+use lock_core::{Result, Tls};
+use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
+
+use crate::config::MySqlConfig;
+
+/// Reads the files for each connection, so that renewed certificates are used.
+pub(super) fn with_tls(mut options: MySqlConnectOptions, config: &MySqlConfig) -> Result<MySqlConnectOptions> {
+    let mode = match config.tls_mode {
+        TlsMode::Disable => return Ok(options.ssl_mode(MySqlSslMode::Disabled)),
+        TlsMode::VerifyFull => MySqlSslMode::VerifyIdentity,
+        TlsMode::VerifyCa => MySqlSslMode::VerifyCa,
+        _ if config.tls.ca.is_some() => MySqlSslMode::VerifyCa,
+        TlsMode::Require => MySqlSslMode::Required,
+        TlsMode::Allow | TlsMode::Prefer => MySqlSslMode::Preferred,
+    };
+    if !sqlx_core::net::tls::available() {
+        if !matches!(mode, MySqlSslMode::Preferred) || config.tls != Tls::default() {
+            return Err(Tls::not_compiled_in());
+        }
+        if options.get_socket().is_none() {
+            warn_unencrypted();
+        }
+    }
+    if matches!(mode, MySqlSslMode::VerifyCa) {
+        // In this mode sqlx uses the default provider of the process. With native-tls it needs none.
+        let _ = Tls::install_provider();
+    }
+    let files = config.tls.load_files()?;
+    if let Some(ca) = files.ca {
+        options = options.ssl_ca_from_pem(ca.bytes().to_vec());
+    }
+    if let Some((certificate, key)) = files.identity {
+        options = options.ssl_client_cert_from_pem(certificate.bytes()).ssl_client_key_from_pem(key.bytes());
+    }
+    Ok(options.ssl_mode(mode))
+}
+
+fn warn_unencrypted() {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        let why = Tls::not_compiled_in();
+        tracing::warn!(target: MISTAKE_TARGET, store = "mysql", "connecting unencrypted: {why}, or set sslmode=disable");
+    });
+}
