@@ -17,7 +17,7 @@
 use std::cell::Cell;
 use std::fmt;
 use std::future::Future;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::task::{Context, Poll};
@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use pin_project_lite::pin_project;
 use tokio::runtime::{Builder, Handle, Id};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinHandle};
 
 use crate::sync::locked;
 use crate::words::{Effect, Error, ErrorKind, Result};
@@ -89,6 +89,24 @@ pub(crate) fn for_caller() -> Result<Handle> {
         Ok(current) if is_complete(current.id()) => Ok(current),
         _ => background(),
     }
+}
+
+/// The runtime on which a caller's work is spawned. There is no fallback to the background runtime, where the
+/// work could delay renewals.
+pub(crate) fn for_work() -> Result<Handle> {
+    Handle::try_current().map_err(|_| {
+        Error::invalid_config(
+            "cannot spawn the work outside a tokio runtime; move the guard or pass into a thread instead",
+        )
+    })
+}
+
+/// Waits for spawned work, and resumes its panic.
+pub(crate) async fn join<T>(task: JoinHandle<T>) -> Result<T> {
+    task.await.map_err(|error| match error.try_into_panic() {
+        Ok(panic) => resume_unwind(panic),
+        Err(_) => Error::new(ErrorKind::Cancelled, Effect::Unknown, "the runtime shut down before the work had ended"),
+    })
 }
 
 /// Runs `future` wherever it is polled: with the current runtime if it is complete, otherwise with

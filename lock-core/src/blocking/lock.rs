@@ -1,11 +1,9 @@
 //! [`Lock`]: the description of a lock, for threads.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-
 use super::description::Description;
 use super::guard::BlockingGuard;
-use crate::locks::Guard;
-use crate::locks::scoped::unless_lost;
+use super::scoped::run_methods;
+use crate::locks::{Guard, MaybeRan};
 use crate::words::{Holder, LockName, Result};
 
 /// The blocking version of [`crate::Lock`].
@@ -53,29 +51,15 @@ impl<G: Guard> Description<crate::Lock<G>> {
         Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::new))
     }
 
-    /// Acquires the lock, runs `work` and releases the lock, like [`crate::Lock::run`]. The work is not
-    /// interrupted if the lease is lost: it should [check](crate::Validity::check) the guard between steps.
-    ///
-    /// # Errors
-    ///
-    /// As [`acquire`](Description::acquire) and [`crate::Lock::run`].
-    pub fn run<T>(&self, work: impl FnOnce(&BlockingGuard<G>) -> T) -> Result<T> {
-        run_and_release(self.acquire()?, work)
-    }
+    run_methods!("the lock", G, acquire, try_acquire => run, run_or_skip);
 
-    /// Like [`run`](Description::run), but returns `None` without waiting if the lock is held.
+    /// Like [`run_or_skip`](Lock::run_or_skip), but returns `None` if the lock is held.
     ///
     /// # Errors
     ///
-    /// As [`try_acquire`](Description::try_acquire) and [`crate::Lock::run`].
+    /// As [`run_or_skip`](Lock::run_or_skip).
+    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, which warns if the work's error is ignored")]
     pub fn try_run<T>(&self, work: impl FnOnce(&BlockingGuard<G>) -> T) -> Result<Option<T>> {
-        self.try_acquire()?.map(|guard| run_and_release(guard, work)).transpose()
+        self.run_or_skip(work).map(MaybeRan::into_option)
     }
-}
-
-fn run_and_release<G: Guard, T>(guard: BlockingGuard<G>, work: impl FnOnce(&BlockingGuard<G>) -> T) -> Result<T> {
-    // The panic is resumed below, so no broken state is observed.
-    let ended = catch_unwind(AssertUnwindSafe(|| guard.while_held(|_| work(&guard))));
-    let released = guard.release();
-    unless_lost(ended.unwrap_or_else(|panic| resume_unwind(panic))?, released)
 }

@@ -50,6 +50,7 @@ mod locks;
 mod multi;
 mod release_wait;
 mod rw_lock;
+mod scoped;
 mod semaphore;
 mod validity;
 mod wait_for;

@@ -1,10 +1,14 @@
 //! Several locks at once, or one of several, for threads.
 
+use std::time::Duration;
+
 use super::description::Description;
 use super::guard::{BlockingGuard, run_if_held};
+use super::scoped::run_methods;
 use super::wait_for::wait_for;
 use crate::locks::Guard;
 use crate::locks::guard::sealed::Held;
+use crate::locks::leases::HasLeases as _;
 use crate::words::{LossReason, Result};
 
 /// The blocking version of [`crate::AllOf`].
@@ -21,6 +25,18 @@ impl<G: Guard> Description<crate::AllOf<G>> {
     #[must_use]
     pub fn each(self, set: impl FnMut(crate::Lock<G>) -> crate::Lock<G>) -> Self {
         self.map(|locks| locks.each(set))
+    }
+
+    /// Sets the TTL of each lock, like [`crate::AllOf::ttl`].
+    #[must_use]
+    pub fn ttl(self, ttl: Duration) -> Self {
+        self.map(|locks| locks.ttl(ttl))
+    }
+
+    /// Sets the wait limit, like [`crate::AllOf::wait`].
+    #[must_use]
+    pub fn wait(self, limit: Duration) -> Self {
+        self.map(|locks| locks.wait(limit))
     }
 
     /// Acquires all the locks. If one fails, those already acquired are released.
@@ -40,6 +56,8 @@ impl<G: Guard> Description<crate::AllOf<G>> {
     pub fn try_acquire(&self) -> Result<Option<MultiGuard<G>>> {
         Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::of_several))
     }
+
+    run_methods!("all the locks", crate::MultiGuard<G>, acquire, try_acquire => run, run_or_skip);
 }
 
 impl<G: Guard> Description<crate::AnyOf<G>> {
@@ -47,6 +65,18 @@ impl<G: Guard> Description<crate::AnyOf<G>> {
     #[must_use]
     pub fn each(self, set: impl FnMut(crate::Lock<G>) -> crate::Lock<G>) -> Self {
         self.map(|locks| locks.each(set))
+    }
+
+    /// Sets the TTL of each lock, like [`crate::AnyOf::ttl`].
+    #[must_use]
+    pub fn ttl(self, ttl: Duration) -> Self {
+        self.map(|locks| locks.ttl(ttl))
+    }
+
+    /// Sets the wait limit, like [`crate::AnyOf::wait`].
+    #[must_use]
+    pub fn wait(self, limit: Duration) -> Self {
+        self.map(|locks| locks.wait(limit))
     }
 
     /// Acquires a free lock, or else the first one that becomes free.
@@ -66,6 +96,8 @@ impl<G: Guard> Description<crate::AnyOf<G>> {
     pub fn try_acquire(&self) -> Result<Option<BlockingGuard<G>>> {
         Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::new))
     }
+
+    run_methods!("one of the locks", G, acquire, try_acquire => run, run_or_skip);
 }
 
 impl<G: Held> MultiGuard<G> {
@@ -81,7 +113,7 @@ impl<G: Held> MultiGuard<G> {
     ///
     /// Returns the reason for the first lost lease.
     pub fn while_held<W>(&self, work: impl FnOnce(&crate::MultiGuard<G>) -> W) -> Result<W, LossReason> {
-        run_if_held(|| self.check(), self.work_span(), || work(self))
+        run_if_held(|| self.check(), self.leases().span(), || work(self))
     }
 
     /// Releases all the locks. Returns `Ok` if all were held until now.

@@ -2,6 +2,7 @@
 
 use super::description::Description;
 use super::guard::BlockingGuard;
+use super::scoped::run_methods;
 use crate::locks::Guard;
 use crate::words::Result;
 
@@ -44,4 +45,7 @@ impl<G: Guard> Description<crate::RwLock<G>> {
     pub fn try_write(&self) -> Result<Option<BlockingGuard<G>>> {
         Ok(self.wait_for(self.inner().try_write())?.map(BlockingGuard::new))
     }
+
+    run_methods!("a read lock", G::Read, read, try_read => run_read, run_read_or_skip);
+    run_methods!("the write lock", G, write, try_write => run_write, run_write_or_skip);
 }

@@ -2,6 +2,7 @@
 
 use super::description::Description;
 use super::guard::BlockingGuard;
+use super::scoped::run_methods;
 use crate::locks::Guard;
 use crate::words::Result;
 
@@ -26,4 +27,6 @@ impl<G: Guard> Description<crate::Semaphore<G>> {
     pub fn try_acquire(&self) -> Result<Option<BlockingGuard<G::Permit>>> {
         Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::new))
     }
+
+    run_methods!("a permit", G::Permit, acquire, try_acquire => run, run_or_skip);
 }

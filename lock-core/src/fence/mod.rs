@@ -3,10 +3,14 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
+use std::mem::ManuallyDrop;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 
+use futures_util::FutureExt as _;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock as Gate};
+use tracing::{Instrument as _, Span};
 
 use self::file::{FileLock, FileMemory};
 use self::highest::HighestTokens;
@@ -14,9 +18,9 @@ pub use self::marks::FenceMarks;
 use crate::block_on::block_on;
 use crate::filesystem::Filesystem;
 use crate::locks::Sequencer;
-use crate::observe;
 use crate::sync::locked;
 use crate::words::{FencingToken, LockName, Realm, Result};
+use crate::{observe, runtime};
 
 #[cfg(unix)]
 mod file;
@@ -48,7 +52,9 @@ mod tests;
 ///
 /// [`enter`](Fence::enter) returns a [`Pass`]. Hold it for the whole write: other tokens for the
 /// same name wait until it is dropped, so a stale holder cannot write between the check and the
-/// write.
+/// write. A future that is dropped also drops its pass, but does not stop a write that is under way. In async
+/// code, use [`write_blocking`](Fence::write_blocking) or [`write_to_completion`](Fence::write_to_completion),
+/// which keep the pass until the write has ended.
 ///
 /// A [shared](FencingToken::is_shared) token (of a reader or a permit) is refused only after a
 /// greater exclusive token, and shared passes can be held concurrently. A fence thus stops a permit
@@ -232,7 +238,8 @@ impl Fence {
         Ok(Pass { name: name.clone(), token: token.clone(), _file_lock: file_lock, _gate: gate })
     }
 
-    /// Enters the fence, runs `work`, and drops the pass.
+    /// Enters the fence, runs `work`, and drops the pass. Use it only for work that stops when it is dropped,
+    /// such as a change in memory.
     ///
     /// # Errors
     ///
@@ -240,10 +247,94 @@ impl Fence {
     ///
     /// # Cancel safety
     ///
-    /// This method is as cancel safe as `work`. Dropping the future drops `work`, then the pass.
-    pub async fn write<F: Future>(&self, name: &LockName, token: &FencingToken, work: F) -> Result<F::Output> {
-        let _pass = self.enter(name, token).await?;
-        Ok(work.await)
+    /// Dropping the future drops `work`, then the pass. **That does not stop `tokio::fs`, `spawn_blocking`, a
+    /// child process or a request in flight**, which can then overwrite the next holder's data. Use
+    /// [`write_blocking`](Fence::write_blocking) or [`write_to_completion`](Fence::write_to_completion) for those.
+    pub fn write<F: Future>(
+        &self,
+        name: &LockName,
+        token: &FencingToken,
+        work: F,
+    ) -> impl Future<Output = Result<F::Output>> {
+        // Boxed, because an async block would store the future twice.
+        let work = Box::pin(work);
+        async move {
+            let _pass = self.enter(name, token).await?;
+            Ok(work.await)
+        }
+    }
+
+    /// Enters the fence, and calls `work` on tokio's blocking pool. The pass is held until `work` returns.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// async fn save(fence: &leasehold::Fence, guard: &leasehold::FencedGuard, text: String) -> std::io::Result<()> {
+    ///     fence.write_blocking(guard.name(), guard.token(), move || std::fs::write("ledger", text)).await?
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`write_to_completion`](Fence::write_to_completion).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped before the token is admitted, `work` never starts. If it is dropped later,
+    /// `work` continues with the pass, and its output is discarded.
+    pub fn write_blocking<T: Send + 'static>(
+        &self,
+        name: &LockName,
+        token: &FencingToken,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T>> + Send {
+        let work = Box::new(work);
+        async move {
+            let runtime = runtime::for_work()?;
+            let (pass, span) = (self.enter(name, token).await?, Span::current());
+            let task = runtime.spawn_blocking(move || {
+                let _pass = pass;
+                span.in_scope(work)
+            });
+            runtime::join(task).await
+        }
+    }
+
+    /// Enters the fence, and runs `work` in a tokio task that holds the pass until `work` has ended.
+    ///
+    /// `work` must start nothing before it is polled, and must await whatever it starts. So pass an `async` block,
+    /// not the handle of a running task. If the runtime shuts down first, blocking work may still be running, so
+    /// the pass stays held until the process exits.
+    ///
+    /// # Errors
+    ///
+    /// As [`enter`](Fence::enter), or [`InvalidConfig`](crate::ErrorKind::InvalidConfig) outside a tokio runtime;
+    /// `work` is not started in those cases. [`Cancelled`](crate::ErrorKind::Cancelled) if the runtime shut down.
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`write_blocking`](Fence::write_blocking).
+    pub fn write_to_completion<F>(
+        &self,
+        name: &LockName,
+        token: &FencingToken,
+        work: F,
+    ) -> impl Future<Output = Result<F::Output>> + Send
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        let work = Box::pin(work);
+        async move {
+            let runtime = runtime::for_work()?;
+            let pass = self.enter(name, token).await?;
+            let task = async move {
+                // Not dropped with the task at a runtime's shutdown.
+                let pass = ManuallyDrop::new(pass);
+                let output = AssertUnwindSafe(work).catch_unwind().await;
+                drop(ManuallyDrop::into_inner(pass));
+                output.unwrap_or_else(|panic| resume_unwind(panic))
+            };
+            runtime::join(runtime.spawn(task.in_current_span())).await
+        }
     }
 
     /// Records `token` without a write, so that smaller tokens are refused from now on.

@@ -1,12 +1,16 @@
 //! [`AllOf`]: several locks that are acquired together.
 
 use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::guard::{Guard, LockGuard};
+use super::handle::EngineHandle;
 use super::lock::Lock;
 use super::multi::{MultiGuard, some};
+use super::scoped::run_methods;
 use crate::words::{Error, ErrorKind, Result};
 
 /// A set of locks that are acquired together, created by [`Locks::all`](crate::Locks::all). Creating it
@@ -28,11 +32,23 @@ impl<G: Guard> AllOf<G> {
         AllOf(locks)
     }
 
-    /// Applies settings to each lock, as in `locks.all(["a", "b"]).each(|lock| lock.ttl(ttl))`. The
+    /// Applies settings to each lock, as in `locks.all(["a", "b"]).each(|lock| lock.at_most(limit))`. The
     /// [`Lock::wait`] limit applies to the whole set.
     #[must_use]
     pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AllOf<G> {
         AllOf(self.0.into_iter().map(set).collect())
+    }
+
+    /// Sets the [TTL](Lock::ttl) of each lock.
+    #[must_use]
+    pub fn ttl(self, ttl: Duration) -> AllOf<G> {
+        self.each(|lock| lock.ttl(ttl))
+    }
+
+    /// Sets the [wait limit](Lock::wait) for the whole set.
+    #[must_use]
+    pub fn wait(self, limit: Duration) -> AllOf<G> {
+        self.each(|lock| lock.wait(limit))
     }
 
     /// Acquires all the locks. If one fails, those already acquired are released. One that is lost during the
@@ -78,6 +94,12 @@ impl<G: Guard> AllOf<G> {
     pub fn try_acquire(&self) -> impl Future<Output = Result<Option<MultiGuard<G>>>> + Send + 'static + use<G> {
         let all = self.clone();
         async move { all.complete(some(&all.0)?.iter().map(|_| None).collect()).await }
+    }
+
+    run_methods!("all the locks", MultiGuard<G>, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
+
+    fn handle(&self) -> Result<Arc<EngineHandle>> {
+        some(&self.0)?[0].handle()
     }
 
     /// Acquires the locks whose guard is missing or lost, and starts the hold times. It does not wait, which

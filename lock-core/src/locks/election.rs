@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::Future;
 use std::ops::Deref;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,9 +17,11 @@ use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::held_lease::HeldLease;
 use super::observer::{Observer, leader_of};
+use super::scoped::SharedGuard;
 use super::sequencer::Sequencer;
 use crate::runtime;
-use crate::words::{FencingToken, HeldBy, LockName, Offer, Result, Share};
+use crate::words::error::WorkState;
+use crate::words::{Error, ErrorKind, FencingToken, HeldBy, LockName, Offer, Result, Share};
 
 description! {
     /// A leader election. One candidate for a name becomes the leader and publishes a value, such as its
@@ -53,7 +56,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 impl<G: Guard> Election<G> {
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str) -> Election<G> {
         // Its candidates wait for as long as there is a leader: nothing is wrong with that.
-        Election::describe(owner, LockName::new(name), Share::Lock).class("election")
+        let mut election = Election::describe(owner, LockName::new(name), Share::Lock).class("election");
+        election.terms.ignore_default_wait();
+        election
     }
 
     /// Waits until this caller is elected, and publishes `value` as the leader's value. The future owns its
@@ -66,10 +71,7 @@ impl<G: Guard> Election<G> {
     /// # Cancel safety
     ///
     /// Dropping the future withdraws the candidacy.
-    pub fn campaign(
-        &self,
-        value: impl AsRef<[u8]>,
-    ) -> std::pin::Pin<Box<dyn Future<Output = Result<Leader<G>>> + Send>> {
+    pub fn campaign(&self, value: impl AsRef<[u8]>) -> Pin<Box<dyn Future<Output = Result<Leader<G>>> + Send>> {
         // Boxed, because an opaque type would capture the type of `value`, and so could not be spawned.
         Box::pin(self.candidacy(value.as_ref()).acquire())
     }
@@ -105,7 +107,12 @@ impl<G: Guard> Election<G> {
 
     /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
     /// leader, resigns and returns its output. If leadership is lost, `work` is dropped at its current await
-    /// point and the caller campaigns again. Store outages are waited out, up to the wait limit.
+    /// point and the caller campaigns again. Store outages are waited out, up to the election's own
+    /// [`wait`](Election::wait) limit.
+    ///
+    /// [`Locks::close`](crate::Locks::close) drops `work` and resigns, so that a standby takes over immediately.
+    ///
+    /// `work` is called once per term, so it must clone whatever its future takes ownership of.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
@@ -121,26 +128,34 @@ impl<G: Guard> Election<G> {
     /// # Errors
     ///
     /// As [`campaign`](Election::campaign), if the error is not retryable or the [`wait`](Election::wait)
-    /// limit is reached.
+    /// limit is reached; [`Closed`](ErrorKind::Closed) if the handle was closed.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops `work` and resigns in the background.
-    pub async fn lead<W: Future>(
+    /// Dropping the future drops `work` and resigns in the background. As with [`Lock::run`](crate::Lock::run),
+    /// that does not stop blocking work, tasks, processes or requests that `work` has started.
+    pub fn lead<W: Future>(
         &self,
         value: impl AsRef<[u8]>,
-        mut work: impl FnMut(Arc<Leader<G>>) -> W,
-    ) -> Result<W::Output> {
-        let value = value.as_ref();
-        loop {
-            let term = Term(Arc::new(self.campaign_through_outages(value).await?));
-            if let Some(output) = term.serve(work(term.0.clone())).await {
-                return Ok(output);
-            }
-        }
+        work: impl FnMut(Arc<Leader<G>>) -> W,
+    ) -> impl Future<Output = Result<W::Output>> {
+        self.lead_owned(value.as_ref().to_vec(), work)
     }
 
-    /// Like [`lead`](Election::lead), for an async closure, which can borrow and change captured state.
+    /// Like [`lead`](Election::lead), but the future does not borrow `self`, so it fits `tokio::spawn` and
+    /// `select!`.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// # async fn schedule() { std::future::pending().await }
+    /// let leader = tokio::spawn(locks.election("scheduler").lead_owned("10.0.0.7", |_leader| schedule()));
+    /// // At shutdown:
+    /// locks.close().await;
+    /// assert_eq!(leader.await.unwrap().unwrap_err().kind(), leasehold::ErrorKind::Closed);
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -149,12 +164,68 @@ impl<G: Guard> Election<G> {
     /// # Cancel safety
     ///
     /// As [`lead`](Election::lead).
-    pub async fn lead_with<T>(&self, value: impl AsRef<[u8]>, mut work: impl AsyncFnMut(&Leader<G>) -> T) -> Result<T> {
-        let value = value.as_ref();
-        loop {
-            let term = Term(Arc::new(self.campaign_through_outages(value).await?));
-            if let Some(output) = term.serve(work(&term.0)).await {
-                return Ok(output);
+    pub fn lead_owned<V, F, W>(&self, value: V, work: F) -> impl Future<Output = Result<W::Output>> + use<G, V, F, W>
+    where
+        V: AsRef<[u8]>,
+        F: FnMut(Arc<Leader<G>>) -> W,
+        W: Future,
+    {
+        let (election, value, mut work) = (self.clone(), value.as_ref().to_vec(), Box::new(work));
+        async move {
+            // Makes `close` wait for the resignation.
+            let _admitted = election.owner.engine().admit()?;
+            loop {
+                let term = SharedGuard::new(election.campaign_through_outages(&value).await?);
+                let ended = election.serve(&term.0, pin!(work(term.0.clone()))).await;
+                if let Some(result) = ended {
+                    // The work is over, so an unconfirmed resignation changes nothing.
+                    let _ = term.0.lease().release_in_place().await;
+                    return result;
+                }
+            }
+        }
+    }
+
+    /// Like [`lead`](Election::lead), for an async closure, which can change captured state.
+    ///
+    /// In a spawned task, write `async move |leader|`. The compiler cannot prove that the future of a borrowing
+    /// closure is `Send`, and reports that the "implementation of `Send` is not general enough".
+    ///
+    /// # Errors
+    ///
+    /// As [`lead`](Election::lead).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`lead`](Election::lead).
+    pub fn lead_with<T>(
+        &self,
+        value: impl AsRef<[u8]>,
+        work: impl AsyncFnMut(&Leader<G>) -> T,
+    ) -> impl Future<Output = Result<T>> {
+        let (value, mut work) = (value.as_ref().to_vec(), Box::new(work));
+        async move {
+            let _admitted = self.owner.engine().admit()?;
+            loop {
+                let term = SharedGuard::new(self.campaign_through_outages(&value).await?);
+                let ended = self.serve(&term.0, pin!((*work)(&term.0))).await;
+                if let Some(result) = ended {
+                    let _ = term.0.lease().release_in_place().await;
+                    return result;
+                }
+            }
+        }
+    }
+
+    /// Polls `work` for one term, or until the handle is closed. Returns `None` if leadership was lost first.
+    async fn serve<W: Future>(&self, leader: &Leader<G>, work: Pin<&mut W>) -> Option<Result<W::Output>> {
+        let validity = leader.lease().validity();
+        tokio::select! {
+            biased;
+            output = validity.while_held(work) => output.ok().map(Ok),
+            () = self.owner.engine().closing() => {
+                let text = format!("resigned from {:?} because the lock handle was closed", validity.name().as_str());
+                Some(Err(Error::refused(ErrorKind::Closed, text).with_work(WorkState::Cancelled)))
             }
         }
     }
@@ -191,25 +262,6 @@ impl<G: Guard> Election<G> {
         let (sender, receiver) = watch::channel(leader_of(seen.clone()));
         runtime::for_engine()?.spawn(observer.run(seen, sender));
         Ok(receiver)
-    }
-}
-
-/// One term of a leader. It ends when this is dropped, even if the work has kept a clone.
-struct Term<G: Guard>(Arc<Leader<G>>);
-
-impl<G: Guard> Term<G> {
-    /// Runs `work` and resigns. Returns `None` if leadership was lost first.
-    async fn serve<W: Future>(&self, work: W) -> Option<W::Output> {
-        let output = self.0.lease().validity().while_held(work).await.ok()?;
-        // The work is done: whether the store heard of it in time changes nothing.
-        let _ = self.0.lease().release_in_place().await;
-        Some(output)
-    }
-}
-
-impl<G: Guard> Drop for Term<G> {
-    fn drop(&mut self) {
-        self.0.lease().abandon();
     }
 }
 
@@ -275,6 +327,12 @@ impl FencedLeader {
 
 impl From<&FencedLeader> for Sequencer {
     fn from(leader: &FencedLeader) -> Sequencer {
+        leader.sequencer()
+    }
+}
+
+impl From<&Arc<FencedLeader>> for Sequencer {
+    fn from(leader: &Arc<FencedLeader>) -> Sequencer {
         leader.sequencer()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Deref;
+use std::sync::Arc;
 
 use super::guard::sealed::Held;
 use super::guard::{Guard, LockGuard, Permit, ReadGuard};
@@ -84,6 +85,12 @@ impl<T: Held> Fenced<T> {
 
 impl<T: Held> From<&Fenced<T>> for Sequencer {
     fn from(guard: &Fenced<T>) -> Sequencer {
+        guard.sequencer()
+    }
+}
+
+impl<T: Held> From<&Arc<Fenced<T>>> for Sequencer {
+    fn from(guard: &Arc<Fenced<T>>) -> Sequencer {
         guard.sequencer()
     }
 }

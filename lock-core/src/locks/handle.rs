@@ -1,6 +1,11 @@
 //! [`EngineHandle`]: keeps an engine open for acquisitions.
 
+use std::future::Future;
 use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use super::settings::{Alternatives, Defaults};
 use crate::contract::refusal;
@@ -12,11 +17,13 @@ pub(crate) struct EngineHandle {
     engine: Arc<Engine>,
     defaults: Defaults,
     alternatives: Option<Alternatives>,
+    /// Each task that runs work to completion holds a receiver.
+    tasks: watch::Sender<()>,
 }
 
 impl EngineHandle {
     pub(crate) fn new(engine: Arc<Engine>, defaults: Defaults, alternatives: Option<Alternatives>) -> EngineHandle {
-        EngineHandle { engine, defaults, alternatives }
+        EngineHandle { engine, defaults, alternatives, tasks: watch::Sender::new(()) }
     }
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {
@@ -25,6 +32,28 @@ impl EngineHandle {
 
     pub(crate) fn defaults(&self) -> Defaults {
         self.defaults
+    }
+
+    /// Spawns a task that [`close`](EngineHandle::close) waits for.
+    pub(crate) fn spawn<F>(&self, runtime: &Handle, task: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        let (running, task) = (self.tasks.subscribe(), Box::pin(task));
+        runtime.spawn(async move {
+            let _running = running;
+            task.await
+        })
+    }
+
+    /// Closes the engine, and waits for the spawned tasks and their releases.
+    pub(crate) async fn close(&self) {
+        let had_tasks = !self.tasks.is_closed();
+        self.engine.close().await;
+        if had_tasks || !self.tasks.is_closed() {
+            self.tasks.closed().await;
+            self.engine.close().await;
+        }
     }
 
     /// Checks that the store promises at least this. The text names stores that do.

@@ -81,9 +81,9 @@ impl HeldLease {
     pub(crate) async fn renew(&self) -> Result<()> {
         // Without this, a caller's loop over a lost lease would starve other tasks.
         tokio::task::coop::consume_budget().await;
-        self.validity.check()?;
+        self.validity.require()?;
         let renewed = runtime::on_any_runtime(self.engine.renew_now(self.validity.session())).await;
-        self.validity.check()?;
+        self.validity.require()?;
         renewed
     }
 
@@ -101,7 +101,7 @@ impl HeldLease {
         let retry_until = (!linger.is_zero()).then(|| now.after(linger.min(self.validity.remaining_at(now))));
         let lost = self.end(now);
         if lost == Some(LossReason::NotHeld) && !self.claim().is_in_doubt() {
-            return Err(LossReason::NotHeld.into());
+            return Err(self.validity.loss_error(LossReason::NotHeld));
         }
         let withdrawal = Withdrawal::start(&self.engine, self.claim().clone(), now);
         let span = tracing::debug_span!(
@@ -115,9 +115,9 @@ impl HeldLease {
         );
         let released = observe::in_span(&span, runtime::on_any_runtime(withdrawal.try_until(retry_until))).await;
         let released = match (lost, released) {
-            (Some(reason), _) => Err(reason.into()),
+            (Some(reason), _) => Err(self.validity.loss_error(reason)),
             (None, Ok(ReleaseOutcome::Held)) => Ok(()),
-            (None, Ok(ReleaseOutcome::NotHeld)) => Err(LossReason::NotHeld.into()),
+            (None, Ok(ReleaseOutcome::NotHeld)) => Err(self.validity.loss_error(LossReason::NotHeld)),
             (None, Err(error)) => Err(error),
         };
         observe::note_failure(&span, released.as_ref().err().map(Error::kind));
@@ -135,7 +135,7 @@ impl HeldLease {
     pub(crate) async fn downgrade(&mut self) -> Result<()> {
         match self.convert(Share::Read).await? {
             true => Ok(()),
-            false => Err(LossReason::NotHeld.into()),
+            false => Err(self.validity.loss_error(LossReason::NotHeld)),
         }
     }
 
@@ -158,7 +158,7 @@ impl HeldLease {
         }
         let mut retry = Retry::new(&engine.clock, Some(&self.validity));
         let converted = loop {
-            self.validity.check()?;
+            self.validity.require()?;
             match corrections.track(engine.bounded(Verb::Convert, converter.convert(&claim, token, to))).await {
                 Err(error) if error.is_retryable() => {
                     turn.may_be_downgraded |= !to.is_exclusive() && error.may_have_taken_effect();
@@ -167,7 +167,7 @@ impl HeldLease {
                 answer => break answer?,
             }
         };
-        self.validity.check()?;
+        self.validity.require()?;
         let Some(lease) = converted else {
             // The store refuses in the same way if the lease is gone.
             let holders = engine.bounded(Verb::Inspect, engine.store.inspect(claim.name(), to.space())).await;
@@ -175,7 +175,7 @@ impl HeldLease {
                 // A listing can miss a holder while others come and go, so a renewal decides.
                 let _ = engine.renew_now(self.validity.session()).await;
             }
-            self.validity.check()?;
+            self.validity.require()?;
             corrections.watch(&engine, &self.validity);
             return Ok(false);
         };
@@ -189,7 +189,7 @@ impl HeldLease {
 
     /// Replaces the value that this lease publishes.
     pub(crate) async fn publish(&self, value: &[u8]) -> Result<()> {
-        self.validity.check()?;
+        self.validity.require()?;
         let refused = || Error::refused(ErrorKind::TooWeak, "this store does not support publishing values");
         let publisher = self.engine.store.publisher().ok_or_else(refused)?;
         let corrections = self.corrections.get_or_init(Arc::default);
@@ -202,7 +202,7 @@ impl HeldLease {
             false => {
                 let reason = self.validity.check().err().unwrap_or(LossReason::NotHeld);
                 self.claim().lose(reason);
-                Err(reason.into())
+                Err(self.validity.loss_error(reason))
             }
         }
     }
@@ -212,7 +212,7 @@ impl HeldLease {
         let (engine, claim) = (&self.engine, self.claim());
         let least = Guarantees::NONE.leases(LeaseNeeds::NONE.outlives_process());
         refusal::require(&*engine.store, &least, "this store", || "; keep the guard instead of detaching it".into())?;
-        self.validity.check()?;
+        self.validity.require()?;
         let has_times = !claim.linger(&engine.clock).is_zero() || claim.has_limit();
         if !claim.is_fixed() || has_times {
             let name = claim.name();

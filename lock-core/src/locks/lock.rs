@@ -145,6 +145,10 @@ impl<G: Guard> Lock<G> {
         &self.owner
     }
 
+    pub(super) fn handle(&self) -> Result<Arc<EngineHandle>> {
+        Ok(self.owner.clone())
+    }
+
     /// The name, for an order among locks. One that is not accepted is refused when it is acquired.
     pub(super) fn text(&self) -> &str {
         self.name.as_ref().map_or("", LockName::as_str)

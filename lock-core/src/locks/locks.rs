@@ -341,15 +341,20 @@ impl<G: Guard> Locks<G> {
         self.engine().bounded(Verb::Diagnose, self.engine().store.diagnose()).await
     }
 
-    /// Rejects new acquisitions, ends pending ones with [`Closed`](ErrorKind::Closed), and waits until their
-    /// queue entries and all dropped guards are released. Call it before the process exits. Live guards stay
-    /// held and are still renewed. If the store is unreachable, it waits for at most one TTL.
+    /// Shuts this handle down. Call it before the process exits.
+    ///
+    /// It rejects new acquisitions, ends pending ones with [`Closed`](ErrorKind::Closed), and makes
+    /// [`Election::lead`] cancel its work and resign. It then waits until queue entries and dropped guards are
+    /// released, which takes at most one TTL if the store is unreachable. Other guards stay held and are still
+    /// renewed.
+    ///
+    /// It also waits for the work of [`Lock::run_to_completion`], so that work must not call it.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, new acquisitions are still rejected.
     pub async fn close(&self) {
-        runtime::on_any_runtime(self.engine().close()).await;
+        runtime::on_any_runtime(self.owner.close()).await;
     }
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {

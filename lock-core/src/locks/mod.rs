@@ -11,7 +11,7 @@
 //! | `retry` | backoff between attempts of an idempotent call |
 //! | `upkeep` | background work that only some leases need |
 //! | `validity`, `sequencer` | what a holder may believe, and can prove |
-//! | `scoped` | a lock around some work |
+//! | `leases`, `scoped`, `lock_run`, `maybe_ran` | the forms of `run`: a lock around some work |
 //! | `observer` | who leads, and what it shows |
 //! | `handle`, `settings` | what the locks of one store share |
 
@@ -24,9 +24,12 @@ pub(crate) mod fenced;
 pub(crate) mod guard;
 pub(crate) mod handle;
 mod held_lease;
+pub(crate) mod leases;
 pub(crate) mod lock;
+mod lock_run;
 #[allow(clippy::module_inception, reason = "each file is named after its type, and this one is `Locks`")]
 pub(crate) mod locks;
+mod maybe_ran;
 pub(crate) mod multi;
 mod observer;
 pub(crate) mod retry;
@@ -45,6 +48,7 @@ pub use self::fenced::{Fenced, FencedGuard, FencedPermit, FencedReadGuard};
 pub use self::guard::{Guard, LockGuard, Permit, ReadGuard};
 pub use self::lock::Lock;
 pub use self::locks::{FencedLocks, Locks, LocksBuilder};
+pub use self::maybe_ran::MaybeRan;
 pub use self::multi::{AnyOf, MultiGuard};
 pub use self::rw_lock::RwLock;
 pub use self::semaphore::Semaphore;

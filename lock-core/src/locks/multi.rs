@@ -1,17 +1,18 @@
 //! [`AnyOf`]: one of several names; [`MultiGuard`]: several leases as one.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join_all, select_all};
-use tracing::Span;
-use tracing::field::Empty;
+use futures_util::future::select_all;
 
 use super::guard::sealed::Held;
 use super::guard::{Guard, LockGuard};
+use super::handle::EngineHandle;
+use super::leases::{HasLeases, Leases};
 use super::lock::Lock;
+use super::scoped::run_methods;
 use super::validity::{Validity, run_while};
-use crate::runtime;
 use crate::words::random::bits128;
 use crate::words::{Error, LossReason, Result};
 
@@ -28,10 +29,22 @@ impl<G: Guard> AnyOf<G> {
         AnyOf(locks)
     }
 
-    /// Applies settings to each lock, as in `locks.any_of(["gpu-0", "gpu-1"]).each(|lock| lock.ttl(ttl))`.
+    /// Applies settings to each lock, as in `locks.any_of(["gpu-0", "gpu-1"]).each(|lock| lock.at_most(limit))`.
     #[must_use]
     pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AnyOf<G> {
         AnyOf(self.0.into_iter().map(set).collect())
+    }
+
+    /// Sets the [TTL](Lock::ttl) of each lock.
+    #[must_use]
+    pub fn ttl(self, ttl: Duration) -> AnyOf<G> {
+        self.each(|lock| lock.ttl(ttl))
+    }
+
+    /// Sets the [wait limit](Lock::wait) for a free lock.
+    #[must_use]
+    pub fn wait(self, limit: Duration) -> AnyOf<G> {
+        self.each(|lock| lock.wait(limit))
     }
 
     /// Acquires a free lock, starting the search at a random one, or else the first that becomes free. The
@@ -84,6 +97,12 @@ impl<G: Guard> AnyOf<G> {
             }
         }
         Ok(None)
+    }
+
+    run_methods!("one of the locks", G, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
+
+    fn handle(&self) -> Result<Arc<EngineHandle>> {
+        some(&self.0)?[0].handle()
     }
 }
 
@@ -165,10 +184,7 @@ impl<G: Held> MultiGuard<G> {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) -> LossReason {
-        match self.0.is_empty() {
-            true => std::future::pending().await,
-            false => select_all(self.validities().map(|validity| Box::pin(validity.lost()))).await.0,
-        }
+        self.leases().lost().await
     }
 
     /// Runs `work` while all leases are valid, like [`Validity::while_held`].
@@ -179,32 +195,33 @@ impl<G: Held> MultiGuard<G> {
     ///
     /// # Cancel safety
     ///
-    /// As cancel safe as `work`, which is dropped with this future.
-    pub async fn while_held<F: Future>(&self, work: F) -> Result<F::Output, LossReason> {
-        run_while(|| self.loss(), self.lost(), work, self.work_span()).await
-    }
-
-    /// Span of the work that is done while they are held.
-    pub(crate) fn work_span(&self) -> Span {
-        tracing::debug_span!(
-            "while_held",
-            leasehold.locks = self.0.len(),
-            error.type = Empty,
-            otel.status_code = Empty,
-        )
+    /// As [`Validity::while_held`].
+    pub fn while_held<F: Future>(&self, work: F) -> impl Future<Output = Result<F::Output, LossReason>> {
+        // Boxed, because an async block would store the future twice.
+        let work = Box::pin(work);
+        async move {
+            let mut work = work;
+            let span = self.leases().span();
+            run_while(|| self.loss(), self.lost(), work.as_mut(), span).await
+        }
     }
 
     /// Releases all the locks. Returns `Ok` if all were held until now.
     ///
     /// # Errors
     ///
-    /// Returns the first error, as for [`LockGuard::release`]. All locks are released regardless.
+    /// Returns the first loss, or else the first error, as for [`LockGuard::release`]. All locks are released regardless.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, the locks are released in the background.
     pub async fn release(self) -> Result<()> {
-        let released = join_all(self.0.into_iter().map(|guard| guard.into_lease().release()));
-        runtime::on_any_runtime(released).await.into_iter().collect()
+        self.leases().release().await
+    }
+}
+
+impl<G: Held> HasLeases for MultiGuard<G> {
+    fn leases(&self) -> Leases<'_> {
+        Leases(self.0.iter().map(Held::lease).collect())
     }
 }

@@ -30,7 +30,7 @@ impl<'a> Retry<'a> {
 
     /// Sleeps until the next attempt is due. Fails with the loss of the lease, or with `error` after the timeout.
     pub(crate) async fn back_off(&mut self, error: Error) -> Result<()> {
-        self.lease.map_or(Ok(()), Validity::check)?;
+        self.lease.map_or(Ok(()), Validity::require)?;
         let now = self.clock.now();
         if self.deadline.is_some_and(|deadline| now >= deadline) {
             return Err(error);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
+use super::scoped::run_methods;
 use crate::words::{LockName, Result, Share};
 
 description! {
@@ -88,5 +89,18 @@ impl<G: Guard> RwLock<G> {
     /// As [`Lock::acquire`](crate::Lock::acquire).
     pub fn try_write(&self) -> impl Future<Output = Result<Option<G>>> + Send + 'static + use<G> {
         self.acquisition(Share::Write).try_acquire()
+    }
+
+    run_methods!(
+        "a read lock", G::Read, read, try_read =>
+        run_read, run_read_or_skip, run_read_owned, run_read_to_completion
+    );
+    run_methods!(
+        "the write lock", G, write, try_write =>
+        run_write, run_write_or_skip, run_write_owned, run_write_to_completion
+    );
+
+    fn handle(&self) -> Result<Arc<EngineHandle>> {
+        Ok(self.owner.clone())
     }
 }

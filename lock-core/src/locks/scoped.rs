@@ -1,69 +1,160 @@
-//! [`Lock::run`]: holds a lock around some work, and awaits the release on every path.
+//! The forms of `run`, for every kind of lock: acquire, run the work, and await the release on every path.
+//!
+//! The work's future is stored once, and its closure is boxed, so wrapping work adds a constant to its size.
 
-use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::future::Future;
+use std::mem::ManuallyDrop;
+use std::panic::resume_unwind;
+use std::pin::pin;
+use std::sync::Arc;
 
-use futures_util::FutureExt as _;
+use tracing::Instrument as _;
 
-use super::guard::Guard;
-use super::lock::Lock;
+use super::handle::EngineHandle;
+use super::leases::{Ended, HasLeases};
+use super::maybe_ran::MaybeRan;
+use crate::runtime;
+use crate::words::error::WorkState;
 use crate::words::{ErrorKind, Result};
 
-impl<G: Guard> Lock<G> {
-    /// Acquires the lock, runs `work` while it is held, and releases it.
-    ///
-    /// The release is awaited however `work` ends, including by a panic, so the process may exit afterwards.
-    /// If the lease is lost, `work` is dropped at its current await point.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-    /// let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
-    /// let pages = locks.lock("report").run(async |_guard| 12).await?;
-    /// assert_eq!(pages, 12);
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// As [`acquire`](Lock::acquire); [`Lost`](ErrorKind::Lost) if the lease was lost before the release. A
-    /// release that the store does not confirm is not an error, because the work is done: it continues in the
-    /// background.
-    ///
-    /// # Cancel safety
-    ///
-    /// If the future is dropped, `work` is dropped and the lock is released in the background.
-    pub async fn run<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> Result<T> {
-        run_and_release(self.acquire().await?, work).await
-    }
+pub(super) async fn run<H: HasLeases, A: Future<Output = Result<H>>, T>(
+    acquire: impl FnOnce() -> A,
+    work: Box<impl AsyncFnOnce(&H) -> T>,
+) -> Result<T> {
+    let guard = acquire().await?;
+    run_and_release(guard, work).await
+}
 
-    /// Like [`run`](Lock::run), but returns `None` without waiting if the lock is held.
-    ///
-    /// # Errors
-    ///
-    /// As [`try_acquire`](Lock::try_acquire) and [`run`](Lock::run).
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`run`](Lock::run).
-    pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> Result<Option<T>> {
-        match self.try_acquire().await? {
-            Some(guard) => run_and_release(guard, work).await.map(Some),
-            None => Ok(None),
+pub(super) async fn run_or_skip<H: HasLeases, A: Future<Output = Result<Option<H>>>, T>(
+    try_acquire: impl FnOnce() -> A,
+    work: Box<impl AsyncFnOnce(&H) -> T>,
+) -> Result<MaybeRan<T>> {
+    let Some(guard) = try_acquire().await? else { return Ok(MaybeRan::Skipped) };
+    run_and_release(guard, work).await.map(MaybeRan::Ran)
+}
+
+async fn run_and_release<H: HasLeases, T>(guard: H, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<T> {
+    let leases = guard.leases();
+    let ended = leases.run(pin!(async { (*work)(&guard).await })).await;
+    let released = leases.release().await;
+    conclude(ended, released)
+}
+
+pub(super) async fn run_owned<H: HasLeases, A: Future<Output = Result<H>>, W: Future>(
+    acquire: impl FnOnce() -> A,
+    work: Box<impl FnOnce(Arc<H>) -> W>,
+) -> Result<W::Output> {
+    let guard = SharedGuard::new(acquire().await?);
+    let leases = guard.0.leases();
+    let ended = leases.run(pin!(async { (*work)(guard.0.clone()).await })).await;
+    let released = leases.release().await;
+    conclude(ended, released)
+}
+
+pub(super) async fn run_to_completion<H, A, W>(
+    owner: Result<Arc<EngineHandle>>,
+    acquire: impl FnOnce() -> A,
+    work: Box<impl FnOnce(Arc<H>) -> W + Send + 'static>,
+) -> Result<W::Output>
+where
+    H: HasLeases + Send + Sync + 'static,
+    A: Future<Output = Result<H>>,
+    W: Future<Output: Send + 'static> + Send + 'static,
+{
+    let (owner, runtime) = (owner?, runtime::for_work()?);
+    // Keeps `close` from finishing between the grant and the start of the task.
+    let admitted = owner.engine().admit()?;
+    let guard = SharedGuard::new(acquire().await?);
+    let task = owner.spawn(
+        &runtime,
+        async move {
+            // A runtime that shuts down drops this task but not its blocking work, so the lock must stay held.
+            let guard = ManuallyDrop::new(guard);
+            let ended = guard.0.leases().run_to_completion(pin!(async { (*work)(guard.0.clone()).await })).await;
+            let guard = ManuallyDrop::into_inner(guard);
+            let released = guard.0.leases().release().await;
+            conclude(ended, released)
         }
+        .in_current_span(),
+    );
+    drop(admitted);
+    runtime::join(task).await?
+}
+
+/// A guard that the work shares. Dropping this releases it, even if the work has kept a clone.
+pub(crate) struct SharedGuard<H: HasLeases>(pub(crate) Arc<H>);
+
+impl<H: HasLeases> SharedGuard<H> {
+    pub(crate) fn new(guard: H) -> SharedGuard<H> {
+        SharedGuard(Arc::new(guard))
     }
 }
 
-async fn run_and_release<G: Guard, T>(guard: G, work: impl AsyncFnOnce(&G) -> T) -> Result<T> {
-    // The panic is resumed below, so no broken state is observed.
-    let work = AssertUnwindSafe(async { work(&guard).await }).catch_unwind();
-    let ended = guard.lease().validity().while_held(work).await;
-    let released = guard.release().await;
+impl<H: HasLeases> Drop for SharedGuard<H> {
+    fn drop(&mut self) {
+        self.0.leases().abandon();
+    }
+}
+
+/// Passes on the work's output, panic or loss, after the release.
+pub(crate) fn conclude<T>(ended: Ended<T>, released: Result<()>) -> Result<T> {
     unless_lost(ended?.unwrap_or_else(|panic| resume_unwind(panic)), released)
 }
 
-/// The output of work that is done, unless its release shows that the lease was lost.
+/// The output of finished work, unless its release shows that the lease was lost.
 pub(crate) fn unless_lost<T>(output: T, released: Result<()>) -> Result<T> {
     match released {
-        Err(error) if error.kind() == ErrorKind::Lost => Err(error),
+        Err(error) if error.kind() == ErrorKind::Lost => Err(error.with_work(WorkState::Finished)),
         _ => Ok(output),
     }
 }
+
+/// Declares the forms of `run` for one pair of acquiring methods. [`Lock`](crate::Lock) documents them in full.
+macro_rules! run_methods {
+    (
+        $what:literal, $guard:ty, $acquire:ident, $try_acquire:ident =>
+        $run:ident, $run_or_skip:ident, $run_owned:ident, $run_to_completion:ident
+    ) => {
+        #[doc = concat!("Runs `work` while holding ", $what, ". See [`Lock::run`](crate::Lock::run) for errors and")]
+        /// cancel safety.
+        pub fn $run<T>(&self, work: impl AsyncFnOnce(&$guard) -> T) -> impl Future<Output = crate::Result<T>> {
+            crate::locks::scoped::run(|| self.$acquire(), Box::new(work))
+        }
+
+        #[doc = concat!("Runs `work` while holding ", $what, ", or skips it instead of waiting. See")]
+        /// [`Lock::run_or_skip`](crate::Lock::run_or_skip) for errors and cancel safety.
+        pub fn $run_or_skip<T>(
+            &self,
+            work: impl AsyncFnOnce(&$guard) -> T,
+        ) -> impl Future<Output = crate::Result<crate::locks::MaybeRan<T>>> {
+            crate::locks::scoped::run_or_skip(|| self.$try_acquire(), Box::new(work))
+        }
+
+        #[doc = concat!("Runs `work` while holding ", $what, ", in a future that does not borrow `self`. See")]
+        /// [`Lock::run_owned`](crate::Lock::run_owned) for errors and cancel safety.
+        pub fn $run_owned<F, W>(&self, work: F) -> impl Future<Output = crate::Result<W::Output>> + use<G, F, W>
+        where
+            F: FnOnce(std::sync::Arc<$guard>) -> W,
+            W: Future,
+        {
+            let this = self.clone();
+            crate::locks::scoped::run_owned(move || this.$acquire(), Box::new(work))
+        }
+
+        #[doc = concat!("Runs `work` in a task that holds ", $what, " until the work has ended. See")]
+        /// [`Lock::run_to_completion`](crate::Lock::run_to_completion) for errors and cancel safety.
+        pub fn $run_to_completion<F, W>(
+            &self,
+            work: F,
+        ) -> impl Future<Output = crate::Result<W::Output>> + Send + use<G, F, W>
+        where
+            F: FnOnce(std::sync::Arc<$guard>) -> W + Send + 'static,
+            W: Future<Output: Send + 'static> + Send + 'static,
+        {
+            let this = self.clone();
+            crate::locks::scoped::run_to_completion(self.handle(), move || this.$acquire(), Box::new(work))
+        }
+    };
+}
+
+pub(super) use run_methods;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
+use super::scoped::run_methods;
 use crate::words::{Error, LockName, Result, Share};
 
 description! {
@@ -68,5 +69,11 @@ impl<G: Guard> Semaphore<G> {
     /// As [`Lock::acquire`](crate::Lock::acquire).
     pub fn try_acquire(&self) -> impl Future<Output = Result<Option<G::Permit>>> + Send + 'static + use<G> {
         self.acquisition(self.share).try_acquire()
+    }
+
+    run_methods!("a permit", G::Permit, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
+
+    fn handle(&self) -> Result<Arc<EngineHandle>> {
+        Ok(self.owner.clone())
     }
 }

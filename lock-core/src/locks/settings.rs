@@ -89,7 +89,7 @@ macro_rules! settings_methods {
             self
         }
 
-        /// Sets the default wait limit for locks, which is otherwise unlimited.
+        /// Sets the default wait limit for locks, which is otherwise unlimited. Elections ignore it.
         pub fn wait(mut self, limit: std::time::Duration) -> Self {
             self.settings.defaults.wait = Some(limit);
             self

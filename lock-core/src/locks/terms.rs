@@ -14,6 +14,8 @@ use crate::words::{Error, Holder, LockName, Offer, Offers, Result, Share};
 pub struct Terms {
     pub(crate) ttl: Duration,
     pub(crate) wait: Option<Duration>,
+    /// True while `wait` is the handle's default, rather than set on this description.
+    pub(crate) wait_is_default: bool,
     pub(super) fixed: bool,
     pub(crate) hold_at_least: Option<Duration>,
     pub(crate) at_most: Option<Duration>,
@@ -34,6 +36,7 @@ impl Terms {
         Terms {
             ttl: defaults.ttl,
             wait: defaults.wait,
+            wait_is_default: true,
             fixed: false,
             hold_at_least: None,
             at_most: None,
@@ -42,6 +45,13 @@ impl Terms {
             holder: None,
             on_wait: None,
             class: "default",
+        }
+    }
+
+    /// Removes the handle's default wait limit, which must not end a standby. An explicit limit stays.
+    pub(crate) fn ignore_default_wait(&mut self) {
+        if self.wait_is_default {
+            self.wait = None;
         }
     }
 
@@ -137,11 +147,12 @@ macro_rules! terms_methods {
             self
         }
 
-        /// Sets the maximum time that an acquire waits. By default there is no limit. Zero makes a single
-        /// attempt.
+        /// Sets the maximum time that an acquire waits. Zero makes a single attempt. The default comes from
+        /// [`Locks`](crate::Locks), and is normally no limit. An [`Election`](crate::Election) ignores that default.
         #[must_use]
         pub fn wait(mut self, limit: std::time::Duration) -> Self {
-            crate::locks::terms::HasTerms::terms_mut(&mut self).wait = Some(limit);
+            let terms = crate::locks::terms::HasTerms::terms_mut(&mut self);
+            (terms.wait, terms.wait_is_default) = (Some(limit), false);
             self
         }
 

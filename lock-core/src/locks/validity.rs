@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -97,6 +97,26 @@ impl Validity {
         self.loss().map_or(Ok(()), Err)
     }
 
+    /// Like [`check`](Validity::check), with an error that names the lock.
+    pub(crate) fn require(&self) -> Result<(), Error> {
+        self.check().map_err(|reason| self.loss_error(reason))
+    }
+
+    /// The error for a loss of this lease, which names the lock.
+    pub(crate) fn loss_error(&self, reason: LossReason) -> Error {
+        let name = self.name().as_str();
+        let why = match reason {
+            // Only a maximum hold time gives the claim a deadline of its own.
+            LossReason::Expired if self.claim.loss_at(self.session.now()) == Some(reason) => {
+                "it reached its maximum hold time"
+            }
+            LossReason::Expired if self.claim.is_fixed() => "its fixed TTL ended",
+            LossReason::Expired => "no renewal was confirmed before it expired",
+            _ => return Error::lost(name, reason, reason),
+        };
+        Error::lost(name, reason, why)
+    }
+
     fn loss(&self) -> Option<LossReason> {
         self.loss_at(self.session.now())
     }
@@ -179,9 +199,16 @@ impl Validity {
     ///
     /// # Cancel safety
     ///
-    /// As cancel safe as `work`, which is dropped with this future.
-    pub async fn while_held<F: Future>(&self, work: F) -> Result<F::Output, LossReason> {
-        run_while(|| self.loss(), self.lost(), work, self.work_span()).await
+    /// As cancel safe as `work`, which is dropped with this future. Dropping it does not stop blocking work,
+    /// tasks, processes or requests that it has started; see
+    /// [`Lock::run_to_completion`](crate::Lock::run_to_completion).
+    pub fn while_held<F: Future>(&self, work: F) -> impl Future<Output = Result<F::Output, LossReason>> {
+        // Boxed, because an async block would store the future twice.
+        let work = Box::pin(work);
+        async move {
+            let mut work = work;
+            run_while(|| self.loss(), self.lost(), work.as_mut(), self.work_span()).await
+        }
     }
 
     /// Span of the work that is done while it is held.
@@ -200,7 +227,7 @@ impl Validity {
 pub(super) async fn run_while<F: Future>(
     loss: impl Fn() -> Option<LossReason>,
     lost: impl Future<Output = LossReason>,
-    work: F,
+    work: Pin<&mut F>,
     span: Span,
 ) -> Result<F::Output, LossReason> {
     let mut lost = pin!(lost);

@@ -27,7 +27,16 @@ struct Inner {
     message: String,
     held_by: Option<HeldBy>,
     loss: Option<LossReason>,
+    work: WorkState,
     source: Option<Arc<dyn std::error::Error + Send + Sync>>,
+}
+
+/// How far the caller's work got before the error.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WorkState {
+    NotStarted,
+    Cancelled,
+    Finished,
 }
 
 /// Kind of an [`Error`].
@@ -54,7 +63,7 @@ pub enum ErrorKind {
     Denied,
     /// The `Locks` handle was closed.
     Closed,
-    /// The wait was cancelled from another thread.
+    /// The wait was cancelled from another thread, or the runtime of spawned work shut down.
     Cancelled,
     /// The store sent an unexpected response.
     Protocol,
@@ -73,7 +82,7 @@ pub enum Effect {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum LossReason {
-    /// The lease expired before a renewal was confirmed.
+    /// The lease expired before a renewal was confirmed, or reached its [maximum hold time](crate::Lock::at_most).
     Expired,
     /// The store reported that the lease is not held: it expired there, or an operator broke it.
     NotHeld,
@@ -84,9 +93,43 @@ pub enum LossReason {
 }
 
 impl Error {
+    /// Kind of the error.
+    pub fn kind(&self) -> ErrorKind {
+        self.0.kind
+    }
+
+    /// Returns true if a retry may succeed without any intervention.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::TimedOut | ErrorKind::Contended)
+    }
+
+    /// Returns true if the operation may have taken effect despite the error, or may still do so. For
+    /// [`run`](crate::Lock::run) and its variants, that includes work that was started.
+    pub fn may_have_taken_effect(&self) -> bool {
+        self.0.effect == Effect::Unknown
+    }
+
+    /// The holder of the lock, for [`ErrorKind::Contended`] where the store knows it.
+    pub fn held_by(&self) -> Option<&HeldBy> {
+        self.0.held_by.as_ref()
+    }
+
+    /// Reason of the loss, for [`ErrorKind::Lost`].
+    pub fn loss(&self) -> Option<LossReason> {
+        self.0.loss
+    }
+
+    /// Returns true if the work of [`run`](crate::Lock::run) or one of its variants ran to its end, although
+    /// the lease was lost. Its output is discarded, and it may have overlapped with another holder, but
+    /// repeating it would do it twice. Returns false if the work was cancelled or never started.
+    pub fn work_finished(&self) -> bool {
+        self.0.work == WorkState::Finished
+    }
+
     /// Creates an error. `message` should be one line that says what failed and why.
     pub fn new(kind: ErrorKind, effect: Effect, message: impl Into<String>) -> Error {
-        Error(Arc::new(Inner { kind, effect, message: message.into(), held_by: None, loss: None, source: None }))
+        let (message, work) = (message.into(), WorkState::NotStarted);
+        Error(Arc::new(Inner { kind, effect, message, held_by: None, loss: None, work, source: None }))
     }
 
     /// Creates an error for an operation that certainly had no effect.
@@ -123,34 +166,28 @@ impl Error {
         Error::refused(ErrorKind::Contended, message).change(|inner| inner.held_by = held_by)
     }
 
+    /// Creates a [`Lost`](ErrorKind::Lost) error that names its lock.
+    pub(crate) fn lost(name: &str, reason: LossReason, why: impl fmt::Display) -> Error {
+        Error::refused(ErrorKind::Lost, format!("the lease was lost on {name:?}: {why}"))
+            .change(|inner| inner.loss = Some(reason))
+    }
+
+    /// Records how far the caller's work got.
+    pub(crate) fn with_work(self, work: WorkState) -> Error {
+        let text = match work {
+            WorkState::NotStarted => return self,
+            WorkState::Cancelled => "; the work was cancelled",
+            WorkState::Finished => "; the work ran to its end",
+        };
+        self.change(|inner| {
+            inner.message.push_str(text);
+            (inner.effect, inner.work) = (Effect::Unknown, work);
+        })
+    }
+
     fn change(mut self, change: impl FnOnce(&mut Inner)) -> Error {
         change(Arc::make_mut(&mut self.0));
         self
-    }
-
-    /// Kind of the error.
-    pub fn kind(&self) -> ErrorKind {
-        self.0.kind
-    }
-
-    /// Returns true if a retry may succeed without any intervention.
-    pub fn is_retryable(&self) -> bool {
-        matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::TimedOut | ErrorKind::Contended)
-    }
-
-    /// Returns true if the operation may have taken effect despite the error, or may still do so.
-    pub fn may_have_taken_effect(&self) -> bool {
-        self.0.effect == Effect::Unknown
-    }
-
-    /// The holder of the lock, for [`ErrorKind::Contended`] where the store knows it.
-    pub fn held_by(&self) -> Option<&HeldBy> {
-        self.0.held_by.as_ref()
-    }
-
-    /// Reason of the loss, for [`ErrorKind::Lost`].
-    pub fn loss(&self) -> Option<LossReason> {
-        self.0.loss
     }
 }
 
@@ -214,7 +251,7 @@ impl From<Error> for io::Error {
 impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            LossReason::Expired => "no renewal was confirmed before it expired",
+            LossReason::Expired => "no renewal was confirmed before it expired, or it reached its time limit",
             LossReason::NotHeld => "the lock was broken or has expired",
             LossReason::SessionEnded => "the store session ended",
             LossReason::Released => "it was released",

@@ -126,5 +126,5 @@ fn a_dropped_guard_has_released_its_lock_and_written_its_minimum_hold() {
 fn run_releases_the_lock_after_a_panic() {
     let locks = locks();
     std::panic::catch_unwind(|| locks.lock("a").run(|_| panic!("the job fails"))).unwrap_err();
-    assert_eq!(locks.lock("a").try_run(|guard| guard.is_valid()).unwrap(), Some(true));
+    assert_eq!(locks.lock("a").run_or_skip(|guard| guard.is_valid()).unwrap().into_option(), Some(true));
 }

@@ -17,7 +17,7 @@ async fn run_has_released_the_lock_when_it_returns_or_panics() {
         let job = here.lock("a").hold_at_least(60 * SECOND);
         std::panic::AssertUnwindSafe(job.run(async |_| panic!("the job fails"))).catch_unwind().await.unwrap_err();
         assert!(there.inspect("a").await.unwrap()[0].vacant);
-        assert_eq!(job.try_run(async |_| "ran").await.unwrap(), None);
+        assert_eq!(job.run_or_skip(async |_| "ran").await.unwrap().into_option(), None);
     }
 }
 

@@ -1,0 +1,143 @@
+//! [`Leases`]: supervises work under the leases of any kind of guard.
+
+use std::future::{Future, pending, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
+use std::task::Poll;
+use std::thread;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{join_all, select_all};
+use tracing::Span;
+use tracing::field::Empty;
+
+use super::guard::sealed::Held;
+use super::held_lease::HeldLease;
+use super::validity::run_while;
+use crate::words::error::WorkState;
+use crate::words::{Error, ErrorKind, LossReason, Result};
+use crate::{observe, runtime};
+
+/// A guard of one or several leases.
+pub(crate) trait HasLeases {
+    fn leases(&self) -> Leases<'_>;
+}
+
+impl<T: Held> HasLeases for T {
+    fn leases(&self) -> Leases<'_> {
+        Leases(vec![self.lease()])
+    }
+}
+
+/// How supervised work ended: with its output, with a panic, or with an error that names the lost lock and says
+/// how far the work got.
+pub(crate) type Ended<T> = Result<thread::Result<T>>;
+
+/// The leases of one guard. Work is passed in pinned, because an `async fn` stores a future argument twice.
+pub(crate) struct Leases<'a>(pub(super) Vec<&'a HeldLease>);
+
+impl Leases<'_> {
+    /// Polls `work` until it ends or a lease is lost. The caller must drop it before releasing.
+    pub(crate) async fn run<W: Future>(&self, mut work: Pin<&mut W>) -> Ended<W::Output> {
+        let (mut state, mut output) = (WorkState::NotStarted, None);
+        let held = {
+            let step = pin!(poll_fn(|context| {
+                state = WorkState::Cancelled;
+                // The caller resumes the panic, so no broken state is observed.
+                output = Some(match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))) {
+                    Ok(Poll::Pending) => return Poll::Pending,
+                    Ok(Poll::Ready(output)) => Ok(output),
+                    Err(panic) => Err(panic),
+                });
+                Poll::Ready(())
+            }));
+            run_while(|| self.loss(), self.lost(), step, self.span()).await
+        };
+        match output {
+            Some(output) => self.finished(output, held.err()),
+            None => Err(self.loss_error(held.expect_err("BUG: work without an output was cancelled"), state)),
+        }
+    }
+
+    /// Polls `work` to its end, even if a lease is lost meanwhile.
+    pub(crate) async fn run_to_completion<W: Future>(&self, work: Pin<&mut W>) -> Ended<W::Output> {
+        let span = self.start()?;
+        let output = observe::in_span(&span, AssertUnwindSafe(work).catch_unwind()).await;
+        self.finish(&span, output)
+    }
+
+    /// Calls `work` on this thread.
+    #[cfg(feature = "blocking")]
+    pub(crate) fn run_blocking<T>(&self, work: impl FnOnce() -> T) -> Ended<T> {
+        let span = self.start()?;
+        let output = span.in_scope(|| catch_unwind(AssertUnwindSafe(work)));
+        self.finish(&span, output)
+    }
+
+    fn start(&self) -> Result<Span> {
+        match self.loss() {
+            Some(reason) => Err(self.loss_error(reason, WorkState::NotStarted)),
+            None => Ok(self.span()),
+        }
+    }
+
+    fn finish<T>(&self, span: &Span, output: thread::Result<T>) -> Ended<T> {
+        let loss = self.loss();
+        observe::note_failure(span, loss);
+        self.finished(output, loss)
+    }
+
+    fn finished<T>(&self, output: thread::Result<T>, loss: Option<LossReason>) -> Ended<T> {
+        match loss {
+            Some(reason) if output.is_ok() => Err(self.loss_error(reason, WorkState::Finished)),
+            _ => Ok(output),
+        }
+    }
+
+    /// The reason for the first lost lease.
+    pub(super) fn loss(&self) -> Option<LossReason> {
+        self.0.iter().find_map(|lease| lease.validity().check().err())
+    }
+
+    fn loss_error(&self, reason: LossReason, state: WorkState) -> Error {
+        let named = self.0.iter().find_map(|lease| lease.validity().require().err());
+        named.unwrap_or_else(|| reason.into()).with_work(state)
+    }
+
+    /// Waits until a lease is lost.
+    pub(super) async fn lost(&self) -> LossReason {
+        match self.0.len() {
+            0 => pending().await,
+            1 => self.0[0].validity().lost().await,
+            _ => select_all(self.0.iter().map(|lease| Box::pin(lease.validity().lost()))).await.0,
+        }
+    }
+
+    /// The span of work that runs under these leases.
+    pub(crate) fn span(&self) -> Span {
+        match self.0[..] {
+            [lease] => lease.validity().work_span(),
+            _ => tracing::debug_span!(
+                "while_held",
+                leasehold.locks = self.0.len(),
+                error.type = Empty,
+                otel.status_code = Empty,
+            ),
+        }
+    }
+
+    /// Releases all leases. A loss is reported in preference to an unconfirmed release.
+    pub(crate) async fn release(&self) -> Result<()> {
+        if self.0.len() == 1 {
+            return self.0[0].release_in_place().await;
+        }
+        let released = runtime::on_any_runtime(join_all(self.0.iter().map(|lease| lease.release_in_place()))).await;
+        let errors = released.into_iter().filter_map(Result::err);
+        errors.min_by_key(|error| error.kind() != ErrorKind::Lost).map_or(Ok(()), Err)
+    }
+
+    /// Releases in the background whatever has not been released.
+    pub(super) fn abandon(&self) {
+        self.0.iter().for_each(|lease| lease.abandon());
+    }
+}
