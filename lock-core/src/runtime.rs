@@ -76,7 +76,7 @@ pub(crate) fn for_engine() -> Result<Handle> {
 }
 
 /// True if tokio's clock was paused, and so is not the system's.
-fn is_clock_of_test() -> bool {
+pub(crate) fn is_clock_of_test() -> bool {
     let before = std::time::Instant::now();
     let tokio = tokio::time::Instant::now().into_std();
     tokio < before || tokio > std::time::Instant::now()

@@ -87,22 +87,26 @@ impl Terms {
         })
     }
 
-    pub(super) fn check_ttl(ttl: Duration) -> Result<()> {
+    pub(crate) fn check_ttl(ttl: Duration) -> Result<()> {
         match (Self::MIN_TTL..=Self::MAX_TTL).contains(&ttl) {
             true => Ok(()),
             false => Err(Error::invalid_config(format!("the TTL {ttl:?} is out of range: expected 10 ms to 30 days"))),
         }
     }
 
+    pub(crate) fn check_margin(margin: Duration, ttl: Duration) -> Result<()> {
+        match margin < ttl {
+            true => Ok(()),
+            false => Err(Error::invalid_config(format!(
+                "the margin {margin:?} leaves no validity within the TTL {ttl:?}; use a smaller margin or a longer TTL"
+            ))),
+        }
+    }
+
     fn check(&self, margin: Duration) -> Result<()> {
         let refused = |text| Err(Error::invalid_config(text));
         Self::check_ttl(self.ttl)?;
-        if margin >= self.ttl {
-            return refused(format!(
-                "the margin {margin:?} leaves no validity within the TTL {:?}; use a smaller margin",
-                self.ttl
-            ));
-        }
+        Self::check_margin(margin, self.ttl)?;
         for (what, time) in [("lock-delay", Some(self.lock_delay)), ("minimum hold time", self.hold_at_least)] {
             if let Some(time) = time.filter(|time| *time > Self::MAX_TTL) {
                 return refused(format!("the {what} {time:?} is too long: the limit is 30 days"));
@@ -194,7 +198,8 @@ macro_rules! terms_methods {
         /// string because each class creates its own time series.
         ///
         /// ```
-        /// # let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+        /// # use lock_core as leasehold;
+        /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
         /// # let number = 42;
         /// let lock = locks.lock(format!("invoice/{number}")).class("invoice");
         /// ```

@@ -1,6 +1,7 @@
 //! [`Config`]: named profiles of stores, for a program's own configuration file.
 
 mod environment;
+mod same_server;
 mod write;
 
 use std::collections::BTreeMap;
@@ -10,17 +11,21 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, de};
 
+use self::same_server::is_same_server;
 use super::connect::Connect;
 use super::likely_mistake::{parse_duration, warn_of_mistake, warn_of_other_locks};
 use super::redact::redact_value;
 use super::registry::Registry;
 use super::url::{StoreUrl, parse_host};
+use crate::locks::settings::DEFAULT_TTL;
+use crate::locks::terms::Terms;
 use crate::words::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result, WaitStyle};
 
 /// Named store profiles, read from the `locks` section of your configuration file in any serde format. Other
-/// sections are ignored.
+/// sections are ignored. As a field of your own settings, it needs `#[serde(flatten)]`.
 ///
 /// ```
+/// # use lock_core as leasehold;
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let text = r#"
 ///     [locks.reports]
@@ -34,9 +39,9 @@ use crate::words::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result
 ///     purpose = "correctness"
 ///     require = { records-survive = ["minority-loss"], waiting = "queued" }
 /// "#;
-/// let config: lock_core::Config = toml::from_str(text)?;
+/// let config: leasehold::Config = toml::from_str(text)?;
 ///
-/// let registry = lock_core::Registry::new().with(lock_core::MemoryDriver);
+/// let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
 /// let connect = config.connect(&registry, "reports")?; // … .await?, where the store was compiled in
 /// let unknown = config.connect(&registry, "raports").unwrap_err();
 /// assert!(unknown.to_string().contains("available profiles: ledger, reports"));
@@ -44,7 +49,8 @@ use crate::words::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result
 /// ```
 ///
 /// An environment variable such as `LEASEHOLD_LOCKS_LEDGER_URL` overrides the store of the profile `ledger`.
-/// The profile name is uppercased, and characters other than letters and digits become `_`.
+/// The profile name is uppercased, and characters other than letters and digits become `_`. The profile's
+/// `password-file` then applies only if the server is the same; `LEASEHOLD_LOCKS_LEDGER_PASSWORD_FILE` names another.
 ///
 /// An unknown key in a profile is a deserialization error. `Debug` hides passwords, but a deserialization
 /// error may quote the offending line. `Serialize` writes `***` for passwords and tokens; to include them,
@@ -70,27 +76,30 @@ pub struct Profile {
     /// The store URL. Set exactly one of this, [`url_env`](Profile::url_env) and [`store`](Profile::store).
     pub url: Option<String>,
     /// The name of an environment variable that contains the store URL.
+    #[serde(alias = "url_env")]
     pub url_env: Option<String>,
     /// The store's URL, in parts.
     pub store: Option<StoreParts>,
     /// A file that contains the password, such as a mounted secret, used if the URL has none. It is read
     /// when the store is opened, and a trailing newline is ignored.
+    #[serde(alias = "password_file")]
     pub password_file: Option<PathBuf>,
     /// Purpose of the locks; by default efficiency.
     pub purpose: Purpose,
     /// The default TTL, such as `30s`.
     #[serde(deserialize_with = "time")]
     pub ttl: Option<Duration>,
-    /// The default wait limit, such as `1m 30s`. Unlimited if unset.
+    /// The default wait limit, such as `1m 30s`. Unlimited if unset. Elections ignore it.
     #[serde(deserialize_with = "time")]
     pub wait: Option<Duration>,
     /// The timeout for one call to the store, such as `500ms`.
-    #[serde(deserialize_with = "time")]
+    #[serde(deserialize_with = "time", alias = "call_timeout")]
     pub call_timeout: Option<Duration>,
     /// The safety margin: how long before its expiry in the store a lease is treated as lost.
     #[serde(deserialize_with = "time")]
     pub margin: Option<Duration>,
     /// A human-readable description of the holders.
+    #[serde(alias = "holder_info")]
     pub holder_info: Option<String>,
     /// Further requirements on the store.
     pub require: Option<Require>,
@@ -141,9 +150,11 @@ pub enum Purpose {
 #[non_exhaustive]
 pub struct Require {
     /// Faults that the record of a held lock must survive, such as `["crash", "fail-over"]`.
+    #[serde(alias = "records_survive")]
     pub records_survive: Faults,
     /// Faults that the order of fencing tokens must survive; an empty list requires only that there
     /// are tokens.
+    #[serde(alias = "tokens_survive")]
     pub tokens_survive: Option<Faults>,
     /// How a lease must end, such as `{ ttl = "boot-time" }` or `"connection"`.
     pub expiry: Option<Expiry>,
@@ -152,6 +163,7 @@ pub struct Require {
     /// Features that the store must support beyond exclusive locks, such as `["read", "permits"]`.
     pub offers: Offers,
     /// True if the store must keep run records.
+    #[serde(alias = "run_records")]
     pub run_records: bool,
     /// Requirements on leases, such as `{ longest-ttl = "30m", outlives-process = true }`.
     pub leases: LeaseNeeds,
@@ -165,7 +177,7 @@ impl Config {
     /// # Errors
     ///
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the profile does not exist (the message lists
-    /// those that do) or has no store.
+    /// those that do), or as for [`Profile::connect`].
     pub fn connect(&self, registry: &Registry, profile: &str) -> Result<Connect> {
         self.profile(profile)?
             .connect(registry)
@@ -181,11 +193,18 @@ impl Config {
     pub fn profile(&self, name: &str) -> Result<Profile> {
         let Some(found) = self.locks.get(name) else {
             let known: Vec<_> = self.locks.keys().map(String::as_str).collect();
-            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            return Err(Error::invalid_config(format!("unknown lock profile {name:?}; available profiles: {known}")));
+            let known = match known.is_empty() {
+                true => " (no `locks` section was read; a `Config` field needs `#[serde(flatten)]`); available \
+                         profiles: none"
+                    .to_owned(),
+                false => format!("; available profiles: {}", known.join(", ")),
+            };
+            return Err(Error::invalid_config(format!("unknown lock profile {name:?}{known}")));
         };
+        let password_file = environment::password_file_of(name);
+        let found = &Profile { password_file: password_file.clone().or(found.password_file.clone()), ..found.clone() };
         Ok(match environment::override_of(name)? {
-            Some(url) => Profile { url: Some(url), url_env: None, store: None, ..found.clone() },
+            Some(url) => found.with_store(name, url, password_file.is_some()),
             None => {
                 if let Some(path) = found.relative_sqlite_path() {
                     warn_of_other_locks(format_args!(
@@ -212,18 +231,7 @@ impl Profile {
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the URL is missing, duplicated or invalid, or
     /// if a variable or file that it needs is missing.
     pub fn store_url(&self) -> Result<StoreUrl> {
-        let url: StoreUrl = match (&self.url, &self.url_env, &self.store) {
-            (Some(url), None, None) => parse_url(url)?,
-            (None, Some(variable), None) => parse_url(&environment::required(variable)?)?,
-            (None, None, Some(parts)) => parts.to_url()?,
-            (None, None, None) => {
-                return Err(Error::invalid_config("no store is configured: set `url`, `url-env` or `store`"));
-            }
-            _ => {
-                let text = "more than one store is configured: set only one of `url`, `url-env` and `store`";
-                return Err(Error::invalid_config(text));
-            }
-        };
+        let url = self.configured_url()?;
         match &self.password_file {
             Some(file) if url.password().is_none() => {
                 let (user, password) = (url.user().unwrap_or_default().to_owned(), crate::kit::read_secret(file)?);
@@ -241,6 +249,45 @@ impl Profile {
         }
     }
 
+    /// This profile with another store. `password_is_for_it` says that the password file came with that store.
+    fn with_store(&self, name: &str, url: String, password_is_for_it: bool) -> Profile {
+        let mut profile = Profile { url: None, url_env: None, store: None, ..self.clone() };
+        // An invalid URL is reported when it is used.
+        if let (Some(file), Ok(new)) = (&self.password_file, url.parse::<StoreUrl>()) {
+            let is_local = ["sqlite", "memory"].contains(&new.scheme());
+            let had_no_store = self.url.is_none() && self.url_env.is_none() && self.store.is_none();
+            let is_same = || self.configured_url().is_ok_and(|old| is_same_server(&old, &new));
+            if is_local || !(password_is_for_it || had_no_store || is_same()) {
+                profile.password_file = None;
+                if !is_local && new.password().is_none() {
+                    warn_of_mistake(format_args!(
+                        "the password file {} is not used, because the environment names another server for the \
+                         profile {name:?}; if that server needs a password, set {}",
+                        file.display(),
+                        environment::password_file_variable(name)
+                    ));
+                }
+            }
+        }
+        Profile { url: Some(url), ..profile }
+    }
+
+    /// The store URL without the password file.
+    fn configured_url(&self) -> Result<StoreUrl> {
+        Ok(match (&self.url, &self.url_env, &self.store) {
+            (Some(url), None, None) => parse_url(url)?,
+            (None, Some(variable), None) => parse_url(&environment::required(variable)?)?,
+            (None, None, Some(parts)) => parts.to_url()?,
+            (None, None, None) => {
+                return Err(Error::invalid_config("no store is configured: set `url`, `url-env` or `store`"));
+            }
+            _ => {
+                let text = "more than one store is configured: set only one of `url`, `url-env` and `store`";
+                return Err(Error::invalid_config(text));
+            }
+        })
+    }
+
     fn relative_sqlite_path(&self) -> Option<&str> {
         let in_url = self.url.as_deref().and_then(|url| url.trim().trim_start_matches("jdbc:").strip_prefix("sqlite:"));
         let in_parts = self.store.as_ref().filter(|store| store.scheme == "sqlite").map(|store| store.path.as_str());
@@ -254,8 +301,11 @@ impl Profile {
     ///
     /// # Errors
     ///
-    /// As for [`store_url`](Profile::store_url).
+    /// As for [`store_url`](Profile::store_url), and if the TTL is out of range or not above the margin.
     pub fn connect(&self, registry: &Registry) -> Result<Connect> {
+        let ttl = self.ttl.unwrap_or(DEFAULT_TTL);
+        Terms::check_ttl(ttl)?;
+        Terms::check_margin(self.margin.unwrap_or_default(), ttl)?;
         let mut connect = Connect::new(registry.clone(), Ok(self.store_url()?));
         if self.purpose == Purpose::Correctness {
             connect = connect.require(Guarantees::FOR_CORRECTNESS);

@@ -19,11 +19,12 @@ use crate::words::{Effect, Error, ErrorKind, Guarantees, Result};
 /// A builder for a store connection. Configure it, then `.await` it.
 ///
 /// ```
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-/// let registry = lock_core::Registry::new().with(lock_core::MemoryDriver);
+/// # use lock_core as leasehold;
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+/// let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
 /// let locks = registry.connect("memory:").holder_info("nightly").await?;
 /// let refused = registry.connect("memory:").for_correctness().await.unwrap_err();
-/// assert_eq!(refused.kind(), lock_core::ErrorKind::TooWeak);
+/// assert_eq!(refused.kind(), leasehold::ErrorKind::TooWeak);
 /// # Ok(()) }
 /// ```
 ///
@@ -122,7 +123,11 @@ impl Registry {
 /// and the URL has none, or the other way round.
 fn ask_for_kind(error: Error, scheme: &str) -> Error {
     match error.kind() {
-        ErrorKind::TimedOut => {
+        ErrorKind::TimedOut if runtime::is_clock_of_test() => {
+            let text = format!("{error}; tokio's clock is paused, which works only with in-memory stores");
+            Error::refused(ErrorKind::TimedOut, text)
+        }
+        ErrorKind::TimedOut if scheme != "sqlite" => {
             let text = format!("{error}; check that a {scheme}: server is listening at this host and port");
             Error::refused(ErrorKind::TimedOut, text)
         }

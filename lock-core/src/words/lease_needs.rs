@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 /// store does not know before it grants a lease.
 ///
 /// ```
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
+/// # use lock_core as leasehold;
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
 /// # use std::time::Duration;
-/// use lock_core::{Guarantees, LeaseNeeds};
+/// use leasehold::{Guarantees, LeaseNeeds};
 ///
-/// # let registry = lock_core::Registry::new().with(lock_core::MemoryDriver);
+/// # let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
 /// let needs = LeaseNeeds::NONE.longest_ttl(Duration::from_secs(1800)).outlives_process();
 /// let locks = registry.connect("memory:").require(Guarantees::NONE.leases(needs)).await?;
 /// # Ok(()) }
@@ -26,25 +27,34 @@ use serde::{Deserialize, Serialize};
 pub struct LeaseNeeds {
     /// A TTL that the store must not raise to its minimum.
     #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "shortest_ttl")]
     pub shortest_ttl: Option<Duration>,
     /// A TTL, including any lock delay, that the store must neither lower nor refuse.
     #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "longest_ttl")]
     pub longest_ttl: Option<Duration>,
     /// A [`hold_at_least`](crate::Lock::hold_at_least) that must be possible.
     #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "longest_hold")]
     pub longest_hold: Option<Duration>,
     /// A minimum hold must be possible, and must not last longer than asked.
+    #[serde(alias = "exact_hold")]
     pub exact_hold: bool,
     /// A lease must stay in force after its process exits, as [`detach`](crate::LockGuard::detach) needs.
+    #[serde(alias = "outlives_process")]
     pub outlives_process: bool,
     /// Each lease must have its own TTL, as [`as_holder`](crate::Lock::as_holder) and
     /// [`extend_holder`](crate::Locks::extend_holder) need.
+    #[serde(alias = "individual_ttl")]
     pub individual_ttl: bool,
     /// The only reader must be able to upgrade even while a writer waits.
+    #[serde(alias = "upgrade_before_waiters")]
     pub upgrade_before_waiters: bool,
     /// [`HeldBy`](crate::HeldBy) must always have `held_for` and `remaining`.
+    #[serde(alias = "holder_times")]
     pub holder_times: bool,
     /// Every valid [`LockName`](crate::LockName) must be accepted.
+    #[serde(alias = "any_name")]
     pub any_name: bool,
 }
 

@@ -1,6 +1,7 @@
 //! The environment variables that a profile uses.
 
 use std::env::{self, VarError};
+use std::path::PathBuf;
 
 use crate::open::likely_mistake::warn_of_other_locks;
 use crate::words::{Error, Result};
@@ -21,8 +22,21 @@ pub(super) fn override_of(profile: &str) -> Result<Option<String>> {
 
 /// The name of that variable.
 fn override_variable(profile: &str) -> String {
+    variable(profile, "URL")
+}
+
+/// The password file that the environment names for a profile, if it does.
+pub(super) fn password_file_of(profile: &str) -> Option<PathBuf> {
+    env::var_os(password_file_variable(profile)).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+pub(super) fn password_file_variable(profile: &str) -> String {
+    variable(profile, "PASSWORD_FILE")
+}
+
+fn variable(profile: &str, key: &str) -> String {
     let letter = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
-    format!("LEASEHOLD_LOCKS_{}_URL", profile.chars().map(letter).collect::<String>())
+    format!("LEASEHOLD_LOCKS_{}_{key}", profile.chars().map(letter).collect::<String>())
 }
 
 /// The value of a variable that must be set.

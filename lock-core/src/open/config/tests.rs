@@ -219,3 +219,73 @@ fn a_misplaced_secret_is_not_part_of_an_error() {
     let shown = format!("{} {profile:?}", profile.store_url().unwrap_err());
     assert!(shown.contains("`url =`") && !shown.contains("hunter2"), "{shown}");
 }
+
+#[test]
+fn override_gets_the_password_only_for_the_same_server() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "secret").unwrap();
+    for (store, url, gets_password) in [
+        ("url = 'redis://app@a'", "redis://app@a/2?prefix=x", true),
+        ("url = 'redis://app@a'", "rediss://app@a", true),
+        ("url = 'etcd://app@a,b/x'", "etcd://app@b/y", true),
+        ("store = { scheme = 'postgres', hosts = ['a'] }", "postgresql://app@a/db", true),
+        ("", "redis://a", true),
+        ("", "sqlite:/x/locks.db", false),
+        ("url = 'redis://app@a'", "sqlite:/x/locks.db", false),
+        ("url = 'redis://app@a'", "memory:", false),
+        ("url = 'redis://app@a'", "redis://app@b", false),
+        ("url = 'redis://app@a'", "redis://app@a:7000", false),
+        ("url = 'redis://app@a'", "postgres://app@a", false),
+        ("url = 'rediss://app@a'", "redis://app@a", false),
+        ("url = 'etcd://app@a'", "etcd://app@a,b", false),
+        ("url = 'postgres://app@a/db'", "postgres:///db", false),
+        ("url = 'postgres://app@a/db'", "postgres://app@a/db?host=b", false),
+        ("url = 'redis+unix:///a.sock'", "redis+unix:///b.sock", false),
+        ("url-env = 'LEASEHOLD_TEST_UNSET'", "redis://a", false),
+    ] {
+        let profile = profile(&format!("{store}\npassword-file = {:?}", file.path()));
+        let swapped = profile.with_store("p", url.to_owned(), false).store_url().unwrap();
+        assert_eq!(swapped.password(), gets_password.then_some("secret"), "from {store} to {url}");
+    }
+    let profile = profile(&format!("url = 'redis://a'\npassword-file = {:?}", file.path()));
+    assert_eq!(profile.with_store("p", "redis://b".into(), true).store_url().unwrap().password(), Some("secret"));
+}
+
+#[test]
+fn unusable_ttl_or_margin_fails_at_connect() {
+    for (settings, says) in [
+        ("ttl = '1ms'", "out of range"),
+        ("ttl = '31days'", "out of range"),
+        ("ttl = '2s'\nmargin = '2s'", "leaves no validity"),
+        ("margin = '1m'", "leaves no validity"),
+    ] {
+        let config: Config = toml::from_str(&format!("[locks.p]\nurl = 'memory:'\n{settings}")).unwrap();
+        let error = config.connect(&Registry::new().with(MemoryDriver), "p").unwrap_err().to_string();
+        assert!(error.contains(says) && error.contains("\"p\""), "{error}");
+    }
+}
+
+#[test]
+fn keys_may_be_written_with_underscores() {
+    let text = "url-env = 'A'\npassword-file = 'f'\ncall-timeout = '1s'\nholder-info = 'x'\n\
+                require = { records-survive = ['crash'], tokens-survive = [], run-records = true, \
+                leases = { longest-ttl = '1m', exact-hold = true } }";
+    assert_eq!(format!("{:?}", profile(&text.replace('-', "_"))), format!("{:?}", profile(text)));
+}
+
+#[test]
+fn config_field_works_flattened_and_says_so_otherwise() {
+    #[derive(Deserialize)]
+    struct Flattened {
+        #[serde(flatten)]
+        locks: Config,
+    }
+    #[derive(Deserialize)]
+    struct Nested {
+        locks: Config,
+    }
+    let text = "port = 80\n[locks.p]\nurl = 'memory:'\nttl = '1s'";
+    toml::from_str::<Flattened>(text).unwrap().locks.profile("p").unwrap();
+    let error = toml::from_str::<Nested>(text).unwrap().locks.profile("p").unwrap_err();
+    assert!(error.to_string().contains("#[serde(flatten)]"), "{error}");
+}
