@@ -11,10 +11,11 @@ use crate::words::{Error, ErrorKind, Result};
 /// state, and cancellation is permanent.
 ///
 /// ```
-/// # fn main() -> lock_core::Result<()> {
-/// use lock_core::blocking::Cancellation;
+/// # use lock_core as leasehold;
+/// # fn main() -> leasehold::Result<()> {
+/// use leasehold::blocking::Cancellation;
 ///
-/// let locks = lock_core::Locks::new(lock_core::MemoryStore::new()).blocking();
+/// let locks = leasehold::Locks::new(leasehold::MemoryStore::new()).blocking();
 /// let guard = locks.lock("report").acquire()?;
 ///
 /// let stop = Cancellation::new();
@@ -22,7 +23,7 @@ use crate::words::{Error, ErrorKind, Result};
 /// let waiter = std::thread::spawn(move || lock.acquire());
 /// stop.cancel();
 /// let ended = waiter.join().expect("it does not panic").unwrap_err();
-/// assert_eq!(ended.kind(), lock_core::ErrorKind::Cancelled);
+/// assert_eq!(ended.kind(), leasehold::ErrorKind::Cancelled);
 /// guard.release()
 /// # }
 /// ```

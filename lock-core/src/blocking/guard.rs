@@ -66,10 +66,11 @@ impl<T: Held> BlockingGuard<T> {
     /// is an error even though the work completed.
     ///
     /// ```
-    /// # fn main() -> lock_core::Result<()> {
-    /// # let locks = lock_core::Locks::new(lock_core::MemoryStore::new()).blocking();
+    /// # use lock_core as leasehold;
+    /// # fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new()).blocking();
     /// let guard = locks.lock("import").acquire()?;
-    /// let rows = guard.while_held(|lease| -> lock_core::Result<u32> {
+    /// let rows = guard.while_held(|lease| -> leasehold::Result<u32> {
     ///     let mut rows = 0;
     ///     while rows < 1000 {
     ///         lease.check()?;

@@ -27,8 +27,9 @@ impl<G: Guard> Connect<G> {
     /// Connects, blocking the current thread, and returns a blocking handle.
     ///
     /// ```
-    /// # fn main() -> lock_core::Result<()> {
-    /// # let registry = lock_core::Registry::new().with(lock_core::MemoryDriver);
+    /// # use lock_core as leasehold;
+    /// # fn main() -> leasehold::Result<()> {
+    /// # let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
     /// let locks = registry.connect("memory:").holder_info("nightly").blocking()?;
     /// let guard = locks.lock("report").acquire()?;
     /// # guard.release()

@@ -1,11 +1,12 @@
 //! A blocking API for programs without an async runtime.
 //!
 //! ```
-//! # fn main() -> lock_core::Result<()> {
-//! # let registry = lock_core::Registry::new().with(lock_core::MemoryDriver);
+//! # use lock_core as leasehold;
+//! # fn main() -> leasehold::Result<()> {
+//! # let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
 //! let locks = registry.connect("memory:").blocking()?;
 //! let guard = locks.lock("nightly-report").wait(std::time::Duration::from_secs(5)).acquire()?;
-//! guard.while_held(|lease| -> lock_core::Result<()> {
+//! guard.while_held(|lease| -> leasehold::Result<()> {
 //!     for _chapter in 1..=3 {
 //!         lease.check()?; // between two steps: is it still ours?
 //!     }

@@ -49,14 +49,15 @@ impl Marks {
 /// not safe, because a stale holder could write between them.
 ///
 /// ```
-/// use lock_core::{ErrorKind, FenceMarks, FencingToken};
+/// # use lock_core as leasehold;
+/// use leasehold::{ErrorKind, FenceMarks, FencingToken};
 ///
 /// let (old, new): (FencingToken, FencingToken) = ("x.7.sqlite:6f0c".parse()?, "x.8.sqlite:6f0c".parse()?);
 /// let stored = ""; // no token was seen yet
 /// let stored = stored.parse::<FenceMarks>()?.admit(&new)?.to_string();
 /// let late = stored.parse::<FenceMarks>()?.admit(&old).unwrap_err();
 /// assert_eq!(late.kind(), ErrorKind::Fenced);
-/// # Ok::<(), lock_core::Error>(())
+/// # Ok::<(), leasehold::Error>(())
 /// ```
 ///
 /// The text form is the highest exclusive [token](FencingToken) seen, followed by a space and the

@@ -65,8 +65,9 @@ mod tests;
 /// from other realms are refused until you call [`adopt`](Fence::adopt).
 ///
 /// ```
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-/// use lock_core::{ErrorKind, Fence, FencingToken, LockName, Realm};
+/// # use lock_core as leasehold;
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+/// use leasehold::{ErrorKind, Fence, FencingToken, LockName, Realm};
 ///
 /// let fence = Fence::in_memory();
 /// let (invoice, realm) = (LockName::new("invoice/42")?, Realm::fresh("example"));

@@ -23,9 +23,10 @@ impl LockGuard {
     /// and existing [`Validity`](crate::Validity) views report it as released.
     ///
     /// ```
+    /// # use lock_core as leasehold;
     /// # use std::time::Duration;
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-    /// # let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let holder = locks.lock("deploy").ttl(Duration::from_secs(600)).fixed().acquire().await?.detach()?;
     /// // Later, possibly in another process:
     /// locks.extend_holder("deploy", holder, Duration::from_secs(1800)).await?;

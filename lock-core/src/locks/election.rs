@@ -33,8 +33,9 @@ description! {
     /// so its writes should carry its [epoch](Leader::epoch).
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-    /// let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let election = locks.election("scheduler");
     /// let mut seen = election.observe().await?;
     ///
@@ -115,8 +116,9 @@ impl<G: Guard> Election<G> {
     /// `work` is called once per term, so it must clone whatever its future takes ownership of.
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-    /// # let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let election = locks.election("scheduler");
     /// let jobs = election.lead("10.0.0.7", |leader| async move {
     ///     leader.proclaim("10.0.0.7: 3 jobs").await.map(|()| 3)

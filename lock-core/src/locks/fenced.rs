@@ -17,7 +17,8 @@ use crate::words::{FencingToken, Guarantees, Result, Share};
 /// compile, and neither does passing a read guard, whose token does not exclude other readers:
 ///
 /// ```compile_fail,E0308
-/// # use lock_core::{FencedGuard, LockGuard};
+/// # use lock_core as leasehold;
+/// # use leasehold::{FencedGuard, LockGuard};
 /// fn write_invoice(guard: &FencedGuard) {}
 /// fn with_an_unfenced_guard(guard: &LockGuard) {
 ///     write_invoice(guard);
@@ -25,7 +26,8 @@ use crate::words::{FencingToken, Guarantees, Result, Share};
 /// ```
 ///
 /// ```compile_fail,E0308
-/// # use lock_core::{FencedGuard, FencedReadGuard};
+/// # use lock_core as leasehold;
+/// # use leasehold::{FencedGuard, FencedReadGuard};
 /// fn write_invoice(guard: &FencedGuard) {}
 /// fn with_the_guard_of_a_reader(guard: &FencedReadGuard) {
 ///     write_invoice(guard);

@@ -16,9 +16,10 @@ description! {
     /// acquisition is a new holder.
     ///
     /// ```
+    /// # use lock_core as leasehold;
     /// # use std::time::Duration;
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-    /// let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let lock = locks.lock("nightly-report").ttl(Duration::from_secs(30)).wait(Duration::from_secs(5));
     /// let guard = lock.acquire().await?;
     /// assert!(lock.try_acquire().await?.is_none());
@@ -116,8 +117,9 @@ impl<G: Guard> Lock<G> {
     /// lock before the work begins, without a compiler warning:
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-    /// # let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// # let lock = locks.lock("report");
     /// if lock.try_acquire().await?.is_some() { /* wrong: nothing is held here */ }
     /// let Some(_) = lock.try_acquire().await? else { return Ok(()) }; // wrong: nothing is held after it

@@ -31,8 +31,9 @@ use crate::{engine, observe, runtime};
 /// one `Locks` per store.
 ///
 /// ```
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-/// let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+/// # use lock_core as leasehold;
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+/// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
 /// locks.lock("nightly-report").run(async |_guard| { /* the work */ }).await
 /// # }
 /// ```
@@ -321,12 +322,13 @@ impl<G: Guard> Locks<G> {
     /// its codes.
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-    /// # let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let findings = locks.diagnose().await?;
     /// findings.iter().for_each(|finding| println!("{finding}"));
     /// let worst = findings.iter().map(|finding| finding.severity).max();
-    /// # assert_eq!(worst, Some(lock_core::Severity::Info));
+    /// # assert_eq!(worst, Some(leasehold::Severity::Info));
     /// # Ok(()) }
     /// ```
     ///

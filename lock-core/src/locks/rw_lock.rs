@@ -17,8 +17,9 @@ description! {
     /// writer waits.
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-    /// let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let accounts = locks.rw_lock("accounts");
     /// let (one, other) = (accounts.read().await?, accounts.read().await?);
     /// assert!(accounts.try_write().await?.is_none());

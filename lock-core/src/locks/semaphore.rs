@@ -20,8 +20,9 @@ description! {
     /// A semaphore and a [`Lock`](crate::Lock) of the same name do not exclude each other.
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-    /// let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let render = locks.semaphore("render", 2);
     /// let (one, other) = (render.acquire().await?, render.acquire().await?);
     /// assert!(render.try_acquire().await?.is_none());

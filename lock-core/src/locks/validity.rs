@@ -20,7 +20,8 @@ use crate::{observe, runtime};
 /// deliberately not `Clone`, so that `guard.clone()` fails to compile instead of cloning the deref target:
 ///
 /// ```compile_fail,E0599
-/// # async fn f(lock: lock_core::Lock) -> lock_core::Result<()> {
+/// # use lock_core as leasehold;
+/// # async fn f(lock: leasehold::Lock) -> leasehold::Result<()> {
 /// let guard = lock.acquire().await?;
 /// let second_guard = guard.clone();
 /// # drop(second_guard); Ok(()) }

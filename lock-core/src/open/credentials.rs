@@ -27,15 +27,16 @@ pub struct Credentials {
 /// connection, which may be the library's background thread.
 ///
 /// ```
-/// use lock_core::{Credentials, CredentialsProvider};
+/// # use lock_core as leasehold;
+/// use leasehold::{Credentials, CredentialsProvider};
 ///
 /// let provider = CredentialsProvider::new(|| async {
 ///     let password = tokio::fs::read_to_string("/run/secrets/locks").await?;
 ///     Ok::<_, std::io::Error>(Credentials::new("app", password.trim_end()))
 /// });
-/// let url: lock_core::StoreUrl = "postgres://10.0.0.1/orders".parse()?;
+/// let url: leasehold::StoreUrl = "postgres://10.0.0.1/orders".parse()?;
 /// let url = url.with_credentials(provider);
-/// # drop(url); Ok::<_, lock_core::Error>(())
+/// # drop(url); Ok::<_, leasehold::Error>(())
 /// ```
 ///
 /// Two providers are equal if one is a clone of the other.

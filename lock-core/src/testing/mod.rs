@@ -1,9 +1,10 @@
 //! Test utilities: an in-memory test store, and fault injection for any store.
 //!
 //! ```
-//! # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-//! use lock_core::LossReason;
-//! use lock_core::testing::TestStore;
+//! # use lock_core as leasehold;
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+//! use leasehold::LossReason;
+//! use leasehold::testing::TestStore;
 //!
 //! let store = TestStore::new();
 //! let locks = store.locks();

@@ -16,11 +16,12 @@ use crate::words::{Faults, Guarantees, LockName, LossReason};
 /// It dereferences to [`Faulty`], whose methods inject faults into store calls:
 ///
 /// ```
+/// # use lock_core as leasehold;
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
-/// # async fn main() -> lock_core::Result<()> {
+/// # async fn main() -> leasehold::Result<()> {
 /// use std::time::Duration;
 ///
-/// use lock_core::testing::{Call, Disturbance, TestStore};
+/// use leasehold::testing::{Call, Disturbance, TestStore};
 ///
 /// let store = TestStore::new();
 /// let locks = store.locks();

@@ -59,7 +59,8 @@ set_of! {
     /// A set of [`Fault`]s.
     ///
     /// ```
-    /// use lock_core::{Fault, Faults};
+    /// # use lock_core as leasehold;
+    /// use leasehold::{Fault, Faults};
     /// const DURABLE: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss]);
     /// assert!(DURABLE.contains(Fault::Crash.into()) && !DURABLE.contains(Fault::FailOver.into()));
     /// ```

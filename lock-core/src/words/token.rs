@@ -78,12 +78,13 @@ impl fmt::Debug for Realm {
 /// percent-encoded. This form is canonical and stable, so it may be stored and compared as text.
 ///
 /// ```
-/// use lock_core::FencingToken;
+/// # use lock_core as leasehold;
+/// use leasehold::FencingToken;
 ///
 /// let token: FencingToken = "x.42.sqlite:6f0c".parse()?;
 /// assert_eq!((token.number(), token.realm().as_str()), (42, "sqlite:6f0c"));
 /// assert_eq!(token.to_string(), "x.42.sqlite:6f0c");
-/// # Ok::<(), lock_core::Error>(())
+/// # Ok::<(), leasehold::Error>(())
 /// ```
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FencingToken {

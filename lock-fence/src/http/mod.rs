@@ -5,8 +5,9 @@
 //! before the handler runs:
 //!
 //! ```
-//! use lock_core::{Fence, FencedGuard};
-//! use lock_fence::http::{FenceLayer, name_from_path, set_sequencer};
+//! # mod leasehold { pub use lock_core::*; pub use lock_fence::*; }
+//! use leasehold::{Fence, FencedGuard};
+//! use leasehold::http::{FenceLayer, name_from_path, set_sequencer};
 //!
 //! /// For the client: of `reqwest`, `hyper`, or whatever has a `HeaderMap`.
 //! fn prove(guard: &FencedGuard, headers: &mut http::HeaderMap) {

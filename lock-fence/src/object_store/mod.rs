@@ -36,11 +36,12 @@ const HISTORY: Attribute = Attribute::Metadata(Cow::Borrowed("leaseholdhistory")
 /// If more writes than that overtake it, it fails with an [unknown effect](Error::may_have_taken_effect).
 ///
 /// ```
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
+/// # mod leasehold { pub use lock_core::*; pub use lock_fence::*; }
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
 /// use std::sync::Arc;
 ///
-/// use lock_core::{ErrorKind, FencingToken};
-/// use lock_fence::object_store::FencedObjects;
+/// use leasehold::{ErrorKind, FencingToken};
+/// use leasehold::object_store::FencedObjects;
 /// use object_store::{memory::InMemory, path::Path};
 ///
 /// let (old, new): (FencingToken, FencingToken) = ("x.7.sqlite:6f0c".parse()?, "x.8.sqlite:6f0c".parse()?);

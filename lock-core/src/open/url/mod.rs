@@ -29,8 +29,9 @@ use crate::words::{Error, Result};
 /// typo has moved into the path.
 ///
 /// ```
-/// # fn main() -> lock_core::Result<()> {
-/// let url: lock_core::StoreUrl = "etcd://app:s3cret@10.0.0.1,10.0.0.2:2379/locks?connect_timeout=2s".parse()?;
+/// # use lock_core as leasehold;
+/// # fn main() -> leasehold::Result<()> {
+/// let url: leasehold::StoreUrl = "etcd://app:s3cret@10.0.0.1,10.0.0.2:2379/locks?connect_timeout=2s".parse()?;
 /// assert_eq!(url.hosts(), [("10.0.0.1".to_owned(), None), ("10.0.0.2".to_owned(), Some(2379))]);
 /// assert_eq!(url.to_string(), "etcd://app:***@10.0.0.1,10.0.0.2:2379/locks?connect_timeout=2s");
 /// # Ok(()) }
