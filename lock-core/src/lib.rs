@@ -124,8 +124,8 @@ pub use self::filesystem::Filesystem;
 pub use self::jobs::{Job, Period, Run, RunOutcome, RunRecord, Start};
 pub use self::locks::{
     AllOf, AnyOf, Election, Fenced, FencedGuard, FencedLeader, FencedLocks, FencedPermit, FencedReadGuard, Guard,
-    Leader, Lock, LockGuard, Locks, LocksBuilder, MultiGuard, Permit, ReadGuard, RwLock, Semaphore, Sequencer,
-    Validity,
+    Leader, Lock, LockGuard, Locks, LocksBuilder, MaybeRan, MultiGuard, Permit, ReadGuard, RwLock, Semaphore,
+    Sequencer, Validity,
 };
 pub use self::memory::{MemoryDriver, MemoryStore};
 pub use self::open::{
