@@ -51,8 +51,7 @@ fn a_sound_deployment_has_no_weakness() {
     assert_eq!(found(&redlock(&members.each_ref())), [""; 0]);
     assert_eq!(found(&patient(PostgresServer::start(&[]).url())), [""; 0]);
     assert_eq!(found(&patient(MariaDb::start(&[]).url())), [""; 0]);
-    let (consul, zk) = (Consul::start_steady(1), ZooKeeper::start(1));
-    assert_eq!(found(&patient(url_of("consul", &consul.endpoints()))), [""; 0]);
+    let zk = ZooKeeper::start(1);
     // Who has not logged in shares the locks with everybody.
     assert_eq!(found(&format!("zk://me:secret@{}/app", zk.endpoints()[0])), [""; 0]);
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
@@ -113,8 +112,6 @@ fn servers_that_do_not_sync_what_they_write_are_found() {
     assert!(found(&patient(url_of("etcd", &etcd.endpoints()))).contains(&"sync".to_owned()));
     let zk = ZooKeeper::start_configured(&["forceSync=no", "4lw.commands.whitelist=srvr,mntr"], &[]);
     assert_eq!(found(&format!("zk://me:secret@{}/app", zk.endpoints()[0])), ["sync"]);
-    let consul = Consul::start_in_memory();
-    assert_eq!(found(&patient(url_of("consul", &consul.endpoints()))), ["persistence"]);
     let memory = tempfile::tempdir_in("/dev/shm").unwrap();
     let place = Place::at(format!("sqlite:{}", memory.path().join("locks.db").display()));
     place.say(&["run", "made", "--", "true"]);
@@ -191,12 +188,11 @@ fn a_server_whose_clock_is_wrong_is_found() {
 
 #[test]
 fn a_ttl_that_the_servers_change_or_refuse_is_found() {
-    let (etcd, consul, zk) = (Etcd::start(1), Consul::start(1), ZooKeeper::start(1));
+    let (etcd, zk) = (Etcd::start(1), ZooKeeper::start(1));
     let members = [(); 3].map(|()| RedisServer::start(SOUND_REDIS));
     let zk = format!("zk://me:secret@{}/app", zk.endpoints()[0]);
     for (url, ttl, code) in [
         (patient(url_of("etcd", &etcd.endpoints())), "500ms", "shortest-ttl"),
-        (patient(url_of("consul", &consul.endpoints())), "50ms", "shortest-ttl"),
         (zk.clone(), "1s", "shortest-ttl"),
         (zk, "1h", "longest-ttl"),
         (redlock(&members.each_ref()), "1h", "longest-ttl"),
@@ -251,4 +247,14 @@ fn a_redis_that_answers_but_grants_no_lock_is_found_unless_the_diagnosis_is_read
 fn postgres_advisory_locks_with_numeric_names_are_tested_too() {
     let postgres = PostgresServer::start(&[]);
     assert_eq!(found_for(&(patient(postgres.url()) + "&mode=advisory"), TTL), [""; 0]);
+}
+
+#[test]
+fn consul_is_sound_except_in_memory_or_with_a_short_ttl() {
+    let consul = Consul::start_steady(1);
+    let url = patient(url_of("consul", &consul.endpoints()));
+    assert_eq!(found(&url), [""; 0]);
+    assert!(found_for(&url, "50ms").contains(&"shortest-ttl".to_owned()));
+    let consul = Consul::start_in_memory();
+    assert_eq!(found(&patient(url_of("consul", &consul.endpoints()))), ["persistence"]);
 }

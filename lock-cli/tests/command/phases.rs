@@ -2,9 +2,10 @@
 
 use std::os::unix::process::CommandExt as _;
 
+use lock_testkit::{Inconclusive, conclude};
 use rustix::process::{Signal, kill_process_group};
 
-use crate::place::{Place, Running, UNTIL_GO, is_ignored, runs, state, until};
+use crate::place::{Place, Running, UNTIL_GO, is_ignored, runs, until};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Phase {
@@ -12,7 +13,7 @@ enum Phase {
     Connecting,
     /// Another holder has the lock.
     Waiting,
-    /// The other holder has released the lock, and the store has not granted it yet.
+    /// The lock is free, and the store has not answered the request.
     Granting,
     /// The command runs, and dies from the signal.
     Running,
@@ -78,44 +79,24 @@ impl Case {
         Running::begin_saying(&mut command, std::fs::File::create(place.path("log")).unwrap().into())
     }
 
-    fn check(&self, template: &Place) {
-        let place = Place::new();
-        if self.phase != Phase::Connecting {
-            std::fs::copy(template.path("locks.db"), place.path("locks.db")).unwrap();
-        }
+    fn check(&self) {
+        let place = if self.phase == Phase::Connecting { Place::new() } else { Place::used() };
         let logs =
             |text: &str| until(&format!("{text} in {self:?}"), || place.read("log").contains(text).then_some(()));
         let pid = || place.line("pid").parse::<i32>().unwrap();
         let ends = |pid| until("the end of the command", || (!runs(pid)).then_some(()));
-        let mut holder = matches!(self.phase, Phase::Waiting | Phase::Granting)
-            .then(|| place.say(&["acquire", "--ttl", "1h", "demo"]).out);
-        let mut blocker = (self.phase == Phase::Connecting).then(|| place.block_store());
-
-        let release = |holder: String| {
-            assert_eq!(place.say(&["release", "demo", "--holder", holder.trim()]).code, Some(0), "{self:?}");
-        };
+        let holder = (self.phase == Phase::Waiting).then(|| place.say(&["acquire", "--ttl", "1h", "demo"]).out);
+        let mut blocker = matches!(self.phase, Phase::Connecting | Phase::Granting).then(|| place.block_store());
 
         let running = self.start(&place);
-        let suspend = || {
-            // It must not be stopped inside a transaction.
-            let _blocker = place.block_store();
-            running.signal(Signal::STOP);
-            until("a stopped leasehold", || (state(running.pid().as_raw_nonzero().get()) == Some('T')).then_some(()));
-        };
         match self.phase {
             Phase::Connecting => logs("phase=Connecting"),
-            Phase::Waiting => logs("phase=Waiting"),
-            Phase::Granting => {
-                logs("phase=Waiting");
-                suspend();
-                release(holder.take().unwrap());
-                blocker = Some(place.block_store());
-                running.signal(Signal::CONT);
-            }
+            Phase::Waiting => logs("waiting name=demo"),
+            Phase::Granting => logs("phase=Waiting"),
             Phase::Running | Phase::Handling | Phase::Draining => _ = pid(),
             Phase::Exited => {
                 let command = pid();
-                suspend();
+                running.suspend();
                 place.go();
                 ends(command);
             }
@@ -151,7 +132,9 @@ impl Case {
 
         let code = running.end().code;
         let context = format!("{self:?}\n{}", place.read("log"));
-        holder.into_iter().for_each(release);
+        if let Some(holder) = holder {
+            assert_eq!(place.say(&["release", "demo", "--holder", holder.trim()]).code, Some(0), "{context}");
+        }
         if self.phase == Phase::Connecting {
             assert_eq!(place.say(&["init"]).code, Some(0), "{context}");
         }
@@ -168,18 +151,44 @@ impl Case {
 
 #[test]
 fn every_signal_in_every_phase_leaves_the_lock_free() {
-    let template = &Place::used();
     std::thread::scope(|scope| {
         for command in COMMANDS {
             scope.spawn(move || {
                 for phase in PHASES {
                     for signal in SIGNALS.into_iter().filter(|signal| !is_ignored(*signal)) {
                         for (twice, to_group) in [(false, false), (false, true), (true, false), (true, true)] {
-                            Case { phase, signal, twice, to_group, command }.check(template);
+                            Case { phase, signal, twice, to_group, command }.check();
                         }
                     }
                 }
             });
         }
+    });
+}
+
+#[test]
+fn a_signal_while_the_start_is_recorded_leaves_the_period_to_other_hosts() {
+    conclude(|| {
+        let place = Place::new();
+        assert_eq!(place.say(&["run", "--once-for", "today", "other", "true"]).code, Some(0));
+        // A trigger makes the write of a record slow.
+        let db = rusqlite::Connection::open(place.path("locks.db")).unwrap();
+        db.execute_batch(
+            "create table n as with recursive c(i) as (select 1 union all select i + 1 from c limit 200) select i from c;
+             create trigger slow before insert on runs begin select sum(a.i + b.i + c.i) from n a, n b, n c; end",
+        )
+        .unwrap();
+        let case =
+            Case { phase: Phase::Running, signal: Signal::TERM, twice: false, to_group: false, command: COMMANDS[2] };
+        let running = case.start(&place);
+        until("the grant", || place.read("log").contains("acquired").then_some(()));
+        running.signal(Signal::TERM);
+        let (code, log) = (running.end().code, place.read("log"));
+        if log.split("received a signal").next().unwrap().contains("phase=Running") {
+            return Err(Inconclusive("the start was recorded before the signal arrived".into()));
+        }
+        let status = place.say(&["status", "--json", "demo"]).json();
+        assert!(code == Some(143) && status["held"] == false && status["runs"][0].is_null(), "{status}: {log}");
+        Ok(())
     });
 }

@@ -157,6 +157,12 @@ impl Running {
         rustix::process::kill_process(self.pid(), signal).unwrap();
     }
 
+    /// Stops the process until it gets SIGCONT.
+    pub(crate) fn suspend(&self) {
+        self.signal(rustix::process::Signal::STOP);
+        until("a stopped leasehold", || (state(self.pid().as_raw_nonzero().get()) == Some('T')).then_some(()));
+    }
+
     /// Waits until it has ended.
     pub(crate) fn end(mut self) -> Said {
         let child = self.0.as_mut().unwrap();

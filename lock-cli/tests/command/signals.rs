@@ -164,18 +164,22 @@ fn signalled_processes_that_are_still_ending_do_not_outlive_the_lease() {
 
 #[test]
 fn a_signal_that_arrives_with_the_exit_of_the_command_does_not_prevent_the_release() {
-    let place = Place::new();
-    let running = place.run(&["--hold-at-least", "1h", "demo"], &format!("echo $$ > pid; {UNTIL_GO}"));
-    let (command, leasehold) = (place.line("pid").parse().unwrap(), running.pid().as_raw_nonzero().get());
-    running.signal(Signal::STOP);
-    until("a stopped leasehold", || (state(leasehold) == Some('T')).then_some(()));
-    place.go();
-    until("the end of the command", || (!runs(command)).then_some(()));
-    running.signal(Signal::TERM);
-    running.signal(Signal::CONT);
-    let said = running.end();
-    assert_eq!((said.code, said.err.as_str()), (Some(0), ""));
-    assert_eq!(place.say(&["status", "--json", "demo"]).json()["vacant"], true, "the minimum hold was written");
+    // Which of the two events `leasehold` sees first varies.
+    for _ in 0..10 {
+        let place = Place::new();
+        let options = ["--ttl", "1h", "--once-for", "today", "demo"];
+        let running = place.run(&options, &format!("echo $$ > pid; {UNTIL_GO}"));
+        let command = place.line("pid").parse().unwrap();
+        running.suspend();
+        place.go();
+        until("the end of the command", || (!runs(command)).then_some(()));
+        running.signal(Signal::TERM);
+        running.signal(Signal::CONT);
+        let said = running.end();
+        assert_eq!((said.code, said.err.as_str()), (Some(0), ""));
+        let status = place.say(&["status", "--json", "demo"]).json();
+        assert!(status["held"] == false && status["runs"][0]["outcome"] == "succeeded", "{status}");
+    }
 }
 
 #[test]

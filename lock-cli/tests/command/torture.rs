@@ -1,14 +1,23 @@
 //! `leasehold torture`: locks under faults, and the report.
 
-use lock_testkit::{RedisServer, Release};
+use lock_testkit::{Inconclusive, RedisServer, Release, conclude};
 
 use crate::place::{Place, Said};
+
+/// Repeats a run that had too few leases or faults for a verdict. A run that found a violation has one.
+fn conclusive(command: &mut std::process::Command) -> Said {
+    conclude(|| match Said::of(command.output().unwrap()) {
+        said if said.out.starts_with("inconclusive run") => Err(Inconclusive(said.out.replace('\n', " "))),
+        said => Ok(said),
+    })
+}
 
 /// Runs it for some seconds; returns what it said, and the page.
 fn torture(place: &Place, words: &[&str]) -> (Said, String) {
     let report = place.path("report.html");
     let report = report.to_str().unwrap();
-    let said = place.say(&[&["torture", "--report", report, "--ttl", "1s", "--seed", "7"], words].concat());
+    let words = [&["torture", "--report", report, "--ttl", "1s", "--seed", "7"], words].concat();
+    let said = conclusive(&mut place.leasehold(&words));
     let page = std::fs::read_to_string(report).unwrap_or_default();
     (said, page)
 }
@@ -38,14 +47,16 @@ fn a_sound_store_keeps_its_locks_among_faults_and_the_page_shows_them() {
 fn a_store_that_forgets_at_a_fail_over_is_caught() {
     let place = Place::new();
     // Each run has some fail-overs; how they meet the holders is up to the machine.
-    for _ in 0..10 {
-        let (said, page) = torture(&place, &["--serve", "redis-replica", "--for", "10s"]);
-        if said.code == Some(1) && said.out.starts_with("locks were held twice") {
-            assert!(said.out.contains("for efficiency locks only"), "{said:?}");
-            return assert!(page.contains("Notable events"));
+    conclude(|| {
+        let (said, page) = torture(&place, &["--serve", "redis-replica", "--for", "20s"]);
+        if !said.out.starts_with("locks were held twice") {
+            assert!(matches!(said.code, Some(0 | 1)), "{said:?}");
+            return Err(Inconclusive("no failover caused two holders".into()));
         }
-    }
-    panic!("no double hold was found: this proves nothing");
+        assert!(said.code == Some(1) && said.out.contains("for efficiency locks only"), "{said:?}");
+        assert!(page.contains("Notable events"));
+        Ok(())
+    });
 }
 
 #[test]
@@ -118,6 +129,6 @@ fn keeps_its_locks(release: Release, store: &str) {
     // On a busy machine MySQL takes most of 20 s to restart, which leaves too few leases for a verdict.
     let length = if store == "mysql" { "45s" } else { "20s" };
     let mut command = place.leasehold(&["torture", "--serve", store, "--for", length, "--seed", "7"]);
-    let said = Said::of(command.env("LEASEHOLD_SERVER", release.name()).output().unwrap());
+    let said = conclusive(command.env("LEASEHOLD_SERVER", release.name()));
     assert!(said.code == Some(0) && said.out.starts_with("no lock violations found\n"), "{said:?}");
 }
