@@ -1,16 +1,20 @@
 //! [`Context`]: the deployment and the steps of a case.
 
+use std::collections::HashMap;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use lock_core::kit::locked;
 use lock_core::{
-    Attempt, Claim, Clock, Contention, FencingToken, Guarantees, HeldBy, Lease, LockName, LockStore, Locks, Moment,
-    ReleaseOutcome, RenewalBatch, RenewalOutcome, Session, Space,
+    Attempt, Claim, Clock, Contention, FencingToken, Guarantees, HeldBy, Holder, Lease, LockName, LockStore, Locks,
+    Moment, ReleaseOutcome, RenewalBatch, RenewalOutcome, Session, Space,
 };
 
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
 use crate::factory::{Deployment, Failure};
+use crate::precondition::{Missed, QueueOrder};
+use crate::requirement::Capabilities;
 
 /// A deployment that only this case uses, and the steps that many cases share.
 pub(crate) struct Context {
@@ -21,6 +25,9 @@ pub(crate) struct Context {
     pub(crate) ttl: Duration,
     /// The documented codes of findings; empty if they are not to be compared.
     pub(crate) finding_codes: &'static [&'static str],
+    has_leased_entries: bool,
+    /// When the lease of each claim that the case requested itself stops being valid.
+    leases: Mutex<HashMap<Holder, Moment>>,
 }
 
 /// A granted lease and its times.
@@ -34,11 +41,35 @@ pub(crate) struct GrantedLease {
 impl Context {
     pub(crate) fn new(
         deployment: Arc<dyn Deployment>,
-        guarantees: Guarantees,
+        capabilities: &Capabilities,
         ttl: Duration,
         finding_codes: &'static [&'static str],
     ) -> Context {
-        Context { deployment, guarantees, clock: Clock::system(), ttl, finding_codes }
+        let Capabilities { guarantees, has_leased_entries, .. } = *capabilities;
+        let (clock, leases) = (Clock::system(), Mutex::default());
+        Context { deployment, guarantees, clock, ttl, finding_codes, has_leased_entries, leases }
+    }
+
+    /// When the claim's lease stops being valid, after its last grant or renewal.
+    pub(crate) fn valid_until(&self, claim: &Claim) -> Option<Moment> {
+        locked(&self.leases).get(&claim.holder()).copied()
+    }
+
+    /// Passes on the result of a step that needs the claim's lease, which nothing renews in the background.
+    pub(crate) fn while_valid<T>(&self, claim: &Claim, result: Result<T, Failure>) -> Result<T, Failure> {
+        let now = self.clock.now();
+        result.map_err(|failure| match self.valid_until(claim) {
+            Some(end) if now >= end => {
+                Missed::Expired(format!("{failure}; the lease had expired {:.0?} earlier", now.since(end))).into()
+            }
+            _ => failure,
+        })
+    }
+
+    /// Call this before the first waiter joins the queue.
+    pub(crate) fn queue_order(&self) -> QueueOrder {
+        let first_lapse = self.clock.valid_until(self.clock.now(), Contention::ENTRY_TTL);
+        QueueOrder { clock: self.clock.clone(), first_lapse: self.has_leased_entries.then_some(first_lapse) }
     }
 
     pub(crate) fn deployment(&self) -> &dyn Deployment {
@@ -104,6 +135,7 @@ impl Context {
                     None => self.clock.valid_until(sent, lease.ttl),
                     Some(session) => self.session_valid_until(session),
                 };
+                locked(&self.leases).insert(claim.holder(), valid_until);
                 Ok(RequestOutcome::Granted(GrantedLease { lease, sent, valid_until }))
             }
         }
@@ -158,8 +190,11 @@ impl Context {
     /// Releases a lock that this claim must hold.
     pub(crate) async fn release_held(&self, store: &Arc<dyn LockStore>, claim: &Claim) -> CaseResult {
         let outcome = store.release(claim, Duration::ZERO).await?;
-        ensure!(outcome == ReleaseOutcome::Held, "the release of \"{}\" by its holder found {outcome:?}", claim.name());
-        Ok(())
+        let name = claim.name();
+        self.while_valid(
+            claim,
+            check!(outcome == ReleaseOutcome::Held, "the release of \"{name}\" by its holder found {outcome:?}"),
+        )
     }
 
     /// Renews one claim once. Returns when the renewal was sent, and its answer; fails if it was
@@ -172,6 +207,14 @@ impl Context {
         let batch = RenewalBatch::new(&self.clock, [claim.clone()]);
         let renewed = store.renew(&batch).await;
         let answer = batch.iter().next().and_then(|entry| entry.outcome());
+        let period = match answer {
+            Some(RenewalOutcome::HeldFor(ttl)) => Some((batch.sent(), ttl)),
+            Some(RenewalOutcome::HeldSince(earlier, ttl)) => Some((earlier.min(batch.sent()), ttl)),
+            Some(RenewalOutcome::NotHeld) | None => None,
+        };
+        if let Some((start, ttl)) = period {
+            locked(&self.leases).insert(claim.holder(), self.clock.valid_until(start, ttl));
+        }
         match (answer, renewed) {
             (Some(answer), _) => Ok((batch.sent(), answer)),
             (None, Err(error)) => Err(error.into()),
@@ -182,9 +225,13 @@ impl Context {
     /// Checks that the store shows this claim as the holder.
     pub(crate) async fn expect_holder(&self, store: &Arc<dyn LockStore>, claim: &Claim) -> Result<HeldBy, Failure> {
         let Some(by) = store.inspect(claim.name(), Space::Locks).await?.pop() else {
-            return Err(format!("\"{}\" is held, and the store shows nobody", claim.name()).into());
+            return self
+                .while_valid(claim, Err(format!("\"{}\" is held, and the store shows nobody", claim.name()).into()));
         };
-        ensure!(by.holder == Some(claim.holder()), "\"{}\" is shown with another holder: {by:?}", claim.name());
+        self.while_valid(
+            claim,
+            check!(by.holder == Some(claim.holder()), "\"{}\" is shown with another holder: {by:?}", claim.name()),
+        )?;
         Ok(by)
     }
 

@@ -5,14 +5,21 @@ use crate::factory::Failure;
 /// The result of a case: `Err` says how the store broke the promise.
 pub(crate) type CaseResult = Result<(), Failure>;
 
-/// Fails the case unless the condition holds.
-macro_rules! ensure {
+/// Evaluates to a [`CaseResult`] that is an error unless the condition holds.
+macro_rules! check {
     ($holds:expr, $($text:tt)+) => {
-        // Not a negation: an order of tokens is partial.
-        if $holds {} else {
-            return Err(format!("{} ({}:{})", format_args!($($text)+), file!(), line!()).into());
+        match $holds {
+            true => $crate::ensure::CaseResult::Ok(()),
+            false => Err(format!("{} ({}:{})", format_args!($($text)+), file!(), line!()).into()),
         }
     };
 }
 
-pub(crate) use ensure;
+/// Fails the case unless the condition holds.
+macro_rules! ensure {
+    ($($arguments:tt)+) => {
+        $crate::ensure::check!($($arguments)+)?
+    };
+}
+
+pub(crate) use {check, ensure};

@@ -9,9 +9,11 @@ use libtest_mimic::{Arguments, Trial};
 use crate::case::Case;
 use crate::cases;
 use crate::factory::Factory;
+use crate::report::Verdict;
 use crate::suite::Suite;
 
 /// Runs every case that applies to the store as a named test, and prints how many do not apply.
+/// It also prints a line that starts with `INCONCLUSIVE` for each attempt that missed a precondition.
 ///
 /// It takes the arguments that `cargo test` passes (filters, `--list`, `--exact`, `--test-threads`).
 /// The number of cases that run at a time is `--test-threads`, or `RUST_TEST_THREADS`, or four.
@@ -50,10 +52,14 @@ fn trials(configuration: &str, factory: Arc<dyn Factory>) -> Vec<Trial> {
         cases::all().partition(|case| case.skip_reason(&capabilities).is_none());
     eprintln!("{}: {} cases do not apply to this store", named("conformance"), inapplicable.len());
     let trial = |case: &'static Case| {
-        let suite = suite.clone();
-        Trial::test(named(case.name), move || {
-            let result = suite.run_case(case, &capabilities, &AtomicBool::new(false));
-            result.unwrap_or_else(|| Err("it was stopped".to_owned())).map_err(Into::into)
+        let (suite, name) = (suite.clone(), named(case.name));
+        Trial::test(name.clone(), move || {
+            let outcome = suite.run_case(case, &capabilities, &AtomicBool::new(false)).ok_or("it was stopped")?;
+            eprint!("{}", outcome.inconclusive_lines(&name));
+            match outcome.verdict {
+                Verdict::Failed(why) => Err(why.into()),
+                Verdict::Passed | Verdict::Ignored(_) => Ok(()),
+            }
         })
     };
     cases.into_iter().map(trial).collect()

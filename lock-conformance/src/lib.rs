@@ -41,6 +41,9 @@
 //! Cases that the store's [guarantees](lock_core::Guarantees) rule out are not run or counted. [`Suite`] runs
 //! the same cases from a program and returns a [`Report`], which says why each such case does not apply.
 //!
+//! A violation fails its case at once. An attempt that missed a precondition, such as a lease that had expired by
+//! the case's own clock, is [inconclusive](Outcome::inconclusive): it is reported, and the case is repeated.
+//!
 //! The crate also has tools for other tests. [`faults`] delays, drops and repeats store calls. [`contention`]
 //! generates histories of acquisitions, and [`history`] checks them. [`steps`] has helpers for tests on real
 //! servers, [`survive_rotation`] tests a password change, and [`try_fence`] tests a custom fence.
@@ -56,6 +59,7 @@ mod fence_trial;
 mod harness;
 pub mod history;
 mod killable_servers;
+mod precondition;
 mod report;
 mod requirement;
 mod rotation;

@@ -19,6 +19,17 @@ pub struct Outcome {
     pub verdict: Verdict,
     /// Its duration.
     pub took: Duration,
+    /// The missed precondition of each inconclusive attempt. A case fails after four of them.
+    pub inconclusive: Vec<String>,
+    /// The longest time for which the machine was overloaded during the last attempt.
+    pub longest_stall: Duration,
+}
+
+impl Outcome {
+    /// A line for each inconclusive attempt.
+    pub(crate) fn inconclusive_lines(&self, name: &str) -> String {
+        self.inconclusive.iter().map(|reason| format!("INCONCLUSIVE {name}: {reason}\n")).collect()
+    }
 }
 
 /// The verdict of a case.
@@ -54,6 +65,7 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for outcome in &self.outcomes {
+            f.write_str(&outcome.inconclusive_lines(outcome.case))?;
             match &outcome.verdict {
                 Verdict::Passed => writeln!(f, "passed   {} ({:.1?})", outcome.case, outcome.took)?,
                 Verdict::Failed(why) => writeln!(f, "FAILED   {} ({:.1?}): {why}", outcome.case, outcome.took)?,

@@ -59,14 +59,15 @@ impl Context {
     ) -> Result<Vec<HeldBy>, Failure> {
         let (name, space) = (claims[0].name(), claims[0].share().space());
         let shown = store.inspect(name, space).await?;
-        ensure!(shown.len() == claims.len(), "\"{name}\" has {} holders, and is shown with {shown:?}", claims.len());
         let mut holders = Vec::new();
         for claim in claims {
             let by = shown.iter().find(|by| by.holder == Some(claim.holder()) && !by.vacant);
-            let by = by.ok_or_else(|| format!("a holder of \"{name}\" is not shown: {shown:?}"))?;
+            let by = by.ok_or_else(|| format!("a holder of \"{name}\" is not shown: {shown:?}").into());
+            let by = self.while_valid(claim, by)?;
             ensure!(is_same_part(by.share, claim.share()), "a holder of {} is shown with {}", claim.share(), by.share);
             holders.push(by.clone());
         }
+        ensure!(shown.len() == claims.len(), "\"{name}\" has {} holders, and is shown with {shown:?}", claims.len());
         Ok(holders)
     }
 

@@ -1,62 +1,40 @@
-//! [`StallMonitor`]: measures stalls of the machine.
+//! [`StallMonitor`]: measures whether the machine is overloaded.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Measures scheduling delays of this machine while a case runs. A failure during a delay that is
-/// long compared to the TTL says nothing about the store.
+/// Measures overload while a case runs: how late a sleeping thread wakes, and for how long the kernel reports the CPUs
+/// or the disk as saturated.
 ///
-/// The scheduler favours a thread that sleeps, as this monitor does, and lets a server wait that
-/// needs the processor for longer. So the delay of a server is estimated, by the number of those
-/// that want to run. A server also waits for its disk, so a time in which the disk is saturated counts too.
+/// It uses neither the store nor leasehold's background thread, so blocked renewals do not look like overload.
 pub(crate) struct StallMonitor {
     longest: Arc<AtomicU64>,
     stopped: Arc<AtomicBool>,
 }
 
-/// Sleep between two measurements.
-const TICK_INTERVAL: Duration = Duration::from_millis(5);
-
-/// Number of ticks between two looks at the run queue.
-const TICKS_PER_LOOK: u32 = 20;
-
-/// Processor time that a server needs for its part in a step, at most: a Java server does, while it
-/// is still compiling itself.
-const SERVER_BURST: Duration = Duration::from_millis(10);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 impl StallMonitor {
-    /// Starts to measure; with `servers` also the delays of those that the store may have.
-    pub(crate) fn start(servers: bool) -> StallMonitor {
-        let stall = StallMonitor { longest: Arc::default(), stopped: Arc::default() };
-        let (longest, over) = (stall.longest.clone(), stall.stopped.clone());
+    pub(crate) fn start() -> StallMonitor {
+        let monitor = StallMonitor { longest: Arc::default(), stopped: Arc::default() };
+        let (longest, stopped) = (monitor.longest.clone(), monitor.stopped.clone());
         std::thread::spawn(move || {
-            let note = |delay: Duration| longest.fetch_max(delay.as_nanos() as u64, Ordering::Relaxed);
-            let mut disk = DiskStall::default();
-            for tick in 0_u32.. {
-                if over.load(Ordering::Relaxed) {
-                    break;
-                }
+            let note = |stall: Duration| longest.fetch_max(stall.as_nanos() as u64, Ordering::Relaxed);
+            let mut resources = [Pressure::new("/proc/pressure/cpu", 0.8), Pressure::new("/proc/pressure/io", 0.5)];
+            while !stopped.load(Ordering::Relaxed) {
                 let before = Instant::now();
-                std::thread::sleep(TICK_INTERVAL);
-                note(before.elapsed().saturating_sub(TICK_INTERVAL));
-                if servers && tick % TICKS_PER_LOOK == 0 {
-                    note(server_delay().unwrap_or_default());
-                    note(disk.sample().unwrap_or_default());
-                    // All cases of a program renew on this one thread.
-                    if let Ok(background) = lock_core::runtime::background() {
-                        let (longest, sent) = (longest.clone(), Instant::now());
-                        background.spawn(async move {
-                            longest.fetch_max(sent.elapsed().as_nanos() as u64, Ordering::Relaxed)
-                        });
-                    }
+                for resource in &mut resources {
+                    note(resource.sample().unwrap_or_default());
                 }
+                std::thread::sleep(SAMPLE_INTERVAL);
+                note(before.elapsed().saturating_sub(SAMPLE_INTERVAL));
             }
         });
-        stall
+        monitor
     }
 
-    /// The longest time that a ready thread had to wait.
+    /// The longest stall so far.
     pub(crate) fn longest(&self) -> Duration {
         Duration::from_nanos(self.longest.load(Ordering::Relaxed))
     }
@@ -68,31 +46,28 @@ impl Drop for StallMonitor {
     }
 }
 
-/// Measures for how long tasks have been waiting for I/O nearly all the time.
-#[derive(Default)]
-struct DiskStall {
-    /// When it was last sampled, and the system's total waiting time then.
+/// Linux's pressure stall information for one resource.
+struct Pressure {
+    path: &'static str,
+    /// The share of time with waiting tasks from which the resource counts as saturated.
+    threshold: f64,
+    /// The time of the last sample, and the total waiting time then.
     last: Option<(Instant, Duration)>,
-    length: Duration,
+    saturated_for: Duration,
 }
 
-impl DiskStall {
-    /// The length of the current stall; `None` where the system does not report I/O pressure.
+impl Pressure {
+    fn new(path: &'static str, threshold: f64) -> Pressure {
+        Pressure { path, threshold, last: None, saturated_for: Duration::ZERO }
+    }
+
+    /// Returns for how long the resource has been saturated, or `None` if the system does not report it.
     fn sample(&mut self) -> Option<Duration> {
-        let pressure = std::fs::read_to_string("/proc/pressure/io").ok()?;
+        let pressure = std::fs::read_to_string(self.path).ok()?;
         let total = Duration::from_micros(pressure.lines().next()?.split_once("total=")?.1.parse().ok()?);
         let (then, before) = self.last.replace((Instant::now(), total))?;
-        let is_stalled = total.saturating_sub(before) >= then.elapsed() / 2;
-        self.length = if is_stalled { self.length + then.elapsed() } else { Duration::ZERO };
-        Some(self.length)
+        let is_saturated = total.saturating_sub(before) >= then.elapsed().mul_f64(self.threshold);
+        self.saturated_for = if is_saturated { self.saturated_for + then.elapsed() } else { Duration::ZERO };
+        Some(self.saturated_for)
     }
-}
-
-/// Estimate of the time that a server waits for its burst of processor time; `None` where the system
-/// does not tell how many want to run.
-fn server_delay() -> Option<Duration> {
-    let load = std::fs::read_to_string("/proc/loadavg").ok()?;
-    let running: u32 = load.split(' ').nth(3)?.split('/').next()?.parse().ok()?;
-    let processors = std::thread::available_parallelism().ok()?.get();
-    Some(SERVER_BURST * running / u32::try_from(processors).ok()?)
 }

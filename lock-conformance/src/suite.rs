@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
 use std::time::{Duration, Instant};
 
 use lock_core::TokenRaiser;
@@ -14,6 +14,7 @@ use crate::cases::queue::has_leased_entries;
 use crate::context::Context;
 use crate::ensure::CaseResult;
 use crate::factory::{Factory, Failure};
+use crate::precondition::Missed;
 use crate::report::{Outcome, Report, Verdict};
 use crate::requirement::Capabilities;
 use crate::stall_monitor::StallMonitor;
@@ -28,8 +29,8 @@ pub struct Suite {
     filter: Option<String>,
 }
 
-/// Number of repetitions of a case after the machine stalled, each with twice the TTL.
-const MAX_STALL_RETRIES: u32 = 3;
+/// A case fails after this many inconclusive attempts.
+const MAX_ATTEMPTS: usize = 4;
 
 impl Suite {
     /// A suite of all cases for this store.
@@ -91,12 +92,10 @@ impl Suite {
             for _ in 0..self.threads {
                 scope.spawn(|| {
                     while let Some(case) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        let started = Instant::now();
-                        let Some(verdict) = self.verdict(case, &capabilities, &stop) else { return };
-                        if self.to_first_failure && matches!(verdict, Verdict::Failed(_)) {
+                        let Some(outcome) = self.run_case(case, &capabilities, &stop) else { return };
+                        if self.to_first_failure && matches!(outcome.verdict, Verdict::Failed(_)) {
                             stop.store(true, Ordering::Relaxed);
                         }
-                        let outcome = Outcome { case: case.name, verdict, took: started.elapsed() };
                         outcomes.lock().unwrap_or_else(PoisonError::into_inner).push(outcome);
                     }
                 });
@@ -129,45 +128,42 @@ impl Suite {
         probed
     }
 
-    fn verdict(&self, case: &Case, capabilities: &Capabilities, stop: &AtomicBool) -> Option<Verdict> {
+    /// Runs one case until it concludes; `None` if the run was stopped. A violation is never repeated.
+    pub(crate) fn run_case(&self, case: &Case, capabilities: &Capabilities, stop: &AtomicBool) -> Option<Outcome> {
+        static SERVERS: RwLock<()> = RwLock::new(());
         if stop.load(Ordering::Relaxed) {
             return None;
         }
-        if let Some(why) = case.skip_reason(capabilities) {
-            return Some(Verdict::Ignored(why));
-        }
-        Some(match self.run_case(case, capabilities, stop)? {
-            Ok(()) => Verdict::Passed,
-            Err(why) => Verdict::Failed(why),
-        })
-    }
-
-    /// Runs one case; `None` if the run was stopped. A failure while the machine stalled does not
-    /// count: the case runs again with longer times.
-    pub(crate) fn run_case(
-        &self,
-        case: &Case,
-        capabilities: &Capabilities,
-        stop: &AtomicBool,
-    ) -> Option<Result<(), String>> {
-        // This case keeps the servers too busy to renew the short leases of the others.
-        static SERVERS: std::sync::RwLock<()> = std::sync::RwLock::new(());
-        let is_heavy = case.name == "renewal::of_a_thousand_entries_answers_all";
-        let _turn = if is_heavy { (Some(SERVERS.write()), None) } else { (None, Some(SERVERS.read())) };
-        let mut ttl = self.factory.ttl();
-        for repeat in 0.. {
-            // Who wants to know only whether a case fails, as of a store that is broken on purpose, has no
-            // server, and is answered at once.
-            let stall = StallMonitor::start(!self.to_first_failure);
-            let result = self.run_once(case, capabilities, ttl, stop)?;
-            let Err(failure) = result else { return Some(Ok(())) };
-            let stalled = stall.longest();
-            if repeat == MAX_STALL_RETRIES || stalled < ttl / 8 {
-                return Some(Err(failure.to_string()));
+        let (started, mut ttl) = (Instant::now(), self.factory.ttl());
+        let (mut inconclusive, mut longest_stall) = (Vec::new(), Duration::ZERO);
+        let verdict = loop {
+            if let Some(why) = case.skip_reason(capabilities) {
+                break Verdict::Ignored(why);
             }
-            ttl *= 2;
-        }
-        None
+            // This case keeps the servers too busy to renew the short leases of the others. And the others may be
+            // the reason why a case does not conclude.
+            let runs_alone = case.name == "renewal::of_a_thousand_entries_answers_all" || inconclusive.len() >= 2;
+            let _turn = if runs_alone { (Some(SERVERS.write()), None) } else { (None, Some(SERVERS.read())) };
+            let monitor = StallMonitor::start();
+            let result = self.run_once(case, capabilities, ttl, stop)?;
+            longest_stall = monitor.longest();
+            let Err(failure) = result else { break Verdict::Passed };
+            match Missed::of(&failure) {
+                Some(Missed::Expired(reason)) => {
+                    inconclusive.push(reason);
+                    ttl *= 2;
+                }
+                // The TTL stays, because a longer one would hide a store that delays its renewals.
+                Some(Missed::Late(reason)) if longest_stall >= ttl / 4 => {
+                    inconclusive.push(format!("{reason}; the machine was overloaded for {longest_stall:.0?}"));
+                }
+                _ => break Verdict::Failed(failure.to_string()),
+            }
+            if inconclusive.len() == MAX_ATTEMPTS {
+                break Verdict::Failed(format!("no conclusion in {MAX_ATTEMPTS} attempts; the last: {failure}"));
+            }
+        };
+        Some(Outcome { case: case.name, verdict, took: started.elapsed(), inconclusive, longest_stall })
     }
 
     /// Runs one case on its own thread and runtime, so that a case that hangs or blocks its thread
@@ -180,8 +176,7 @@ impl Suite {
         stop: &AtomicBool,
     ) -> Option<CaseResult> {
         let (sender, receiver) = mpsc::channel();
-        let (factory, case, guarantees, deadline) =
-            (self.factory.clone(), *case, capabilities.guarantees, self.deadline);
+        let (factory, case, capabilities, deadline) = (self.factory.clone(), *case, *capabilities, self.deadline);
         std::thread::spawn(move || {
             let result = catch_unwind(AssertUnwindSafe(|| {
                 let runtime = runtime()?;
@@ -192,7 +187,7 @@ impl Suite {
                             None => factory.deploy().await?,
                         };
                         let codes = factory.finding_codes();
-                        (case.run)(Context::new(deployment, guarantees, ttl, codes)).await
+                        (case.run)(Context::new(deployment, &capabilities, ttl, codes)).await
                     };
                     let late = || format!("it came to no end within {deadline:.0?}").into();
                     tokio::time::timeout(deadline, result).await.unwrap_or_else(|_| Err(late()))

@@ -10,6 +10,7 @@ use crate::context::{Context, name, until};
 use crate::ensure::{CaseResult, ensure};
 use crate::factory::Failure;
 use crate::faults::{Call, Disturbance, Faulty};
+use crate::precondition::expect_valid;
 use crate::requirement::Requirement;
 
 cases! { "conversion";
@@ -158,8 +159,7 @@ async fn to_a_reader_whose_reply_never_came_is_renewed(cx: Context) -> CaseResul
     let writer = locks.rw_lock("job").write().await?;
     let validity = writer.validity();
     let converting = tokio::spawn(writer.downgrade());
-    until_converted(&b, Share::Read).await;
-    expect_renewed(&cx, &validity).await?;
+    expect_renewed(&cx, &b, Share::Read, &validity).await?;
     faulty.heal();
     converting.await??.release().await?;
     cx.expect_free(&b, &name("job")).await
@@ -171,18 +171,24 @@ async fn to_a_writer_whose_reply_never_came_is_renewed(cx: Context) -> CaseResul
     let reader = locks.rw_lock("job").read().await?;
     let validity = reader.validity();
     let converting = tokio::spawn(reader.try_upgrade());
-    until_converted(&b, Share::Write).await;
-    expect_renewed(&cx, &validity).await?;
+    expect_renewed(&cx, &b, Share::Write, &validity).await?;
     faulty.heal();
     converting.await??.map_err(|_| "asked for again, a conversion was refused")?.release().await?;
     cx.expect_free(&b, &name("job")).await
 }
 
-/// Checks that a lease is kept beyond its TTL.
-async fn expect_renewed(cx: &Context, validity: &lock_core::Validity) -> CaseResult {
-    tokio::time::sleep(cx.ttl * 2).await;
-    ensure!(validity.is_valid(), "it was not renewed while its share was unknown: {:?}", validity.check());
-    Ok(())
+/// Checks that a lease is kept beyond its TTL after the store has converted it.
+async fn expect_renewed(
+    cx: &Context,
+    store: &Arc<dyn LockStore>,
+    to: Share,
+    validity: &lock_core::Validity,
+) -> CaseResult {
+    tokio::select! {
+        () = until_converted(store, to) => tokio::time::sleep(cx.ttl * 2).await,
+        _ = validity.lost() => {}
+    }
+    expect_valid(validity, "a guard whose share is unknown")
 }
 
 async fn to_a_writer_succeeds_alone(cx: Context) -> CaseResult {

@@ -131,18 +131,13 @@ async fn expect_survival(cx: Context, fault: Fault) -> CaseResult {
     let holder = cx.claim(&job);
     // It stays open: a fault that comes while a store closes in an orderly way would show less.
     let before = cx.open().await?;
-    let granted = cx.expect_granted(&before, &holder).await?;
+    cx.expect_granted(&before, &holder).await?;
     cx.deployment().inflict(fault).await?;
     let store = cx.open().await?;
-    let refused = cx.expect_held(&store, &cx.claim(&job)).await;
-    // The lease may have ended if the fault took longer than it.
-    if cx.clock.now() < granted.valid_until {
-        refused?;
-        cx.expect_holder(&store, &holder).await?;
-        cx.release_held(&store, &holder).await?;
-        cx.expect_free(&store, &job).await?;
-    }
-    Ok(())
+    cx.while_valid(&holder, cx.expect_held(&store, &cx.claim(&job)).await)?;
+    cx.expect_holder(&store, &holder).await?;
+    cx.release_held(&store, &holder).await?;
+    cx.expect_free(&store, &job).await
 }
 
 async fn survives_a_crash(cx: Context) -> CaseResult {

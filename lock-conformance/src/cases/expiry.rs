@@ -61,7 +61,7 @@ async fn asking_again_gives_a_full_ttl(cx: Context) -> CaseResult {
     let claim = cx.short_claim(&job);
     cx.expect_granted(&a, &claim).await?;
     tokio::time::sleep(cx.ttl / 2).await;
-    let again = cx.expect_granted(&a, &claim).await?;
+    let again = cx.while_valid(&claim, cx.expect_granted(&a, &claim).await)?;
     if matches!(cx.guarantees.expiry, Some(Expiry::Ttl(_))) {
         ensure!(again.lease.ttl >= cx.ttl, "asked for {:?}, and given {:?}", cx.ttl, again.lease.ttl);
     }

@@ -67,9 +67,10 @@ async fn a_queueing_claim_takes_a_place_that_newcomers_respect(cx: Context) -> C
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let (holder, waiter, newcomer) = (cx.claim(&job), cx.queueing_claim(&job), cx.claim(&job));
     cx.expect_granted(&a, &holder).await?;
+    let order = cx.queue_order();
     cx.expect_held(&b, &waiter).await?;
     cx.release_held(&a, &holder).await?;
-    cx.expect_held(&a, &newcomer).await?;
+    order.check(cx.expect_held(&a, &newcomer).await)?;
     cx.acquire_within(&b, &waiter, cx.prompt_timeout()).await?;
     cx.release_held(&b, &waiter).await
 }

@@ -6,7 +6,7 @@ use lock_core::{BreakMode, Locks, Space};
 
 use crate::case::cases;
 use crate::context::{Context, name};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
 use crate::requirement::Requirement;
 
 cases! { "inspection";
@@ -203,7 +203,8 @@ async fn breaking_uses_up_a_token(cx: Context) -> CaseResult {
     let mut claim = claim;
     for how in [BreakMode::Now, BreakMode::Revoke] {
         let seen = cx.expect_holder(&store, &claim).await?;
-        let broken = store.break_lock(&job, &seen, how).await?.ok_or("the holder that was seen was not evicted")?;
+        let broken = store.break_lock(&job, &seen, how).await?;
+        let broken = cx.while_valid(&claim, broken.ok_or_else(|| "the holder that was seen was not evicted".into()))?;
         let used = broken.token.ok_or("breaking used up no token")?;
         ensure!(used > last, "{how:?} used up {used}, after {last}");
         claim = cx.short_claim(&job);
@@ -218,7 +219,8 @@ async fn a_revoked_lock_is_free_when_the_old_lease_would_have_ended(cx: Context)
     let evicted = cx.short_claim(&job);
     let granted = cx.expect_granted(&a, &evicted).await?;
     let seen = cx.expect_holder(&b, &evicted).await?;
-    b.break_lock(&job, &seen, BreakMode::Revoke).await?.ok_or("the holder that was seen was not evicted")?;
+    let broken = b.break_lock(&job, &seen, BreakMode::Revoke).await?;
+    cx.while_valid(&evicted, check!(broken.is_some(), "the holder that was seen was not evicted"))?;
     let next = cx.claim(&job);
     cx.acquire_within(&b, &next, granted.lease.ttl + cx.expiry_timeout()).await?;
     ensure!(cx.clock.now() >= granted.valid_until, "granted to another while the evicted holder may still believe");

@@ -7,7 +7,7 @@ use lock_core::{LockName, LockStore, Moment, Offer, ReleaseOutcome, RenewalOutco
 
 use crate::case::cases;
 use crate::context::{Context, name};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
 use crate::requirement::Requirement;
 
 cases! { "linger";
@@ -56,11 +56,9 @@ async fn may_be_longer_than_the_lease(cx: Context) -> CaseResult {
     let claim = cx.short_claim(&job);
     cx.expect_granted(&a, &claim).await?;
     let sent = cx.clock.now();
-    // On a machine that stalls the lease may have ended; then nothing is blocked.
-    if a.release(&claim, cx.ttl * 2).await? == ReleaseOutcome::Held {
-        expect_free_after(&cx, &b, &job, sent, cx.ttl * 2).await?;
-    }
-    Ok(())
+    let found = a.release(&claim, cx.ttl * 2).await?;
+    cx.while_valid(&claim, check!(found == ReleaseOutcome::Held, "the release of a holder found {found:?}"))?;
+    expect_free_after(&cx, &b, &job, sent, cx.ttl * 2).await
 }
 
 async fn is_shown_as_vacant(cx: Context) -> CaseResult {

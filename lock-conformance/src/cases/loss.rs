@@ -7,8 +7,9 @@ use lock_core::{BreakMode, ErrorKind, LossReason, Space};
 
 use crate::case::cases;
 use crate::context::{Context, name};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
 use crate::faults::{Call, Disturbance, Faulty};
+use crate::precondition::{Missed, expect_valid, while_renewed};
 use crate::requirement::Requirement;
 
 cases! { "loss";
@@ -64,7 +65,9 @@ async fn expect_loss_on_time_with(cx: Context, faulty: Arc<Faulty>, step: Distur
     ensure!(guard.remaining().is_zero(), "a lost guard has {:?} left", guard.remaining());
     let why = tokio::time::timeout(cx.expiry_timeout(), lost).await.map_err(|_| "nobody was told of the loss")??;
     ensure!(matches!(why, LossReason::Expired | LossReason::SessionEnded), "it was lost otherwise: {why}");
-    ensure!(faulty.calls(Call::Renew) > 0, "the lease was never renewed");
+    if faulty.calls(Call::Renew) == 0 {
+        return Err(Missed::Late("the lease was never renewed".into()).into());
+    }
     drop(guard);
     tokio::time::sleep(cx.ttl / 4).await;
     cx.expect_holder(&b, &next).await?;
@@ -110,7 +113,7 @@ async fn is_averted_when_the_store_answers_again_in_time(cx: Context) -> CaseRes
     let guard = cx.locks_on(faulty.clone()).lock("job").ttl(cx.ttl).acquire().await?;
     let until = cx.clock.now().after(guard.ttl() * 2);
     while cx.clock.now() < until {
-        guard.check().map_err(|why| format!("lost after two renewals that failed: {why}"))?;
+        expect_valid(&guard.validity(), "a guard with two failed renewals")?;
         tokio::time::sleep(cx.ttl / 10).await;
     }
     ensure!(faulty.calls(Call::Renew) > 2, "it was renewed {} times", faulty.calls(Call::Renew));
@@ -123,13 +126,18 @@ async fn comes_with_the_next_renewal_after_a_break(cx: Context) -> CaseResult {
     for how in [BreakMode::Now, BreakMode::Revoke] {
         let other = locks.lock("other").ttl(cx.ttl).acquire().await?;
         let guard = locks.lock("job").ttl(cx.ttl).wait(cx.prompt_timeout()).acquire().await?;
-        let seen = store.inspect(&job, Space::Locks).await?.pop().ok_or("a held lock is shown as free")?;
-        store.break_lock(&job, &seen, how).await?.ok_or("the holder that was seen was not evicted")?;
+        let seen = store.inspect(&job, Space::Locks).await?.pop();
+        let seen = while_renewed(&guard.validity(), seen.ok_or_else(|| "a held lock is shown as free".into()))?;
+        let broken = store.break_lock(&job, &seen, how).await?;
+        while_renewed(&guard.validity(), check!(broken.is_some(), "the holder that was seen was not evicted"))?;
         // Renewals are answered, so it is not lost by time.
         let lost = tokio::time::timeout(guard.ttl() * 2 + Duration::from_secs(5), guard.lost()).await;
         let why = lost.map_err(|_| format!("after {how:?} the guard is still believed in"))?;
-        ensure!(why == LossReason::NotHeld, "after {how:?} it was lost otherwise: {why}");
-        other.check().map_err(|why| format!("{how:?} of one lock lost another: {why}"))?;
+        while_renewed(
+            &guard.validity(),
+            check!(why == LossReason::NotHeld, "after {how:?} it was lost otherwise: {why}"),
+        )?;
+        expect_valid(&other.validity(), format_args!("after {how:?} of one lock, another"))?;
         other.release().await?;
     }
     Ok(())

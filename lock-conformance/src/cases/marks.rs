@@ -10,6 +10,7 @@ use crate::case::cases;
 use crate::context::{Context, RequestOutcome, name};
 use crate::ensure::{CaseResult, ensure};
 use crate::factory::Failure;
+use crate::precondition::Missed;
 use crate::requirement::Requirement;
 
 cases! { "marks";
@@ -87,27 +88,24 @@ async fn expect_reader_soon(cx: &Context, locks: &Locks) -> CaseResult {
 
 async fn a_waiting_writer_keeps_new_readers_out_also_when_nobody_holds(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
-    for _ in 0..MAX_LATE_READERS {
-        let (reader, late) = (cx.claim_of(&job, Share::Read), cx.claim_of(&job, Share::Read));
-        let writer = cx.queueing_claim_of(&job, Share::Write);
-        cx.expect_granted(&a, &reader).await?;
-        let asked = cx.clock.now();
-        let retry_after = cx.expect_held(&b, &writer).await?.retry_after;
-        let beside = cx.request(&a, &late).await?;
-        cx.release_held(&a, &reader).await?;
-        let alone = cx.request(&a, &late).await?;
-        let took = cx.clock.now().since(asked);
-        if let (RequestOutcome::Held(_), RequestOutcome::Held(_)) = (beside, alone) {
-            cx.acquire_within(&b, &writer, cx.prompt_timeout()).await?;
-            cx.release_held(&b, &writer).await?;
-            return cx.expect_free(&a, &job).await;
-        }
-        // The writer should have asked again by then.
-        ensure!(took >= retry_after, "a reader came after a writer that asks again in {retry_after:?}, at {took:?}");
-        a.release(&late, Duration::ZERO).await?;
-        b.release(&writer, Duration::ZERO).await?;
+    let (reader, late) = (cx.claim_of(&job, Share::Read), cx.claim_of(&job, Share::Read));
+    let writer = cx.queueing_claim_of(&job, Share::Write);
+    cx.expect_granted(&a, &reader).await?;
+    let asked = cx.clock.now();
+    let retry_after = cx.expect_held(&b, &writer).await?.retry_after;
+    let beside = cx.request(&a, &late).await?;
+    cx.release_held(&a, &reader).await?;
+    let alone = cx.request(&a, &late).await?;
+    let took = cx.clock.now().since(asked);
+    if let (RequestOutcome::Held(_), RequestOutcome::Held(_)) = (beside, alone) {
+        cx.acquire_within(&b, &writer, cx.prompt_timeout()).await?;
+        cx.release_held(&b, &writer).await?;
+        return cx.expect_free(&a, &job).await;
     }
-    Err("two requests always took longer than the time after which a writer is to ask again".into())
+    // The writer should have asked again by then.
+    ensure!(took >= retry_after, "a reader came after a writer that asks again in {retry_after:?}, at {took:?}");
+    Err(Missed::Expired(format!("two requests took {took:.0?}, and the writer was to ask again in {retry_after:?}"))
+        .into())
 }
 
 async fn a_reader_that_asks_again_is_served_beside_a_waiting_writer(cx: Context) -> CaseResult {
@@ -210,14 +208,15 @@ async fn a_queue_serves_readers_and_writers_in_order(cx: Context) -> CaseResult 
     // Those before the writer hold together.
     cx.expect_granted(&a, &first).await?;
     cx.expect_granted(&b, &second).await?;
+    let order = cx.queue_order();
     cx.expect_held(&a, &writer).await?;
-    cx.expect_held(&b, &third).await?;
-    cx.expect_held(&a, &fourth).await?;
+    order.check(cx.expect_held(&b, &third).await)?;
+    order.check(cx.expect_held(&a, &fourth).await)?;
     cx.release_held(&a, &first).await?;
     cx.expect_held(&a, &writer).await?;
-    cx.expect_held(&b, &third).await?;
+    order.check(cx.expect_held(&b, &third).await)?;
     cx.release_held(&b, &second).await?;
-    cx.expect_held(&b, &third).await?;
+    order.check(cx.expect_held(&b, &third).await)?;
     cx.acquire_within(&a, &writer, cx.prompt_timeout()).await?;
     cx.expect_held(&a, &fourth).await?;
     cx.release_held(&a, &writer).await?;

@@ -9,6 +9,7 @@ use crate::context::{Context, name};
 use crate::ensure::{CaseResult, ensure};
 use crate::factory::Failure;
 use crate::faults::{Call, Faulty};
+use crate::precondition::{expect_valid, while_renewed};
 use crate::requirement::Requirement;
 
 cases! { "publish";
@@ -96,8 +97,8 @@ async fn keeps_the_value_while_the_lease_is_renewed(cx: Context) -> CaseResult {
     let leader = cx.locks_on(counted.clone()).election("job").ttl(cx.ttl).campaign("first").await?;
     leader.proclaim("second").await?;
     tokio::time::sleep(cx.ttl * 2).await;
-    ensure!(leader.is_valid(), "a leader was not renewed: {:?}", leader.check());
-    expect_value(&b, &name("job"), Some(b"second")).await?;
+    expect_valid(&leader.validity(), "the leader")?;
+    while_renewed(&leader.validity(), expect_value(&b, &name("job"), Some(b"second")).await)?;
     // A leader that finds another value publishes its own again, which would hide the fault.
     ensure!(counted.calls(Call::Publish) == 1, "a renewal changed the value");
     leader.resign().await?;

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::testing::{Call, Faulty};
 use lock_core::{Attempt, Claim, Contention, Expiry, HeldBy, LockStore, Offer, Share, Space, WaitStyle};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::case::cases;
 use crate::context::{Context, name};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
+use crate::precondition::Missed;
 use crate::requirement::Requirement;
 use crate::sharing::permit_of;
 
@@ -71,11 +73,15 @@ async fn shows_its_waiters_in_order(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let (holder, second, third) = (cx.claim(&job), cx.queueing_claim(&job), cx.queueing_claim(&job));
     cx.expect_granted(&a, &holder).await?;
+    let order = cx.queue_order();
     cx.expect_held(&b, &second).await?;
     cx.expect_held(&a, &third).await?;
     let waiters = b.waiters(&job, Space::Locks).await?;
     let shown: Vec<_> = waiters.iter().map(|by| (by.holder, by.ahead)).collect();
-    ensure!(shown == [(Some(second.holder()), Some(1)), (Some(third.holder()), Some(2))], "it shows {waiters:?}");
+    order.check(check!(
+        shown == [(Some(second.holder()), Some(1)), (Some(third.holder()), Some(2))],
+        "it shows {waiters:?}"
+    ))?;
     cx.expect_holders(&b, &[&holder]).await?;
     let listed = b.list(Space::Locks, None, 10).await?;
     ensure!(matches!(&listed[..], [(_, holders)] if holders.len() == 1), "waiters are listed as holders: {listed:?}");
@@ -91,9 +97,10 @@ async fn a_holder_that_comes_back_goes_to_the_end(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let [holder, waiter, again] = [(); 3].map(|()| cx.queueing_claim(&job));
     cx.expect_granted(&a, &holder).await?;
+    let order = cx.queue_order();
     cx.expect_held(&b, &waiter).await?;
     cx.release_held(&a, &holder).await?;
-    cx.expect_held(&a, &again).await?;
+    order.check(cx.expect_held(&a, &again).await)?;
     cx.acquire_within(&b, &waiter, cx.prompt_timeout()).await?;
     cx.release_held(&b, &waiter).await?;
     cx.acquire_within(&a, &again, cx.prompt_timeout()).await?;
@@ -120,11 +127,12 @@ async fn serves_permits_in_order(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let holders = cx.expect_all_granted(&a, &job, &[permit_of(2); 2]).await?;
     let [third, fourth] = [(); 2].map(|()| cx.queueing_claim_of(&job, permit_of(2)));
+    let order = cx.queue_order();
     cx.expect_held(&b, &third).await?;
     cx.expect_held(&a, &fourth).await?;
     cx.release_held(&a, &holders[0]).await?;
-    cx.expect_held(&a, &fourth).await?;
-    cx.expect_held(&a, &cx.claim_of(&job, permit_of(2))).await?;
+    order.check(cx.expect_held(&a, &fourth).await)?;
+    order.check(cx.expect_held(&a, &cx.claim_of(&job, permit_of(2))).await)?;
     cx.release_held(&a, &holders[1]).await?;
     // There is room for both now, so the later one need not wait for the earlier one to ask.
     cx.acquire_within(&a, &fourth, cx.prompt_timeout()).await?;
@@ -140,8 +148,9 @@ async fn a_smaller_limit_is_not_overtaken(cx: Context) -> CaseResult {
         let job = name(&format!("job-{limit}"));
         let holders = cx.expect_all_granted(&a, &job, &[permit_of(4); 2]).await?;
         let (small, late) = (cx.queueing_claim_of(&job, permit_of(limit)), cx.queueing_claim_of(&job, permit_of(4)));
+        let order = cx.queue_order();
         cx.expect_held(&b, &small).await?;
-        cx.expect_held(&a, &late).await?;
+        order.check(cx.expect_held(&a, &late).await)?;
         for holder in &holders {
             cx.release_held(&a, holder).await?;
         }
@@ -159,12 +168,13 @@ async fn a_writer_does_not_block_the_readers_ahead_of_it(cx: Context) -> CaseRes
     let shares = [Share::Write, Share::Read, Share::Read, Share::Write];
     let [holder, first, second, writer] = shares.map(|share| cx.queueing_claim_of(&job, share));
     cx.expect_granted(&a, &holder).await?;
+    let order = cx.queue_order();
     cx.expect_held(&b, &first).await?;
     cx.expect_held(&b, &second).await?;
     cx.release_held(&a, &holder).await?;
     cx.acquire_within(&b, &first, cx.prompt_timeout()).await?;
     cx.expect_held(&a, &writer).await?;
-    cx.expect_granted(&b, &second).await?;
+    order.check(cx.expect_granted(&b, &second).await)?;
     cx.release_held(&b, &first).await?;
     cx.release_held(&b, &second).await?;
     cx.acquire_within(&a, &writer, cx.prompt_timeout()).await?;
@@ -175,10 +185,11 @@ async fn a_downgrade_lets_no_reader_past_a_writer(cx: Context) -> CaseResult {
     let (a, b) = (cx.locks().await?, cx.locks().await?);
     let holder = a.rw_lock("job").write().await?;
     let (on_wait, mut waits) = reporter();
+    let order = cx.queue_order();
     let writer = tokio::spawn(b.rw_lock("job").on_wait(on_wait).write());
     waits.recv().await;
     let reader = holder.downgrade().await?;
-    ensure!(a.rw_lock("job").try_read().await?.is_none(), "a reader came past a waiting writer");
+    order.check(check!(a.rw_lock("job").try_read().await?.is_none(), "a reader came past a waiting writer"))?;
     reader.release().await?;
     writer.await??.release().await?;
     Ok(())
@@ -213,14 +224,30 @@ async fn a_paused_waiter_is_passed_and_served_later(cx: Context) -> CaseResult {
 }
 
 async fn a_live_waiter_keeps_its_place_beyond_the_entry_ttl(cx: Context) -> CaseResult {
-    let (a, b) = (cx.locks().await?, cx.locks().await?);
+    let counted = Faulty::new(cx.open().await?);
+    let (a, b) = (cx.locks().await?, cx.locks_on(counted.clone()));
     let holder = a.lock("job").acquire().await?;
     let (on_wait, mut waits) = reporter();
+    let mut sampled = cx.clock.now();
+    // The waiter's last two requests were sent after these times. The earlier one has been answered.
+    let (mut answered, mut last, mut requests) = (sampled, sampled, 0);
     let waiter = tokio::spawn(b.lock("job").on_wait(on_wait).acquire());
     waits.recv().await;
-    tokio::time::sleep(Contention::ENTRY_TTL * 3 / 2).await;
+    let end = cx.clock.now().after(Contention::ENTRY_TTL * 5 / 4);
+    while sampled < end {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        let (now, calls) = (cx.clock.now(), counted.calls(Call::Request));
+        if calls > requests {
+            (answered, last, requests) = (last, sampled, calls);
+        }
+        sampled = now;
+    }
     holder.release().await?;
-    ensure!(a.lock("job").try_acquire().await?.is_none(), "a newcomer came past a waiter");
+    if a.lock("job").try_acquire().await?.is_some() {
+        let age = cx.clock.now().since(answered);
+        ensure!(age >= Contention::ENTRY_TTL, "a newcomer came past a waiter whose entry was {age:.0?} old");
+        return Err(Missed::Late(format!("a waiter's entry was not extended for {age:.0?}")).into());
+    }
     waiter.await??.release().await?;
     Ok(())
 }

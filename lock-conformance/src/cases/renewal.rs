@@ -6,7 +6,8 @@ use lock_core::{BreakMode, Claim, ErrorKind, LockStore, RenewalBatch, RenewalOut
 
 use crate::case::cases;
 use crate::context::{Context, name};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
+use crate::precondition::{expect_valid, while_renewed};
 use crate::requirement::Requirement;
 
 cases! { "renewal";
@@ -51,15 +52,11 @@ async fn extends_the_lease_for_as_long_as_it_says(cx: Context) -> CaseResult {
     let mut valid_until = cx.expect_granted(&a, &claim).await?.valid_until;
     for _ in 0..3 {
         tokio::time::sleep(cx.ttl / 2).await;
-        valid_until = match cx.renew(&a, &claim).await? {
-            (sent, RenewalOutcome::HeldFor(ttl)) => cx.clock.valid_until(sent, ttl),
-            (sent, RenewalOutcome::HeldSince(earlier, ttl)) => cx.clock.valid_until(earlier.min(sent), ttl),
-            (_, RenewalOutcome::NotHeld) => {
-                return Err("the renewal of a held lease was answered with \"not held\"".into());
-            }
-        };
+        let (sent, answer) = cx.renew(&a, &claim).await?;
+        cx.while_valid(&claim, check!(answer != RenewalOutcome::NotHeld, "the renewal of a held lease was refused"))?;
+        valid_until = cx.valid_until(&claim).unwrap_or(valid_until);
+        ensure!(valid_until.since(sent) > cx.ttl / 4, "a renewed lease lasts {:?}", valid_until.since(sent));
     }
-    ensure!(cx.clock.until(valid_until) > cx.ttl / 4, "a renewed lease lasts {:?}", cx.clock.until(valid_until));
     let next = cx.claim(&job);
     cx.acquire_within(&b, &next, cx.clock.until(valid_until) + cx.expiry_timeout()).await?;
     let early = valid_until.since(cx.clock.now());
@@ -250,10 +247,10 @@ async fn expect_all_kept(cx: Context, count: usize) -> CaseResult {
     while cx.clock.now() < until {
         tokio::time::sleep(ttl / 4).await;
         for guard in &guards {
-            guard.check().map_err(|why| format!("{} was lost although it is renewed: {why}", guard.name()))?;
+            expect_valid(&guard.validity(), guard.name())?;
         }
         let another = &guards[count / 2];
-        cx.expect_held(&store, &cx.claim(another.name())).await?;
+        while_renewed(&another.validity(), cx.expect_held(&store, &cx.claim(another.name())).await)?;
     }
     for guard in guards {
         guard.release().await?;
@@ -267,12 +264,12 @@ async fn keeps_the_guards_of_two_users_of_one_handle(cx: Context) -> CaseResult 
     let one = a.lock("one").ttl(cx.ttl).acquire().await?;
     let two = b.lock("two").ttl(cx.ttl).acquire().await?;
     tokio::time::sleep(one.ttl() * 2).await;
-    one.check().map_err(|why| format!("the first was lost although it is renewed: {why}"))?;
+    expect_valid(&one.validity(), "the first")?;
     // Its end must not stop the renewals of the other.
     one.release().await?;
     drop(a);
     tokio::time::sleep(two.ttl() * 2).await;
-    two.check().map_err(|why| format!("the second was lost although it is renewed: {why}"))?;
+    expect_valid(&two.validity(), "the second")?;
     two.release().await?;
     Ok(())
 }
@@ -295,13 +292,12 @@ async fn of_a_session_keeps_what_is_granted_meanwhile(cx: Context) -> CaseResult
     }
     guards.push(first);
     for guard in &guards {
-        guard.check().map_err(|why| format!("{} was lost: {why}", guard.name()))?;
-        let by = store
-            .inspect(guard.name(), Space::Locks)
-            .await?
-            .pop()
-            .ok_or_else(|| format!("{} is held, and is shown free", guard.name()))?;
-        ensure!(by.holder == Some(guard.holder()), "{} is shown as held by {by}", guard.name());
+        expect_valid(&guard.validity(), guard.name())?;
+        let by = store.inspect(guard.name(), Space::Locks).await?.pop().and_then(|by| by.holder);
+        while_renewed(
+            &guard.validity(),
+            check!(by == Some(guard.holder()), "{} is held, and is shown with {by:?}", guard.name()),
+        )?;
     }
     Ok(())
 }
@@ -313,9 +309,12 @@ async fn of_a_session_keeps_what_other_sessions_have(cx: Context) -> CaseResult 
     let until = cx.clock.now().after(guards[0].ttl() * 3 / 2);
     while cx.clock.now() < until {
         for guard in &guards {
-            guard.check().map_err(|why| format!("{} was lost: {why}", guard.name()))?;
+            expect_valid(&guard.validity(), guard.name())?;
             let by = store.inspect(guard.name(), Space::Locks).await?.pop().and_then(|by| by.holder);
-            ensure!(by == Some(guard.holder()), "{} is held, and is shown otherwise", guard.name());
+            while_renewed(
+                &guard.validity(),
+                check!(by == Some(guard.holder()), "{} is held, and is shown otherwise", guard.name()),
+            )?;
         }
         tokio::time::sleep(cx.ttl / 10).await;
     }

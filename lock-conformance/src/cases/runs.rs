@@ -6,7 +6,7 @@ use lock_core::{BreakMode, Claim, Fault, LockName, LockStore, RunOutcome, RunSto
 
 use crate::case::cases;
 use crate::context::{Context, name};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
 use crate::factory::Failure;
 use crate::requirement::Requirement;
 
@@ -189,7 +189,10 @@ async fn outlives_the_lease_which_can_then_write_no_more(cx: Context) -> CaseRes
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let (expired, next) = (cx.short_claim(&job), cx.claim(&job));
     cx.expect_granted(&a, &expired).await?;
-    ensure!(write(&a, &job, Some(&expired), Some("started")).await?, "the holder could not write");
+    cx.while_valid(
+        &expired,
+        check!(write(&a, &job, Some(&expired), Some("started")).await?, "the holder could not write"),
+    )?;
     let deadline = cx.clock.now().after(cx.expiry_timeout());
     while !b.inspect(&job, Space::Locks).await?.is_empty() {
         ensure!(cx.clock.now() < deadline, "the lease did not expire");

@@ -8,7 +8,7 @@ use lock_core::{BreakMode, Fault, Offer, ReleaseOutcome, RenewalOutcome, Share, 
 
 use crate::case::cases;
 use crate::context::{Context, name};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
 use crate::requirement::Requirement;
 
 cases! { "shares";
@@ -251,7 +251,7 @@ async fn a_renewal_of_one_reader_renews_no_other(cx: Context) -> CaseResult {
     while b.inspect(&job, Space::Locks).await?.len() > 1 {
         ensure!(cx.clock.now() < limit, "the renewals of one reader keep another");
         let (_, answer) = cx.renew(&a, &renewed).await?;
-        ensure!(answer != RenewalOutcome::NotHeld, "the renewal of a reader was refused");
+        cx.while_valid(&renewed, check!(answer != RenewalOutcome::NotHeld, "the renewal of a reader was refused"))?;
         tokio::time::sleep(cx.ttl / 10).await;
     }
     cx.expect_holders(&b, &[&renewed]).await?;

@@ -6,8 +6,9 @@ use lock_core::Space;
 
 use crate::case::cases;
 use crate::context::{Context, name, until};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
 use crate::faults::{Call, Disturbance, Faulty};
+use crate::precondition::Missed;
 use crate::requirement::Requirement;
 
 cases! { "unknown";
@@ -53,11 +54,12 @@ async fn the_same_holder_asks_again_late_and_stays_on_its_session(cx: Context) -
     let session = granted.lease.session.ok_or("a lease that is renewed is on no session")?;
     // After this, a new claim may get another session.
     until(|| async { session.remaining() < session.ttl() / 2 }).await;
-    let again = cx.expect_granted(&a, &claim).await?;
-    // On a slow machine the session may have ended; then another session is right.
-    let stays = again.lease.session.as_ref() == Some(&session) || !session.is_valid();
-    ensure!(stays, "its holder believes by {session:?}, and the lease was moved to {:?}", again.lease.session);
-    Ok(())
+    let moved_to = cx.while_valid(&claim, cx.expect_granted(&a, &claim).await)?.lease.session;
+    let stays = moved_to.as_ref() == Some(&session);
+    if !stays && !session.is_valid() {
+        return Err(Missed::Expired("the session had expired before the second request was answered".into()).into());
+    }
+    check!(stays, "its holder relies on {session:?}, and the lease was moved to {moved_to:?}")
 }
 
 async fn a_waiter_asks_again_and_keeps_its_place(cx: Context) -> CaseResult {
@@ -201,14 +203,12 @@ async fn a_renewal_whose_reply_was_lost_neither_extends_nor_ends(cx: Context) ->
     let locks = locks_with_short_timeout(&cx, &faulty);
     let guard = locks.lock("job").acquire().await?;
     for step in [Disturbance::FailApplied, Disturbance::Fail] {
-        let before = cx.clock.now().after(guard.remaining());
+        let before = guard.remaining();
         faulty.script(Call::Renew, [step]);
         let error = guard.renew().await.err().ok_or("a renewal without an answer succeeded")?;
         guard.check().map_err(|why| format!("an unanswered renewal ended the lease: {why} ({error})"))?;
-        let after = cx.clock.now().after(guard.remaining());
-        // The clock is read twice between the deadline and its comparison.
-        let slack = cx.ttl / 4;
-        ensure!(after <= before.after(slack), "an unanswered renewal extended the lease by {:?}", after.since(before));
+        let after = guard.remaining();
+        ensure!(after <= before, "an unanswered renewal extended the lease from {before:?} to {after:?}");
     }
     guard.renew().await?;
     guard.release().await?;

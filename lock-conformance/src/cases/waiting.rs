@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 
 use crate::case::cases;
 use crate::context::{Context, name};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
 use crate::factory::Failure;
 use crate::requirement::Requirement;
 
@@ -181,7 +181,8 @@ async fn of_several_handles_is_served_in_order(cx: Context) -> CaseResult {
 
 async fn expect_served_in_order(cx: &Context, holder: &Locks, handles: &[&Locks]) -> CaseResult {
     let first = holder.lock("job").acquire().await?;
-    let (done, mut order) = mpsc::unbounded_channel();
+    let order = cx.queue_order();
+    let (done, mut grants) = mpsc::unbounded_channel();
     let mut waiters = Vec::new();
     for (i, locks) in handles.iter().enumerate() {
         let waiter = start_waiter(cx, locks, None).await?;
@@ -200,10 +201,13 @@ async fn expect_served_in_order(cx: &Context, holder: &Locks, handles: &[&Locks]
     }
     drop(done);
     let mut served = Vec::new();
-    while let Some(i) = order.recv().await {
+    while let Some(i) = grants.recv().await {
         served.push(i);
     }
-    ensure!(served.is_sorted(), "waiters that came one after the other were served in the order {served:?}");
+    order.check(check!(
+        served.is_sorted(),
+        "waiters that came one after the other were served in the order {served:?}"
+    ))?;
     Ok(())
 }
 
@@ -243,12 +247,17 @@ async fn shows_how_many_are_ahead(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let (holder, second, third) = (cx.claim(&job), cx.queueing_claim(&job), cx.queueing_claim(&job));
     cx.expect_granted(&a, &holder).await?;
+    let order = cx.queue_order();
     let waiting = cx.expect_held(&a, &second).await?;
     ensure!(waiting.by.ahead.is_none_or(|ahead| ahead == 1), "first in the queue, and {:?} ahead", waiting.by.ahead);
     let waiting = cx.expect_held(&b, &third).await?;
-    ensure!(waiting.by.ahead.is_none_or(|ahead| ahead == 2), "second in the queue, and {:?} ahead", waiting.by.ahead);
+    order.check(check!(
+        waiting.by.ahead.is_none_or(|ahead| ahead == 2),
+        "second in the queue, and {:?} ahead",
+        waiting.by.ahead
+    ))?;
     let again = cx.expect_held(&b, &third).await?;
-    ensure!(again.by.ahead == waiting.by.ahead, "asking again moved it to {:?}", again.by.ahead);
+    order.check(check!(again.by.ahead == waiting.by.ahead, "asking again moved it to {:?}", again.by.ahead))?;
     b.release(&third, Duration::ZERO).await?;
     a.release(&second, Duration::ZERO).await?;
     cx.release_held(&a, &holder).await?;
@@ -259,11 +268,12 @@ async fn asking_again_keeps_the_place(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let (holder, second, third) = (cx.claim(&job), cx.queueing_claim(&job), cx.queueing_claim(&job));
     cx.expect_granted(&a, &holder).await?;
+    let order = cx.queue_order();
     cx.expect_held(&a, &second).await?;
     cx.expect_held(&b, &third).await?;
     cx.expect_held(&a, &second).await?;
     cx.release_held(&a, &holder).await?;
-    cx.expect_held(&b, &third).await?;
+    order.check(cx.expect_held(&b, &third).await)?;
     cx.acquire_within(&a, &second, cx.prompt_timeout()).await?;
     cx.release_held(&a, &second).await?;
     cx.acquire_within(&b, &third, cx.prompt_timeout()).await?;

@@ -8,6 +8,7 @@
 //! | `sharing.rs` | the limit rule and the marks, broken |
 //! | `factory.rs` | its deployment |
 //! | `sessions.rs`, `session_mutants.rs` | a store with sessions and one flaw |
+//! | `under_load.rs` | a store that is only broken while the machine is loaded |
 //! | `trial.rs` | one mutant before the suite |
 
 #![allow(clippy::unwrap_used, reason = "a test says by its panic what went wrong")]
@@ -28,6 +29,7 @@ mod sessions;
 mod sharing;
 mod token_raiser;
 mod trial;
+mod under_load;
 
 use std::process::ExitCode;
 use std::time::Instant;

@@ -5,14 +5,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use lock_conformance::Suite;
+use lock_testkit::{Inconclusive, conclude};
 
 use super::factory::Mutants;
 use super::flaw::FLAWS;
 use super::session_flaw::SESSION_FLAWS;
 use super::session_mutants::SessionMutants;
+use super::under_load::GrantsTwiceUnderLoad;
 
 /// Number of mutants that run at the same time: they mostly wait.
 const MAX_CONCURRENT: usize = 6;
+/// Half of the mutants' TTL.
+const MIN_STALL: Duration = Duration::from_millis(150);
 
 /// A mutant, and the case that must find it.
 pub(crate) struct Trial {
@@ -37,17 +41,24 @@ impl Trial {
             case,
             suite: Box::new(|| Suite::new(SessionMutants(*flaw))),
         });
-        of_leases.chain(of_sessions)
+        let case = "exclusion::a_held_lock_is_refused_on_every_handle";
+        let suite = Box::new(move || Suite::new(GrantsTwiceUnderLoad::default()).only(case));
+        of_leases.chain(of_sessions).chain([Trial { promise: "P3", name: "GrantsTwiceUnderLoad".into(), case, suite }])
     }
 
     /// Runs the case that must find the mutant, or every case; returns the names of those that
-    /// failed. A mutant that is not found runs once more: on a machine that stalls, a lease can end
-    /// that only the flaw would have kept.
+    /// failed.
     fn run(&self, every_case: bool) -> Vec<&'static str> {
-        let suite = (self.suite)().deadline(Duration::from_secs(20));
-        let suite = if every_case { suite } else { suite.only(self.case) };
-        let failed = suite.run().unwrap().failed();
-        if failed.contains(&self.case) { failed } else { suite.run().unwrap().failed() }
+        conclude(|| {
+            let suite = (self.suite)().deadline(Duration::from_secs(20));
+            let report = if every_case { suite } else { suite.only(self.case) }.run().unwrap();
+            let stall = report.outcomes().iter().find(|outcome| outcome.case == self.case).unwrap().longest_stall;
+            // During a stall, a lease can expire that only the flaw would have kept.
+            if !report.failed().contains(&self.case) && stall >= MIN_STALL {
+                return Err(Inconclusive(format!("{} survived, and the machine stalled for {stall:.0?}", self.name)));
+            }
+            Ok(report.failed())
+        })
     }
 }
 

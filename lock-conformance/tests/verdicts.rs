@@ -1,0 +1,89 @@
+//! Which failures the suite repeats.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use lock_conformance::faults::{Call, Disturbance, Faulty};
+use lock_conformance::{Deployment, Factory, Failure, Outcome, Suite, Verdict, async_trait};
+use lock_core::{LockStore, MemoryStore};
+
+const TTL: Duration = Duration::from_millis(100);
+
+type Open = fn(attempt: u32, data: MemoryStore) -> Arc<dyn LockStore>;
+
+/// Deploys a store that depends on the attempt. Attempt 0 is the suite's probe.
+struct Attempts(Arc<AtomicU32>, Open);
+struct Attempt(u32, MemoryStore, Open);
+
+#[async_trait]
+impl Factory for Attempts {
+    async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
+        Ok(Arc::new(Attempt(self.0.fetch_add(1, Ordering::SeqCst), MemoryStore::new(), self.1)))
+    }
+
+    fn ttl(&self) -> Duration {
+        TTL
+    }
+}
+
+#[async_trait]
+impl Deployment for Attempt {
+    async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
+        Ok(self.2(self.0, self.1.clone()))
+    }
+}
+
+/// Returns the case's outcome and the number of its attempts.
+fn run(case: &str, open: Open) -> (Outcome, u32) {
+    let deployments = Arc::new(AtomicU32::new(0));
+    let report = Suite::new(Attempts(deployments.clone(), open)).only(case).run().expect("a deployment");
+    (report.outcomes()[0].clone(), deployments.load(Ordering::SeqCst) - 1)
+}
+
+fn disturbed(data: MemoryStore, call: Call, disturbance: Disturbance) -> Arc<dyn LockStore> {
+    let faulty = Faulty::new(Arc::new(data));
+    faulty.always(call, disturbance);
+    faulty
+}
+
+fn has_failed_with(outcome: &Outcome, text: &str) -> bool {
+    matches!(&outcome.verdict, Verdict::Failed(why) if why.contains(text))
+}
+
+#[test]
+fn two_holders_fail_without_a_second_attempt() {
+    let (outcome, attempts) = run("exclusion::a_held_lock_is_refused_on_every_handle", |attempt, data| {
+        disturbed(if attempt == 1 { MemoryStore::new() } else { data }, Call::Request, Disturbance::Delay(TTL))
+    });
+    assert!(has_failed_with(&outcome, "granted all the same") && outcome.inconclusive.is_empty(), "{outcome:?}");
+    assert_eq!(attempts, 1);
+}
+
+#[test]
+fn expired_lease_is_reported_and_the_case_repeated() {
+    let (outcome, attempts) = run("inspection::of_an_ended_lease_shows_nobody", |attempt, data| match attempt {
+        1 => disturbed(data, Call::Request, Disturbance::DelayReply(TTL * 2)),
+        _ => Arc::new(data),
+    });
+    assert_eq!(outcome.verdict, Verdict::Passed);
+    assert!(outcome.inconclusive[0].contains("the lease had expired"), "{outcome:?}");
+    assert_eq!(outcome.inconclusive.len() + 1, attempts as usize);
+}
+
+#[test]
+fn case_that_never_concludes_fails() {
+    let (outcome, attempts) = run("inspection::of_an_ended_lease_shows_nobody", |attempt, data| {
+        disturbed(data, Call::Request, Disturbance::DelayReply(TTL * (1 << attempt)))
+    });
+    assert!(has_failed_with(&outcome, "no conclusion in 4 attempts"), "{outcome:?}");
+    assert_eq!((outcome.inconclusive.len(), attempts), (4, 4));
+}
+
+/// A longer TTL would hide the delay.
+#[test]
+fn delayed_renewals_fail() {
+    let (outcome, _) =
+        run("renewal::keeps_a_guard_beyond_its_ttl", |_, data| disturbed(data, Call::Renew, Disturbance::Delay(TTL)));
+    assert!(matches!(outcome.verdict, Verdict::Failed(_)), "{outcome:?}");
+}
