@@ -8,11 +8,13 @@ use leasehold::testing::{Call, Disturbance, Faulty};
 use leasehold::{Clock, Locks, Result};
 
 const DELAY: Duration = Duration::from_millis(50);
+/// A request that arrives after its release holds the lock until the lease expires, so a short TTL keeps the test quick.
+const TTL: Duration = Duration::from_secs(3);
 
 /// The test: despite the fault, a second client is excluded during the work and gets the lock afterwards.
 async fn export_excludes_others(url: &str, call: Call, fault: Disturbance) -> Result<()> {
     let store = Faulty::new(leasehold::registry().open(&url.parse()?, &Clock::system()).await?);
-    let (ours, theirs) = (Locks::builder_of(store.clone()).build(), leasehold::connect(url).await?);
+    let (ours, theirs) = (Locks::builder_of(store.clone()).ttl(TTL).build(), leasehold::connect(url).await?);
     let rival = theirs.lock("compare/export").wait(Duration::from_secs(60));
 
     store.script(call, [fault]);
