@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use lock_core::{Attempt, Claim, LockStore as _};
-use lock_testkit::{Consul, ConsulServer, until};
+use lock_testkit::{Consul, ConsulServer, equal, until, wait_until};
 
 use crate::fixture::{locks, port, secs, shared_server, store, unique_name};
 use crate::relay::Relay;
@@ -93,9 +93,9 @@ async fn connections_that_nobody_needs_are_closed() {
     let attempts = join_all(claims.iter().map(|claim| store.request(claim))).await;
     assert!(attempts.iter().all(|attempt| matches!(attempt, Ok(Attempt::Granted(_)))));
     assert!(count_connections(consul.server(0)) > 1);
-    until("only the connection for renewals", || (count_connections(consul.server(0)) == 1).then_some(()));
+    wait_until("only the connection for renewals", || equal(count_connections(consul.server(0)), 1));
     for claim in &claims {
         store.release(claim, Duration::ZERO).await.unwrap();
     }
-    until("the end of the connections", || (count_connections(consul.server(0)) == 0).then_some(()));
+    wait_until("the end of the connections", || equal(count_connections(consul.server(0)), 0));
 }

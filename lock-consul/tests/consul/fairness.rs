@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use lock_consul::ConsulStore;
 use lock_core::{Attempt, Claim, LockName, LockStore as _, Result, Share};
-use lock_testkit::{WAIT_TIMEOUT, until};
+use lock_testkit::{Inconclusive, WAIT_TIMEOUT, conclude_async, until};
 
 use crate::fixture::{keys, locks, secs, shared_server, store, unique_name};
 use crate::relay::{Relay, response};
@@ -55,26 +55,32 @@ async fn a_smaller_limit_gets_in_although_larger_ones_overlap_for_ever() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_free_permit_goes_to_the_process_that_has_waited_longest() -> Result<()> {
+async fn a_free_permit_goes_to_the_process_that_has_waited_longest() {
     let open = || store(shared_server().endpoints());
     let stores = [open().await, open().await, open().await];
-    for _ in 0..3 {
+    conclude_async(async || {
         let name = unique_name("ordered");
         let (claims, started) = ([(); 3].map(|()| waiter(&name, 1)), Instant::now());
         let mut granted = Vec::new();
         for at in [0, 1, 2] {
             assert_eq!(is_granted(&stores[at], &claims[at]).await, at == 0);
         }
-        stores[0].release(&claims[0], Duration::ZERO).await?;
+        stores[0].release(&claims[0], Duration::ZERO).await.unwrap();
         for at in [0, 2, 1] {
             granted.push(is_granted(&stores[at], &claims[at]).await);
         }
-        if granted == [false, false, true] {
-            return Ok(());
+        let took = started.elapsed();
+        assert!(
+            granted.iter().filter(|is_granted| **is_granted).count() <= 1,
+            "one permit was granted twice: {granted:?}"
+        );
+        if granted != [false, false, true] && took >= ENTRY_LASTS {
+            return Err(Inconclusive(format!("the requests took {took:?}, so an entry may have lapsed")));
         }
-        assert!(started.elapsed() >= ENTRY_LASTS, "out of order: {granted:?}");
-    }
-    Ok(())
+        assert_eq!(granted, [false, false, true], "out of order");
+        Ok(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

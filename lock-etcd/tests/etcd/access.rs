@@ -5,9 +5,9 @@ use std::process::{Command, Stdio};
 
 use lock_core::{Clock, ErrorKind, Registry, Result, Severity};
 use lock_etcd::{EtcdDriver, EtcdStore};
-use lock_testkit::{Etcd, Process, free_port};
+use lock_testkit::{Etcd, Process, eventually, free_port};
 
-use crate::fixture::{secs, until};
+use crate::fixture::secs;
 
 fn openssl(folder: &Path, line: &str) {
     let mut command = Command::new("openssl");
@@ -77,7 +77,7 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
         format!("etcds://{host}:{client}/app?ca={ca}&certificate={cert}&key={key}")
     };
     let good = url("127.0.0.1", "right", "right");
-    until("a lock over TLS", || async { open(&good).await.is_ok() }).await;
+    eventually("a lock over TLS", async || open(&good).await.is_ok()).await;
 
     let without_ca = good.replace(&format!("ca={}&", at("right.pem")), "");
     assert!(opens_with_system_ca(&without_ca, &at("right.pem")), "the system's CAs were not trusted");

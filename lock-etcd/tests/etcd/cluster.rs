@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use lock_core::{Attempt, Claim, Clock, ErrorKind, LockName, LockStore, LossReason, Space};
 use lock_etcd::{EtcdConfig, EtcdStore};
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, bounded};
 
-use crate::fixture::{locks, locks_on, secs, start_waiting, store, within_bound};
+use crate::fixture::{locks, locks_on, secs, start_waiting, store};
 
 /// Changes a cluster, and checks the effect: earlier holders are lost at once, the handle refuses
 /// every call, and a new handle acquires.
@@ -24,7 +24,7 @@ async fn check_noticed(mut etcd: Etcd, change: impl FnOnce(&mut Etcd) + Send + '
     });
     let etcd = etcd.await.unwrap();
     let refused = loop {
-        match within_bound("an answer", locks.lock("often").try_acquire()).await {
+        match bounded("an answer", locks.lock("often").try_acquire()).await {
             Ok(granted) => panic!("the other cluster granted {:?}", granted.map(|guard| guard.token_if_any().cloned())),
             Err(error) if error.is_retryable() => {}
             Err(error) => break error,
@@ -40,10 +40,10 @@ async fn check_noticed(mut etcd: Etcd, change: impl FnOnce(&mut Etcd) + Send + '
     // Nothing but a new handle goes on.
     assert_eq!(locks.inspect("renewed").await.unwrap_err().to_string(), text);
     assert_eq!(locks.lock("new").acquire().await.unwrap_err().to_string(), text);
-    within_bound("the end of the old handle", locks.close()).await;
+    bounded("the end of the old handle", locks.close()).await;
 
     let anew = locks_on(&crate::fixture::store(etcd.endpoints()).await, secs(30));
-    let guard = within_bound("an acquire", anew.lock("often").acquire()).await.unwrap();
+    let guard = bounded("an acquire", anew.lock("often").acquire()).await.unwrap();
     guard.release().await.unwrap();
 }
 
@@ -111,7 +111,7 @@ async fn who_only_renews_notices_that_its_proxy_turned_to_another_cluster() {
     let guard = locks.lock("job").acquire().await.unwrap();
     let port = other.endpoints()[0].rsplit_once(':').unwrap().1.parse().unwrap();
     one.member(0).proxy().retarget(port);
-    assert_eq!(within_bound("the loss", guard.lost()).await, LossReason::SessionEnded, "it was believed in to its end");
+    assert_eq!(bounded("the loss", guard.lost()).await, LossReason::SessionEnded, "it was believed in to its end");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,7 +122,7 @@ async fn who_waits_notices_that_its_proxy_turned_to_another_cluster() {
     let waiter = start_waiting(&ours, "job").await;
     let port = other.endpoints()[0].rsplit_once(':').unwrap().1.parse().unwrap();
     one.member(0).proxy().retarget(port);
-    let error = within_bound("its end", waiter).await.unwrap().unwrap_err();
+    let error = bounded("its end", waiter).await.unwrap().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Protocol, "{error:?}");
     holder.release().await.unwrap();
 }

@@ -4,8 +4,9 @@ use std::fmt::Debug;
 
 use lock_core::{BreakMode, Clock, ErrorKind, HeldBy, LockStore, Locks, Result, Space};
 use lock_etcd::{EtcdConfig, EtcdStore};
+use lock_testkit::eventually;
 
-use crate::fixture::{ctl, keys, locks, secs, shared_server, store, unique_name, until};
+use crate::fixture::{ctl, keys, locks, secs, shared_server, store, unique_name};
 
 fn assert_collides<T: Debug>(result: Result<T>, key: &str) {
     let error = result.unwrap_err();
@@ -61,7 +62,7 @@ async fn data_behind_a_holder_fails_a_waiter_and_not_the_holder() {
     assert_eq!(locks.waiters_in(Space::Locks, &name).await.unwrap().len(), 0, "data is no waiter");
     holder.renew().await.unwrap();
     holder.release().await.unwrap();
-    until("the release", || async { keys(etcd, name.as_str()) == [key.as_str()] }).await;
+    eventually("the release", async || keys(etcd, name.as_str()) == [key.as_str()]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

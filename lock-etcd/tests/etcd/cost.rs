@@ -7,9 +7,9 @@ use std::time::Duration;
 use lock_core::kit::ask_plainly;
 use lock_core::{Attempt, Claim, Contention, LockName, LockStore, ReleaseOutcome};
 use lock_etcd::EtcdStore;
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks_on, patient_store, secs, shared_server, unique_name, until, within_bound};
+use crate::fixture::{keys, locks_on, patient_store, secs, shared_server, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_that_is_free_costs_two_proposals_and_a_try_for_a_held_one_costs_none() {
@@ -61,9 +61,9 @@ async fn a_hand_over_within_one_process_is_one_step() {
         let holder = locks.lock("job").acquire().await.unwrap();
         let before = etcd.transactions();
         let waiter = tokio::spawn(locks.lock("job").acquire());
-        until("its place", || async { keys(&etcd, "job").len() == 2 }).await;
+        eventually("its place", async || equal(keys(&etcd, "job").len(), 2)).await;
         holder.release().await.unwrap();
-        within_bound("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+        bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
         spent.push(etcd.transactions() - before);
     }
     assert!(spent.contains(&3), "taking a place, the hand-over, and a release took {spent:?} transactions");
@@ -84,15 +84,15 @@ async fn a_release_wakes_the_next_in_the_queue_alone_and_costs_it_one_look() {
         let mut waiters = Vec::new();
         for (program, places) in programs[1..].iter().zip(2..) {
             waiters.push(tokio::spawn(program.lock("job").acquire()));
-            until("its place", || async { keys(&etcd, "job").len() == places }).await;
+            eventually("its place", async || equal(keys(&etcd, "job").len(), places)).await;
         }
         let before = etcd.transactions();
         holder.release().await.unwrap();
-        let next = within_bound("its turn", waiters.remove(0)).await.unwrap().unwrap();
+        let next = bounded("its turn", waiters.remove(0)).await.unwrap().unwrap();
         spent.push(etcd.transactions() - before);
         next.release().await.unwrap();
         for waiter in waiters {
-            within_bound("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+            bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
         }
     }
     assert!(spent.contains(&2), "a release and a look took {spent:?} transactions");
@@ -109,7 +109,7 @@ async fn enqueue(store: &EtcdStore, name: &LockName) -> (Claim, Contention) {
 async fn take_turn(store: &EtcdStore, claim: &Claim, mut held: Contention) {
     loop {
         // A watch that ends only calls for another request.
-        drop(within_bound("a wake-up", store.wait(claim, &held)).await);
+        drop(bounded("a wake-up", store.wait(claim, &held)).await);
         match store.request(claim).await.unwrap() {
             Attempt::Held(again) => held = again,
             Attempt::Granted(_) => return,

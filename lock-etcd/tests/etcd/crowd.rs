@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use lock_core::{Attempt, Claim, Clock, LockStore, Locks};
 use lock_etcd::{EtcdConfig, EtcdStore};
-use lock_testkit::{Etcd, WAIT_TIMEOUT};
+use lock_testkit::{Etcd, WAIT_TIMEOUT, bounded, equal, eventually};
 use tokio::task::JoinSet;
 
-use crate::fixture::{secs, unique_name, until, within_bound};
+use crate::fixture::{secs, unique_name};
 
 /// Locks of a store with the time-outs that users have; a busy machine may take longer for a whole
 /// crowd.
@@ -54,16 +54,16 @@ async fn fifteen_hundred_waiters_for_one_name_cost_their_process_no_lock() {
         });
     }
     let has_failed = || failed.load(Ordering::Relaxed) > 0;
-    until("their places", || async { has_failed() || count_keys(&etcd, "job/") == WAITERS + 1 }).await;
+    eventually("their places", async || has_failed() || count_keys(&etcd, "job/") == WAITERS + 1).await;
     println!("all in line after {:?}", began.elapsed());
-    within_bound("a renewal", holder.renew()).await.unwrap();
+    bounded("a renewal", holder.renew()).await.unwrap();
     assert!(holder.is_valid() && other.is_valid(), "{:?}, {:?}", holder.check(), other.check());
     holder.release().await.unwrap();
-    until("some turns", || async { has_failed() || served.load(Ordering::Relaxed) >= 100 }).await;
+    eventually("some turns", async || has_failed() || served.load(Ordering::Relaxed) >= 100).await;
     assert!(!has_failed(), "waiters were refused");
     // The others go away at once.
     waiters.shutdown().await;
-    until("the end of their places", || async { count_keys(&etcd, "job/") == 0 }).await;
+    eventually("the end of their places", async || equal(count_keys(&etcd, "job/"), 0)).await;
     println!("all gone after {:?}", began.elapsed());
     assert!(other.is_valid(), "{:?}", other.check());
     other.release().await.unwrap();

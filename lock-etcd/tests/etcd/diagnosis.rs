@@ -1,9 +1,9 @@
 //! The diagnosis of a cluster.
 
 use lock_core::{Finding, LockStore, Locks, Severity};
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, eventually};
 
-use crate::fixture::{store, within_bound};
+use crate::fixture::store;
 
 fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
     findings.iter().filter(|finding| finding.code == code).collect()
@@ -11,16 +11,12 @@ fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
 
 /// Asks until the findings are as expected: a busy member may not answer in time.
 async fn diagnosis(locks: &Locks, is_expected: impl Fn(&[Finding]) -> bool) -> Vec<Finding> {
-    let diagnosed = async {
-        loop {
-            match locks.diagnose().await {
-                Ok(findings) if is_expected(&findings) => return findings,
-                Ok(_) => {}
-                Err(error) => assert!(error.is_retryable(), "{error:?}"),
-            }
-        }
-    };
-    within_bound("a diagnosis", diagnosed).await
+    eventually("the expected findings", async || match locks.diagnose().await {
+        Ok(findings) if is_expected(&findings) => Ok(findings),
+        Err(error) if !error.is_retryable() => panic!("{error:?}"),
+        other => Err(other),
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

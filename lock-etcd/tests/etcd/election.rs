@@ -2,10 +2,10 @@
 //! exactly the value that the other shows.
 
 use lock_core::{HeldBy, Locks};
-use lock_testkit::{Etcd, GoProgram, until};
+use lock_testkit::{Etcd, GoProgram, bounded, equal, wait_until};
 use tokio::sync::watch;
 
-use crate::fixture::{keys, lease_of, locks, secs, shared_server, unique_name, within_bound};
+use crate::fixture::{keys, lease_of, locks, secs, shared_server, unique_name};
 use crate::go_program;
 
 fn observer(etcd: &Etcd, name: &str) -> GoProgram {
@@ -21,7 +21,7 @@ fn candidate(etcd: &Etcd, name: &str, value: &str) -> GoProgram {
 /// Waits until this value is seen, or nobody's.
 async fn sees(seen: &mut watch::Receiver<Option<HeldBy>>, value: Option<&str>) -> Option<HeldBy> {
     let shown = |by: &Option<HeldBy>| by.as_ref().and_then(|by| by.value.clone()) == value.map(Into::into);
-    within_bound("a value", seen.wait_for(shown)).await.unwrap().clone()
+    bounded("a value", seen.wait_for(shown)).await.unwrap().clone()
 }
 
 async fn other_process(etcd: &Etcd) -> Locks {
@@ -33,7 +33,7 @@ async fn other_process(etcd: &Etcd) -> Locks {
 async fn go_and_ours_lead_by_turns_and_observe_each_others_values() {
     let (etcd, name) = (shared_server(), unique_name("election"));
     let name = name.as_str();
-    let candidates = |count| until("its place", || (keys(etcd, name).len() == count).then_some(()));
+    let candidates = |count| wait_until("its place", || equal(keys(etcd, name).len(), count));
     let (locks, observing) = (other_process(etcd).await, other_process(etcd).await);
     let election = locks.election(name);
     let mut seen = observing.election(name).observe().await.unwrap();
@@ -67,7 +67,7 @@ async fn go_and_ours_lead_by_turns_and_observe_each_others_values() {
     assert!(!next.is_finished(), "we lead while Go does");
     theirs.tell("resign");
 
-    let next = within_bound("our turn", next).await.unwrap().unwrap();
+    let next = bounded("our turn", next).await.unwrap().unwrap();
     assert_eq!(go_sees.says(), "ours again");
     assert_eq!(sees(&mut seen, Some("ours again")).await.unwrap().holder, Some(next.holder()));
     next.resign().await.unwrap();

@@ -85,23 +85,3 @@ pub(crate) async fn start_waiting(locks: &Locks, name: &str) -> JoinHandle<lock_
     receiver.await.unwrap();
     waiter
 }
-
-/// Waits until a condition holds.
-pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
-    let waiting = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    if tokio::time::timeout(WAIT_TIMEOUT, waiting).await.is_err() {
-        panic!("{what}: not within {WAIT_TIMEOUT:?}");
-    }
-}
-
-/// Awaits a future that must complete.
-pub(crate) async fn within_bound<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(WAIT_TIMEOUT, future).await {
-        Ok(output) => output,
-        Err(_) => panic!("{what}: not within {WAIT_TIMEOUT:?}"),
-    }
-}

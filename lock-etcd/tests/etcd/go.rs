@@ -1,9 +1,9 @@
 //! Go's `concurrency.Mutex` and this store exclude each other, in one queue, and tokens rise over
 //! both.
 
-use lock_testkit::{Etcd, GoProgram, until};
+use lock_testkit::{Etcd, GoProgram, bounded, equal, wait_until};
 
-use crate::fixture::{keys, locks, secs, shared_server, unique_name, within_bound};
+use crate::fixture::{keys, locks, secs, shared_server, unique_name};
 use crate::go_program;
 use crate::interop::{append, etcdctl, numbers};
 
@@ -40,7 +40,7 @@ impl GoMutex {
 async fn gos_mutex_waits_for_ours_and_ours_for_gos_mutex_in_the_order_of_their_coming() {
     let (etcd, name) = (shared_server(), unique_name("go-fifo"));
     let locks = locks(etcd.endpoints(), secs(60)).await;
-    let places = |count| until("its place", || (keys(etcd, name.as_str()).len() == count).then_some(()));
+    let places = |count| wait_until("its place", || equal(keys(etcd, name.as_str()).len(), count));
     let first = locks.lock(&name).acquire().await.unwrap();
     let mut second = GoMutex::start(etcd, name.as_str(), 1);
     places(2);
@@ -57,7 +57,7 @@ async fn gos_mutex_waits_for_ours_and_ours_for_gos_mutex_in_the_order_of_their_c
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none());
 
     second.unlock();
-    let third = within_bound("our turn", third).await.unwrap().unwrap();
+    let third = bounded("our turn", third).await.unwrap().unwrap();
     tokens.push(third.token_if_any().unwrap().number());
     assert!(fourth.waits(), "Go holds what we hold");
 

@@ -1,9 +1,9 @@
 //! Locks behind `etcd grpc-proxy`.
 
 use lock_core::LossReason;
-use lock_testkit::{Etcd, Release};
+use lock_testkit::{Etcd, Release, bounded};
 
-use crate::fixture::{ctl, lease_of, locks, secs, shared_server, start_waiting, unique_name, within_bound};
+use crate::fixture::{ctl, lease_of, locks, secs, shared_server, start_waiting, unique_name};
 
 /// The TTL is long enough that the proxy's own renewals, every third of it, are too rare for a call.
 async fn renew_and_hand_over(etcd: &Etcd) {
@@ -19,7 +19,7 @@ async fn renew_and_hand_over(etcd: &Etcd) {
         assert!(holder.remaining() > secs(30) && holder.remaining() <= secs(60));
         let waiter = start_waiting(&locks, name.as_str()).await;
         holder.release().await.unwrap();
-        let holder = within_bound("its turn", waiter).await.unwrap().unwrap();
+        let holder = bounded("its turn", waiter).await.unwrap().unwrap();
         ctl(etcd, &format!("lease revoke {}", lease_of(etcd, &format!("{namespace}{name}"))));
         assert!(holder.renew().await.is_err());
         assert_eq!(holder.check(), Err(LossReason::SessionEnded));

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use lock_testkit::{Etcd, Process, until};
+use lock_testkit::{Etcd, Process, equal, until, wait_until};
 
 use crate::fixture::{keys, locks, secs, shared_server, unique_name};
 
@@ -37,9 +37,9 @@ async fn etcdctl_waits_for_ours_and_ours_for_etcdctl_in_the_order_of_their_comin
 
     let script = format!("echo $ETCD_LOCK_REV > $0; while [ ! -e {} ]; do sleep 0.01; done", go.display());
     let mut second = Process::start(&mut etcdctl(etcd, name.as_str(), &script, &revision));
-    until("etcdctl's place", || (keys(etcd, name.as_str()).len() == 2).then_some(()));
+    wait_until("etcdctl's place", || equal(keys(etcd, name.as_str()).len(), 2));
     let third = tokio::spawn(locks.lock(&name).acquire());
-    until("our place", || (keys(etcd, name.as_str()).len() == 3).then_some(()));
+    wait_until("our place", || equal(keys(etcd, name.as_str()).len(), 3));
     assert!(numbers(&revision).is_empty(), "etcdctl holds what we hold");
 
     let first_token = first.token_if_any().unwrap().number();
@@ -66,7 +66,7 @@ async fn a_holder_of_another_program_can_be_broken_and_no_other() {
     let go = folder.path().join("go");
     let script = "while [ ! -e $0 ]; do sleep 0.01; done";
     let mut theirs = Process::start(&mut etcdctl(etcd, name.as_str(), script, &go));
-    until("etcdctl's lock", || (keys(etcd, name.as_str()).len() == 1).then_some(()));
+    wait_until("etcdctl's lock", || equal(keys(etcd, name.as_str()).len(), 1));
     let locks = locks(etcd.endpoints(), secs(60)).await;
     let seen = locks.inspect(&name).await.unwrap().pop().unwrap();
     let broken = locks.break_lock(&name, &seen, lock_core::BreakMode::Now).await.unwrap().unwrap();

@@ -3,8 +3,9 @@
 use std::time::Instant;
 
 use lock_core::{LockGuard, LossReason};
+use lock_testkit::eventually;
 
-use crate::fixture::{keys, lease_of, locks, locks_on, secs, shared_server, store, unique_name, until};
+use crate::fixture::{keys, lease_of, locks, locks_on, secs, shared_server, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_on_the_session_that_nobody_claims_is_deleted() {
@@ -15,7 +16,7 @@ async fn a_key_on_the_session_that_nobody_claims_is_deleted() {
     let orphan = format!("{name}/{lease}");
     assert!(etcd.etcdctl().args(["put", "--lease", &lease, &orphan, "{}"]).status().unwrap().success());
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none());
-    until("its end", || async { keys(etcd, name.as_str()).is_empty() }).await;
+    eventually("its end", async || keys(etcd, name.as_str()).is_empty()).await;
     assert!(guard.is_valid());
     guard.release().await.unwrap();
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use lock_conformance::{Rotation, survive_rotation};
 use lock_core::{Clock, Locks, Registry};
 use lock_etcd::EtcdDriver;
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, bounded, eventually};
 
-use crate::fixture::{ctl, secs, until, within_bound};
+use crate::fixture::{ctl, secs};
 
 fn enable(etcd: &Etcd) {
     etcd.require_login("app", "s3cret", "app/");
@@ -43,17 +43,17 @@ async fn survive(mut etcd: Etcd, restart: bool) {
         let locks = [&ours, &theirs][round as usize % 2].clone();
         // Each kind of call meets an expired login once.
         change(&etcd, 10 + round);
-        let guard = within_bound("an acquire", locks.lock("job").acquire()).await.unwrap();
+        let guard = bounded("an acquire", locks.lock("job").acquire()).await.unwrap();
         change(&etcd, 20 + round);
-        within_bound("a release", guard.release()).await.unwrap();
+        bounded("a release", guard.release()).await.unwrap();
         change(&etcd, 30 + round);
-        within_bound("a renewal", held.renew()).await.unwrap();
-        within_bound("a renewal", fixed.renew()).await.unwrap();
+        bounded("a renewal", held.renew()).await.unwrap();
+        bounded("a renewal", fixed.renew()).await.unwrap();
     }
     assert!(held.is_valid(), "{:?}", held.check());
     change(&etcd, 99);
     held.release().await.unwrap();
-    within_bound("the waiter's turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the waiter's turn", waiter).await.unwrap().unwrap().release().await.unwrap();
     fixed.release().await.unwrap();
 }
 
@@ -85,7 +85,7 @@ async fn a_jwt_that_has_run_out_costs_no_lock() {
     let locks = open(&etcd, secs(3)).await;
     let held = locks.lock("held").acquire().await.unwrap();
     let end = tokio::time::Instant::now() + secs(5);
-    until("many logins", || async {
+    eventually("many logins", async || {
         locks.lock("job").acquire().await.unwrap().release().await.unwrap();
         tokio::time::Instant::now() > end
     })

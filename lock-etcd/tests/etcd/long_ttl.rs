@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use etcd_client::GetOptions;
 use lock_core::{Attempt, Claim, LockStore, Share};
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks, secs, shared_server, start_waiting, store, unique_name, until, within_bound};
+use crate::fixture::{keys, locks, secs, shared_server, start_waiting, store, unique_name};
 
 const LONG: Duration = secs(1_800);
 
@@ -43,18 +43,18 @@ async fn every_kind_of_waiter_queues_on_a_short_lease_and_holds_on_its_own() {
             held
         };
         let release = async {
-            until("its place", || async { keys(etcd, &range).len() == 2 }).await;
+            eventually("its place", async || equal(keys(etcd, &range).len(), 2)).await;
             assert_eq!(ttls(etcd, &range).await, [30, 15], "{kind}");
             drop(holder);
         };
-        let ((lease, guard), ()) = within_bound(kind, async { tokio::join!(acquire, release) }).await;
+        let ((lease, guard), ()) = bounded(kind, async { tokio::join!(acquire, release) }).await;
         assert_eq!(ttls(etcd, &range).await, [1_800], "{kind}");
         assert!(lease.remaining() > LONG / 2, "{kind}");
         if kind == "candidate" {
             assert_eq!(ttls(etcd, &format!("%leader/{name}")).await, [1_800]);
         }
         drop(guard);
-        until("its release", || async { keys(etcd, &range).is_empty() }).await;
+        eventually("its release", async || keys(etcd, &range).is_empty()).await;
     }
 }
 
@@ -70,14 +70,14 @@ async fn a_holder_keeps_its_place_and_outlives_the_short_lease() {
     queue.sort_by_key(|key| key.create_revision());
     let token = first.token_if_any().cloned();
     first.release().await.unwrap();
-    let second = within_bound("its turn", second).await.unwrap().unwrap();
+    let second = bounded("its turn", second).await.unwrap().unwrap();
     assert!(second.token_if_any() > token.as_ref());
     // It may have expired already.
     drop(client.lease_revoke(queue[1].lease()).await);
     second.renew().await.unwrap();
     assert!(!third.is_finished());
     second.release().await.unwrap();
-    within_bound("the third", third).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the third", third).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +94,7 @@ async fn a_move_whose_reply_was_lost_is_repeated_or_withdrawn() {
         etcd.member(0).proxy().delay(Duration::from_millis(400));
         tokio::select! {
             _ = ours.request(&claim) => {}
-            () = until("the move", || async { ttls(&etcd, name.as_str()).await == [1_800] }) => {}
+            () = eventually("the move", async || { ttls(&etcd, name.as_str()).await == [1_800] }) => {}
         }
         etcd.member(0).proxy().forward();
         if is_repeated {

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use etcd_client::Client;
 use lock_core::LockGuard;
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, bounded};
 
-use crate::fixture::{locks, secs, start_waiting, within_bound};
+use crate::fixture::{locks, secs, start_waiting};
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -61,7 +61,7 @@ async fn outage(etcd: &Etcd, but: usize) -> impl Future<Output = Duration> + use
 /// Releases, and expects a confirmation. If two members were asked, the one that answers may find the
 /// key deleted by the other.
 async fn release(guard: LockGuard) {
-    if let Err(error) = within_bound("a release", guard.release()).await {
+    if let Err(error) = bounded("a release", guard.release()).await {
         assert!(error.to_string().contains("is released; whether it was held until now is unknown"), "{error:?}");
     }
 }
@@ -80,12 +80,12 @@ async fn survives(fault: Fault) {
         inflict(&mut etcd, member, fault);
         let outage = tokio::spawn(outage);
         let began = Instant::now();
-        let guard = within_bound("an acquire", locks.lock("next").acquire()).await.unwrap();
+        let guard = bounded("an acquire", locks.lock("next").acquire()).await.unwrap();
         let acquired = began.elapsed();
-        within_bound("a renewal", held.renew()).await.unwrap();
+        bounded("a renewal", held.renew()).await.unwrap();
         release(guard).await;
         let all = began.elapsed();
-        let outage = within_bound("a bare write", outage).await.unwrap();
+        let outage = bounded("a bare write", outage).await.unwrap();
         println!(
             "{fault:?}, leads {leads}: acquired after {acquired:?}, all after {all:?}; a bare write after {outage:?}"
         );
@@ -96,7 +96,7 @@ async fn survives(fault: Fault) {
             "{all:?}, and a bare write was through after {outage:?}"
         );
         for i in 0..20 {
-            let guard = within_bound("an acquire", locks.lock(format!("next/{i}")).acquire()).await.unwrap();
+            let guard = bounded("an acquire", locks.lock(format!("next/{i}")).acquire()).await.unwrap();
             release(guard).await;
         }
         assert!(held.is_valid(), "{:?}", held.check());
@@ -130,7 +130,7 @@ async fn a_waiter_whose_watch_hangs_at_a_silent_member_is_served() {
     let waiter = start_waiting(&ours, "job").await;
     etcd.member(0).proxy().hold();
     release(holder).await;
-    let guard = within_bound("the waiter's turn", waiter).await.unwrap().unwrap();
+    let guard = bounded("the waiter's turn", waiter).await.unwrap().unwrap();
     release(guard).await;
 }
 
@@ -141,12 +141,12 @@ async fn a_request_that_is_buffered_at_a_paused_member_leaves_nothing() {
     // A session is open, and renewed for as long as this is held.
     let other = ours.lock("other").acquire().await.unwrap();
     etcd.member(0).process().pause();
-    let guard = within_bound("an acquire", ours.lock("job").acquire()).await.unwrap();
+    let guard = bounded("an acquire", ours.lock("job").acquire()).await.unwrap();
     release(guard).await;
     etcd.member(0).process().resume();
     let theirs = locks(vec![etcd.endpoints()[0].clone()], secs(20)).await;
     for _ in 0..20 {
-        let guard = within_bound("an acquire", theirs.lock("job").acquire()).await.unwrap();
+        let guard = bounded("an acquire", theirs.lock("job").acquire()).await.unwrap();
         release(guard).await;
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use lock_core::{Claim, LockStore, ReleaseOutcome};
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks, locks_on, secs, store, until, within_bound};
+use crate::fixture::{keys, locks, locks_on, secs, store};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_comes_after_its_withdrawal_does_nothing() {
@@ -36,16 +36,16 @@ async fn a_waiter_whose_reply_was_lost_keeps_its_place() {
     let holder = theirs.lock("job").acquire().await.unwrap();
     etcd.member(0).proxy().lose_replies();
     let second = tokio::spawn(ours.lock("job").acquire());
-    until("its place", || async { keys(&etcd, "job").len() == 2 }).await;
+    eventually("its place", async || equal(keys(&etcd, "job").len(), 2)).await;
     let third = tokio::spawn(theirs.lock("job").acquire());
-    until("the third place", || async { keys(&etcd, "job").len() == 3 }).await;
+    eventually("the third place", async || equal(keys(&etcd, "job").len(), 3)).await;
     etcd.member(0).proxy().forward();
     holder.release().await.unwrap();
-    let second = within_bound("the second", second).await.unwrap().unwrap();
+    let second = bounded("the second", second).await.unwrap().unwrap();
     assert!(!third.is_finished(), "who came later is served first");
     let token = second.token_if_any().cloned();
     second.release().await.unwrap();
-    let third = within_bound("the third", third).await.unwrap().unwrap();
+    let third = bounded("the third", third).await.unwrap().unwrap();
     assert!(third.token_if_any() > token.as_ref());
     third.release().await.unwrap();
 }

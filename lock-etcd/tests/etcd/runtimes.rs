@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome};
 use lock_etcd::{EtcdConfig, EtcdStore};
+use lock_testkit::bounded;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::fixture::{secs, shared_server, unique_name, within_bound};
+use crate::fixture::{secs, shared_server, unique_name};
 
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
@@ -18,7 +19,7 @@ async fn open() -> Arc<EtcdStore> {
 }
 
 async fn request_lock(store: &EtcdStore, claim: &Claim) {
-    let attempt = within_bound("an answer", store.request(claim)).await.unwrap();
+    let attempt = bounded("an answer", store.request(claim)).await.unwrap();
     assert!(matches!(attempt, Attempt::Granted(_)), "{attempt:?}");
 }
 
@@ -59,17 +60,11 @@ fn a_runtime_that_is_idle_holds_nobody_up() {
 
     busy.block_on(async {
         let last = Claim::queueing(name.clone(), secs(60));
-        assert!(matches!(within_bound("an answer", store.request(&last)).await.unwrap(), Attempt::Held(_)));
+        assert!(matches!(bounded("an answer", store.request(&last)).await.unwrap(), Attempt::Held(_)));
         let waiter = wait_for_lock(&store, &last);
-        assert_eq!(
-            within_bound("a release", store.release(&holder, Duration::ZERO)).await.unwrap(),
-            ReleaseOutcome::Held
-        );
-        assert_eq!(
-            within_bound("a withdrawal", store.release(&first, Duration::ZERO)).await.unwrap(),
-            ReleaseOutcome::Held
-        );
-        within_bound("its turn", waiter).await;
+        assert_eq!(bounded("a release", store.release(&holder, Duration::ZERO)).await.unwrap(), ReleaseOutcome::Held);
+        assert_eq!(bounded("a withdrawal", store.release(&first, Duration::ZERO)).await.unwrap(), ReleaseOutcome::Held);
+        bounded("its turn", waiter).await;
         request_lock(&store, &Claim::new(unique_name("same-session"), secs(77))).await;
         store.release(&last, Duration::ZERO).await.unwrap();
     });

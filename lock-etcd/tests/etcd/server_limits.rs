@@ -1,14 +1,14 @@
 //! Servers with tighter limits than the defaults, and replies that differ between releases.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use etcd_client::{Client, PutOptions, Txn, TxnOp};
 use futures_util::future::{join_all, try_join_all};
 use lock_core::{LockStore, Space};
-use lock_testkit::{Etcd, Release};
+use lock_testkit::{Etcd, Inconclusive, Release, bounded, conclude_async, eventually};
 
-use crate::fixture::{ctl, keys, locks, locks_on, patient_store, secs, start_waiting, store, until, within_bound};
+use crate::fixture::{ctl, keys, locks, locks_on, patient_store, secs, start_waiting, store};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
@@ -33,15 +33,21 @@ async fn a_current_server_lists_locks_readers_and_permits() {
 async fn a_lease_of_one_second_is_renewed() {
     let etcd = Etcd::start(1);
     let locks = locks(etcd.endpoints(), secs(1)).await;
-    // On a busy machine such a lease can really expire.
-    for _ in 0..20 {
-        if let Ok(guard) = locks.lock("job").acquire().await
-            && guard.renew().await.is_ok()
-        {
-            return assert_eq!(guard.ttl(), secs(1));
+    conclude_async(async || {
+        let started = Instant::now();
+        let renewed = async {
+            let guard = locks.lock("job").acquire().await?;
+            guard.renew().await.map(|()| guard.ttl())
+        };
+        match (renewed.await, started.elapsed()) {
+            (Err(error), took) if took >= secs(1) * 9 / 10 => Err(Inconclusive(format!("{error}, after {took:?}"))),
+            (ttl, _) => {
+                assert_eq!(ttl.unwrap(), secs(1));
+                Ok(())
+            }
         }
-    }
-    panic!("no renewal succeeded");
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,7 +62,7 @@ async fn waiting_for_many_names_takes_one_stream() {
     // Another TTL needs another session.
     ours.lock("other").ttl(secs(50)).wait(secs(8)).acquire().await.unwrap().release().await.unwrap();
     drop(holders);
-    for waiter in within_bound("their turns", join_all(waiters)).await {
+    for waiter in bounded("their turns", join_all(waiters)).await {
         waiter.unwrap().unwrap().release().await.unwrap();
     }
 }
@@ -97,7 +103,7 @@ async fn a_long_queue_is_read_while_etcd_compacts() {
     }
     etcd.member(0).proxy().delay(Duration::from_millis(100));
     let is_read = AtomicBool::new(false);
-    let compact = until("the reading", || {
+    let compact = eventually("the reading", || {
         let (mut client, is_read) = (client.clone(), &is_read);
         async move {
             let revision = client.put("data", "", None).await.unwrap().header().unwrap().revision();

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use lock_core::{FencingToken, Locks, Result, Space, Validity};
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, eventually};
 use tokio::task::JoinSet;
 
-use crate::fixture::{locks, secs, shared_server, unique_name, until};
+use crate::fixture::{locks, secs, shared_server, unique_name};
 use crate::go::GoMutex;
 
 const PROCESSES: usize = 4;
@@ -189,7 +189,7 @@ async fn nobody_does_when_leaders_are_killed_meanwhile() {
     let (observed, mut tasks) = (Arc::new(Mutex::new(Observed::default())), JoinSet::new());
     start_load(&mut tasks, etcd.endpoints(), "job", &observed).await;
     for leases in [40, 120] {
-        until("some leases", || async { observed.lock().unwrap().leases.len() >= leases }).await;
+        eventually("some leases", async || observed.lock().unwrap().leases.len() >= leases).await;
         let leader = etcd.leader();
         etcd.member_mut(leader).kill();
         etcd.leader_other_than(leader);

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Attempt, Claim, HeldBy, LockName, LockStore as _, Locks, ReleaseOutcome, Share, Space};
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks, secs, store, until, within_bound};
+use crate::fixture::{keys, locks, secs, store};
 
 /// Two processes: one whose replies the proxy can lose, and one that looks.
 async fn processes(etcd: &Etcd) -> (Locks, Locks) {
@@ -24,9 +24,9 @@ async fn without_replies<T: Send + 'static>(
 ) -> T {
     etcd.member(0).proxy().lose_replies();
     let call = tokio::spawn(call);
-    until("its effect", || async { is_done(&looking.inspect("job").await.unwrap()) }).await;
+    eventually("its effect", async || is_done(&looking.inspect("job").await.unwrap())).await;
     etcd.member(0).proxy().forward();
-    within_bound("its reply", call).await.unwrap()
+    bounded("its reply", call).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,18 +81,18 @@ async fn a_leader_whose_reply_was_lost_has_the_epoch_that_others_saw() {
     // Elected after it has waited, and the reply to that is lost.
     let next = theirs.election("job");
     let next = tokio::spawn(async move { next.campaign("three").await });
-    until("its place", || async { keys(&etcd, "job").len() == 2 }).await;
+    eventually("its place", async || equal(keys(&etcd, "job").len(), 2)).await;
     Arc::into_inner(leader).unwrap().resign().await.unwrap();
-    let next = within_bound("the next", next).await.unwrap().unwrap();
+    let next = bounded("the next", next).await.unwrap().unwrap();
     let second = epoch().await;
     let last = ours.election("job");
     let last = tokio::spawn(async move { last.campaign("four").await });
-    until("its place", || async { keys(&etcd, "job").len() == 2 }).await;
+    eventually("its place", async || equal(keys(&etcd, "job").len(), 2)).await;
     etcd.member(0).proxy().lose_replies();
     next.resign().await.unwrap();
-    until("its turn", || async { shows("four")(&theirs.inspect("job").await.unwrap()) }).await;
+    eventually("its turn", async || shows("four")(&theirs.inspect("job").await.unwrap())).await;
     etcd.member(0).proxy().forward();
-    let last = within_bound("the last", last).await.unwrap().unwrap();
+    let last = bounded("the last", last).await.unwrap().unwrap();
     assert!(first < second && second < epoch().await);
     last.resign().await.unwrap();
     assert!(theirs.election("job").leader().await.unwrap().is_none());
@@ -107,9 +107,9 @@ async fn a_share_whose_reply_was_lost_is_counted_once() {
     let held = theirs.semaphore("job", 2).acquire().await.unwrap();
     etcd.member(0).proxy().lose_replies();
     let permit = tokio::spawn(ours.semaphore("job", 2).acquire());
-    until("its permit", || async { theirs.inspect_in(Space::Permits, "job").await.unwrap().len() == 2 }).await;
+    eventually("its permit", async || equal(theirs.inspect_in(Space::Permits, "job").await.unwrap().len(), 2)).await;
     etcd.member(0).proxy().forward();
-    let permit = within_bound("its reply", permit).await.unwrap().unwrap();
+    let permit = bounded("its reply", permit).await.unwrap().unwrap();
     assert_eq!(theirs.inspect("job").await.unwrap().len(), 2);
     assert_eq!(theirs.inspect_in(Space::Permits, "job").await.unwrap().len(), 2);
     for released in [reader.release().await, other.release().await, permit.release().await, held.release().await] {

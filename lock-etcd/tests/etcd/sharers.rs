@@ -3,16 +3,14 @@
 use std::time::Instant;
 
 use lock_core::{Attempt, Claim, LockStore as _, Locks, ReleaseOutcome, Space};
-use lock_testkit::{Etcd, Process};
+use lock_testkit::{Etcd, Process, bounded, equal, eventually};
 
-use crate::fixture::{
-    keys, locks, locks_on, patient_store, secs, shared_server, store, unique_name, until, within_bound,
-};
+use crate::fixture::{keys, locks, locks_on, patient_store, secs, shared_server, store, unique_name};
 use crate::go::GoMutex;
 use crate::interop::{etcdctl, numbers};
 
 async fn places(etcd: &Etcd, name: &str, count: usize) {
-    until("a place", || async { keys(etcd, name).len() == count }).await;
+    eventually("a place", async || equal(keys(etcd, name).len(), count)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -33,13 +31,13 @@ async fn readers_and_etcdctl_exclude_each_other_in_the_order_of_their_coming() {
     one.release().await.unwrap();
     assert!(numbers(&revision).is_empty(), "etcdctl has what a reader holds");
     two.release().await.unwrap();
-    until("etcdctl's turn", || async { !numbers(&revision).is_empty() }).await;
+    eventually("etcdctl's turn", async || !numbers(&revision).is_empty()).await;
     assert!(late.iter().all(|late| !late.is_finished()), "we read what etcdctl holds");
     assert!(numbers(&revision)[0] > greatest);
 
     std::fs::write(&go, "").unwrap();
     for late in late {
-        let late = within_bound("a reader's turn", late).await.unwrap().unwrap();
+        let late = bounded("a reader's turn", late).await.unwrap().unwrap();
         assert!(late.token_if_any().unwrap().number() > numbers(&revision)[0]);
     }
     writer.wait();
@@ -62,7 +60,7 @@ async fn a_writer_that_becomes_a_reader_lets_readers_in_and_gos_mutex_not() {
     let token = writer.token_if_any().unwrap().number();
     let first = writer.downgrade().await.unwrap();
     assert_eq!(first.token_if_any().unwrap().number(), token);
-    let second = within_bound("the reader that came before Go", reader).await.unwrap().unwrap();
+    let second = bounded("the reader that came before Go", reader).await.unwrap().unwrap();
     assert!(go.waits(), "Go holds what is read");
     let shown = others.inspect(&name).await.unwrap();
     assert_eq!(shown.iter().map(|by| by.holder).collect::<Vec<_>>(), [Some(first.holder()), Some(second.holder())]);
@@ -172,14 +170,15 @@ async fn waiting_holders_of_permits_are_woken_one_by_one() {
     let mut waiting = Vec::new();
     for ahead in 2..12 {
         waiting.push(tokio::spawn(theirs.semaphore("job", 2).acquire()));
-        until("its place", || async { ours.waiters_in(Space::Permits, "job").await.unwrap().len() == ahead - 1 }).await;
+        eventually("its place", async || ours.waiters_in(Space::Permits, "job").await.unwrap().len() == ahead - 1)
+            .await;
     }
     let shown = ours.waiters_in(Space::Permits, "job").await.unwrap();
     assert_eq!(shown.iter().map(|by| by.ahead.unwrap()).collect::<Vec<_>>(), (2..12).collect::<Vec<_>>());
     for waiter in waiting {
         assert!(!waiter.is_finished());
         holders.remove(0).release().await.unwrap();
-        holders.push(within_bound("the turn of the first", waiter).await.unwrap().unwrap());
+        holders.push(bounded("the turn of the first", waiter).await.unwrap().unwrap());
     }
     drop(holders);
     theirs.close().await;
@@ -195,7 +194,7 @@ async fn shares_survive_the_leader_and_so_does_their_order() {
     let permits =
         [ours.semaphore("job", 2).acquire().await.unwrap(), theirs.semaphore("job", 2).acquire().await.unwrap()];
     let writer = tokio::spawn(theirs.rw_lock("job").write());
-    until("its place", || async { ours.waiters_in(Space::Locks, "job").await.unwrap().len() == 1 }).await;
+    eventually("its place", async || equal(ours.waiters_in(Space::Locks, "job").await.unwrap().len(), 1)).await;
     let leader = etcd.leader();
     etcd.member_mut(leader).kill();
     etcd.leader_other_than(leader);
@@ -207,7 +206,7 @@ async fn shares_survive_the_leader_and_so_does_their_order() {
         assert!(!writer.is_finished(), "a writer beside a reader");
         reader.release().await.unwrap();
     }
-    let writer = within_bound("the writer's turn", writer).await.unwrap().unwrap();
+    let writer = bounded("the writer's turn", writer).await.unwrap().unwrap();
     assert!(writer.token_if_any().unwrap().number() > greatest);
     let leader = writer.downgrade().await.unwrap();
     theirs.rw_lock("job").read().await.unwrap().release().await.unwrap();

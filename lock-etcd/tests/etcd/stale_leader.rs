@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use lock_core::{ErrorKind, Fence, FencingToken, LockGuard, LockName, Locks, LossReason};
-use lock_testkit::{Etcd, until};
+use lock_testkit::{Etcd, bounded, equal, until, wait_until};
 
-use crate::fixture::{keys, lease_of, locks, secs, within_bound};
+use crate::fixture::{keys, lease_of, locks, secs};
 
 const TTL: Duration = secs(4);
 
@@ -77,7 +77,7 @@ async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
         let theirs = locks(vec![endpoints[stale].clone()], TTL).await;
         let others = endpoints.iter().enumerate().filter(|(i, _)| *i != stale).map(|(_, e)| e.clone()).collect();
         let next = locks(others, TTL).await;
-        let holder = within_bound("an acquire", acquire(theirs, name.clone())).await;
+        let holder = bounded("an acquire", acquire(theirs, name.clone())).await;
         let old: FencingToken = holder.token_if_any().cloned().unwrap();
         let lease = i64::from_str_radix(&lease_of(&etcd, name.as_str()), 16).unwrap();
         // Another phase of the renewals at each cut.
@@ -95,7 +95,7 @@ async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
         let over = Arc::new(AtomicBool::new(false));
         let plain = tokio::spawn(plain_keepalives(endpoints[stale].clone(), lease, over.clone()));
 
-        let granted = within_bound("the next grant", waiter).await.unwrap();
+        let granted = bounded("the next grant", waiter).await.unwrap();
         let granted_at = Instant::now();
         assert!(!holder.is_valid(), "cut {cut}: believed {:?} past the next grant", holder.remaining());
         over.store(true, Ordering::Relaxed);
@@ -130,7 +130,7 @@ async fn what_an_old_server_revokes_early_is_seen_and_its_holder_fenced() {
     let holder = locks(etcd.endpoints(), TTL).await.lock(&name).acquire().await.unwrap();
     let old = holder.token_if_any().cloned().unwrap();
     let next = tokio::spawn(acquire(locks(etcd.endpoints(), TTL).await, name.clone()));
-    until("its place", || (keys(&etcd, name.as_str()).len() == 2).then_some(()));
+    wait_until("its place", || equal(keys(&etcd, name.as_str()).len(), 2));
     let stale = etcd.leader();
     let process = etcd.member(stale).process();
     process.pause();
@@ -145,13 +145,13 @@ async fn what_an_old_server_revokes_early_is_seen_and_its_holder_fenced() {
     let granted = match early {
         Ok(granted) => {
             // There may be two who believe for a moment: until the holder's next round.
-            let reason = within_bound("the loss", holder.lost()).await;
+            let reason = bounded("the loss", holder.lost()).await;
             assert_ne!(reason, LossReason::Released);
             granted.unwrap()
         }
         Err(_) => {
             drop(holder);
-            within_bound("the next grant", next).await.unwrap()
+            bounded("the next grant", next).await.unwrap()
         }
     };
     let resource = Fence::in_memory();

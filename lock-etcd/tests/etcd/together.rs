@@ -8,9 +8,9 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use lock_core::{Attempt, Claim, ErrorKind, LockStore, ReleaseOutcome};
 use lock_etcd::EtcdStore;
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, bounded};
 
-use crate::fixture::{patient_store, secs, shared_server, unique_name, within_bound};
+use crate::fixture::{patient_store, secs, shared_server, unique_name};
 
 /// A store with an open session for this TTL.
 async fn store_with_session(etcd: &Etcd, ttl: Duration) -> Arc<EtcdStore> {
@@ -41,11 +41,11 @@ async fn a_crowd_on_many_names_costs_few_proposals() {
     let etcd = Etcd::start(1);
     let (store, claims) = (store_with_session(&etcd, secs(60)).await, claims(COUNT, secs(60)));
     let before = etcd.committed_proposals();
-    let granted = within_bound("the grants", join_all(claims.iter().map(|claim| is_granted(&store, claim)))).await;
+    let granted = bounded("the grants", join_all(claims.iter().map(|claim| is_granted(&store, claim)))).await;
     assert!(granted.into_iter().all(|granted| granted));
     let requests = etcd.committed_proposals() - before;
     let released = join_all(claims.iter().map(|claim| store.release(claim, Duration::ZERO)));
-    for released in within_bound("the releases", released).await {
+    for released in bounded("the releases", released).await {
         assert_eq!(released.unwrap(), ReleaseOutcome::Held);
     }
     let releases = etcd.committed_proposals() - before - requests;
@@ -66,7 +66,7 @@ async fn a_session_that_is_gone_harms_none_that_travel_with_it() {
         Attempt::Granted(lease) => lease.session.unwrap(),
         Attempt::Held(held) => panic!("{held:?}"),
     };
-    let attempts = within_bound("the grants", join_all(claims.iter().map(|claim| store.request(claim)))).await;
+    let attempts = bounded("the grants", join_all(claims.iter().map(|claim| store.request(claim)))).await;
     let sessions: Vec<_> = attempts.into_iter().map(session).collect();
     assert!(sessions.iter().all(|session| session.is_valid()));
     assert!(sessions[..20].iter().chain(&sessions[21..]).all(|session| *session == sessions[0]));
@@ -94,7 +94,7 @@ async fn two_claims_of_one_name_are_never_in_one_transaction() {
     let others = claims(COUNT, secs(60));
     let rivals: Vec<_> = (0..COUNT).map(|_| Claim::queueing(name.clone(), secs(60))).collect();
     let mixed = others.iter().zip(&rivals).flat_map(|(other, rival)| [other, rival]);
-    let granted = within_bound("the answers", join_all(mixed.map(|claim| is_granted(&store, claim)))).await;
+    let granted = bounded("the answers", join_all(mixed.map(|claim| is_granted(&store, claim)))).await;
     assert_eq!(granted.iter().step_by(2).filter(|granted| **granted).count(), COUNT, "the other names");
     assert_eq!(granted.iter().skip(1).step_by(2).filter(|granted| **granted).count(), 1, "one of the rivals");
     let places = create_revisions(etcd, name.as_str());
@@ -114,9 +114,9 @@ async fn callers_that_are_not_polled_delay_nobody() {
     unpolled.retain_mut(|request| request.as_mut().now_or_never().is_none());
     assert!(!unpolled.is_empty());
     for other in &others {
-        assert!(within_bound("a grant", is_granted(&store, other)).await);
+        assert!(bounded("a grant", is_granted(&store, other)).await);
     }
     for request in unpolled {
-        assert!(matches!(within_bound("its own", request).await.unwrap(), Attempt::Granted(_)));
+        assert!(matches!(bounded("its own", request).await.unwrap(), Attempt::Granted(_)));
     }
 }

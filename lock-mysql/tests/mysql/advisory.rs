@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use lock_core::{Attempt, BreakMode, Claim, Clock, ErrorKind, LockStore, Locks, Registry, ReleaseOutcome, Space};
 use lock_mysql::MySqlDriver;
-use lock_testkit::{MariaDb, Process};
+use lock_testkit::{MariaDb, Process, equal, eventually};
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, name, session, until};
+use crate::fixture::{LONG, Table, grant, grant_eventually, name, session};
 
 /// Existing code: a client that takes locks by their names.
 struct Other(Process, BufReader<ChildStdout>);
@@ -78,9 +78,12 @@ async fn a_connection_that_breaks_is_replaced_and_who_was_faster_has_the_lock() 
     // Both in one message: nobody else comes in between.
     let lost = "is_used_lock('taken') into @c; kill @c; select get_lock('taken', 5)";
     assert_eq!(other.ask(lost), "1");
-    until("the other lock's return", || table.server.sql("select is_used_lock('kept') is not null") == "1").await;
+    eventually("the other lock's return", async || {
+        equal(table.server.sql("select is_used_lock('kept') is not null"), "1")
+    })
+    .await;
     let state = format!("select state from {} where name = 'taken'", table.name);
-    until("the end of the lease", || table.server.sql(&state) == "free").await;
+    eventually("the end of the lease", async || equal(table.server.sql(&state), "free")).await;
     kept.renew().await.unwrap();
     assert!(taken.renew().await.is_err() && !taken.is_valid());
 }
@@ -131,7 +134,7 @@ async fn breaking_a_lock_does_not_kill_its_next_holder() {
     let mut other = Other::connect(&table.server);
     let waiter = std::thread::spawn(move || (other.ask("get_lock('passed on', 600)"), other));
     let waiting = "select count(*) from information_schema.processlist where info like 'select get_lock(_passed on%'";
-    until("the waiter", || table.server.sql(waiting) == "1").await;
+    eventually("the waiter", async || equal(table.server.sql(waiting), "1")).await;
     let seen = operator.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap();
     operator.break_lock(claim.name(), &seen, BreakMode::Now).await.unwrap().unwrap();
     let (got, mut other) = waiter.join().unwrap();

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use lock_core::{Attempt, Claim, ErrorKind, LockStore, ReleaseOutcome, Share};
-use lock_testkit::MariaDb;
+use lock_testkit::{MariaDb, equal, eventually};
 
-use crate::fixture::{LONG, Table, grant, name, open, session, until};
+use crate::fixture::{LONG, Table, grant, name, open, session};
 
 /// Checks, on a server without other users, that no step waits there for a fenced transaction.
 pub(crate) async fn nothing_waits_for_a_fenced_transaction(table: &Table) {
@@ -90,5 +90,5 @@ async fn an_oversized_value_is_refused_before_it_is_sent() {
             }
         }
     }
-    until("one connection", || table.count_connections("true") == 1).await;
+    eventually("one connection", async || equal(table.count_connections("true"), 1)).await;
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use lock_core::{Claim, ErrorKind, LockStore};
 use lock_mysql::FenceCondition;
-use lock_testkit::{MariaDb, MySqlGroup};
+use lock_testkit::{MariaDb, MySqlGroup, equal, eventually};
 use sqlx::MySqlPool;
 
-use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, passes, try_open, until, warnings};
+use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, passes, try_open, warnings};
 use crate::queue::serve_in_order;
 use crate::runs::keep_record;
 
@@ -123,7 +123,7 @@ async fn a_galera_node_outside_the_primary_component_is_skipped() {
     let url = format!("mysql://root@127.0.0.1:{},127.0.0.1:{}/locks", outside.port(), healthy.port());
     let earlier = open(&url).await;
     outside.sql("set global wsrep_cluster_address = ''");
-    until("its exit", || outside.sql("show status like 'wsrep_ready'").ends_with("OFF")).await;
+    eventually("its exit", async || outside.sql("show status like 'wsrep_ready'").ends_with("OFF")).await;
     for (one, store) in [("a", try_open(&url).await.unwrap()), ("b", earlier)] {
         grant(&*store, &Claim::new(name(one), LONG)).await;
     }
@@ -160,7 +160,7 @@ async fn a_primary_without_a_majority_is_skipped_and_reports_no_holder() {
         assert!(alone.request(&Claim::new(name("job"), LONG)).await.unwrap_err().is_retryable());
     }
     let states = "select member_state from performance_schema.replication_group_members";
-    until("the loss of the majority", || group.member(0).sql(states).contains("UNREACHABLE")).await;
+    eventually("the loss of the majority", async || group.member(0).sql(states).contains("UNREACHABLE")).await;
     let store = try_open(&both).await.unwrap();
     grant(&*store, &Claim::new(name("job"), LONG)).await;
     assert_eq!(healthy.sql("select state from leasehold"), "held");
@@ -189,6 +189,6 @@ async fn a_multi_primary_group_gives_no_fence() {
         "stop group_replication; set global group_replication_enforce_update_everywhere_checks = on;
          set global group_replication_bootstrap_group = on; start group_replication",
     );
-    until("a writable member", || server.sql("select @@read_only") == "0").await;
+    eventually("a writable member", async || equal(server.sql("select @@read_only"), "0")).await;
     assert!(is_refused("failover=asynchronous").await);
 }

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use lock_core::{Claim, ErrorKind, Fault, LockStore, Locks};
-use lock_testkit::{MariaDb, WAIT_TIMEOUT};
+use lock_testkit::{MariaDb, WAIT_TIMEOUT, equal, eventually};
 
-use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, try_open, until, warnings};
+use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, try_open, warnings};
 
 pub(crate) const LOGS: [&str; 2] = ["--log-bin=binlog", "--sync-binlog=1"];
 
@@ -28,7 +28,10 @@ async fn a_fail_over_to_a_replica_that_lags_makes_two_holders_and_gives_a_token_
     assert!(is_safe(&*open(&primary.url()).await), "a server alone has no fail-over");
     let replica = MariaDb::start(&[&LOGS[..], &["--server-id=2"]].concat());
     follow(&replica, &primary);
-    until("the replica's tables", || replica.try_sql("select count(*) from leasehold_meta") == Ok("1".into())).await;
+    eventually("the replica's tables", async || {
+        equal(replica.try_sql("select count(*) from leasehold_meta"), Ok("1".into()))
+    })
+    .await;
 
     let both = format!("mysql://root@127.0.0.1:{},127.0.0.1:{}/locks", primary.port(), replica.port());
     for url in [&primary.url(), &both] {
@@ -45,7 +48,8 @@ async fn a_fail_over_to_a_replica_that_lags_makes_two_holders_and_gives_a_token_
     let claim = Claim::new(name("job"), LONG);
     grant(&*near, &claim).await;
     near.release(&claim, Duration::ZERO).await.unwrap();
-    until("its copy", || replica.sql("select count(*) from leasehold where state = 'free'") == "1").await;
+    eventually("its copy", async || equal(replica.sql("select count(*) from leasehold where state = 'free'"), "1"))
+        .await;
     // It never receives what is granted now.
     replica.sql("stop slave");
     let guard = locks(&near).lock("job").acquire().await.unwrap();
@@ -69,8 +73,8 @@ async fn a_replica_that_is_away_is_not_forgotten_and_what_an_operator_declares_i
     init(&primary.url()).await.unwrap();
     let mut replica = MariaDb::start(&["--server-id=2"]);
     follow(&replica, &primary);
-    until("its connection", || {
-        primary.sql("select count(*) from information_schema.processlist where command like 'Binlog Dump%'") == "1"
+    eventually("its connection", async || {
+        equal(primary.sql("select count(*) from information_schema.processlist where command like 'Binlog Dump%'"), "1")
     })
     .await;
     assert!(!is_safe(&*open(&primary.url()).await), "it is there");
@@ -94,9 +98,9 @@ async fn a_replica_that_has_left_is_found_without_privileges_and_a_backup_user_i
     let mut replica = MariaDb::start(&["--server-id=2"]);
     follow(&replica, &table.server);
     let connected = || table.server.sql("show status like 'slaves_connected'").ends_with('1');
-    until("its connection", connected).await;
+    eventually("its connection", async || connected()).await;
     replica.kill();
     table.server.sql("kill hard user copy@'127.0.0.1'");
-    until("the end of its connection", || !connected()).await;
+    eventually("the end of its connection", async || !connected()).await;
     assert!(!is_safe(&*table.open().await));
 }

@@ -123,15 +123,6 @@ pub(crate) async fn session(server: &MariaDb, sql: &str) -> MySqlConnection {
     session
 }
 
-/// Polls until `holds` is true.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < WAIT_TIMEOUT, "{what}: not within {WAIT_TIMEOUT:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 /// Returns true if this statement of the fence admits the holder.
 pub(crate) async fn passes(
     transaction: &mut Transaction<'_, MySql>,

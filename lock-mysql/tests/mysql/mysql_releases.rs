@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use lock_core::{Claim, Clock, ErrorKind, Evidence, LockStore, Registry};
 use lock_mysql::MySqlDriver;
-use lock_testkit::{MariaDb, Process, Release};
+use lock_testkit::{MariaDb, Process, Release, equal, eventually};
 
-use crate::fixture::{LONG, Table, codes, grant, is_safe, name, open, patient, session, try_open, until, warnings};
+use crate::fixture::{LONG, Table, codes, grant, is_safe, name, open, patient, session, try_open, warnings};
 
 pub(crate) fn start(release: Release, options: &[&str]) -> MariaDb {
     release.select(|| MariaDb::start(options))
@@ -40,7 +40,7 @@ async fn denying_a_probe_never_hides_a_replica() {
         "change replication source to source_host = '127.0.0.1', source_port = {}, source_user = 'root'; start replica",
         primary.port()
     ));
-    until("the replica", || {
+    eventually("the replica", async || {
         log_readers(primary) == "1"
             && replica.try_sql(&format!("select * from {t}_meta")).is_ok_and(|row| !row.is_empty())
     })
@@ -72,7 +72,7 @@ async fn a_backup_of_the_binary_log_is_no_replica() {
     backup.args(["--host=127.0.0.1", &format!("--port={}", table.server.port()), "binlog.000001"]);
     let folder = lock_testkit::new_folder();
     let _backup = Process::start(backup.current_dir(folder.path()).stdout(Stdio::null()));
-    until("the backup", || table.server.sql("show processlist").contains("Binlog Dump")).await;
+    eventually("the backup", async || table.server.sql("show processlist").contains("Binlog Dump")).await;
     assert_eq!(warnings(&*open(&table.url_of("root", "")).await).await, []);
 }
 
@@ -97,7 +97,7 @@ async fn a_managed_server_without_performance_schema_is_probed_too() {
 async fn characters_outside_utf8mb3_do_not_prevent_locking() {
     let table = table_on(start(Release::MySql9, &[])).await;
     let _busy = Process::start(table.server.client().args(["-e", "select sleep(600), '😀'"]));
-    until("the statement", || table.server.sql("show processlist").contains("User sleep")).await;
+    eventually("the statement", async || table.server.sql("show processlist").contains("User sleep")).await;
     assert!(is_safe(&*table.open().await));
     let url = patient(&table.url("&mode=advisory")).unwrap();
     let advisory = Registry::new().with(MySqlDriver).open(&url, &Clock::system()).await.unwrap();
@@ -132,7 +132,7 @@ async fn requests_behind_a_global_read_lock_end_on_the_server() {
         assert!(store.request(&Claim::new(name("job"), LONG)).await.unwrap_err().is_retryable());
     }
     let waiting = "select count(*) from performance_schema.processlist where state like 'Waiting for global%'";
-    let ended = until("their end", || table.server.sql(waiting) == "0");
+    let ended = eventually("their end", async || equal(table.server.sql(waiting), "0"));
     tokio::time::timeout(Duration::from_secs(30), ended).await.unwrap();
 }
 

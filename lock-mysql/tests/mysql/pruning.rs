@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use lock_core::{Attempt, Claim, LockStore, Share};
-use lock_testkit::MariaDb;
+use lock_testkit::{MariaDb, equal, eventually};
 use sqlx::{Connection, MySqlConnection};
 
-use crate::fixture::{LONG, Table, grant, init, locks, name, open, request, until};
+use crate::fixture::{LONG, Table, grant, init, locks, name, open, request};
 
 /// Inserts this many rows of names that nobody has locked for eight days.
 fn insert_old_rows(table: &Table, rows: usize) {
@@ -31,7 +31,7 @@ async fn that_old_rows_cannot_be_removed_harms_nobody() {
     let mut guards = tokio::task::JoinSet::new();
     (0..1_000).for_each(|number| drop(guards.spawn(locks.lock(format!("job {number}")).acquire())));
     assert!(guards.join_all().await.iter().all(Result::is_ok), "nobody else notices");
-    until("their rows", || count_old_rows(&table) == 10).await;
+    eventually("their rows", async || equal(count_old_rows(&table), 10)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,7 +54,7 @@ async fn a_reader_who_comes_while_old_rows_are_removed_keeps_its_name() {
         async move { store.prune(Duration::ZERO).await }
     });
     let waiting = "select count(*) from information_schema.innodb_trx where trx_state = 'LOCK WAIT'";
-    until("pruning waits for the row", || server.sql(waiting) != "0").await;
+    eventually("pruning waits for the row", async || server.sql(waiting) != "0").await;
     let share = "insert into leasehold_shares (name, holder, state, token, most, since, expires_at)
         select name, repeat('1', 16), 'held', token, 4294967295, utc_timestamp(), utc_timestamp() + interval 1 hour
         from leasehold where name = 'job';

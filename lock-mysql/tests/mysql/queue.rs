@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, LockStore, Share, Space};
+use lock_core::{Attempt, Claim, Contention, LockStore, Share, Space};
 use lock_testkit::MariaDb;
 
 use crate::fixture::{LONG, grant, init, name, open, session};
@@ -10,21 +10,23 @@ use crate::fixture::{LONG, grant, init, name, open, session};
 /// Checks that a lock, a reader and a writer are served in order, and leave no entry.
 pub(crate) async fn serve_in_order(store: &dyn LockStore, server: &MariaDb) {
     let claims = [Share::Lock, Share::Lock, Share::Read, Share::Write]
-        .map(|share| Claim::queueing(name("queued"), LONG).with_share(share));
+        .map(|share| Claim::queueing(name(Contention::LONG_ENTRY_MARKER), LONG).with_share(share));
     grant(store, &claims[0]).await;
     for waiter in &claims[1..] {
         let attempt = store.request(waiter).await.unwrap();
         assert!(matches!(&attempt, Attempt::Held(held) if held.has_leased_entry), "{attempt:?}");
     }
-    // So that no entry lapses on a slow machine.
-    server.sql("update leasehold_queue set expires_at = '2999-01-01'");
     for pair in claims.windows(2) {
         store.release(&pair[0], Duration::ZERO).await.unwrap();
-        let Attempt::Held(held) = store.request(&Claim::new(name("queued"), LONG)).await.unwrap() else {
+        let Attempt::Held(held) = store.request(&Claim::new(name(Contention::LONG_ENTRY_MARKER), LONG)).await.unwrap()
+        else {
             panic!("a try overtook the queue")
         };
         assert_eq!(held.by.holder, Some(pair[1].holder()));
-        assert_eq!(store.waiters(&name("queued"), Space::Locks).await.unwrap()[0].holder, held.by.holder);
+        assert_eq!(
+            store.waiters(&name(Contention::LONG_ENTRY_MARKER), Space::Locks).await.unwrap()[0].holder,
+            held.by.holder
+        );
         grant(store, &pair[1]).await;
     }
     assert_eq!(server.sql("select count(*) from leasehold_queue"), "0");

@@ -4,9 +4,10 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use lock_core::{Attempt, BreakMode, Claim, LockStore, Share, Space};
+use lock_testkit::{equal, eventually};
 use sqlx::mysql::{MySqlPool, MySqlPoolOptions};
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, name, passes, until};
+use crate::fixture::{LONG, Table, grant, grant_eventually, name, passes};
 
 const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
 
@@ -32,7 +33,7 @@ async fn shares_that_nobody_released_are_removed_with_their_names_and_no_token_c
     let rows = format!("select (select count(*) from {0}), (select count(*) from {0}_shares)", table.name);
     assert_eq!(table.server.sql(&rows), "3\t3");
     let over = format!("select count(*) from {}_shares where expires_at <= utc_timestamp(6)", table.name);
-    until("the end of two", || table.server.sql(&over) == "2").await;
+    eventually("the end of two", async || equal(table.server.sql(&over), "2")).await;
     // The first pass ends the names, whose last lease was just now by then.
     for _ in 0..2 {
         store.prune(Duration::ZERO).await.unwrap();

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use lock_core::{Claim, ErrorKind, LockStore, Registry, Share, Space};
 use lock_mysql::MySqlDriver;
-use lock_testkit::MariaDb;
+use lock_testkit::{MariaDb, eventually};
 
 use crate::failover::{LOGS, follow};
-use crate::fixture::{LONG, Table, codes, grant, init, name, open, session, shared_server, try_open, until, warnings};
+use crate::fixture::{LONG, Table, codes, grant, init, name, open, session, shared_server, try_open, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_missing_of_another_layout_or_not_transactional_is_refused_with_what_to_do() {
@@ -72,7 +72,7 @@ async fn tables_and_grants_reach_a_replica_that_filters_by_database() {
     grant(&*store, &Claim::new(name("job"), LONG)).await;
     primary.sql("create table last (id int primary key)");
     let has_stopped = || replica.sql("show slave status").contains("doesn't exist");
-    until("the replica", || replica.try_sql("select * from last").is_ok() || has_stopped()).await;
+    eventually("the replica", async || replica.try_sql("select * from last").is_ok() || has_stopped()).await;
     assert_eq!(replica.sql("select state from leasehold"), "held");
     assert_eq!(replica.sql("select realm from leasehold_meta"), store.realm().as_str());
 }

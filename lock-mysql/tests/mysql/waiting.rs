@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use lock_testkit::Proxy;
+use lock_testkit::{Proxy, eventually};
 
-use crate::fixture::{LONG, Table, locks, open, until};
+use crate::fixture::{LONG, Table, locks, open};
 
 /// Number of statements that the server has run, of any kind.
 fn count_statements(table: &Table) -> u64 {
@@ -67,7 +67,7 @@ async fn a_waiter_whose_connection_died_without_a_word_learns_of_a_release() {
     let waiter = tokio::spawn(locks(&far).lock("job").on_wait(move |_| _ = waits.send(())).acquire());
     waiting.recv().await.unwrap();
     // The other two belong to the holder, and to the waiter's requests.
-    until("the connection that polls", || table.count_connections("true") >= 3).await;
+    eventually("the connection that polls", async || table.count_connections("true") >= 3).await;
     proxy.drop_traffic();
     holder.release().await.unwrap();
     let next = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("in time").unwrap().unwrap();

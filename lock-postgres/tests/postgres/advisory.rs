@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use lock_core::{Attempt, BreakMode, Claim, Locks, LossReason, ReleaseOutcome, Space};
-use lock_testkit::{PostgresServer, Process};
+use lock_testkit::{PostgresServer, Process, equal, eventually};
 
-use crate::fixture::{LONG, grant, grant_eventually, init, name, open_any, shared_server, until};
+use crate::fixture::{LONG, grant, grant_eventually, init, name, open_any, shared_server};
 
 /// A `psql` session, which prints the result of each statement.
 struct Psql(Process, BufReader<std::process::ChildStdout>);
@@ -81,7 +81,7 @@ async fn a_waiter_gets_what_psql_gives_back_or_leaves_behind() {
     waiters.shutdown().await;
     first.release().await.unwrap();
     locks.close().await;
-    until("a lock that is free", || server.psql("select pg_try_advisory_lock(1042)") == "t").await;
+    eventually("a lock that is free", async || equal(server.psql("select pg_try_advisory_lock(1042)"), "t")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -284,5 +284,5 @@ async fn ten_thousand_locks_of_one_process_are_kept_listed_and_released() {
     assert!(guards.iter().all(|guard| guard.is_valid()));
     drop(guards);
     locks.close().await;
-    until("the end of all locks", || server.psql(held) == "0").await;
+    eventually("the end of all locks", async || equal(server.psql(held), "0")).await;
 }

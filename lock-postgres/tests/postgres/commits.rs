@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use lock_core::{BreakMode, Claim, Clock, LockStore, RenewalBatch, Result, Share, Space};
-use lock_testkit::{PgBouncer, PostgresServer};
+use lock_testkit::{PgBouncer, PostgresServer, equal, eventually};
 
-use crate::fixture::{LONG, as_app, grant, init, name, open, open_any, server_with_app, until};
+use crate::fixture::{LONG, as_app, grant, init, name, open, open_any, server_with_app};
 
 const STUCK: &str = "from pg_stat_activity where wait_event = 'SyncRep'";
 
@@ -13,8 +13,10 @@ const STUCK: &str = "from pg_stat_activity where wait_event = 'SyncRep'";
 async fn cancelled<T>(server: &PostgresServer, limit: usize, step: impl Future<Output = Result<T>>) -> Result<T> {
     let cancel = async {
         for _ in 0..limit {
-            until("a waiting commit", || !server.psql(&format!("select pg_cancel_backend(pid) {STUCK}")).is_empty())
-                .await;
+            eventually("a waiting commit", async || {
+                !server.psql(&format!("select pg_cancel_backend(pid) {STUCK}")).is_empty()
+            })
+            .await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         std::future::pending().await
@@ -113,7 +115,10 @@ async fn a_request_that_timed_out_ends_on_the_server() {
             store.request(&Claim::new(name(&format!("{url} {number}")), LONG)).await.unwrap_err();
         }
         store.inspect(&name("job"), Space::Locks).await.unwrap();
-        until("the end of the waiting backends", || server.psql(&format!("select count(*) {STUCK}")) == "0").await;
+        eventually("the end of the waiting backends", async || {
+            equal(server.psql(&format!("select count(*) {STUCK}")), "0")
+        })
+        .await;
         server.set("synchronous_standby_names", "");
     }
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use lock_core::{Claim, ErrorKind, Fault, FencingToken, Guarantees, LockStore, Locks};
-use lock_testkit::PostgresServer;
+use lock_testkit::{PostgresServer, equal, eventually};
 
-use crate::fixture::{LONG, codes, grant, init, locks, name, open, try_open, until, warnings};
+use crate::fixture::{LONG, codes, grant, init, locks, name, open, try_open, warnings};
 
 /// True if a resource that has seen the later token refuses the earlier one.
 async fn refuses(later: &FencingToken, earlier: &FencingToken) -> bool {
@@ -37,11 +37,15 @@ async fn a_fail_over_to_a_standby_that_lags_makes_two_holders_whom_no_fence_tell
     let claim = Claim::new(name("job"), LONG);
     let first = grant(&*near, &claim).await;
     near.release(&claim, Duration::ZERO).await.unwrap();
-    until("the standby's copy", || standby.psql("select count(*) from leasehold where holder is null") == "1").await;
+    eventually("the standby's copy", async || {
+        equal(standby.psql("select count(*) from leasehold where holder is null"), "1")
+    })
+    .await;
     // Replication is cut: the standby never receives what is granted now.
     standby.psql("alter system set primary_conninfo = ''");
     standby.psql("select pg_reload_conf()");
-    until("the end of the link", || primary.psql("select count(*) from pg_stat_replication") == "0").await;
+    eventually("the end of the link", async || equal(primary.psql("select count(*) from pg_stat_replication"), "0"))
+        .await;
     let guard = locks(&near).lock("job").acquire().await.unwrap();
     let old = guard.token_if_any().unwrap().clone();
     assert!(old > first);
@@ -75,8 +79,8 @@ async fn what_an_operator_declares_is_believed_and_a_standby_alone_is_refused() 
     // A primary that waits for its standby: this is detected.
     primary.psql("alter system set synchronous_standby_names = '*'");
     primary.psql("select pg_reload_conf()");
-    until("a standby that is waited for", || {
-        primary.psql("select count(*) from pg_stat_replication where sync_state = 'sync'") == "1"
+    eventually("a standby that is waited for", async || {
+        equal(primary.psql("select count(*) from pg_stat_replication where sync_state = 'sync'"), "1")
     })
     .await;
     let waits = open(&primary.url()).await;
@@ -93,7 +97,7 @@ async fn a_standby_that_is_away_just_now_is_not_forgotten() {
     let mut standby = PostgresServer::standby_of(&primary, &[]);
     assert!(!guarantees().await.contains(Fault::FailOver.into()), "it is there");
     standby.kill();
-    until("its absence", || primary.psql("select count(*) from pg_stat_replication") == "0").await;
+    eventually("its absence", async || equal(primary.psql("select count(*) from pg_stat_replication"), "0")).await;
     assert!(!guarantees().await.contains(Fault::FailOver.into()), "and may come back");
     let found = warnings(&*open(&primary.url()).await).await;
     assert!(codes(&found) == ["standby"] && found[0].text.contains("seen before"), "{found:?}");
@@ -114,15 +118,13 @@ async fn what_a_standby_leaves_behind_tells_of_it() {
         for statement in change.split("; ") {
             server.psql(statement);
         }
-        let started = std::time::Instant::now();
-        loop {
+        // The server reloads its settings soon.
+        let store = eventually(says, async || {
             let store = open(&server.url()).await;
-            if store.diagnose().await.unwrap().iter().any(|finding| finding.text.contains(says)) {
-                assert!(!store.guarantees().tokens_survive.unwrap().contains(Fault::FailOver.into()), "{change}");
-                break;
-            }
-            // The server reloads its settings soon.
-            assert!(started.elapsed() < lock_testkit::WAIT_TIMEOUT, "{change} tells nothing");
-        }
+            let findings = store.diagnose().await.unwrap();
+            if findings.iter().any(|finding| finding.text.contains(says)) { Ok(store) } else { Err(findings) }
+        })
+        .await;
+        assert!(!store.guarantees().tokens_survive.unwrap().contains(Fault::FailOver.into()), "{change}");
     }
 }

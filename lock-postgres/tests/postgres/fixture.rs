@@ -76,15 +76,6 @@ pub(crate) fn locks(store: &Arc<PostgresStore>) -> Locks {
     Locks::builder_of(store.clone()).ttl(LONG).build()
 }
 
-/// Polls until `holds` is true.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < WAIT_TIMEOUT, "{what}: not within {WAIT_TIMEOUT:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 /// Starts a server with the default tables, and the role `app` with exactly the documented privileges.
 pub(crate) async fn server_with_app(settings: &[&str]) -> PostgresServer {
     let server = PostgresServer::start(settings);

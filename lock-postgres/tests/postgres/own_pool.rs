@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use lock_core::{Error, ErrorKind, LockStore as _, Locks, Sequencer, WaitStyle};
 use lock_postgres::{PostgresConfig, PostgresStore};
-use lock_testkit::PgBouncer;
+use lock_testkit::{PgBouncer, equal, eventually};
 use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions};
 
-use crate::fixture::{LONG, Table, codes, locks, until, warnings};
+use crate::fixture::{LONG, Table, codes, locks, warnings};
 
 /// The pool of a program, whose connections are named after the table.
 async fn pool(table: &Table, size: u32) -> PgPool {
@@ -43,7 +43,7 @@ async fn there_is_no_connection_beside_the_pool_but_the_one_that_listens() {
     let pool = pool(&table, 4).await;
     let store = borrow(&table, &pool).await;
     assert_eq!(store.guarantees().waiting, WaitStyle::Queued);
-    until("the end of the one that looked for a pooler", || count(&table).1 == 0).await;
+    eventually("the end of the one that looked for a pooler", async || count(&table).1 == 0).await;
     // A call that times out on a busy machine is withdrawn for a whole TTL, which keeps the store alive.
     let locks = Locks::builder_of(store.clone()).ttl(LONG).call_timeout(lock_testkit::WAIT_TIMEOUT).build();
     let mut tasks = tokio::task::JoinSet::new();
@@ -239,7 +239,7 @@ async fn a_connection_inside_a_transaction_hides_no_grant() {
         taken.push(connection);
     }
     drop(taken);
-    until("their return", || left_open.num_idle() == 3).await;
+    eventually("their return", async || equal(left_open.num_idle(), 3)).await;
     let opened_by_hook = PgPoolOptions::new()
         .after_connect(|connection, _| {
             Box::pin(async move { sqlx::raw_sql("begin").execute(connection).await.map(drop) })

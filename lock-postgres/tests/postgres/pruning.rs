@@ -1,10 +1,11 @@
 //! Pruning: removing the rows of names that nobody locks any more.
 
+use lock_testkit::eventually;
 use std::sync::Mutex;
 
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::fixture::{Table, open, try_open, until};
+use crate::fixture::{Table, open, try_open};
 
 /// Inserts this many rows of names that nobody has locked for eight days.
 fn insert_old_rows(table: &Table, rows: usize) {
@@ -59,7 +60,7 @@ async fn that_old_rows_cannot_be_removed_is_said_once() {
     (0..2_000).for_each(|number| drop(guards.spawn(locks.lock(format!("job {number}")).acquire())));
     assert!(guards.join_all().await.iter().all(Result::is_ok), "nobody else notices");
     let warnings = || String::from_utf8_lossy(&LOG.lock().unwrap()).matches("pruning old rows failed").count();
-    until("a warning", || warnings() > 0).await;
+    eventually("a warning", async || warnings() > 0).await;
     assert_eq!(warnings(), 1);
     assert_eq!(count_old_rows(&table), 10);
     drop(open(&table.url("")).await);

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use lock_core::{Claim, ErrorKind, LockStore as _, LossReason, Space};
-use lock_testkit::{PgBouncer, PostgresServer, WAIT_TIMEOUT};
+use lock_testkit::{PgBouncer, PostgresServer, WAIT_TIMEOUT, equal, eventually};
 use tokio::time::timeout;
 
-use crate::fixture::{
-    LONG, as_app, grant, init, locks, name, open, open_any, server_with_app, try_open, until, url_of_both,
-};
+use crate::fixture::{LONG, as_app, grant, init, locks, name, open, open_any, server_with_app, try_open, url_of_both};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_only_server_grants_nothing_and_ends_advisory_locks() {
@@ -40,7 +38,7 @@ async fn holders_waiters_and_watchers_move_to_the_new_primary() {
         let (holder, watcher) = (open(&url).await, open(&url).await);
         let guard = locks(&holder).lock("job").acquire().await.unwrap();
         let waiter = tokio::spawn(locks(&open(&url).await).lock("job").acquire());
-        until("a replicated waiter", || new.psql("select waited_for from leasehold") == "t").await;
+        eventually("a replicated waiter", async || equal(new.psql("select waited_for from leasehold"), "t")).await;
         let watching = tokio::spawn(async move {
             while watcher.inspect(&name("later"), Space::Locks).await.map_or(true, |holders| holders.is_empty()) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -49,14 +47,15 @@ async fn holders_waiters_and_watchers_move_to_the_new_primary() {
         new.promote();
         old.psql(&format!("{change} set default_transaction_read_only = on"));
         old.psql("select pg_reload_conf()");
-        until("a read-only server", || old.psql("show transaction_read_only") == "on").await;
+        eventually("a read-only server", async || equal(old.psql("show transaction_read_only"), "on")).await;
 
         grant(&*open(&url).await, &Claim::new(name("later"), LONG)).await;
         assert_eq!(new.psql("select count(*) from leasehold where name = 'later'"), "1", "{change}");
         timeout(WAIT_TIMEOUT, watching).await.expect("the watcher moves").unwrap();
         // The waiter leaves although nothing is released on the old server.
         let connections = "select count(*) from pg_stat_activity where usename = 'app'";
-        until("only the holder's idle connection", || old.psql(connections).parse::<u32>().unwrap() <= 1).await;
+        eventually("only the holder's idle connection", async || old.psql(connections).parse::<u32>().unwrap() <= 1)
+            .await;
         guard.release().await.unwrap();
         let next = timeout(WAIT_TIMEOUT, waiter).await.expect("the waiter moves").unwrap().unwrap();
         assert_eq!(new.psql("select holder from leasehold where name = 'job'"), next.holder().to_string());

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use lock_core::{
     Attempt, BreakMode, Claim, ErrorKind, LockStore, Offer, Offers, RaiseOutcome, ReleaseOutcome, Share, Space,
 };
-use lock_testkit::WAIT_TIMEOUT;
+use lock_testkit::{Inconclusive, bounded, conclude_async, equal, eventually};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 
-use crate::fixture::{LONG, Table, codes, grant, init, locks, name, open, until, warnings};
+use crate::fixture::{LONG, Table, codes, grant, init, locks, name, open, warnings};
 
 const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
 
@@ -125,7 +125,7 @@ async fn a_waiter_for_a_permit_is_told_of_every_release() {
         let mut permits = [here.semaphore("job", 2).acquire().await, here.semaphore("job", 2).acquire().await];
         permits.rotate_left(released);
         let waiter = tokio::spawn(there.semaphore("job", 2).acquire());
-        until("a waiter", || table.server.psql(&waits) == "2").await;
+        eventually("a waiter", async || equal(table.server.psql(&waits), "2")).await;
         let [first, second] = permits;
         // The leases last for far longer than the test.
         first.unwrap().release().await.unwrap();
@@ -168,31 +168,35 @@ async fn a_share_whose_row_was_locked_for_a_moment_is_released() {
     // The release has found the row locked: it is the last statement of its connection, which is idle.
     let was_tried = "select exists (select from pg_stat_activity where application_name = $1 and state = 'idle'
         and query like '%for update of h skip locked%for no key update of h skip locked%')";
-    let started = Instant::now();
-    loop {
+    // The sum of the release's pauses.
+    const MOMENT: Duration = Duration::from_millis(45);
+    conclude_async(async || {
         let reader = claim_of(Share::Read);
         grant(&*store, &reader).await;
         let mut other = pool.begin().await.unwrap();
         sqlx::query(AssertSqlSafe(lock.clone())).execute(&mut *other).await.unwrap();
+        let started = Instant::now();
         let releasing = tokio::spawn({
             let store = store.clone();
             async move { store.release(&reader, Duration::ZERO).await }
         });
-        while !sqlx::query_scalar::<_, bool>(was_tried)
-            .bind(format!("leasehold {}", table.name))
-            .fetch_one(&pool)
-            .await
-            .unwrap()
-        {
-            assert!(started.elapsed() < WAIT_TIMEOUT, "the release was not sent");
-        }
+        let application = format!("leasehold {}", table.name);
+        let query = || sqlx::query_scalar::<_, bool>(was_tried).bind(application.clone());
+        // Polled without a pause, because the release waits only briefly.
+        bounded("the release's first attempt", async { while !query().fetch_one(&pool).await.unwrap() {} }).await;
         other.rollback().await.unwrap();
+        let locked_for = started.elapsed();
         match releasing.await.unwrap() {
-            Ok(outcome) => return assert_eq!(outcome, ReleaseOutcome::Held),
-            // The machine stood still for longer than the release tries.
-            Err(error) => assert!(started.elapsed() < WAIT_TIMEOUT, "{error}"),
+            Err(error) if locked_for >= MOMENT => {
+                Err(Inconclusive(format!("the row was locked for {locked_for:?}: {error}")))
+            }
+            outcome => {
+                assert_eq!(outcome.unwrap(), ReleaseOutcome::Held);
+                Ok(())
+            }
         }
-    }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

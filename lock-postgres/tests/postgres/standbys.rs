@@ -3,13 +3,13 @@
 use std::process::Stdio;
 
 use lock_core::{Claim, LockStore as _};
-use lock_testkit::{PostgresServer, Process};
+use lock_testkit::{PostgresServer, Process, equal, eventually};
 
-use crate::fixture::{LONG, as_app, grant, name, open, refusal, server_with_app, until, warnings};
+use crate::fixture::{LONG, as_app, grant, name, open, refusal, server_with_app, warnings};
 
 async fn until_streaming(primary: &PostgresServer, count: &str) {
-    until("the standbys", || {
-        primary.psql("select count(*) from pg_stat_replication where state = 'streaming'") == count
+    eventually("the standbys", async || {
+        equal(primary.psql("select count(*) from pg_stat_replication where state = 'streaming'"), count)
     })
     .await;
 }
@@ -29,7 +29,7 @@ async fn a_commit_must_wait_for_every_standby() {
     for setting in ["ANY 2 (a, b)", "2 (*)"] {
         primary.set("synchronous_standby_names", setting);
         let waited_for = "select count(*) from pg_stat_replication where sync_state in ('sync', 'quorum')";
-        until("two synchronous standbys", || primary.psql(waited_for) == "2").await;
+        eventually("two synchronous standbys", async || equal(primary.psql(waited_for), "2")).await;
         assert_eq!(refusal(&url).await, None, "{setting}");
     }
     assert!(refusal(&as_app(&url)).await.is_some());
@@ -61,7 +61,7 @@ async fn a_backup_or_a_logical_consumer_is_not_a_standby() {
     let _readers =
         [backup, consumer].map(|mut command| Process::start(command.stdout(Stdio::null()).stderr(Stdio::null())));
     let active = "select count(*) from pg_stat_replication where state <> 'startup'";
-    until("the backup, its WAL stream and the consumer", || server.psql(active) == "3").await;
+    eventually("the backup, its WAL stream and the consumer", async || equal(server.psql(active), "3")).await;
     for url in [server.url(), as_app(&server.url())] {
         assert_eq!(refusal(&url).await, None, "{url}");
     }

@@ -4,9 +4,9 @@ use std::io::Write as _;
 use std::process::Stdio;
 
 use lock_core::{Claim, ErrorKind, LockStore};
-use lock_testkit::PostgresServer;
+use lock_testkit::{PostgresServer, equal, eventually};
 
-use crate::fixture::{LONG, Table, grant, init, name, open_any, try_open, until};
+use crate::fixture::{LONG, Table, grant, init, name, open_any, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_missing_newer_or_of_the_other_mode_is_refused_with_what_to_do() {
@@ -78,18 +78,21 @@ async fn init_waits_for_another_init_but_not_for_long_in_front_of_locks() {
     let mut session = other.stdin.take().unwrap();
     let count = |condition: &str| server.psql(&format!("select count(*) from pg_locks where {condition}"));
     writeln!(session, "begin; select pg_advisory_xact_lock(hashtext('leasehold'));").unwrap();
-    until("the other init", || count("locktype = 'advisory'") == "1").await;
+    eventually("the other init", async || equal(count("locktype = 'advisory'"), "1")).await;
     let url = server.url();
     let waiting = tokio::spawn(async move { init(&url).await });
     let has_waited = "select count(*) from pg_stat_activity
         where wait_event = 'advisory' and query_start < now() - interval '1.5s'";
-    until("a long wait", || waiting.is_finished() || server.psql(has_waited) == "1").await;
+    eventually("a long wait", async || waiting.is_finished() || server.psql(has_waited) == "1").await;
     writeln!(session, "commit;").unwrap();
     waiting.await.unwrap().unwrap();
 
     server.psql("alter table leasehold add unique (name, token)");
     writeln!(session, "begin; lock table leasehold in row share mode;").unwrap();
-    until("a long transaction", || count("relation = 'leasehold'::regclass and mode = 'RowShareLock'") == "1").await;
+    eventually("a long transaction", async || {
+        equal(count("relation = 'leasehold'::regclass and mode = 'RowShareLock'"), "1")
+    })
+    .await;
     for pooler in [false, true] {
         let error = init(&format!("{}?pooler={pooler}", server.url())).await.unwrap_err();
         assert!(error.to_string().contains("55P03"), "{error}");

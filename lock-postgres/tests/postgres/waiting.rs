@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use lock_core::{Attempt, BreakMode, Claim, Contention, LockStore, Share, Space};
-use lock_testkit::Proxy;
+use lock_testkit::{Proxy, equal, eventually};
 use tokio::time::timeout;
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, locks, name, open, until};
+use crate::fixture::{LONG, Table, grant, grant_eventually, locks, name, open};
 
 /// Number of connections of the table that match.
 fn count_connections(table: &Table, which: &str) -> usize {
@@ -21,7 +21,10 @@ async fn a_hundred_waiters_share_one_connection_and_leave_nothing_behind() {
     let others = locks(&table.open().await);
     let elsewhere = count_connections(&table, "true");
     let waiters: Vec<_> = (0..100).map(|_| tokio::spawn(others.lock("job").acquire())).collect();
-    until("the wish to be told", || table.server.psql(&format!("select waited_for from {}", table.name)) == "t").await;
+    eventually("the wish to be told", async || {
+        equal(table.server.psql(&format!("select waited_for from {}", table.name)), "t")
+    })
+    .await;
     let waiting = count_connections(&table, "query ilike 'listen%'");
     assert_eq!(waiting, 1, "one connection listens");
     // Besides it there is one more in the background; those for steps were there before.
@@ -32,11 +35,12 @@ async fn a_hundred_waiters_share_one_connection_and_leave_nothing_behind() {
         assert!(waiter.await.is_err_and(|error| error.is_cancelled()));
     }
     others.close().await;
-    until("no statement under way", || count_connections(&table, "state = 'active'") == 0).await;
+    eventually("no statement under way", async || equal(count_connections(&table, "state = 'active'"), 0)).await;
     assert_eq!(count_connections(&table, "wait_event_type = 'Lock'"), 0);
     holder.release().await.unwrap();
     drop(others);
-    until("the end of their connections", || count_connections(&table, "query ilike 'listen%'") == 0).await;
+    eventually("the end of their connections", async || equal(count_connections(&table, "query ilike 'listen%'"), 0))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -46,7 +50,10 @@ async fn a_waiter_of_another_process_is_told_of_a_release() {
     let mut guard = here.lock("job").acquire().await.unwrap();
     for _ in 0..10 {
         let waiter = tokio::spawn(there.lock("job").acquire());
-        until("a waiter", || table.server.psql(&format!("select waited_for from {}", table.name)) == "t").await;
+        eventually("a waiter", async || {
+            equal(table.server.psql(&format!("select waited_for from {}", table.name)), "t")
+        })
+        .await;
         // The lease lasts for far longer than the test.
         guard.release().await.unwrap();
         waiter.await.unwrap().unwrap().release().await.unwrap();
@@ -61,11 +68,13 @@ async fn a_waiter_whose_connection_broke_is_told_all_the_same() {
     let guard = here.lock("job").acquire().await.unwrap();
     let waiter = tokio::spawn(there.lock("job").acquire());
     for _ in 0..3 {
-        until("a connection that listens", || count_connections(&table, "query ilike 'listen%'") == 1).await;
+        eventually("a connection that listens", async || equal(count_connections(&table, "query ilike 'listen%'"), 1))
+            .await;
         let end = "select pg_terminate_backend(pid) from pg_stat_activity where query ilike 'listen%' and";
         table.server.psql(&format!("{end} application_name = 'leasehold {}'", table.name));
     }
-    until("a connection that listens", || count_connections(&table, "query ilike 'listen%'") == 1).await;
+    eventually("a connection that listens", async || equal(count_connections(&table, "query ilike 'listen%'"), 1))
+        .await;
     guard.release().await.unwrap();
     waiter.await.unwrap().unwrap().release().await.unwrap();
 }
@@ -91,7 +100,7 @@ async fn a_connection_that_died_without_a_word_is_noticed_while_somebody_waits()
     let holder = locks(&table.open().await).lock("job").acquire().await.unwrap();
     let waiter = tokio::spawn(far.lock("job").acquire());
     let waits = format!("select waited_for from {}", table.name);
-    until("the wish to be told", || table.server.psql(&waits) == "t").await;
+    eventually("the wish to be told", async || equal(table.server.psql(&waits), "t")).await;
     proxy.drop_traffic();
     holder.release().await.unwrap();
     // The lease would have lasted for ten minutes: the waiter notices that its connection is dead,

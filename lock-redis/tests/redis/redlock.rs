@@ -7,7 +7,7 @@ use lock_core::{
     Attempt, Claim, Driver, ErrorKind, Fault, Fence, FencingToken, Guarantees, LeaseLimits, LockStore, Locks, Quorum,
     QuorumDriver,
 };
-use lock_testkit::{Proxy, RedisServer, WAIT_TIMEOUT, until};
+use lock_testkit::{Proxy, RedisServer, WAIT_TIMEOUT, equal, wait_until};
 
 use crate::fixture::{LONG, SYNCED, name, open, server};
 
@@ -89,10 +89,10 @@ async fn without_a_majority_everything_is_given_back() {
     let error = locks.lock("job").try_acquire().await.err().unwrap();
     assert!(error.is_retryable(), "{error:?}");
     members.servers[2..].iter().for_each(RedisServer::resume);
-    until("its end everywhere", || (members.holding() == 0).then_some(()));
+    wait_until("its end everywhere", || equal(members.holding(), 0));
     let other = self::locks(members.direct().await, LONG);
     other.lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap().release().await.unwrap();
-    until("its end everywhere", || (members.holding() == 0).then_some(()));
+    wait_until("its end everywhere", || equal(members.holding(), 0));
 }
 
 /// Scenario: votes that are split. Nobody holds, and one of them is granted in the end.
@@ -187,7 +187,7 @@ async fn a_member_that_fails_over_can_let_two_in_and_no_fence_helps() {
     assert!(!survived.contains(Fault::FailOver.into()), "{survived:?}");
     // It has arrived whose data this is and who belongs to the quorum, and nothing after that.
     let quorum_at = |server: &RedisServer| server.cli(&["GET", "lock:\u{1f}quorum"]);
-    until("the roll at the replica", || (quorum_at(&replica) == quorum_at(&members.servers[1])).then_some(()));
+    wait_until("the roll at the replica", || equal(quorum_at(&replica), quorum_at(&members.servers[1])));
     assert_eq!(replica.cli(&["DBSIZE"]), "2");
     to_replica.cut();
     members.proxies[2].cut();

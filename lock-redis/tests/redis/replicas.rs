@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use lock_core::{
     Attempt, Claim, Clock, ErrorKind, Fault, Guarantees, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Space,
 };
-use lock_testkit::{Proxy, RedisCluster, RedisSentinels, RedisServer, WAIT_TIMEOUT, until};
+use lock_testkit::{Proxy, RedisCluster, RedisSentinels, RedisServer, WAIT_TIMEOUT, equal, until, wait_until};
 
 use crate::fixture::{LONG, SYNCED, codes, grant, is_held, locks, name, open, refusal, server, try_open, warnings};
 
@@ -98,7 +98,7 @@ async fn a_master_without_memory_renews_what_replicas_acknowledge() {
     let store = open(&format!("{}?wait=1&wait_timeout=20s", master.url())).await;
     let guard = locks(&store).lock("job").fixed().acquire().await.unwrap();
     // The marker of the grant has expired, so that it cannot be overwritten.
-    until("its end", || (master.cli(&["EXISTS", "lock:\u{1f}acknowledged"]) == "0").then_some(()));
+    wait_until("its end", || equal(master.cli(&["EXISTS", "lock:\u{1f}acknowledged"]), "0"));
     assert_eq!(master.cli(&["CONFIG", "SET", "maxmemory", "1"]), "OK");
     guard.renew().await.unwrap();
     let error = refusal(&store, &Claim::new(name("other"), LONG)).await;
@@ -141,7 +141,7 @@ async fn a_demoted_master_is_left_and_a_replica_is_refused() {
     let error = refusal(&store, &Claim::new(name("job"), LONG)).await;
     assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
     one.wait_until_synced();
-    assert_eq!(try_open(&one.url()).await.err().unwrap().kind(), ErrorKind::InvalidConfig);
+    assert_eq!(try_open(&one.url()).await.err().unwrap().kind(), ErrorKind::Unavailable);
     one.cli(&["REPLICAOF", "NO", "ONE"]);
     grant(&store, &Claim::new(name("job"), LONG)).await;
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use lock_core::{Claim, ErrorKind, LockStore, ReleaseOutcome};
-use lock_testkit::{Proxy, RedisSentinels, RedisServer, WAIT_TIMEOUT, until};
+use lock_testkit::{Proxy, RedisSentinels, RedisServer, WAIT_TIMEOUT, equal, wait_until};
 
 use crate::fixture::{CountingProxy, LONG, grant, name, open, reader, renews, server, swap_roles, try_open};
 
@@ -60,7 +60,7 @@ async fn all_connections_move_when_one_finds_another_server_at_the_address() {
     let new = RedisServer::replica_of(&old, &[]);
     let address = CountingProxy::to(&old);
     let store = open(&address.url()).await;
-    until("the realm at the replica", || (new.cli(&["DBSIZE"]) == "1").then_some(()));
+    wait_until("the realm at the replica", || equal(new.cli(&["DBSIZE"]), "1"));
     new.cli(&["REPLICAOF", "NO", "ONE"]);
     address.point_to(&new);
     // Another runtime makes a new connection.

@@ -1,9 +1,10 @@
 //! `enter_fence`, the fence for data whose locks are in another store.
 
 use lock_conformance::try_fence;
+use lock_testkit::eventually;
 
 use crate::application::{Pool, Transaction};
-use crate::fixture::{on_both_servers, until};
+use crate::fixture::on_both_servers;
 use crate::server::Server;
 
 async fn enter(pool: &Pool, call: &str, name: &str, token: &str) -> sqlx::Result<Transaction> {
@@ -38,7 +39,7 @@ async fn a_later_holder_waits_for_the_transaction_and_then_the_earlier_one_is_la
             new.commit().await.unwrap();
         }
     });
-    until("the later holder waits", || server.is_waiting_in("fence_wait")).await;
+    eventually("the later holder waits", async || server.is_waiting_in("fence_wait")).await;
     assert!(!entering.is_finished(), "two write");
     old.commit().await.unwrap();
     entering.await.unwrap();

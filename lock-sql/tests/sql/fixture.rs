@@ -101,12 +101,3 @@ pub(crate) async fn open(url: &str) -> Arc<dyn LockStore> {
 pub(crate) fn locks(store: &Arc<dyn LockStore>) -> Locks {
     Locks::builder_of(store.clone()).ttl(LONG).build()
 }
-
-/// Polls until `holds` is true.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < WAIT_TIMEOUT, "{what}: not within {WAIT_TIMEOUT:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}

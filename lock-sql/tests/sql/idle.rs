@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use lock_conformance::steps::{grant, name};
 use lock_core::{Attempt, Claim, ReleaseOutcome, Space};
+use lock_testkit::eventually;
 
-use crate::fixture::{LONG, Table, init, on_both_servers, open, until};
+use crate::fixture::{LONG, Table, init, on_both_servers, open};
 use crate::server::Server;
 
 async fn a_connection_that_the_server_ended_while_nobody_used_it_fails_no_step<S: Server>() {
@@ -34,7 +35,7 @@ async fn a_server_that_crashed_while_nobody_asked_fails_no_step<S: Server>() {
     let since = Instant::now();
     server.restart();
     // After a shorter time, a connection is used without a ping.
-    until("a while without use", || since.elapsed() > Duration::from_millis(1_100)).await;
+    eventually("a while without use", async || since.elapsed() > Duration::from_millis(1_100)).await;
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 

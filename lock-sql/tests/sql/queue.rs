@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use lock_conformance::steps::{grant, name};
 use lock_core::{Attempt, Claim, LockStore, Space, WaitStyle};
+use lock_testkit::{equal, eventually};
 use tokio::task::JoinSet;
 
-use crate::fixture::{LONG, Table, init, locks, on_both_servers, open, until};
+use crate::fixture::{LONG, Table, init, locks, on_both_servers, open};
 use crate::server::Server;
 
 async fn queue_finding(store: &dyn LockStore) -> String {
@@ -101,7 +102,10 @@ async fn statements_per_handover_do_not_grow_with_the_waiters<S: Server>() {
             let lock = locks(&open(&server.url()).await).lock("job");
             waiters.spawn(async move { lock.acquire().await.unwrap().release().await.unwrap() });
         }
-        until("all waiters", || server.sql("select count(*) from leasehold_queue") == count.to_string()).await;
+        eventually("all waiters", async || {
+            equal(server.sql("select count(*) from leasehold_queue"), count.to_string())
+        })
+        .await;
         let (before, started) = (server.count_writes(), tokio::time::Instant::now());
         holder.release().await.unwrap();
         waiters.join_all().await;

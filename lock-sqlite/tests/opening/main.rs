@@ -13,6 +13,7 @@ use std::time::Duration;
 use fixture::{Folder, TTL, acquire, claim, connect, expect_held, free, reader, token, waiting_writer};
 use lock_core::{Error, ErrorKind, LockStore, Registry, ReleaseOutcome, Space};
 use lock_sqlite::{SqliteConfig, SqliteDriver, SqliteStore};
+use lock_testkit::eventually;
 
 /// The refusal of a file: one line that names the path.
 async fn refusal(path: &Path) -> Error {
@@ -152,7 +153,7 @@ async fn a_damaged_file_is_refused() {
     let folder = Folder::new();
     folder.open().await.close().await;
     let log = folder.path().with_extension("db-wal");
-    folder.until(|| async { !log.exists() }).await;
+    eventually("the removal of the log", async || !log.exists()).await;
     let mut bytes = std::fs::read(folder.path()).unwrap();
     // Only the header is left.
     bytes[100..].fill(0xff);

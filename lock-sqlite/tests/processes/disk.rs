@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use lock_core::{Attempt, ErrorKind, LockStore, ReleaseOutcome};
 use lock_sqlite::{SqliteConfig, SqliteStore};
+use lock_testkit::eventually;
 
 use std::time::Duration;
 
@@ -123,7 +124,7 @@ pub(crate) async fn a_full_disk_is_unavailable_loses_nothing_and_passes() {
     store.close().await;
     drop(store);
     let log = small.0.join("locks.db-wal");
-    folder.until(|| async { !log.exists() }).await;
+    eventually("the removal of the log", async || !log.exists()).await;
 
     let _filler = small.fill();
     let error = SqliteStore::open(SqliteConfig::new(small.0.join("new.db"))).await.unwrap_err();
@@ -138,14 +139,13 @@ pub(crate) async fn a_read_only_file_system_is_denied() {
     acquire(&store, &claim("x")).await;
     drop(store);
     let log = small.0.join("locks.db-wal");
-    folder.until(|| async { !log.exists() }).await;
+    eventually("the removal of the log", async || !log.exists()).await;
     let at = small.0.to_str().unwrap();
-    folder
-        .until(|| async {
-            let remount = Command::new("mount").args(["-o", "remount,ro", at]).stderr(Stdio::null()).status();
-            remount.unwrap().success()
-        })
-        .await;
+    eventually("a read-only remount", async || {
+        let remount = Command::new("mount").args(["-o", "remount,ro", at]).stderr(Stdio::null()).status();
+        remount.unwrap().success()
+    })
+    .await;
     for path in [small.config().path, small.0.join("new.db")] {
         let error = SqliteStore::open(SqliteConfig::new(&path)).await.unwrap_err();
         assert_eq!((error.kind(), error.may_have_taken_effect()), (ErrorKind::Denied, false), "{error:?}");

@@ -23,6 +23,7 @@ use fixture::{Folder, TTL, acquire, claim, expect_held, free, token};
 use libtest_mimic::{Arguments, Trial};
 use lock_core::{ErrorKind, LockName, LockStore, ReleaseOutcome, Space};
 use lock_sqlite::SqliteStore;
+use lock_testkit::eventually;
 use process::{Process, run};
 
 macro_rules! trials {
@@ -98,7 +99,7 @@ async fn a_killed_holder_loses_its_lease_at_its_end_and_nothing_else() {
     let store = folder.open().await;
     let by = expect_held(&store, &claim("long")).await.by;
     assert_eq!(by.token.unwrap().number(), long_token, "the record survives its process");
-    folder.until(|| async { free(&store, "short").await }).await;
+    eventually("a free lock", async || free(&store, "short").await).await;
     assert!(token(&store, &claim("short")).await > short_token);
     expect_held(&store, &claim("long")).await;
 }
@@ -252,7 +253,7 @@ async fn a_stepped_wall_clock_neither_frees_nor_pins_a_lock() {
             .remaining
             .unwrap();
         assert!(left <= TTL && left > TTL / 4, "{left:?}");
-        folder.until(|| async { free(&store, &name).await }).await;
+        eventually("a free lock", async || free(&store, &name).await).await;
     }
 }
 

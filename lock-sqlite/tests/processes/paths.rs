@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use lock_core::{LockStore, ReleaseOutcome};
 use lock_sqlite::{SqliteConfig, SqliteStore};
+use lock_testkit::eventually;
 
 use crate::fixture::{Folder, acquire, claim, expect_held, free, token};
 use crate::path_of;
@@ -98,7 +99,7 @@ pub(crate) async fn whoever_comes_by_a_new_name_of_a_file_in_use_is_refused() {
     let output = holder.run_step("renew");
     assert!(output.starts_with("Some(NotHeld)") && output.contains("removed or replaced"), "{output}");
     // It closes the file, and its writes stay with the file.
-    folder.until(|| async { SqliteStore::open(SqliteConfig::new(&moved)).await.is_ok() }).await;
+    eventually("a successful open", async || SqliteStore::open(SqliteConfig::new(&moved)).await).await;
     let store = SqliteStore::open(SqliteConfig::new(&moved)).await.unwrap();
     assert_eq!(expect_held(&store, &claim("x")).await.by.token.unwrap().number(), first);
     holder.end();
@@ -133,7 +134,7 @@ pub(crate) async fn a_log_that_is_taken_away_from_a_holder_lets_nobody_else_in()
             std::fs::remove_file(sidecar_path(&folder.path(), "-wal")).unwrap();
         }
         // The holder closes the file; its record and its token are not lost.
-        folder.until(|| async { SqliteStore::open(folder.config()).await.is_ok() }).await;
+        eventually("a successful open", async || SqliteStore::open(folder.config()).await).await;
         let store = folder.open().await;
         assert_eq!(expect_held(&store, &claim("x")).await.by.token.unwrap().number(), first, "{endings:?}");
         let by = expect_held(&store, &claim("x")).await.by;

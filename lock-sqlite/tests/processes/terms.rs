@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use lock_core::{LockStore, Locks};
 use lock_sqlite::SqliteStore;
+use lock_testkit::eventually;
 
 use crate::child::print_line;
 use crate::fixture::{Folder, claim, free, holders};
@@ -50,7 +51,7 @@ pub(crate) async fn a_job_that_two_processes_start_runs_once_also_when_the_one_t
     }
     // When its time is over it runs again.
     assert_eq!(outcome(start("often", "700")), "it runs");
-    folder.until(|| async { free(&store, "often").await }).await;
+    eventually("a free lock", async || free(&store, "often").await).await;
     assert_eq!(outcome(start("often", "700")), "it runs");
     store.close().await;
 }

@@ -6,6 +6,7 @@ use lock_core::{
     Claim, Clock, ErrorKind, Fault, Faults, Guarantees, LockName, LockStore, ReleaseOutcome, RenewalBatch,
     RenewalOutcome, Space,
 };
+use lock_testkit::eventually;
 
 use crate::fixture::{Folder, acquire, claim, expect_held, token};
 
@@ -155,7 +156,7 @@ async fn a_dropped_store_closes_its_file() {
     drop(store);
     // The last connection of a file removes its log when it closes.
     let log = folder.path().with_extension("db-wal");
-    folder.until(|| async { !log.exists() }).await;
+    eventually("the removal of the log", async || !log.exists()).await;
 }
 
 #[tokio::test]

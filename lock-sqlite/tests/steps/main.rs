@@ -21,6 +21,7 @@ use fixture::{Folder, TTL, acquire, claim, expect_held, free, token};
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Holder, LockName, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Space,
 };
+use lock_testkit::eventually;
 
 #[tokio::test]
 async fn a_lock_excludes_another_store_on_the_same_file_until_it_is_released() {
@@ -45,7 +46,7 @@ async fn asking_again_with_the_same_holder_gives_the_same_token_and_a_full_ttl()
     let remaining =
         || async { store.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap().remaining.unwrap() };
     let low = TTL - Duration::from_millis(500);
-    folder.until(|| async { remaining().await < low }).await;
+    eventually("a shorter remaining time", async || remaining().await < low).await;
     let asked = Instant::now();
     let again = acquire(&store, &claim).await;
     assert_eq!((again.token.clone(), again.ttl), (first.token, TTL));
@@ -69,7 +70,7 @@ async fn tokens_rise_across_release_expiry_and_reopening() {
         let number = token(&store, &short).await;
         assert!(number > last);
         last = number;
-        folder.until(|| async { free(&store, "x").await }).await;
+        eventually("a free lock", async || free(&store, "x").await).await;
     }
 }
 
@@ -79,7 +80,7 @@ async fn an_expired_lease_cannot_be_renewed_or_released_and_its_holder_starts_an
     let store = folder.open().await;
     let claim = Claim::new(LockName::new("x").unwrap(), Duration::from_millis(20));
     let first = token(&store, &claim).await;
-    folder.until(|| async { free(&store, "x").await }).await;
+    eventually("a free lock", async || free(&store, "x").await).await;
     let batch = RenewalBatch::new(&Clock::system(), [claim.clone()]);
     store.renew(&batch).await.unwrap();
     assert_eq!(batch.iter().next().unwrap().outcome(), Some(RenewalOutcome::NotHeld));

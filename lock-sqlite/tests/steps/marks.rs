@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lock_core::{Claim, LockStore, Locks, ReleaseOutcome};
+use lock_testkit::{equal, eventually};
 
 use crate::fixture::{Folder, TTL, acquire, claim, expect_held, is_renewed, permit, reader, token};
 use crate::within;
@@ -74,12 +75,11 @@ async fn the_mark_of_a_writer_that_died_ends_by_itself_and_the_next_one_has_its_
     expect_held(&store, &next).await;
     let own = format!("select count(*) from mark where holder = x'{:032x}'", next.holder().as_u128());
     assert_eq!(folder.number(&own), 0, "there is one mark");
-    folder
-        .until(|| async {
-            expect_held(&store, &next).await;
-            folder.number(&own) == 1
-        })
-        .await;
+    eventually("the waiter's own mark", async || {
+        expect_held(&store, &next).await;
+        equal(folder.number(&own), 1)
+    })
+    .await;
     expect_held(&store, &reader("x")).await;
     store.release(&next, Duration::ZERO).await.unwrap();
     acquire(&store, &reader("x")).await;
@@ -128,7 +128,7 @@ async fn a_writer_gets_in_although_readers_overlap_without_end() {
             })
         })
         .collect();
-    folder.until(|| async { folder.number("select count(*) from share") >= 2 }).await;
+    eventually("two shares", async || folder.number("select count(*) from share") >= 2).await;
     let started = Instant::now();
     let guard = within(locks.rw_lock("x").write()).await.unwrap();
     println!("the writer waited {:?}", started.elapsed());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lock_core::{Claim, LockName, LockStore, Locks, Severity, Share, Space, WaitStyle};
+use lock_core::{Claim, Contention, LockName, LockStore, Locks, Severity, Share, Space, WaitStyle};
 use lock_sqlite::SqliteStore;
 use tokio::task::JoinSet;
 
@@ -86,14 +86,14 @@ async fn a_client_that_ignores_the_queue_excludes_its_first_waiter_and_wakes_it(
 async fn a_release_wakes_only_the_first_waiter() {
     let folder = Folder::new();
     let (a, b) = (folder.open().await, folder.open().await);
-    let (holder, first, second) = (claim("x"), waiter("x"), waiter("x"));
+    let name = Contention::LONG_ENTRY_MARKER;
+    let (holder, first, second) = (claim(name), waiter(name), waiter(name));
     acquire(&a, &holder).await;
     let held = [expect_held(&b, &first).await, expect_held(&b, &second).await];
-    folder.write(PROLONG);
     release(&a, &holder).await;
     within(b.wait(&first, &held[0])).await.unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(100), b.wait(&second, &held[1])).await.is_err());
-    let by = expect_held(&a, &claim("x")).await.by;
+    let by = expect_held(&a, &claim(name)).await.by;
     assert_eq!((by.holder, by.token, by.info.as_ref()), (Some(first.holder()), None, Some(first.info())));
     release(&a, &first).await;
     within(b.wait(&second, &held[1])).await.unwrap();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{BreakMode, Claim, LockName, LockStore, ReleaseOutcome, Share, Space};
+use lock_testkit::eventually;
 
 use crate::fixture::{Folder, TTL, acquire, claim, expect_held, holders, is_renewed, permit, reader, share, token};
 use crate::within;
@@ -84,7 +85,7 @@ async fn ended_shares_keep_nobody_out_and_are_deleted() {
     }
     let late = short(Share::Read);
     let last = token(&store, &late).await;
-    folder.until(|| async { holders(&store, &late).await.is_empty() }).await;
+    eventually("no holders", async || holders(&store, &late).await.is_empty()).await;
     assert!(!is_renewed(&store, &late).await);
     assert_eq!(store.release(&late, Duration::ZERO).await.unwrap(), ReleaseOutcome::NotHeld);
     assert!(token(&store, &claim("x")).await > last);
@@ -233,7 +234,7 @@ async fn a_name_that_lingers_after_its_release_is_vacant_and_then_free() {
         store.break_lock(claim.name(), &shown, BreakMode::Now).await.unwrap().unwrap();
         acquire(&store, &claim).await;
         store.release(&claim, MOMENT).await.unwrap();
-        folder.until(|| async { holders(&store, &claim).await.is_empty() }).await;
+        eventually("no holders", async || holders(&store, &claim).await.is_empty()).await;
         assert!(token(&store, &excluded).await > number);
     }
 }

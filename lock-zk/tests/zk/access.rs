@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use lock_core::{Clock, ErrorKind, Locks, Registry, Result, Severity};
-use lock_testkit::{ZooKeeper, free_port};
+use lock_testkit::{ZooKeeper, eventually, free_port};
 use lock_zk::ZkDriver;
 use zookeeper_client::{Acls, CreateMode, Error as Failure};
 
-use crate::fixture::{client, nodes, secs, until};
+use crate::fixture::{client, nodes, secs};
 
 fn openssl(folder: &Path, line: &str) {
     let mut command = Command::new("openssl");
@@ -81,7 +81,7 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
     };
     let good = url("127.0.0.1", "right", "right");
     // The server opens this port after that without TLS.
-    until("a lock over TLS", || async { open(&good).await.is_ok() }).await;
+    eventually("a lock over TLS", async || open(&good).await.is_ok()).await;
     let locks = open(&good).await.unwrap();
     // The certificate authenticates the client.
     assert_closed_to_others(&zookeeper, &locks).await;

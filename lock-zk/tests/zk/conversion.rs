@@ -1,11 +1,9 @@
 //! Writers that become readers, and the other way round: what that does to the nodes.
 
 use lock_core::{Attempt, BreakMode, Claim, Converter, LockStore, Share};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded, eventually};
 
-use crate::fixture::{
-    client, locks, locks_on, nodes, secs, shared_server, start_writing, store, unique_name, until, within_bound,
-};
+use crate::fixture::{client, locks, locks_on, nodes, secs, shared_server, start_writing, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_becomes_a_reader_in_its_very_place_and_keeps_its_token_for_all_who_look() {
@@ -24,7 +22,7 @@ async fn a_writer_becomes_a_reader_in_its_very_place_and_keeps_its_token_for_all
     assert_eq!(reader.token_if_any().unwrap().number(), token);
     reader.renew().await.unwrap();
     reader.release().await.unwrap();
-    let next = within_bound("its turn", waiter).await.unwrap().unwrap();
+    let next = bounded("its turn", waiter).await.unwrap().unwrap();
     assert!(next.token_if_any().unwrap().number() > token);
 }
 
@@ -39,7 +37,7 @@ async fn a_reader_does_not_become_a_writer_before_one_that_waits() {
     reader.renew().await.unwrap();
     let token = reader.token_if_any().unwrap().number();
     reader.release().await.unwrap();
-    let next = within_bound("its turn", waiter).await.unwrap().unwrap();
+    let next = bounded("its turn", waiter).await.unwrap().unwrap();
     assert!(next.token_if_any().unwrap().number() > token);
 }
 
@@ -75,7 +73,7 @@ async fn of_readers_that_come_while_another_tries_to_become_a_writer_none_ever_m
         });
     }
     let mut upgraded = 0;
-    while let Some(task) = within_bound("the cycles", tasks.join_next()).await {
+    while let Some(task) = bounded("the cycles", tasks.join_next()).await {
         upgraded += task.unwrap();
     }
     assert!(upgraded > 0, "nobody ever became a writer");
@@ -89,21 +87,21 @@ async fn a_conversion_whose_reply_was_lost_is_found_again_renewed_and_released()
     let token = writer.token_if_any().cloned();
     zookeeper.server(0).proxy().lose_replies();
     let converting = tokio::spawn(writer.downgrade());
-    until("its new node", || async { nodes(&client, "job").await[0].contains("__READ__") }).await;
+    eventually("its new node", async || nodes(&client, "job").await[0].contains("__READ__")).await;
     zookeeper.server(0).proxy().forward();
-    let reader = within_bound("the reader", converting).await.unwrap().unwrap();
+    let reader = bounded("the reader", converting).await.unwrap().unwrap();
     assert_eq!(reader.token_if_any().map(|token| token.number()), token.map(|token| token.number()));
-    within_bound("a renewal", async { while reader.renew().await.is_err() {} }).await;
+    bounded("a renewal", async { while reader.renew().await.is_err() {} }).await;
     reader.release().await.unwrap();
 
     let reader = ours.rw_lock("job").read().await.unwrap();
     zookeeper.server(0).proxy().lose_replies();
     let converting = tokio::spawn(reader.try_upgrade());
-    until("its new node", || async { nodes(&client, "job").await[0].contains("__WRIT__") }).await;
+    eventually("its new node", async || nodes(&client, "job").await[0].contains("__WRIT__")).await;
     // Dropped, it gives back what it may have.
     converting.abort();
     zookeeper.server(0).proxy().forward();
-    until("its end", || async { nodes(&client, "job").await.is_empty() }).await;
+    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,8 +135,8 @@ async fn a_revoked_reader_keeps_writers_out_and_lets_readers_in() {
     assert!(shown.vacant && shown.share == Share::Read && shown.remaining.is_some(), "{shown:?}");
     assert!(locks.rw_lock(&name).try_write().await.unwrap().is_none());
     assert!(locks.rw_lock(&name).try_read().await.unwrap().is_some());
-    within_bound("the loss", reader.lost()).await;
-    within_bound("the end of the block", locks.rw_lock(&name).write()).await.unwrap().release().await.unwrap();
+    bounded("the loss", reader.lost()).await;
+    bounded("the end of the block", locks.rw_lock(&name).write()).await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

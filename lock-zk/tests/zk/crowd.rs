@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded};
 use tokio::task::JoinSet;
 
-use crate::fixture::{locks, secs, within_bound};
+use crate::fixture::{locks, secs};
 
 /// Short: a heartbeat that waits for all requests of the crowd comes too late.
 const TTL: Duration = secs(6);
@@ -33,6 +33,6 @@ async fn fifteen_hundred_waiters_for_one_name_cost_its_holder_nothing() {
         assert!(holder.is_valid(), "{:?} after {}", holder.check(), notified.load(Ordering::Relaxed));
     }
     holder.release().await.unwrap();
-    let next = within_bound("the next holder", waiters.join_next()).await.unwrap().unwrap().unwrap();
+    let next = bounded("the next holder", waiters.join_next()).await.unwrap().unwrap().unwrap();
     assert!(next.is_valid());
 }

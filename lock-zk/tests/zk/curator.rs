@@ -1,10 +1,11 @@
 //! Interoperation: Curator's `InterProcessMutex` and this store exclude each other, in one queue,
 //! and tokens rise over both.
 
+use lock_testkit::{bounded, equal, eventually};
 use std::io::Write as _;
 
 use crate::contender::Contender;
-use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, unique_name, until, within_bound};
+use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
@@ -13,7 +14,7 @@ async fn curator_waits_for_ours_and_ours_for_curator_in_the_order_of_their_comin
     let (locks, client) = (locks(zookeeper.endpoints(), secs(60)).await, client(zookeeper).await);
     let mut curator = Contender::curator();
     let wait_for_entries = async |count: usize| {
-        until("a place", || async { nodes(&client, name.as_str()).await.len() == count }).await;
+        eventually("a place", async || equal(nodes(&client, name.as_str()).await.len(), count)).await;
     };
     let first = locks.lock(&name).acquire().await.unwrap();
     curator.send(&format!("acquire a /app/{name}"));
@@ -34,7 +35,7 @@ async fn curator_waits_for_ours_and_ours_for_curator_in_the_order_of_their_comin
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none());
 
     curator.release("a");
-    let third = within_bound("our turn", third).await.unwrap().unwrap();
+    let third = bounded("our turn", third).await.unwrap().unwrap();
     tokens.push(third.token_if_any().unwrap().number());
     assert!(curator.is_quiet(), "Curator holds what we hold");
     third.release().await.unwrap();
@@ -66,7 +67,7 @@ async fn the_tokens_of_two_hundred_holders_of_both_kinds_rise_strictly() {
         }));
     }
     for task in ours {
-        within_bound("our cycles", task).await.unwrap();
+        bounded("our cycles", task).await.unwrap();
     }
     assert_eq!(curator.read_line(), "done");
     let text = std::fs::read_to_string(&file).unwrap();

@@ -5,17 +5,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use lock_core::{LockName, Locks, Offer, Share, Space};
+use lock_testkit::{bounded, equal, eventually};
 use tokio::task::JoinSet;
 
 use crate::contender::Contender;
-use crate::fixture::{
-    client, locks, nodes, notification, secs, shared_server, start_writing, unique_name, until, within_bound,
-};
+use crate::fixture::{client, locks, nodes, notification, secs, shared_server, start_writing, unique_name};
 
 /// Waits until a folder has this number of entries.
 async fn wait_for_entries(folder: &str, count: usize) {
     let client = client(shared_server()).await;
-    until("a place", || async { nodes(&client, folder).await.len() == count }).await;
+    eventually("a place", async || equal(nodes(&client, folder).await.len(), count)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,7 +37,7 @@ async fn curators_readers_hold_beside_ours_and_writers_of_both_wait_in_one_line(
     assert!(locks.rw_lock(&name).try_read().await.unwrap().is_none(), "a reader overtook a writer");
     assert!(!writer.is_finished() && curator.is_quiet(), "a writer meets a reader");
     curator.release("a");
-    let writer = within_bound("our turn", writer).await.unwrap().unwrap();
+    let writer = bounded("our turn", writer).await.unwrap().unwrap();
     curator.send(&format!("share c {path} write"));
     wait_for_entries(name.as_str(), 3).await;
     assert!(curator.is_quiet(), "Curator holds what we write");
@@ -97,7 +96,7 @@ async fn permits_of_curators_semaphore_are_counted_with_ours() {
     waits.await;
     assert!(!waiter.is_finished(), "there are two permits");
     curator.release("a");
-    within_bound("our turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("our turn", waiter).await.unwrap().unwrap().release().await.unwrap();
     curator.release("b");
 }
 
@@ -120,7 +119,7 @@ async fn a_leader_of_curators_selector_and_ours_exclude_and_see_each_other() {
     waits.await;
     assert!(!campaign.is_finished(), "there are two leaders");
     curator.release("theirs");
-    let ours = within_bound("our turn", campaign).await.unwrap().unwrap();
+    let ours = bounded("our turn", campaign).await.unwrap().unwrap();
     curator.send(&format!("lead next {path}"));
     wait_for_entries(name.as_str(), 2).await;
     for value in ["ours", "ours-2"] {
@@ -213,7 +212,7 @@ async fn run_load(what: &str, shares: &'static [Share], kinds: &str) -> (usize, 
     for task in 0..4 {
         tasks.spawn(cycles(locks.clone(), name.clone(), file.clone(), shares, task));
     }
-    while let Some(done) = within_bound("our cycles", tasks.join_next()).await {
+    while let Some(done) = bounded("our cycles", tasks.join_next()).await {
         done.unwrap();
     }
     assert_eq!(curator.read_line(), "done");

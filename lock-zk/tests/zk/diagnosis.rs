@@ -1,10 +1,8 @@
 //! The diagnosis of an ensemble.
 
 use lock_core::{Clock, Finding, LockStore, Locks, Severity};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, eventually};
 use lock_zk::{ZkConfig, ZkStore};
-
-use crate::fixture::within_bound;
 
 fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
     findings.iter().filter(|finding| finding.code == code).collect()
@@ -12,15 +10,8 @@ fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
 
 /// Asks until one of the servers that are left answers: a busy one may not do so in time.
 async fn diagnosis(locks: &Locks) -> Vec<Finding> {
-    let diagnosed = async {
-        loop {
-            match locks.diagnose().await {
-                Ok(findings) => return findings,
-                Err(error) => assert!(error.is_retryable(), "{error:?}"),
-            }
-        }
-    };
-    within_bound("a diagnosis", diagnosed).await
+    let diagnose = async || locks.diagnose().await.inspect_err(|error| assert!(error.is_retryable(), "{error:?}"));
+    eventually("a diagnosis", diagnose).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use lock_core::{Clock, HeldBy, LockGuard, LockName, LockStore, Locks, Registry, Result};
-use lock_testkit::{WAIT_TIMEOUT, ZooKeeper};
+use lock_testkit::{ZooKeeper, bounded};
 use lock_zk::{ZkConfig, ZkDriver, ZkStore};
 use tokio::task::JoinHandle;
 use zookeeper_client::{Acl, AuthId, Client, Permission};
@@ -111,25 +111,5 @@ pub(crate) fn notification() -> (impl Fn(&HeldBy) + Send + Sync + 'static, impl 
         // The receiver is gone after the first call.
         let _ = sender.send(());
     };
-    (on_wait, async move { within_bound("a waiter's place", receiver.recv()).await.unwrap() })
-}
-
-/// Waits until a condition holds.
-pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
-    let waiting = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    if tokio::time::timeout(WAIT_TIMEOUT, waiting).await.is_err() {
-        panic!("{what}: not within {WAIT_TIMEOUT:?}");
-    }
-}
-
-/// Awaits a future that must complete.
-pub(crate) async fn within_bound<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(WAIT_TIMEOUT, future).await {
-        Ok(output) => output,
-        Err(_) => panic!("{what}: not within {WAIT_TIMEOUT:?}"),
-    }
+    (on_wait, async move { bounded("a waiter's place", receiver.recv()).await.unwrap() })
 }

@@ -2,9 +2,8 @@
 //! their names.
 
 use crate::contender::Contender;
-use crate::fixture::{
-    client, locks, nodes, secs, shared_server, start_waiting, start_writing, unique_name, until, within_bound,
-};
+use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, start_writing, unique_name};
+use lock_testkit::{bounded, equal, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
@@ -17,10 +16,10 @@ async fn a_lock_of_kazoo_and_ours_exclude_each_other() {
     let waiter = start_waiting(&locks, &name).await;
     assert!(!waiter.is_finished());
     kazoo.release("a");
-    let guard = within_bound("our turn", waiter).await.unwrap().unwrap();
+    let guard = bounded("our turn", waiter).await.unwrap().unwrap();
     kazoo.send(&format!("share b /app/{name} lock"));
     let client = client(shared_server()).await;
-    until("its place", || async { nodes(&client, name.as_str()).await.len() == 2 }).await;
+    eventually("its place", async || equal(nodes(&client, name.as_str()).await.len(), 2)).await;
     assert!(kazoo.is_quiet(), "kazoo holds what we hold");
     guard.release().await.unwrap();
     kazoo.wait_until_held("b");
@@ -41,10 +40,10 @@ async fn a_reader_of_kazoo_holds_beside_ours_and_keeps_writers_out() {
     assert!(locks.rw_lock(&name).try_read().await.unwrap().is_none());
     assert!(!writer.is_finished(), "a writer meets a reader");
     kazoo.release("a");
-    let writer = within_bound("our turn", writer).await.unwrap().unwrap();
+    let writer = bounded("our turn", writer).await.unwrap().unwrap();
     kazoo.send(&format!("share b /app/{name} write"));
     let client = client(shared_server()).await;
-    until("its place", || async { nodes(&client, name.as_str()).await.len() == 2 }).await;
+    eventually("its place", async || equal(nodes(&client, name.as_str()).await.len(), 2)).await;
     assert!(kazoo.is_quiet(), "kazoo writes what we write");
     writer.release().await.unwrap();
     kazoo.wait_until_held("b");

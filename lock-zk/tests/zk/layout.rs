@@ -1,9 +1,9 @@
 //! The layout in ZooKeeper, as other programs see it and make it.
 
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded};
 use zookeeper_client::{Acls, CreateMode};
 
-use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, unique_name, within_bound};
+use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_holders_node_is_named_as_curator_names_it_and_its_czxid_is_the_token() {
@@ -71,11 +71,11 @@ async fn a_waiter_watches_the_one_ahead_of_it_and_no_other() {
     holder.release().await.unwrap();
     for (i, waiter) in waiters.into_iter().enumerate() {
         if i != 1 {
-            within_bound("a turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+            bounded("a turn", waiter).await.unwrap().unwrap().release().await.unwrap();
             continue;
         }
         // Its node was deleted: it makes another, behind the others.
-        tokio::spawn(async move { within_bound("a turn", waiter).await.unwrap().unwrap().release().await });
+        tokio::spawn(async move { bounded("a turn", waiter).await.unwrap().unwrap().release().await });
     }
     locks.close().await;
 }

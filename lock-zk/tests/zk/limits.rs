@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use lock_core::{BreakMode, Claim, Clock, ErrorKind, Holder, LockName, LockStore, Locks};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded};
 use lock_zk::{ZkConfig, ZkStore};
 use zookeeper_client::{Acls, CreateMode};
 
-use crate::fixture::{
-    client, config, locks, nodes, open_url, secs, session_of, shared_server, unique_name, within_bound,
-};
+use crate::fixture::{client, config, locks, nodes, open_url, secs, session_of, shared_server, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fixed_lease_or_a_lock_delay_above_the_longest_session_is_refused_before_waiting() {
@@ -58,7 +56,7 @@ async fn the_server_restarts_after_a_process_with_megabytes_of_paths_has_died() 
             assert!(error.is_retryable(), "{error}");
         }
     };
-    within_bound("all requests", join_all(claims.iter().map(request))).await;
+    bounded("all requests", join_all(claims.iter().map(request))).await;
 
     let mut bytes = HashMap::<i64, usize>::new();
     for folder in (0..20).map(|number| format!("{prefix}/job-{number}")) {

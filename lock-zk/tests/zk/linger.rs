@@ -5,11 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, BreakMode, Claim, LockStore, Share, Space};
-use lock_testkit::{WallClock, ZooKeeper};
+use lock_testkit::{WallClock, ZooKeeper, bounded, equal, eventually};
 
-use crate::fixture::{
-    client, locks, locks_on, nodes, secs, shared_server, start_waiting, store, unique_name, until, within_bound,
-};
+use crate::fixture::{client, locks, locks_on, nodes, secs, shared_server, start_waiting, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_waits_for_a_name_that_lingers_asks_again_by_itself_when_its_time_is_over() {
@@ -19,7 +17,7 @@ async fn who_waits_for_a_name_that_lingers_asks_again_by_itself_when_its_time_is
     let guard = locks_on(&ours, secs(60)).lock(&name).hold_at_least(time).acquire().await.unwrap();
     let waiter = start_waiting(&locks_on(&theirs, secs(60)), &name).await;
     guard.release().await.unwrap();
-    let next = within_bound("its turn", waiter).await.unwrap().unwrap();
+    let next = bounded("its turn", waiter).await.unwrap().unwrap();
     assert!(began.elapsed() >= time, "free after {:?}", began.elapsed());
     next.release().await.unwrap();
 
@@ -49,9 +47,9 @@ async fn permits_linger_too_and_each_blocks_one() {
     assert_eq!(shown.iter().map(|by| by.vacant).collect::<Vec<_>>(), [true, false]);
     let waiter = tokio::spawn(semaphore.acquire());
     let client = client(shared_server()).await;
-    until("its place", || async { nodes(&client, &format!("{name}/leases")).await.len() == 2 }).await;
+    eventually("its place", async || equal(nodes(&client, &format!("{name}/leases")).await.len(), 2)).await;
     locks.break_lock(&name, &shown[0], BreakMode::Now).await.unwrap().unwrap();
-    within_bound("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
     last.release().await.unwrap();
 }
 
@@ -68,7 +66,7 @@ async fn an_operator_frees_a_name_that_lingers_and_whoever_looks_deletes_what_ha
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none());
     locks.break_lock(&name, &seen, BreakMode::Now).await.unwrap().unwrap();
     linger(Duration::from_millis(300)).await;
-    until("its end", || async { locks.list(None, 1000).await.unwrap().iter().all(|(held, _)| *held != name) }).await;
+    eventually("its end", async || locks.list(None, 1000).await.unwrap().iter().all(|(held, _)| *held != name)).await;
     assert!(nodes(&client, name.as_str()).await.is_empty());
 }
 
@@ -81,7 +79,7 @@ async fn servers_that_know_nodes_with_a_ttl_delete_what_nobody_looks_at() {
     let (name, began) = (claim.name().as_str(), Instant::now());
     assert!(matches!(store.request(&claim).await.unwrap(), Attempt::Granted(_)));
     store.release(&claim, secs(2)).await.unwrap();
-    until("its end", || async { nodes(&client, name).await.is_empty() }).await;
+    eventually("its end", async || nodes(&client, name).await.is_empty()).await;
     assert!(began.elapsed() >= secs(2), "deleted after {:?}", began.elapsed());
 }
 
@@ -95,7 +93,7 @@ async fn a_clock_that_is_set_back_lengthens_the_time_once_and_not_for_ever() {
     // Another handle asks the servers for their time anew.
     let theirs = locks(zookeeper.endpoints(), secs(60)).await;
     assert!(theirs.lock("job").try_acquire().await.unwrap().is_none());
-    within_bound("the end of the time", theirs.lock("job").acquire()).await.unwrap().release().await.unwrap();
+    bounded("the end of the time", theirs.lock("job").acquire()).await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,11 +4,9 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use lock_core::{Attempt, Claim, LockGuard, LockStore, Share};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded, eventually};
 
-use crate::fixture::{
-    client, locks, locks_on, nodes, notification, secs, start_waiting, store, unique_name, until, within_bound,
-};
+use crate::fixture::{client, locks, locks_on, nodes, notification, secs, start_waiting, store, unique_name};
 
 const LONG_TTL: Duration = secs(1_800);
 
@@ -53,7 +51,7 @@ async fn a_waiter_with_a_long_ttl_keeps_its_place_and_gets_the_whole_ttl() {
     let mut previous = token(&holder);
     holder.release().await.unwrap();
     for (waiter, ttl) in waiters.into_iter().chain([last]).zip([LONG_TTL, LONG_TTL, secs(10), secs(10)]) {
-        let guard = within_bound("its turn", waiter).await.unwrap().unwrap();
+        let guard = bounded("its turn", waiter).await.unwrap().unwrap();
         guard.renew().await.unwrap();
         assert!(guard.ttl() == ttl && token(&guard) > previous, "{guard:?} after {previous}");
         let shown = short.inspect(&name).await.unwrap().remove(0);
@@ -85,7 +83,7 @@ async fn every_share_moves_to_its_long_session_with_its_value_even_if_the_reply_
         proxy.delay(Duration::from_millis(300));
         tokio::select! {
             attempt = ours.request(&waiter) => drop(attempt.unwrap()),
-            () = until("the move", || async { nodes(&client, &folder).await != waiting }) => {}
+            () = eventually("the move", async || { nodes(&client, &folder).await != waiting }) => {}
         }
         proxy.delay(Duration::ZERO);
         let Attempt::Granted(lease) = ours.request(&waiter).await.unwrap() else { panic!("not granted") };

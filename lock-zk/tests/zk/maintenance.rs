@@ -1,10 +1,10 @@
 //! The routine operations of ZooKeeper's administrator's guide, on an ensemble with the vendor's settings.
 
-use lock_testkit::{Maintenance, Release, Server, ZooKeeper};
+use lock_testkit::{Maintenance, Release, Server, ZooKeeper, eventually};
 use tokio::runtime::Handle;
 use zookeeper_client::{Acls, CreateMode, EnsembleUpdate};
 
-use crate::fixture::{SUPERUSER, administrator, open_url, secs, until};
+use crate::fixture::{SUPERUSER, administrator, open_url, secs};
 
 /// Runs the scenario under its own prefix, during `operation`.
 async fn during(prefix: &str, zookeeper: &mut ZooKeeper, operation: impl FnOnce(&mut ZooKeeper) + Send) {
@@ -68,7 +68,7 @@ async fn locks_survive_a_reconfig_that_removes_the_leader_and_one_that_adds_a_se
         let (id, line) = ((leader + 1).to_string(), format!("server.{}=", leader + 1));
         // The removed leader keeps running, as a follower without a vote.
         for (joining, leaving) in [(None, Some(id.as_str())), (Some(member.as_str()), None)] {
-            runtime.block_on(until("the new membership", || async {
+            runtime.block_on(eventually("the new membership", async || {
                 let admin = administrator(zookeeper).await;
                 let update =
                     EnsembleUpdate::Incremental { joinings: joining.into_iter(), leavings: leaving.into_iter() };

@@ -2,12 +2,11 @@
 
 use futures_util::FutureExt as _;
 use lock_core::{Attempt, BreakMode, Claim, LockStore};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded, equal, eventually};
 use zookeeper_client::{Acls, CreateMode};
 
 use crate::fixture::{
-    client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name, until,
-    within_bound,
+    client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,7 +81,7 @@ async fn a_revoked_lock_is_passed_on_when_the_old_lease_would_have_ended_and_not
     assert!(theirs.inspect(&name).await.unwrap().pop().unwrap().vacant);
     let believed = guard.remaining();
     let began = std::time::Instant::now();
-    let next = within_bound("the next grant", waiter).await.unwrap().unwrap();
+    let next = bounded("the next grant", waiter).await.unwrap().unwrap();
     assert!(began.elapsed() >= believed, "granted while the evicted holder may still believe");
     assert!(!guard.is_valid());
     let used = broken.token.unwrap();
@@ -98,7 +97,7 @@ async fn folders_that_are_empty_do_not_pile_up() {
         locks.lock(format!("job-{i}")).acquire().await.unwrap().release().await.unwrap();
     }
     let held = locks.lock("held").acquire().await.unwrap();
-    until("the end of empty folders", || async {
+    eventually("the end of empty folders", async || {
         let mut left = client.list_children("/app").await.unwrap();
         left.retain(|node| !node.starts_with('%'));
         left == ["held"]
@@ -145,7 +144,7 @@ async fn a_grant_that_its_caller_reads_after_a_break_and_a_renewal_is_no_lease()
     let claim = Claim::queueing(name.clone(), secs(60));
     let mut request = ours.request(&claim);
     assert!((&mut request).now_or_never().is_none());
-    until("its node", || async { nodes(&client, name.as_str()).await.len() == 1 }).await;
+    eventually("its node", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
     let seen = locks.inspect(&name).await.unwrap().remove(0);
     locks.break_lock(&name, &seen, BreakMode::Revoke).await.unwrap().unwrap();
     other.renew().await.unwrap();

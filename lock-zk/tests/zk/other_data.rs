@@ -1,9 +1,10 @@
 //! Nodes that are not locks, and names that look like something else.
 
 use lock_core::{BreakMode, ErrorKind};
+use lock_testkit::eventually;
 use zookeeper_client::{Acls, CreateMode};
 
-use crate::fixture::{client, locks, nodes, secs, shared_server, unique_name, until};
+use crate::fixture::{client, locks, nodes, secs, shared_server, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_below_a_name_is_reported_as_a_collision_and_never_broken() {
@@ -23,7 +24,7 @@ async fn data_below_a_name_is_reported_as_a_collision_and_never_broken() {
         ] {
             assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains(&path), "{error}");
         }
-        until("only the data", || async { nodes(&client, name.as_str()).await == [path.clone()] }).await;
+        eventually("only the data", async || nodes(&client, name.as_str()).await == [path.clone()]).await;
         assert_eq!(client.get_data(&path).await.unwrap().0, b"paid");
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use lock_core::{LockGuard, Locks};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded};
 
-use crate::fixture::{client, locks, nodes, notification, secs, within_bound};
+use crate::fixture::{client, locks, nodes, notification, secs};
 
 fn start_near_overflow() -> ZooKeeper {
     let mut zookeeper = ZooKeeper::start(1);
@@ -49,7 +49,7 @@ async fn holders_stay_exclusive_and_tokens_rise_when_the_sequence_numbers_run_ou
         join_all(waits).await;
         first.release().await.unwrap();
     };
-    within_bound("all turns", async { tokio::join!(join_all(turns), release) }).await;
+    bounded("all turns", async { tokio::join!(join_all(turns), release) }).await;
 
     // The last number goes to the first holder, and the second gets a new container.
     for number in ["2147483646", "0000000000"] {

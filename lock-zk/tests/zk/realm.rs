@@ -6,25 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Claim, Clock, Error, ErrorKind, LockGuard, LockName, LockStore, Locks, LossReason, Space};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded, eventually};
 use lock_zk::ZkStore;
 
-use crate::fixture::{config, locks_on, secs, store, unique_name, within_bound};
+use crate::fixture::{config, locks_on, secs, store, unique_name};
 
 /// A connection that is silent for less than half of it is given up.
 const TTL: Duration = secs(10);
 
 /// Acquires, and retries as long as the error is retryable.
 async fn final_answer(locks: &Locks, name: &str) -> Result<LockGuard, Error> {
-    let asking = async {
-        loop {
-            match locks.lock(name).acquire().await {
-                Err(error) if error.is_retryable() => {}
-                answer => return answer,
-            }
-        }
-    };
-    within_bound("an answer", asking).await
+    eventually("a final answer", async || match locks.lock(name).acquire().await {
+        Err(error) if error.is_retryable() => Err(error),
+        answer => Ok(answer),
+    })
+    .await
 }
 
 fn assert_refused(answer: Result<LockGuard, Error>, why: &str) {
@@ -61,10 +57,10 @@ async fn an_open_handle_is_refused_by_an_ensemble_that_was_emptied() {
     let mut zookeeper = ZooKeeper::start(1);
     let (store, locks, held) = used_store(&zookeeper).await;
     restart_empty(&mut zookeeper);
-    assert!(matches!(within_bound("the loss", held.lost()).await, LossReason::Expired | LossReason::SessionEnded));
+    assert!(matches!(bounded("the loss", held.lost()).await, LossReason::Expired | LossReason::SessionEnded));
     assert_refused(final_answer(&locks, "job").await, "realm");
     // A read is refused too, and nothing is made there.
-    let seen = within_bound("a look", async {
+    let seen = bounded("a look", async {
         loop {
             match store.inspect(&LockName::new("job").unwrap(), Space::Locks).await {
                 Err(error) if error.is_retryable() => {}

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use lock_core::{Attempt, Claim, LockName, LockStore};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded, equal, eventually};
 
-use crate::fixture::{client, locks, locks_on, nodes, secs, store, until, within_bound};
+use crate::fixture::{client, locks, locks_on, nodes, secs, store};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_create_whose_reply_was_lost_is_found_again_by_its_guid() {
@@ -21,12 +21,12 @@ async fn a_create_whose_reply_was_lost_is_found_again_by_its_guid() {
         let (ours, claim) = (ours.clone(), claim.clone());
         async move { ours.request(&claim).await }
     });
-    until("its node", || async { nodes(&client, "job").await.len() == 1 }).await;
+    eventually("its node", async || equal(nodes(&client, "job").await.len(), 1)).await;
     let made = nodes(&client, "job").await;
     zookeeper.server(0).proxy().forward();
-    let lost = within_bound("the failure", asking).await.unwrap().unwrap_err();
+    let lost = bounded("the failure", asking).await.unwrap().unwrap_err();
     assert!(lost.may_have_taken_effect(), "{lost:?}");
-    let Attempt::Granted(lease) = within_bound("the answer", ours.request(&claim)).await.unwrap() else {
+    let Attempt::Granted(lease) = bounded("the answer", ours.request(&claim)).await.unwrap() else {
         panic!("not granted")
     };
     assert_eq!(nodes(&client, "job").await, made, "it has one node, the first");
@@ -44,10 +44,10 @@ async fn a_create_whose_reply_was_lost_is_deleted_when_it_is_given_up() {
     ours.lock("job").acquire().await.unwrap().release().await.unwrap();
     zookeeper.server(0).proxy().lose_replies();
     let acquire = tokio::spawn(ours.lock("job").acquire());
-    until("its node", || async { nodes(&client, "job").await.len() == 1 }).await;
+    eventually("its node", async || equal(nodes(&client, "job").await.len(), 1)).await;
     acquire.abort();
     zookeeper.server(0).proxy().forward();
-    until("its end", || async { nodes(&client, "job").await.is_empty() }).await;
+    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
     assert!(other.is_valid());
     other.release().await.unwrap();
 }
@@ -65,13 +65,13 @@ async fn a_first_entry_whose_reply_was_lost_with_that_of_its_lock_node_is_delete
     zookeeper.server(0).proxy().delay(Duration::from_millis(1_200));
     let lock = ours.lock("job");
     let trying = tokio::spawn(async move { lock.try_acquire().await });
-    until("its node", || async { nodes(&client, "job").await.len() == 1 }).await;
+    eventually("its node", async || equal(nodes(&client, "job").await.len(), 1)).await;
     zookeeper.server(0).proxy().lose_replies();
-    let lost = within_bound("the failure", trying).await.unwrap().unwrap_err();
+    let lost = bounded("the failure", trying).await.unwrap().unwrap_err();
     assert!(lost.may_have_taken_effect(), "{lost:?}");
     zookeeper.server(0).proxy().delay(Duration::ZERO);
     zookeeper.server(0).proxy().forward();
-    until("its end", || async { nodes(&client, "job").await.is_empty() }).await;
+    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
     assert!(other.is_valid(), "{:?}", other.check());
     other.release().await.unwrap();
 }
@@ -88,8 +88,8 @@ async fn a_release_that_failed_is_made_again_after_the_reconnect() {
     let released = tokio::time::timeout(secs(1), release).await;
     drop(released);
     zookeeper.server(0).proxy().forward();
-    until("its end", || async { nodes(&client, "job").await.is_empty() }).await;
-    let next = within_bound("the next", ours.lock("job").acquire()).await.unwrap();
+    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
+    let next = bounded("the next", ours.lock("job").acquire()).await.unwrap();
     next.release().await.unwrap();
     assert!(other.is_valid(), "{:?}", other.check());
     other.release().await.unwrap();
@@ -107,8 +107,8 @@ async fn an_acquire_that_is_dropped_while_the_connection_is_down_leaves_nothing(
     acquire.abort();
     zookeeper.server(0).proxy().forward();
     // Older requests of this session have been served when this one is answered.
-    within_bound("a renewal", async { while other.renew().await.is_err() {} }).await;
-    until("its end", || async { nodes(&client, "job").await.is_empty() }).await;
+    bounded("a renewal", async { while other.renew().await.is_err() {} }).await;
+    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
     assert!(other.is_valid());
     other.release().await.unwrap();
 }

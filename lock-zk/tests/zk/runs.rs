@@ -1,10 +1,10 @@
 //! The nodes of run records. The conformance suite tests their behaviour.
 
 use lock_core::LockName;
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, equal, eventually};
 use zookeeper_client::Error as ZkError;
 
-use crate::fixture::{client, open_url, until};
+use crate::fixture::{client, open_url};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_is_closed_to_other_users_survives_a_restart_and_leaves_no_node() {
@@ -28,5 +28,5 @@ async fn a_record_is_closed_to_other_users_survives_a_restart_and_leaves_no_node
     let stored = runs.read_runs(&name).await.unwrap().unwrap();
     assert_eq!(stored.text, "text");
     assert!(runs.replace_runs(&name, None, Some(&stored), None).await.unwrap());
-    until("the sweep", async || stranger.list_children("/app/%runs").await == Err(ZkError::NoNode)).await;
+    eventually("the sweep", async || equal(stranger.list_children("/app/%runs").await, Err(ZkError::NoNode))).await;
 }

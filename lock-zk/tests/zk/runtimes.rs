@@ -7,10 +7,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use lock_core::{LockName, Locks};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded, equal, eventually};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::fixture::{client, locks, nodes, secs, shared_server, unique_name, until, within_bound};
+use crate::fixture::{client, locks, nodes, secs, shared_server, unique_name};
 
 const TTL: Duration = secs(6);
 
@@ -47,7 +47,7 @@ async fn assert_locks_work(locks: &Locks, name: &LockName) {
     }
     guard.renew().await.unwrap();
     guard.release().await.unwrap();
-    let next = within_bound("the waiter's turn", waiter).await.unwrap().unwrap();
+    let next = bounded("the waiter's turn", waiter).await.unwrap().unwrap();
     assert!(locks.lock(name).try_acquire().await.unwrap().is_none());
     assert_eq!(locks.inspect(name).await.unwrap().pop().unwrap().holder, Some(next.holder()));
     next.release().await.unwrap();
@@ -134,9 +134,9 @@ async fn guards_and_waiters_that_are_dropped_after_the_end_of_their_runtime_leav
     });
     let guard = tokio::task::spawn_blocking(|| ended.join().unwrap()).await.unwrap();
     let client = client(zookeeper).await;
-    until("the waiter's end", || async { nodes(&client, name.as_str()).await.len() == 1 }).await;
+    eventually("the waiter's end", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
     assert!(guard.is_valid());
     std::thread::spawn(move || drop(guard)).join().unwrap();
-    until("the holder's end", || async { nodes(&client, name.as_str()).await.is_empty() }).await;
-    within_bound("the end of all", locks.close()).await;
+    eventually("the holder's end", async || nodes(&client, name.as_str()).await.is_empty()).await;
+    bounded("the end of all", locks.close()).await;
 }

@@ -1,9 +1,9 @@
 //! The loss of servers of an ensemble of three.
 
 use lock_core::{LockGuard, Locks};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded};
 
-use crate::fixture::{locks, secs, start_waiting, within_bound};
+use crate::fixture::{locks, secs, start_waiting};
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -38,7 +38,7 @@ async fn cycle(locks: &Locks, name: &str) {
             }
         }
     };
-    within_bound("a lock", cycle).await;
+    bounded("a lock", cycle).await;
 }
 
 /// Renews, and retries while the store cannot answer.
@@ -57,13 +57,13 @@ async fn assert_goes_on(fault: Fault) {
         let held = locks.lock("held").acquire().await.unwrap();
         inflict(&mut zookeeper, server, fault);
         cycle(&locks, "next").await;
-        within_bound("a renewal", renew(&held)).await;
+        bounded("a renewal", renew(&held)).await;
         for i in 0..20 {
             cycle(&locks, &format!("next/{i}")).await;
         }
         assert!(held.is_valid(), "{:?}", held.check());
         heal(&mut zookeeper, server, fault);
-        within_bound("a release", held.release()).await.ok();
+        bounded("a release", held.release()).await.ok();
         locks.close().await;
     }
 }
@@ -97,7 +97,7 @@ async fn a_waiter_whose_server_was_killed_is_served() {
     let holder = theirs.lock(&name).acquire().await.unwrap();
     let waiter = start_waiting(&ours, &name).await;
     zookeeper.server_mut(follower).kill();
-    within_bound("a release", holder.release()).await.ok();
-    let guard = within_bound("the waiter's turn", waiter).await.unwrap().unwrap();
+    bounded("a release", holder.release()).await.ok();
+    let guard = bounded("the waiter's turn", waiter).await.unwrap().unwrap();
     guard.release().await.ok();
 }

@@ -3,11 +3,10 @@
 use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, Claim, LockStore, LossReason, ReleaseOutcome};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded, eventually};
 
 use crate::fixture::{
-    client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name, until,
-    within_bound,
+    client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,7 +18,7 @@ async fn a_session_that_ends_is_lost_with_all_its_leases_at_once_and_a_new_one_i
     let ended = session_of(&client, &node).await;
     zookeeper.end_session(ended);
     for guard in &guards {
-        assert_eq!(within_bound("the loss", guard.lost()).await, LossReason::SessionEnded);
+        assert_eq!(bounded("the loss", guard.lost()).await, LossReason::SessionEnded);
     }
     let next = locks.lock(&name).acquire().await.unwrap();
     let entries = nodes(&client, name.as_str()).await;
@@ -38,14 +37,14 @@ async fn a_waiter_whose_session_ends_takes_a_new_place_and_is_served() {
     let waiter = start_waiting(&ours, &name).await;
     let place = nodes(&client, name.as_str()).await.remove(1);
     zookeeper.end_session(session_of(&client, &place).await);
-    until("a new place", || async {
+    eventually("a new place", async || {
         let entries = nodes(&client, name.as_str()).await;
         entries.len() == 2 && entries[1] != place
     })
     .await;
     assert!(!waiter.is_finished());
     holder.release().await.unwrap();
-    let guard = within_bound("its turn", waiter).await.unwrap().unwrap();
+    let guard = bounded("its turn", waiter).await.unwrap().unwrap();
     assert!(guard.is_valid());
     guard.release().await.unwrap();
 }
@@ -61,14 +60,14 @@ async fn a_connection_that_is_cut_ends_no_lease_before_its_deadline_and_all_at_i
     let began = Instant::now();
     zookeeper.server(0).proxy().cut();
     assert!(guard.is_valid(), "a suspended connection says nothing of the lease");
-    assert_eq!(within_bound("the loss", guard.lost()).await, LossReason::Expired);
+    assert_eq!(bounded("the loss", guard.lost()).await, LossReason::Expired);
     assert!(began.elapsed() >= believed / 2, "it was lost as soon as the connection was");
-    let next = within_bound("the next grant", theirs.lock(&name).acquire()).await.unwrap();
+    let next = bounded("the next grant", theirs.lock(&name).acquire()).await.unwrap();
     // Nothing of the old session comes back.
     zookeeper.server(0).proxy().forward();
     drop(guard);
     let client = client(&zookeeper).await;
-    let again = within_bound("another lock", ours.lock(unique_name("other")).acquire()).await.unwrap();
+    let again = bounded("another lock", ours.lock(unique_name("other")).acquire()).await.unwrap();
     assert_eq!(nodes(&client, name.as_str()).await.len(), 1);
     assert!(next.is_valid());
     next.release().await.unwrap();
@@ -83,7 +82,7 @@ async fn a_connection_that_comes_back_in_time_costs_nothing() {
     for _ in 0..3 {
         zookeeper.server(0).proxy().cut();
         zookeeper.server(0).proxy().forward();
-        until("a renewal", || async { guard.renew().await.is_ok() }).await;
+        eventually("a renewal", async || guard.renew().await.is_ok()).await;
     }
     assert!(guard.is_valid(), "{:?}", guard.check());
     guard.release().await.unwrap();
@@ -98,8 +97,8 @@ async fn a_fixed_lease_has_a_session_of_its_own_and_ends_without_renewal() {
     let (one, other) = (nodes(&client, renewed.name().as_str()).await, nodes(&client, name.as_str()).await);
     assert_ne!(session_of(&client, &one[0]).await, session_of(&client, &other[0]).await);
     fixed.renew().await.unwrap();
-    assert_eq!(within_bound("its end", fixed.lost()).await, LossReason::Expired);
-    until("its node's end", || async { nodes(&client, name.as_str()).await.is_empty() }).await;
+    assert_eq!(bounded("its end", fixed.lost()).await, LossReason::Expired);
+    eventually("its node's end", async || nodes(&client, name.as_str()).await.is_empty()).await;
     assert!(renewed.is_valid());
     renewed.release().await.unwrap();
 }
@@ -140,7 +139,7 @@ async fn a_claim_whose_session_is_over_is_withdrawn_by_another_session() {
     let entries = nodes(&client, name.as_str()).await;
     zookeeper.end_session(session_of(&client, &entries[0]).await);
     let session = lease.session.unwrap();
-    within_bound("the end of the session", session.lost()).await;
+    bounded("the end of the session", session.lost()).await;
     // If the server has not deleted the nodes of the session yet, this does it.
     ours.release(&claim, Duration::ZERO).await.unwrap();
     assert!(nodes(&client, name.as_str()).await.is_empty());

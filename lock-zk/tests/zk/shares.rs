@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use lock_core::{Claim, LockStore, Share};
+use lock_testkit::bounded;
 use tokio::task::JoinSet;
 
-use crate::fixture::{client, locks, nodes, secs, shared_server, store, unique_name, within_bound};
+use crate::fixture::{client, locks, nodes, secs, shared_server, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_writers_and_permits_are_named_as_curator_names_them() {
@@ -45,7 +46,7 @@ async fn two_hundred_that_wait_for_three_permits_are_all_served_and_never_four_a
             permit.release().await.unwrap();
         });
     }
-    while let Some(served) = within_bound("a permit", tasks.join_next()).await {
+    while let Some(served) = bounded("a permit", tasks.join_next()).await {
         served.unwrap();
     }
     assert!(most.load(Ordering::SeqCst) <= 3, "{} at once", most.load(Ordering::SeqCst));

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use lock_core::{Fence, FencingToken, LockGuard, LockName, Locks};
-use lock_testkit::{ZooKeeper, until};
+use lock_testkit::{ZooKeeper, bounded, until};
 use tokio::sync::oneshot;
 use zookeeper_client::Client;
 
-use crate::fixture::{client, locks, nodes, secs, within_bound};
+use crate::fixture::{client, locks, nodes, secs};
 
 /// The number of cuts: three, or that in the environment.
 fn cuts() -> u32 {
@@ -63,25 +63,25 @@ async fn a_follower_that_is_cut_off_makes_no_guard_believe_past_the_next_grant()
         let theirs = locks(vec![endpoints[follower].clone()], TTL).await;
         let others = endpoints.iter().enumerate().filter(|(i, _)| *i != follower).map(|(_, e)| e.clone()).collect();
         let next = locks(others, TTL).await;
-        let holder = within_bound("an acquire", acquire(theirs, name.clone())).await;
+        let holder = bounded("an acquire", acquire(theirs, name.clone())).await;
         let old: FencingToken = holder.token_if_any().cloned().unwrap();
         let node = nodes(&client(&zookeeper).await, name.as_str()).await.remove(0);
         let over = Arc::new(AtomicBool::new(false));
         let (begun, reads) = oneshot::channel();
         let plain = tokio::spawn(plain_readings(endpoints[follower].clone(), node, begun, over.clone()));
-        within_bound("the first reading", reads).await.unwrap();
+        bounded("the first reading", reads).await.unwrap();
         let waiter = tokio::spawn(acquire(next, name.clone()));
         // Another phase of the renewals at each cut.
         tokio::time::sleep(Duration::from_millis(500 + u64::from(cut) * 370 % 1_000)).await;
         zookeeper.isolate(follower);
 
-        let granted = within_bound("the next grant", waiter).await.unwrap();
+        let granted = bounded("the next grant", waiter).await.unwrap();
         let at = Instant::now();
         assert!(!holder.is_valid(), "cut {cut}: believed {:?} past the next grant", holder.remaining());
         // The follower gives up by itself, after its limit.
         tokio::time::sleep(ZooKeeper::TICK).await;
         over.store(true, Ordering::Relaxed);
-        let answered = within_bound("the readings", plain).await.unwrap();
+        let answered = bounded("the readings", plain).await.unwrap();
         let past = answered.iter().filter(|answer| **answer > at).count();
         stale_readings += past;
         // A plain rule believes for a TTL from the last answer, or at least from its request.

@@ -10,13 +10,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{FutureExt as _, join_all};
 use lock_core::{Attempt, Claim, ErrorKind, LockName, LockStore, Locks, ReleaseOutcome};
-use lock_testkit::ZooKeeper;
+use lock_testkit::{ZooKeeper, bounded, equal, eventually};
 use lock_zk::ZkStore;
 use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::fixture::{
-    client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name, until,
-    within_bound,
+    client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name,
 };
 
 /// The uses of a lock before its acquires save the read.
@@ -203,10 +202,10 @@ async fn acquires_that_travel_together_and_are_dropped_when_their_replies_were_l
     };
     zookeeper.server(0).proxy().lose_replies();
     let acquires: Vec<_> = names.iter().map(|name| tokio::spawn(ours.lock(name).acquire())).collect();
-    until("some nodes", async || count().await > 2).await;
+    eventually("some nodes", async || count().await > 2).await;
     acquires.iter().for_each(tokio::task::JoinHandle::abort);
     zookeeper.server(0).proxy().forward();
-    until("their end", async || count().await == 0).await;
+    eventually("their end", async || equal(count().await, 0)).await;
     for name in &names {
         cycle(&ours, name).await;
     }
@@ -227,7 +226,7 @@ async fn a_waiter_behind_another_of_its_process_costs_a_request_to_wait_one_to_l
             let mut wait = ours.wait(&waiter, &held);
             assert!((&mut wait).now_or_never().is_none());
             release(&ours, &holder).await;
-            within_bound("its turn", wait).await.unwrap();
+            bounded("its turn", wait).await.unwrap();
             grant(&ours, &waiter).await;
             holder = waiter;
         }
@@ -255,7 +254,7 @@ async fn a_handover_between_processes_costs_six_requests_and_wakes_one_waiter() 
     let handovers = async {
         for _ in 0..HANDOVERS {
             release(&holder.0, &holder.1).await;
-            let next = within_bound("its turn", waiters.pop_front().unwrap()).await.unwrap().unwrap();
+            let next = bounded("its turn", waiters.pop_front().unwrap()).await.unwrap().unwrap();
             grant(&next.0, &next.1).await;
             assert!(waiters.iter().all(|waiter| !waiter.is_finished()), "another waiter was woken");
             waiters.push_back(enqueue(std::mem::replace(&mut holder, next).0).await);
@@ -280,11 +279,11 @@ async fn a_waiter_whose_node_was_deleted_does_not_get_the_lock_that_was_passed_o
     let theirs = enter_queue(&client, &name).await;
     first.release().await.unwrap();
     // It enters again, behind whom the lock went to.
-    until("its new node", || async { nodes(&client, name.as_str()).await.len() == 2 }).await;
+    eventually("its new node", async || equal(nodes(&client, name.as_str()).await.len(), 2)).await;
     assert!(theirs.ends_with(nodes(&client, name.as_str()).await[0].rsplit('/').next().unwrap()));
     assert!(!second.is_finished());
     client.delete(&theirs, None).await.unwrap();
-    within_bound("its turn", second).await.unwrap().unwrap().release().await.unwrap();
+    bounded("its turn", second).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -295,7 +294,7 @@ async fn who_came_since_is_seen() {
     let waiter = start_waiting(&ours, &name).await;
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
     client.delete(&theirs, None).await.unwrap();
-    within_bound("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,7 +305,7 @@ async fn two_tasks_that_use_a_lock_often_never_hold_it_both() {
     let second = start_waiting(&ours, &name).await;
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
     first.release().await.unwrap();
-    within_bound("its turn", second).await.unwrap().unwrap().release().await.unwrap();
+    bounded("its turn", second).await.unwrap().unwrap().release().await.unwrap();
     cycle(&ours, &name).await;
 }
 
@@ -320,7 +319,7 @@ async fn a_lock_whose_node_was_deleted_and_made_anew_is_looked_at() {
     let entries = nodes(&client, name.as_str()).await;
     assert!(entries[1].ends_with(&format!("-lock-{WARM_UP_CYCLES:010}")), "{entries:?}");
     client.delete(&theirs, None).await.unwrap();
-    within_bound("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -332,9 +331,9 @@ async fn a_lock_whose_node_was_made_anew_while_the_connection_was_cut_is_looked_
     zookeeper.server(0).proxy().forward();
     let acquire = || ours.lock(&name).wait(Duration::from_secs(1)).acquire();
     // The first attempt may fail with the connection; none may find the lock free.
-    let mut ends = within_bound("an answer", acquire()).await.unwrap_err();
+    let mut ends = bounded("an answer", acquire()).await.unwrap_err();
     while ends.kind() != ErrorKind::Contended {
-        ends = within_bound("an answer", acquire()).await.unwrap_err();
+        ends = bounded("an answer", acquire()).await.unwrap_err();
     }
 }
 
@@ -345,11 +344,11 @@ async fn a_session_that_ended_takes_what_it_knew_with_it() {
     let guard = ours.lock(&name).acquire().await.unwrap();
     let own = nodes(&client, name.as_str()).await.remove(0);
     zookeeper.end_session(session_of(&client, &own).await);
-    within_bound("the loss", guard.lost()).await;
+    bounded("the loss", guard.lost()).await;
     let theirs = enter_queue(&client, &name).await;
     let waiter = start_waiting(&ours, &name).await;
     client.delete(&theirs, None).await.unwrap();
-    within_bound("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
     warm_up(&ours, &name).await;
 }
 
@@ -359,10 +358,10 @@ async fn an_acquire_that_is_dropped_when_its_reply_was_lost_leaves_nothing_and_w
     let (name, ours, client) = warm_lock(&zookeeper, zookeeper.proxy_endpoints(), "dropped").await;
     zookeeper.server(0).proxy().lose_replies();
     let acquire = tokio::spawn(ours.lock(&name).acquire());
-    until("its node", || async { nodes(&client, name.as_str()).await.len() == 1 }).await;
+    eventually("its node", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
     acquire.abort();
     zookeeper.server(0).proxy().forward();
-    until("its end", || async { nodes(&client, name.as_str()).await.is_empty() }).await;
+    eventually("its end", async || nodes(&client, name.as_str()).await.is_empty()).await;
     enter_queue(&client, &name).await;
     let waiter = start_waiting(&ours, &name).await;
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
@@ -376,11 +375,11 @@ async fn who_came_after_a_release_whose_reply_was_lost_is_seen() {
     let guard = ours.lock(&name).acquire().await.unwrap();
     zookeeper.server(0).proxy().lose_replies();
     let release = tokio::spawn(guard.release());
-    until("its end", || async { nodes(&client, name.as_str()).await.is_empty() }).await;
+    eventually("its end", async || nodes(&client, name.as_str()).await.is_empty()).await;
     enter_queue(&client, &name).await;
     zookeeper.server(0).proxy().forward();
     // It may have succeeded, or its effect may be unknown.
-    drop(within_bound("an answer", release).await.unwrap());
+    drop(bounded("an answer", release).await.unwrap());
     let waiter = start_waiting(&ours, &name).await;
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
     waiter.abort();
@@ -395,8 +394,8 @@ async fn a_lock_whose_node_was_made_anew_after_the_server_was_killed_and_came_ba
     let client = client(&zookeeper).await;
     recreate_lock_node(&client, &name).await;
     let acquire = || ours.lock(&name).wait(Duration::from_secs(1)).acquire();
-    let mut ends = within_bound("an answer", acquire()).await.unwrap_err();
+    let mut ends = bounded("an answer", acquire()).await.unwrap_err();
     while ends.kind() != ErrorKind::Contended {
-        ends = within_bound("an answer", acquire()).await.unwrap_err();
+        ends = bounded("an answer", acquire()).await.unwrap_err();
     }
 }

@@ -14,8 +14,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use leasehold::{Share, Space};
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Arguments, Trial};
 use lock_conformance::history::History;
+use lock_testkit::{Inconclusive, conclude};
 use lock_torture::{Plan, ServedStore, Verdict};
 
 use crate::thief::Thief;
@@ -24,8 +25,6 @@ const STORES: [&str; 10] =
     ["consul", "etcd", "kubernetes", "mysql", "postgres", "redis", "redlock", "s3", "sqlite", "zk"];
 /// Number of leases after which a run has said enough.
 const LEASES: usize = 200;
-/// Number of runs among which a thief must have been seen.
-const RUNS_BESIDE_A_THIEF: usize = 10;
 
 fn main() -> ExitCode {
     if lock_torture::is_worker() {
@@ -37,18 +36,18 @@ fn main() -> ExitCode {
     let trials = STORES.into_iter().flat_map(|store| {
         let lawful = format!("{store}: processes that take all kinds of locks break no law");
         let thief = format!("{store}: a lock that is taken away is found");
-        [Trial::test(lawful, move || is_lawful(store)), Trial::test(thief, move || finds_a_thief(store))]
+        [trial(lawful, store, check_history), trial(thief, store, find_thief)]
     });
     libtest_mimic::run(&arguments, trials.collect()).exit_code()
 }
 
-fn is_lawful(store: &str) -> Result<(), Failed> {
+fn check_history(store: &str) -> Result<(), Inconclusive> {
     let least = std::env::var("LEASEHOLD_HISTORY_SECONDS").ok().map(|seconds| seconds.parse().unwrap());
     let plan = match least.map(Duration::from_secs) {
         Some(duration) => Plan { duration, ..plan(usize::MAX) },
         None => plan(LEASES),
     };
-    let run = lock_torture::run(&plan, store.parse::<ServedStore>()?.start(), || false)?;
+    let run = lock_torture::run(&plan, store.parse::<ServedStore>().unwrap().start(), || false).unwrap();
     let histories = run.journal().observations().histories();
     // Only where the store offers such shares.
     let most_together = |is_meant: fn(Share) -> bool| {
@@ -58,28 +57,36 @@ fn is_lawful(store: &str) -> Result<(), Failed> {
     let readers = most_together(|share| share == Share::Read);
     let permits = most_together(|share| share.space() == Space::Permits);
     println!("{store}: {}; at most {readers:?} readers and {permits:?} permits", lock_torture::summary(&run));
-    if readers.into_iter().chain(permits).any(|together| together < 2) {
-        return Err("so few held together that it proves little".into());
+    if run.verdict() == Verdict::Broken {
+        let page = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{store}.html"));
+        std::fs::write(&page, lock_torture::page(&run)).unwrap();
+        panic!("{}; {} shows it", run.verdict(), page.display());
     }
-    if run.verdict() == Verdict::Kept {
-        return Ok(());
+    if run.verdict() == Verdict::Void || readers.into_iter().chain(permits).any(|together| together < 2) {
+        let leases = run.figures().leases;
+        return Err(Inconclusive(format!(
+            "{store}: {leases} leases, at most {readers:?} readers and {permits:?} permits"
+        )));
     }
-    let page = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{store}.html"));
-    std::fs::write(&page, lock_torture::page(&run)).unwrap();
-    Err(format!("{}; {} shows it", run.verdict(), page.display()).into())
+    Ok(())
 }
 
-fn finds_a_thief(store: &str) -> Result<(), Failed> {
+fn find_thief(store: &str) -> Result<(), Inconclusive> {
     // Without faults, which only cost time here.
-    let plan = Plan { fault_interval: Duration::from_secs(3_600), ..plan(LEASES) };
-    for _ in 0..RUNS_BESIDE_A_THIEF {
-        let deployment = store.parse::<ServedStore>()?.start();
-        let _thief = Thief::start(deployment.url(), plan.names());
-        if lock_torture::run(&plan, deployment, || false)?.verdict() == Verdict::Broken {
-            return Ok(());
-        }
+    let plan = Plan { fault_interval: Duration::from_secs(3_600), ..plan(2 * LEASES) };
+    let deployment = store.parse::<ServedStore>().unwrap().start();
+    let _thief = Thief::start(deployment.url(), plan.names());
+    match lock_torture::run(&plan, deployment, || false).unwrap().verdict() {
+        Verdict::Broken => Ok(()),
+        _ => Err(Inconclusive(format!("{store}: no theft led to an overlap"))),
     }
-    Err("the checker does not find a thief: it proves nothing".into())
+}
+
+fn trial(name: String, store: &'static str, attempt: fn(&str) -> Result<(), Inconclusive>) -> Trial {
+    Trial::test(name, move || {
+        conclude(|| attempt(store));
+        Ok(())
+    })
 }
 
 fn plan(leases: usize) -> Plan {

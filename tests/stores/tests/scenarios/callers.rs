@@ -5,11 +5,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::store::{Attempt, Claim, LockStore, ReleaseOutcome};
 use lock_conformance::steps::name;
+use lock_testkit::bounded;
 use store_tests::fixture::answered;
 use tokio::runtime::Builder;
 
 use crate::servers::{Servers, open};
-use crate::wait::bounded;
 
 fn claim(text: &str) -> Claim {
     Claim::new(name(text), Duration::from_secs(60))

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use leasehold::{Error, LockGuard, Locks};
-use lock_testkit::WAIT_TIMEOUT;
+use lock_testkit::{WAIT_TIMEOUT, bounded};
 use tokio::task::JoinSet;
 
 use crate::servers::{Servers, locks, open};
-use crate::wait::{assert_valid_during, bounded};
+use crate::wait::assert_valid_during;
 
 async fn start(store: &str) -> (Servers, Locks) {
     let servers = Servers::start(store, 1);

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold::store::LockStore;
 use leasehold::{Finding, Locks, Severity};
+use lock_testkit::bounded;
 use store_tests::fixture::answered;
 
 use crate::servers::{Servers, open};
-use crate::wait::bounded;
 
 fn severities(findings: &[Finding], code: &str) -> Vec<Severity> {
     findings.iter().filter(|finding| finding.code == code).map(|finding| finding.severity).collect()

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use leasehold::LossReason;
+use lock_testkit::bounded;
 use store_tests::fixture::answered;
 
 use crate::servers::{Servers, locks};
-use crate::wait::{assert_valid_during, bounded};
+use crate::wait::assert_valid_during;
 
 per_store!(a_try_whose_reply_was_lost_is_withdrawn_and_costs_no_other_lease: consul, etcd);
 

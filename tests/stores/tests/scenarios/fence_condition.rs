@@ -10,10 +10,10 @@ use leasehold::store::LockStore;
 use leasehold::zk::{self, ZkConfig, ZkStore};
 use leasehold::{BreakMode, Clock, Holder, LockName, Locks, StoreUrl};
 use lock_conformance::steps::name;
+use lock_testkit::bounded;
 use zookeeper_client::{Acls, CreateMode};
 
 use crate::servers::{RawClient, Servers};
-use crate::wait::bounded;
 
 enum Store {
     Consul(Arc<ConsulStore>),

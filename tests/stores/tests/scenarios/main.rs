@@ -28,6 +28,7 @@ mod blocking;
 mod callers;
 mod clusters;
 mod crowds;
+mod defaults;
 mod diagnosis;
 mod faults;
 mod fence_condition;

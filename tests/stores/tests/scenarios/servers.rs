@@ -8,9 +8,7 @@ use etcd_client::{DeleteOptions, GetOptions};
 use futures_util::future::join_all;
 use leasehold::store::LockStore;
 use leasehold::{Clock, Locks, registry};
-use lock_testkit::{Cluster, Consul, ConsulServer, Etcd, Proxy, ZooKeeper};
-
-use crate::wait::until;
+use lock_testkit::{Cluster, Consul, ConsulServer, Etcd, Proxy, ZooKeeper, equal, eventually};
 
 pub(crate) enum Servers {
     Consul(Consul),
@@ -136,7 +134,8 @@ impl RawClient<'_> {
     }
 
     pub(crate) async fn wait_for_entries(&self, prefix: &str, count: usize) {
-        until(&format!("{count} entries of {prefix}"), async || self.entries(prefix).await.len() == count).await;
+        eventually(&format!("{count} entries of {prefix}"), async || equal(self.entries(prefix).await.len(), count))
+            .await;
     }
 
     /// Deletes all keys that start with `prefix`. On ZooKeeper, deletes only the node with that path.

@@ -70,6 +70,11 @@ fn name() -> LockName {
 }
 
 fn locks(store: Arc<dyn LockStore>) -> Locks {
+    Locks::builder_of(store).ttl(Deployment::LONG_TTL * 10).build()
+}
+
+/// For leases whose expiry the scenario waits for.
+fn short_locks(store: Arc<dyn LockStore>) -> Locks {
     Locks::builder_of(store).ttl(Deployment::TTL).build()
 }
 
@@ -99,7 +104,7 @@ async fn paused_holder(deployment: Deployment) -> Verdict {
 async fn late_reply(deployment: Deployment) -> Verdict {
     let store = Faulty::new(deployment.open().await);
     store.script(Call::Request, [Disturbance::DelayReply(Deployment::TTL * 2)]);
-    let locks = locks(store);
+    let locks = short_locks(store);
     let refused = locks.lock(NAME).try_acquire().await.err().map(|error| error.kind());
     locks.close().await;
     // These servers expire nothing, and a new handle sees the end of a lease up to four seconds late.
@@ -111,7 +116,7 @@ async fn late_reply(deployment: Deployment) -> Verdict {
 }
 
 async fn late_write(deployment: Deployment) -> Verdict {
-    let late = locks(deployment.open().await).lock(NAME).fixed().acquire().await.unwrap();
+    let late = short_locks(deployment.open().await).lock(NAME).fixed().acquire().await.unwrap();
     let token = late.token_if_any().unwrap().clone();
     assert!(late.is_valid(), "the check, long before the write");
     let next = locks(deployment.open().await).lock(NAME).acquire().await.unwrap();
@@ -182,7 +187,7 @@ async fn expired_holder(deployment: Deployment) -> Verdict {
     let store = deployment.open().await;
     let expired = Claim::new(name(), Deployment::TTL);
     assert!(matches!(store.request(&expired).await.unwrap(), Attempt::Granted(_)));
-    let next = locks(deployment.open().await).lock(NAME).ttl(Deployment::LONG_TTL * 10).acquire().await.unwrap();
+    let next = locks(deployment.open().await).lock(NAME).acquire().await.unwrap();
     let released = store.release(&expired, Duration::ZERO).await.unwrap();
     let renewed = renew(&*store, &expired).await;
     let holder = store.inspect(&name(), Space::Locks).await.unwrap().pop().and_then(|by| by.holder);
@@ -195,7 +200,7 @@ async fn expired_holder(deployment: Deployment) -> Verdict {
 
 async fn late_renewal(deployment: Deployment) -> Verdict {
     let store = deployment.open().await;
-    let released = Claim::new(name(), Deployment::TTL);
+    let released = Claim::new(name(), Deployment::LONG_TTL * 10);
     assert!(matches!(store.request(&released).await.unwrap(), Attempt::Granted(_)));
     store.release(&released, Duration::ZERO).await.unwrap();
     let renewed = renew(&*store, &released).await;
@@ -282,7 +287,7 @@ async fn survivor(mut deployment: Deployment, happens: fn(&mut Deployment)) -> V
 
 async fn full_disk(mut deployment: Deployment) -> Verdict {
     let mut holder = Holder::start_long(&deployment);
-    let others = locks(deployment.open().await);
+    let others = short_locks(deployment.open().await);
     deployment.disk().fill();
     // Some stores go on with the room that they have kept, and some refuse.
     for number in 0..LOCKS_ON_A_FULL_DISK {

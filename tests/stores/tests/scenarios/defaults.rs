@@ -1,0 +1,51 @@
+//! The timeouts that users get. Most other tests raise them.
+
+use std::time::{Duration, Instant};
+
+use leasehold::Result;
+use lock_testkit::{Inconclusive, bounded, conclude_async};
+use store_tests::fixture::{Fixture, Needs};
+
+/// The shortest default timeout of any store, which is that of a Redlock member.
+const SHORTEST_TIMEOUT: Duration = Duration::from_millis(500);
+
+per_store!(lock_is_handed_over_with_default_settings: consul, etcd, mysql, postgres, redis, redlock, sqlite, zk);
+
+async fn lock_is_handed_over_with_default_settings(store: &str) {
+    let deployment = Fixture::of(store).make(Needs::Nothing);
+    deployment.init().await;
+    let url = without_timeouts(&deployment.url().unwrap());
+    let mut attempt = 0;
+    conclude_async(async || {
+        attempt += 1;
+        let started = Instant::now();
+        match bounded("the handover", hand_over(&url, &format!("job-{attempt}"))).await {
+            Err(error) if error.is_retryable() && started.elapsed() >= SHORTEST_TIMEOUT => {
+                Err(Inconclusive(format!("no reply within a default timeout: {error}")))
+            }
+            result => {
+                result.unwrap();
+                Ok(())
+            }
+        }
+    })
+    .await;
+}
+
+fn without_timeouts(url: &str) -> String {
+    let (address, query) = url.split_once('?').unwrap_or((url, ""));
+    let kept: Vec<_> = query.split('&').filter(|parameter| !parameter.contains("_timeout=")).collect();
+    format!("{address}?{}", kept.join("&")).trim_end_matches('?').to_owned()
+}
+
+async fn hand_over(url: &str, name: &str) -> Result<()> {
+    let (ours, theirs) = (leasehold::connect(url).await?, leasehold::connect(url).await?);
+    let first = ours.lock(name).acquire().await?;
+    assert!(theirs.lock(name).try_acquire().await?.is_none(), "two holders");
+    first.renew().await?;
+    let (token, waiter) = (first.token_if_any().cloned(), tokio::spawn(theirs.lock(name).acquire()));
+    first.release().await?;
+    let second = waiter.await.unwrap()?;
+    assert!(second.token_if_any() > token.as_ref(), "{:?} after {token:?}", second.token_if_any());
+    second.release().await
+}
