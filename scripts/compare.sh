@@ -35,6 +35,7 @@ data=$PWD/$out/performance/figures.json
 
 measure() {
   ./test.sh --install
+  scripts/install-test-tools.sh --consul
   scripts/install-test-tools.sh --cloud
   { type -P mvn && type -P javac; } >/dev/null ||
     echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the servers and tools that `./test.sh` needs. With --full, also those of the full tier. With --build, only
-# those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores.
+# those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -39,7 +39,6 @@ needed=(
   /usr/share/java/zookeeper.jar:libzookeeper-java
   /usr/share/java/netty-codec.jar:libnetty-java
   /usr/share/java/slf4j-nop.jar:libslf4j-java
-  go:golang-go
 )
 needed_by_cloud=(
   curl:curl
@@ -47,6 +46,7 @@ needed_by_cloud=(
   etcd:etcd-server
 )
 needed_by_full=(
+  go:golang-go
   curl:curl
   promtool:prometheus
   systemd-analyze:systemd
@@ -69,8 +69,9 @@ case $* in
   "") ;;
   --build) needed=("${needed_to_build[@]}") ;;
   --cloud) needed=("${needed_by_cloud[@]}") ;;
+  --consul) needed=() ;;
   --full) needed+=("${needed_by_full[@]}") ;;
-  *) fail "unknown argument \"$*\" for --install; give --full or nothing" ;;
+  *) fail "unknown argument \"$*\" for --install; give --full, --consul, --cloud or nothing" ;;
 esac
 
 is_present() {
@@ -103,6 +104,8 @@ build_consul() {
   version=$(sed -n 's|^require github.com/hashicorp/consul v||p' scripts/consul/go.mod)
   folder=${XDG_CACHE_HOME:-$HOME/.cache}/leasehold/consul-$version
   if command -v consul >/dev/null || [ -x "$folder/consul" ]; then return; fi
+  needed=(go:golang-go)
+  install_packages
   echo "building Consul $version (once, a few minutes)"
   mkdir -p "$folder"
   # Go updates go.mod and go.sum, so it works on a copy.
@@ -119,5 +122,5 @@ build_consul() {
 }
 
 install_packages
-case $* in "" | --full) build_consul ;; esac
+case $* in --consul | --full) build_consul ;; esac
 case $* in --full | --cloud) scripts/install-current-servers.sh "$1" ;; esac

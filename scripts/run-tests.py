@@ -17,7 +17,7 @@ import sys
 import time
 import uuid
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -30,9 +30,13 @@ FULL_TIER_STORES = ["kubernetes", "s3"]
 # Packages whose tests name the store that they use.
 CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
 # The slowest programs start first, so that none is left running alone at the end.
-SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "lock-sql", "lock-postgres", "lock-mysql"]
+SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "lock-sql", "lock-postgres", "doctests"]
 # These load the whole machine, and run alone.
 EXCLUSIVE = {"stores/load", "stores/histories", "models/search", "models/places", "semver", "install", "macos", "windows"}
+# The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
+REAL_TIME = re.compile(r".*/(cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
+# Each of these cases starts a slow server twice. Without --full, only one other crash case runs on Kubernetes and S3.
+SLOW_CLOUD_CASES = ["survive_a_crash", "survives_a_crash", "writers_rise_across_a_crash"]
 
 # Current releases, by the store that runs on them; see `lock_testkit::Release`.
 RELEASES = {
@@ -43,6 +47,7 @@ RELEASES = {
     "zk": ["zk-3.9"],
 }
 
+CPUS = len(os.sched_getaffinity(0))
 PROGRESS_SECONDS = 30
 TIMEOUT_SECONDS = 3600
 # Every process of a program inherits this variable, which is how one that outlives it is found.
@@ -61,11 +66,12 @@ class Job:
     # The server release to use instead of Debian's.
     release: str = ""
     marker: str = field(default_factory=lambda: uuid.uuid4().hex)
-    running: bool = False
     ok: bool = False
     passed: int = 0
     failed: int = 0
     ignored: int = 0
+    # The attempts that missed a precondition and were repeated, each with its test and reason.
+    inconclusive: list[str] = field(default_factory=list)
 
     @property
     def package(self) -> str:
@@ -74,6 +80,10 @@ class Job:
     @property
     def title(self) -> str:
         return " ".join(filter(None, [self.name, self.word, self.release]))
+
+    @property
+    def is_real_time(self) -> bool:
+        return bool(REAL_TIME.fullmatch(self.name))
 
     @property
     def threads(self) -> int:
@@ -102,7 +112,7 @@ class Job:
         return status == 0, self.log.read_text(errors="replace")
 
     def run(self) -> None:
-        started, self.running = time.monotonic(), True
+        started = time.monotonic()
         self.log.unlink(missing_ok=True)
         self.ok, output = self.execute(*self.word.split())
         privileged = re.findall(r"^test (\S+) \.\.\. ignored, needs root$", output, re.MULTILINE)
@@ -110,7 +120,7 @@ class Job:
             ok, output = self.execute("--ignored", "--exact", *privileged)
             self.ok &= ok
             self.ignored -= len(privileged)
-        self.running = False
+        self.inconclusive = re.findall(r"INCONCLUSIVE (.*)", output)
         results = re.findall(r"^test result: \S+ (\d+) passed; (\d+) failed; (\d+) ignored", output, re.MULTILINE)
         # An example or a script counts as one test.
         for passed, failed, ignored in results or [(self.ok, not self.ok, 0)]:
@@ -129,10 +139,10 @@ class Job:
 
 
 @functools.cache
-def cargo_test(full: bool) -> list[str]:
-    """The tier's cargo command. The standard tier leaves out the Kubernetes client, which is slow to compile."""
+def cargo_test(cloud: bool) -> list[str]:
+    """The cargo command. Without `cloud` it leaves out the Kubernetes client, which is slow to compile."""
     command = ["cargo", "test", "--workspace", "--locked"]
-    if full:
+    if cloud:
         return [*command, "--all-features"]
     metadata = subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT)
     features = [
@@ -144,9 +154,9 @@ def cargo_test(full: bool) -> list[str]:
     return [*command, "--exclude=lock-kubernetes", f"--features={','.join(features)}"]
 
 
-def build(full: bool, *targets: str) -> dict[str, Job]:
+def build(cloud: bool, *targets: str) -> dict[str, Job]:
     """Builds the tests, with cargo's progress on the terminal, and returns the programs by name."""
-    command = [*cargo_test(full), "--no-run", "--message-format=json-render-diagnostics", *targets]
+    command = [*cargo_test(cloud), "--no-run", "--message-format=json-render-diagnostics", *targets]
     built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:
         sys.exit("test.sh: the tests do not compile")
@@ -173,13 +183,22 @@ def on_releases(programs: dict[str, Job], store: str) -> Iterator[Job]:
         yield Job(suite.name, suite.command[:1], suite.directory, release=release)
 
 
-def plan(full: bool, store: str | None) -> list[Job]:
+def plan(full: bool, all_stores: bool, store: str | None) -> list[Job]:
     """The jobs of this tier and store, in the order in which they start."""
-    programs = build(full) | (build(full, "--test", "*") if full else {})
+    cloud = full or all_stores
+    programs = build(cloud) | (build(cloud, "--test", "*" if full else "cloud-conformance") if cloud else {})
     jobs = []
     for job in programs.values():
         if job.package != "examples" and full:
             job.command.append("--include-ignored")
+        if job.name.endswith("/cloud-conformance") and not full:
+            job.command.extend(f"--skip={case}" for case in SLOW_CLOUD_CASES)
+        # Only the unit tests of Consul's crate need no server.
+        if not cloud and not store:
+            if job.package == "lock-consul" and job.name != "lock-consul/unit":
+                continue
+            if job.package in CROSS_STORE and not job.name.endswith("/unit"):
+                job.command.append("--skip=consul")
         if store in (None, job.package.removeprefix("lock-").replace("object-store", "s3")):
             jobs.append(job)
         elif store and job.package in CROSS_STORE:
@@ -189,27 +208,35 @@ def plan(full: bool, store: str | None) -> list[Job]:
         if full and store in (None, name):
             jobs.extend(on_releases(programs, name))
     if not store:
-        jobs.append(Job("doctests", [*cargo_test(full), "--doc"]))
+        jobs.append(Job("doctests", [*cargo_test(cloud), "--doc"]))
         jobs.append(Job("links", ["scripts/check-links.py"]))
     if full and not store:
         jobs.append(Job("semver", ["scripts/check-semver.sh"]))
         jobs.append(Job("install", ["scripts/check-install.sh"]))
         jobs.extend(Job(system, ["scripts/check-cross.sh", system]) for system in ["macos", "windows"])
     rank = {package: at for at, package in enumerate(SLOWEST_FIRST)}
-    return sorted(jobs, key=lambda job: (rank.get(job.package, len(rank)), job.name))
+    # The real-time group has the fewest places, so it starts first.
+    return sorted(jobs, key=lambda job: (not job.is_real_time, rank.get(job.package, len(rank)), job.name))
 
 
 def run(jobs: list[Job], at_a_time: int) -> None:
+    """Starts the jobs in order. A job of the real-time group is passed over while that group is full."""
+    waiting, reported = list(jobs), time.monotonic()
+    running: dict[Future[None], Job] = {}
     with ThreadPoolExecutor(at_a_time) as pool:
-        futures = [pool.submit(job.run) for job in jobs]
-        try:
-            while pending := wait(futures, PROGRESS_SECONDS).not_done:
-                running = ", ".join(job.title for job in jobs if job.running)
-                print(f"       {len(jobs) - len(pending)} of {len(jobs)} done; running {running}", flush=True)
-        finally:
-            pool.shutdown(wait=False, cancel_futures=True)
-    for future in futures:
-        future.result()
+        while waiting or running:
+            for job in list(waiting):
+                is_group_full = job.is_real_time and sum(other.is_real_time for other in running.values()) >= CPUS
+                if len(running) < at_a_time and not is_group_full:
+                    waiting.remove(job)
+                    running[pool.submit(job.run)] = job
+            for future in wait(running, 1, FIRST_COMPLETED).done:
+                del running[future]
+                future.result()
+            if running and time.monotonic() - reported >= PROGRESS_SECONDS:
+                reported, done = time.monotonic(), len(jobs) - len(waiting) - len(running)
+                titles = ", ".join(job.title for job in running.values())
+                print(f"       {done} of {len(jobs)} done; running {titles}", flush=True)
 
 
 def processes_of(jobs: list[Job]) -> Iterator[tuple[Job, int, str]]:
@@ -236,17 +263,18 @@ def kill_leftovers(jobs: list[Job]) -> list[str]:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="./test.sh")
     parser.add_argument("--full", action="store_true")
+    parser.add_argument("--all-stores", action="store_true")
     parser.add_argument("store", nargs="?", choices=STORES + FULL_TIER_STORES)
     arguments = parser.parse_args()
     if arguments.store in FULL_TIER_STORES and not arguments.full:
         parser.error(f"{arguments.store} is tested only with --full")
     started = time.monotonic()
-    jobs = plan(arguments.full, arguments.store)
+    jobs = plan(arguments.full, arguments.all_stores, arguments.store)
     built = time.monotonic()
     LOGS.mkdir(parents=True, exist_ok=True)
     try:
         # Most tests wait for a server or a TTL, so more programs run than there are CPUs.
-        run([job for job in jobs if job.name not in EXCLUSIVE], len(os.sched_getaffinity(0)) + (1 if arguments.full else 2))
+        run([job for job in jobs if job.name not in EXCLUSIVE], CPUS + (1 if arguments.full else 2))
         run([job for job in jobs if job.name in EXCLUSIVE], 1)
     finally:
         leftovers = kill_leftovers(jobs)
@@ -254,11 +282,17 @@ def main() -> int:
     for job in jobs:
         if not job.ok:
             print(f"\n== {job.title} failed; its whole output is in {job.log}\n{job.failures()}")
+    for job in jobs:
+        for attempt in job.inconclusive:
+            print(f"inconclusive: {job.title} {attempt}")
     print(*leftovers, sep="\n")
     passed, failed = sum(job.passed for job in jobs), sum(job.failed for job in jobs) + len(leftovers)
     print(f"built in {built - started:.0f} s, tested in {time.monotonic() - built:.0f} s")
     if ignored := sum(job.ignored for job in jobs):
         print(f"{ignored} more tests run with --full" + (", or as root" if os.geteuid() else ""))
+    if not (arguments.full or arguments.all_stores or arguments.store):
+        print("Consul is tested by ./test.sh consul, and every store by ./test.sh --all-stores")
+    print(f"{sum(len(job.inconclusive) for job in jobs)} inconclusive attempts")
     print(f"{passed} passed, {failed} failed")
     return 1 if failed or not passed else 0
 
