@@ -51,7 +51,10 @@ async fn start_waiter(cx: &Context, locks: &Locks, limit: Option<Duration>) -> R
     Ok(waiter)
 }
 
-async fn expect_served(cx: &Context, waiter: Waiter) -> Result<LockGuard, Failure> {
+async fn expect_served(
+    cx: &Context,
+    waiter: impl Future<Output = <Waiter as Future>::Output>,
+) -> Result<LockGuard, Failure> {
     let served = tokio::time::timeout(cx.prompt_timeout(), waiter).await;
     Ok(served.map_err(|_| format!("a waiter was not served within {:?}", cx.prompt_timeout()))???)
 }
@@ -215,15 +218,18 @@ async fn goes_on_when_the_one_ahead_gives_up(cx: Context) -> CaseResult {
     let (a, b, c) = (cx.locks().await?, cx.locks().await?, cx.locks().await?);
     let holder = a.lock("job").acquire().await?;
     let ahead = start_waiter(&cx, &b, None).await?;
-    let behind = start_waiter(&cx, &c, None).await?;
-    let same = start_waiter(&cx, &b, None).await?;
+    let mut behind = start_waiter(&cx, &c, None).await?;
+    let mut same = start_waiter(&cx, &b, None).await?;
     ahead.abort();
     holder.release().await?;
-    let second = expect_served(&cx, behind);
-    let third = expect_served(&cx, same);
-    let release = |guard: LockGuard| async { CaseResult::Ok(guard.release().await?) };
-    let (second, third) = tokio::join!(async { release(second.await?).await }, async { release(third.await?).await });
-    second.and(third)
+    // A store that polls may need a whole interval for each, so the later one's time starts with the earlier one's release.
+    let (first, later) = tokio::select! {
+        served = expect_served(&cx, &mut behind) => (served, same),
+        served = expect_served(&cx, &mut same) => (served, behind),
+    };
+    first?.release().await?;
+    expect_served(&cx, later).await?.release().await?;
+    Ok(())
 }
 
 async fn ends_when_its_locks_close_and_leaves_no_place(cx: Context) -> CaseResult {
