@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome};
 use lock_etcd::{EtcdConfig, EtcdStore};
-use lock_testkit::bounded;
+use lock_testkit::{bounded, equal, eventually};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::fixture::{secs, shared_server, unique_name};
+use crate::fixture::{keys, secs, shared_server, unique_name};
 
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
@@ -46,10 +46,7 @@ fn a_runtime_that_is_idle_holds_nobody_up() {
     let place = first.clone();
     let task = idle.spawn(async move { wait_for_lock(&waiting, &place).await });
     idle.block_on(async {
-        crate::fixture::until("its place", || async {
-            crate::fixture::keys(shared_server(), name.as_str()).len() == 2
-        })
-        .await;
+        eventually("its place", async || equal(keys(shared_server(), name.as_str()).len(), 2)).await;
     });
     // A session of another TTL is being opened on the idle runtime.
     let opening = store.clone();

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use lock_core::{Claim, Result};
-use lock_testkit::{Authority, PostgresServer};
+use lock_testkit::{Authority, PostgresServer, equal, eventually};
 
 use crate::fixture::{LONG, grant, init, locks, name, try_open};
 
@@ -220,7 +220,7 @@ async fn a_waiter_is_notified_over_a_connection_with_a_named_ca_and_address() {
     let claim = Claim::new(name("job"), LONG);
     grant(&*holder, &claim).await;
     let waiting = tokio::spawn(async move { locks(&waiter).lock("job").acquire().await.map(drop) });
-    crate::fixture::until("a waiter", || server.psql("select waited_for from leasehold") == "t").await;
+    eventually("a waiter", async || equal(server.psql("select waited_for from leasehold"), "t")).await;
     lock_core::LockStore::release(&*holder, &claim, Duration::ZERO).await.unwrap();
     tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiting).await.unwrap().unwrap().unwrap();
 }
