@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the servers and tools that `./test.sh` needs. With --full, also those of the full tier. With --build, only
-# those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul.
+# those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul and Go.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -55,6 +55,9 @@ needed_by_full=(
   sqlite3:sqlite3
   strace:strace
   git:git
+  pkg-config:pkg-config
+  /usr/include/sqlite3.h:libsqlite3-dev
+  /usr/include/openssl/ssl.h:libssl-dev
   '/usr/lib/python3*/ensurepip:python3-venv'
   /usr/lib/galera/libgalera_smm.so:galera-4
   # Other clients, which must exclude our locks.
@@ -69,7 +72,7 @@ case $* in
   "") ;;
   --build) needed=("${needed_to_build[@]}") ;;
   --cloud) needed=("${needed_by_cloud[@]}") ;;
-  --consul) needed=() ;;
+  --consul) needed=(go:golang-go) ;;
   --full) needed+=("${needed_by_full[@]}") ;;
   *) fail "unknown argument \"$*\" for --install; give --full, --consul, --cloud or nothing" ;;
 esac
@@ -104,8 +107,6 @@ build_consul() {
   version=$(sed -n 's|^require github.com/hashicorp/consul v||p' scripts/consul/go.mod)
   folder=${XDG_CACHE_HOME:-$HOME/.cache}/leasehold/consul-$version
   if command -v consul >/dev/null || [ -x "$folder/consul" ]; then return; fi
-  needed=(go:golang-go)
-  install_packages
   echo "building Consul $version (once, a few minutes)"
   mkdir -p "$folder"
   # Go updates go.mod and go.sum, so it works on a copy.

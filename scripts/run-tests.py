@@ -32,7 +32,10 @@ CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
 # The slowest programs start first, so that none is left running alone at the end.
 SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "lock-sql", "lock-postgres", "doctests"]
 # These load the whole machine, and run alone.
-EXCLUSIVE = {"stores/load", "stores/histories", "models/search", "models/places", "semver", "install", "macos", "windows"}
+EXCLUSIVE = {
+    "stores/load", "stores/histories", "models/search", "models/places", "leasehold/hosts",
+    "semver", "install", "macos", "windows",
+}
 # The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
 REAL_TIME = re.compile(r".*/(cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
 # Each of these cases starts a slow server twice. Without --full, only one other crash case runs on Kubernetes and S3.
