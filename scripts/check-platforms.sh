@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Type-checks the library with the oldest supported Rust, and its core for Windows and macOS. Installs missing
+# Type-checks each crate with its own rust-version, and the core for Windows and macOS. Installs missing
 # toolchains, and exits with 77 if one cannot be installed and no check failed. check-cross.sh covers the stores.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -8,42 +8,38 @@ source scripts/toolchain.sh
 # What is checked here has artifacts of its own, so that nothing else is built again.
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/platforms
 
-oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+# Prints a line for each rust-version of the workspace: the version, then the cargo options that select its crates with
+# every feature that needs no newer crate. Those for aws-lc would only add a long C build.
+selections() {
+  cargo metadata --locked --no-deps --format-version 1 | python3 -c '
+import json, sys
 
-# The stores whose crates promise the oldest Rust, as features of the facade.
-stores() {
-  grep -l "^rust-version = \"$oldest\"" lock-*/Cargo.toml | sed 's|^lock-\(.*\)/.*|\1|; s/object-store/s3/' |
-    grep -xE 'consul|etcd|kubernetes|mysql|postgres|redis|s3|sqlite|zk'
+crates = {crate["name"]: crate for crate in json.load(sys.stdin)["packages"] if crate["rust_version"]}
+needs = lambda name: [int(part) for part in crates[name]["rust_version"].split(".")]
+
+def enabled(name, feature):
+    """The workspace crates that a feature turns on."""
+    for item in crates[name]["features"].get(feature, []):
+        other, _, its_feature = item.removeprefix("dep:").partition("/")
+        if other in crates:
+            yield from [other, *enabled(other, its_feature)]
+        elif item in crates[name]["features"]:
+            yield from enabled(name, item)
+
+for version in sorted({crate["rust_version"] for crate in crates.values()}):
+    names = [name for name in crates if crates[name]["rust_version"] == version]
+    features = [f"{name}/{feature}" for name in names for feature in crates[name]["features"]
+                if "aws-lc" not in feature and all(needs(other) <= needs(name) for other in enabled(name, feature))]
+    print(version, *(f"--package={name}" for name in names), "--features=" + ",".join(features))'
 }
 
-# The dependencies that say they need a newer Rust, one a line.
-too_new() {
-  local features=$1
-  cargo metadata --locked --format-version 1 --filter-platform x86_64-unknown-linux-gnu --features "$features" |
-    python3 -c '
-import json, subprocess, sys
-
-oldest, features = sys.argv[1:]
-tree = ["cargo", "tree", "--locked", "--package", "leasehold", "--features", features, "--edges", "normal,build"]
-used = set(subprocess.check_output(tree + ["--prefix", "none", "--format", "{p}"], text=True).splitlines())
-number = lambda version: [int(part) for part in version.split(".")][:2]
-for package in json.load(sys.stdin)["packages"]:
-    needs = package["rust_version"]
-    name = "{name} v{version}".format(**package)
-    if needs and number(needs) > number(oldest) and any(line.split(" (")[0] == name for line in used):
-        print(name, "needs Rust", needs)' "$oldest" "$features"
-}
-
-oldest_rust() {
-  local features found
-  features=$(stores | paste -sd,),blocking,metrics,test-util
-  if ! use_rust "$oldest"; then
-    found=$(too_new "$features")
-    [ -z "$found" ] || { echo "$found" >&2; exit 1; }
-    not_checked "Rust $oldest (no dependency declares a newer one)"
-  fi
-  cargo check --quiet --locked --package leasehold --features "$features"
-  echo "leasehold with $features type-checks with Rust $oldest"
+# with_rust VERSION CARGO_OPTION...: one run for all crates of a version, so that they share their dependencies.
+with_rust() {
+  local version=$1
+  shift
+  use_rust "$version" || not_checked "Rust $version"
+  cargo check --quiet --locked "$@"
+  echo "the crates that declare Rust $version type-check with it"
 }
 
 core_for() {
@@ -68,7 +64,10 @@ check() {
 }
 
 scripts/install-test-tools.sh --build
-check oldest_rust
+selected=$(selections)
+while read -ra selection; do
+  check with_rust "${selection[@]}" </dev/null
+done <<<"$selected"
 check core_for x86_64-pc-windows-gnu
 check core_for aarch64-apple-darwin
 echo "the command and the stores are compiled for other systems only by ./test.sh --full"

@@ -129,13 +129,10 @@ fn madelson(text: &str) -> AdvisoryKey {
         let digits = part.len() == 8 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
         if digits { u32::from_str_radix(part, 16).ok() } else { None }
     };
-    match (text.get(..8), text.len()) {
-        (Some(first), 16) if let (Some(high), Some(low)) = (hex(first), text.get(8..).and_then(hex)) => {
-            AdvisoryKey::One((u64::from(high) << 32 | u64::from(low)).cast_signed())
-        }
-        (Some(first), 17) if let (Some(high), Some(low)) = (hex(first), text[8..].strip_prefix(',').and_then(hex)) => {
-            AdvisoryKey::Two(high.cast_signed(), low.cast_signed())
-        }
+    let (first, rest) = text.split_at_checked(8).unwrap_or_default();
+    match (hex(first), hex(rest), rest.strip_prefix(',').and_then(hex)) {
+        (Some(high), Some(low), _) => AdvisoryKey::One((u64::from(high) << 32 | u64::from(low)).cast_signed()),
+        (Some(high), _, Some(low)) => AdvisoryKey::Two(high.cast_signed(), low.cast_signed()),
         _ => {
             let hash: [u8; 20] = Sha1::digest(text.as_bytes()).into();
             let (first, _) = hash.split_first_chunk().expect("BUG: a SHA-1 has more than eight bytes");
