@@ -40,6 +40,12 @@ pub(crate) fn is_read_only(error: &sqlx::Error) -> bool {
     sqlstate(error).as_deref() == Some("25006")
 }
 
+/// The refusal of a server that is not the primary.
+pub(crate) fn read_only_server(server: &str) -> Error {
+    let text = format!("{server}: the server is a read-only standby, or default_transaction_read_only is on");
+    Error::refused(ErrorKind::Unavailable, text)
+}
+
 /// The server's own message, if `error` has one.
 pub(crate) fn cause(error: &Error) -> String {
     std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string)
@@ -105,7 +111,7 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
         ),
         "55P03" => (ErrorKind::Unavailable, "another transaction locked the row for too long"),
         "57014" => (ErrorKind::Unavailable, "the statement timed out and was rolled back"),
-        "25006" => (ErrorKind::Unavailable, "the server is a standby or read-only"),
+        "25006" => (ErrorKind::Unavailable, "the server or role is read-only; check default_transaction_read_only"),
         "40001" | "40P01" => (ErrorKind::Unavailable, "rolled back after repeated conflicts with other transactions"),
         "53100" => (ErrorKind::Unavailable, "the server's disk is full"),
         "53200" => (

@@ -3,6 +3,7 @@
 use lock_core::{Error, ErrorKind, Realm, Result};
 use sqlx::Row as _;
 
+use crate::admin::row_security;
 use crate::admin::standbys::record_hidden_sign;
 use crate::client::Client;
 use crate::config::{Mode, PostgresConfig};
@@ -29,16 +30,6 @@ const META: &str = "select m.version, m.mode, m.realm, to_jsonb(m) ->> 'standby_
     (row_security_active(to_regclass('{t}')) or row_security_active(to_regclass('{m}'))
         or row_security_active(to_regclass('{s}'))) is true as has_row_security
     from (select) as one left join {m} m on m.id = 1";
-
-/// The tables in which row-level security can hide rows from this user. A hidden reader would not keep a
-/// writer out.
-const FILTERED_TABLES: &str = "select t::text as name
-    from unnest(array[to_regclass('{t}'), to_regclass('{m}'), to_regclass('{s}')]) as t
-    where row_security_active(t) and (
-        select bool_or(p.polpermissive and pg_get_expr(p.polqual, p.polrelid) = 'true')
-            and bool_and(p.polpermissive or pg_get_expr(p.polqual, p.polrelid) = 'true')
-        from pg_policy p where p.polrelid = t and p.polcmd in ('*', 'r')
-            and exists (select from unnest(p.polroles) as r where r = 0 or pg_has_role(r, 'usage'))) is not true";
 
 /// Replaces the realm's ID with `$1`, if it is `$2` or `$2` is empty.
 const NEW_REALM: &str = "update {m} set realm = $1 where id = 1 and $2 in (realm, '') returning realm";
@@ -127,16 +118,7 @@ pub(crate) async fn read(client: &Client) -> Result<TableInfo> {
     let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
     let row = reply.first()?;
     if reply.get(row, "has_row_security")? {
-        let filtered = Statement::new(statement.action, table.with_names(FILTERED_TABLES));
-        if let Some(filtered) = client.run(&filtered, &[]).await?.rows.first() {
-            let name: String = filtered.try_get("name").map_err(|_| reply.unexpected())?;
-            let text = format!(
-                "{}: row-level security hides rows of {name} from this user; disable it, or run `create policy \
-                 leasehold on {name} to USER using (true)`",
-                reply.server
-            );
-            return Err(Error::refused(ErrorKind::Denied, text));
-        }
+        row_security::check(client).await?;
     }
     let Some(version) = reply.get::<Option<i32>>(row, "version")? else {
         return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));

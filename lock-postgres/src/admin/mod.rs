@@ -3,4 +3,5 @@
 pub(crate) mod diagnose;
 pub(crate) mod guarantees;
 pub(crate) mod init;
+mod row_security;
 pub(crate) mod standbys;

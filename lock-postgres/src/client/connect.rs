@@ -1,5 +1,6 @@
 //! Opening and checking a connection to the primary.
 
+use std::cmp::Reverse;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use crate::client::connection::{
     Backend, Connection, ConnectionKind, RawConnection, SEARCH_PATH, SETTINGS, set_local, set_session,
 };
-use crate::client::failover::{CurrentPrimary, PrimaryCheck, STARTED, ServerState};
+use crate::client::failover::{CurrentPrimary, PrimaryCheck, ReadOnlySession, STARTED, ServerState};
 use crate::client::tls::Endpoint;
 use crate::config::{DEFAULT_PORT, PostgresConfig};
 use crate::error;
@@ -24,7 +25,7 @@ const SERVER_CHECK: &str = "select current_setting('leasehold.connection', true)
      ceil(date_part('epoch', clock_timestamp()))::bigint as clock";
 
 /// Connects to the primary among the hosts, with the login that is right now. The last known primary is
-/// tried first. Each host has the whole connect time-out.
+/// tried first. Each host has the whole connect time-out. A read-only role gets the server with the latest timeline.
 pub(crate) async fn connect(
     config: &PostgresConfig,
     kind: ConnectionKind,
@@ -34,18 +35,41 @@ pub(crate) async fn connect(
     let (mut refusal, known) = (None, primary.host());
     let mut hosts: Vec<_> = (0..config.hosts.len()).map(|position| (position, Host::at(config, position))).collect();
     hosts.sort_by_key(|(position, _)| *position != known);
+    let mut read_only = Vec::new();
     for (position, host) in hosts {
-        match connect_to_host(config, host, kind).await {
-            Ok(mut connection) => match timeout(config.connect_timeout, connection.register(primary, position)).await {
-                Ok(()) => return Ok(connection),
-                Err(_) => drop(refusal.get_or_insert_with(|| too_late(config, host))),
-            },
+        let connected = match connect_to_host(config, host, kind).await {
+            Ok(connection) if connection.read_only_timeline().is_some() => {
+                read_only.push((connection, position));
+                continue;
+            }
+            Ok(connection) => register(config, connection, primary, position).await,
+            Err(error) => Err(error),
+        };
+        match connected {
+            Ok(connection) => return Ok(connection),
             // The refusal of a host that is up explains more than the silence of one that is down.
             Err(error) if is_final(&error) => refusal = Some(error),
             Err(error) => drop(refusal.get_or_insert(error)),
         }
     }
-    Err(refusal.unwrap_or_else(|| Error::invalid_config("no host is configured")))
+    match read_only.into_iter().min_by_key(|(connection, _)| Reverse(connection.read_only_timeline())) {
+        // The host that refused the login may be the primary.
+        Some((connection, position)) if !refusal.as_ref().is_some_and(is_final) => {
+            register(config, connection, primary, position).await
+        }
+        _ => Err(refusal.unwrap_or_else(|| Error::invalid_config("no host is configured"))),
+    }
+}
+
+async fn register(
+    config: &PostgresConfig,
+    mut connection: Connection,
+    primary: &Arc<CurrentPrimary>,
+    position: usize,
+) -> Result<Connection> {
+    let registered = timeout(config.connect_timeout, connection.register(primary, position)).await;
+    registered.map_err(|_| too_late(config, Host::at(config, position)))??;
+    Ok(connection)
 }
 
 /// Detects whether a pooler that shares connections is in the way. If none is, the connection that
@@ -103,7 +127,7 @@ async fn connect_to_addresses(
     addresses: &[SocketAddr],
     deadline: Instant,
 ) -> Result<Connection, Option<Error>> {
-    let mut failure = None;
+    let (mut failure, mut read_only) = (None, Vec::new());
     for number in 0..addresses.len().max(1) {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let share = remaining / u32::try_from(addresses.len().max(1) - number).unwrap_or(u32::MAX);
@@ -111,13 +135,14 @@ async fn connect_to_addresses(
         let address = addresses.get(number).copied().filter(|_| number > 0);
         let host = Host { address: address.or(host.address), ..host };
         match timeout(share, connect_by_ssl_mode(config, host, kind)).await {
+            Ok(Ok(connection)) if connection.read_only_timeline().is_some() => read_only.push(connection),
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(error)) if is_final(&error) => return Err(Some(error)),
             Ok(Err(error)) => drop(failure.get_or_insert(error)),
             Err(_) => {}
         }
     }
-    Err(failure)
+    read_only.into_iter().min_by_key(|connection| Reverse(connection.read_only_timeline())).ok_or(failure)
 }
 
 /// Connects as `sslmode` demands. With `allow` and `prefer`, libpq tries the other kind of connection if
@@ -191,19 +216,22 @@ pub(crate) async fn check_server(
         return Err(Error::invalid_config(text));
     }
     let may = |column: &str| row.try_get::<bool, _>(column).map_err(unexpected);
-    let query = ServerState::query(may("may_read_defaults")?);
-    let sql = match kind {
+    let may_read_defaults = may("may_read_defaults")?;
+    let with_search_path = |query: String| match kind {
         // The mark came with the session's search path.
         ConnectionKind::Direct => query,
         ConnectionKind::Pooled => format!("{}; {query}", set_local(SEARCH_PATH)),
     };
+    let sql = with_search_path(ServerState::query(may_read_defaults));
     let system = if may("may_ask")? { "(select system_identifier::text from pg_control_system())" } else { "''" };
     let first = sqlx::raw_sql(sqlx::AssertSqlSafe(format!("{sql}, {system} as system")));
     let found = first.fetch_one(&mut *client).await.map_err(failure)?;
     let state = ServerState::decode(&found).map_err(unexpected)?;
+    let mut read_only = None;
     if state.is_read_only {
-        let text = format!("{server}: the server is a read-only standby, or default_transaction_read_only is on");
-        return Err(Error::refused(ErrorKind::Unavailable, text));
+        let query = sqlx::raw_sql(sqlx::AssertSqlSafe(with_search_path(ReadOnlySession::query(may_read_defaults))));
+        let session = query.fetch_one(&mut *client).await.and_then(|row| ReadOnlySession::decode(&row));
+        read_only = Some(session.map_err(|_| error::read_only_server(server))?);
     }
     let system: String = found.try_get("system").map_err(unexpected)?;
     let (pid, clock): (i32, i64) = (row.try_get("pid").map_err(unexpected)?, row.try_get("clock").map_err(unexpected)?);
@@ -215,7 +243,7 @@ pub(crate) async fn check_server(
         }
         ConnectionKind::Pooled => format!("starts_with(query, '{tag}')"),
     };
-    let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), state };
+    let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), state, read_only };
     let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition);
     Ok(Connection { client, system: Arc::from(system), server: Arc::from(server), endpoint, backend })
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::Error;
 use lock_core::kit::sql;
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::PgRow;
@@ -11,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::client::failover::{CurrentPrimary, PrimaryCheck};
 use crate::client::tls::Endpoint;
+use crate::error;
 use crate::layout::statement::{Statement, Value};
 
 /// The way in which steps go over a connection.
@@ -95,13 +97,21 @@ fn assignment((name, value): (&str, &str)) -> String {
 }
 
 impl Connection {
+    /// The server's timeline, if this session can only read.
+    pub(crate) fn read_only_timeline(&self) -> Option<i64> {
+        self.backend.check.read_only.map(|session| session.timeline)
+    }
+
     /// Makes the server of this new connection the store's primary, and terminates the backends that earlier
-    /// connections abandoned.
-    pub(crate) async fn register(&mut self, primary: &Arc<CurrentPrimary>, host: usize) {
+    /// connections abandoned. It refuses a read-only session for a store that could write before.
+    pub(crate) async fn register(&mut self, primary: &Arc<CurrentPrimary>, host: usize) -> Result<(), Error> {
+        if self.backend.check.state.is_read_only && primary.was_writable() {
+            return Err(error::read_only_server(&self.server));
+        }
         self.backend.check.primary = primary.clone();
-        let abandoned = primary.reached(host, self.backend.check.state.started);
+        let abandoned = primary.reached(host, self.backend.check.state);
         if abandoned.is_empty() {
-            return;
+            return Ok(());
         }
         let sql = format!(
             "{}; select pg_terminate_backend(pid) from pg_stat_activity where state = 'active' and ({})",
@@ -111,6 +121,7 @@ impl Connection {
         if let Err(error) = sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut *self.client).await {
             tracing::debug!(target: "leasehold", store = "postgres", %error, "could not terminate abandoned backends");
         }
+        Ok(())
     }
 
     /// Returns whether the server is still the writable primary. It has no time limit.

@@ -1,10 +1,12 @@
 //! [`CurrentPrimary`]: what the connections of a store know about the primary.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use lock_core::kit::locked;
 use sqlx::Row as _;
 use sqlx::postgres::PgRow;
+use tokio::time::Instant;
 
 use crate::layout::realm::DATABASE_OID;
 
@@ -20,6 +22,8 @@ struct Known {
     host: usize,
     /// Conditions on `pg_stat_activity` for the backends whose statement the store gave up on.
     abandoned: Vec<String>,
+    /// Set once a connection could write. From then on, a read-only role means a switchover.
+    was_writable: bool,
 }
 
 impl CurrentPrimary {
@@ -27,10 +31,15 @@ impl CurrentPrimary {
         locked(&self.0).host
     }
 
+    pub(crate) fn was_writable(&self) -> bool {
+        locked(&self.0).was_writable
+    }
+
     /// Records a new connection's server, and returns the backends that it should terminate.
-    pub(crate) fn reached(&self, host: usize, started: i64) -> Vec<String> {
+    pub(crate) fn reached(&self, host: usize, state: ServerState) -> Vec<String> {
         let mut known = locked(&self.0);
-        (known.host, known.started) = (host, Some(started));
+        (known.host, known.started) = (host, Some(state.started));
+        known.was_writable |= !state.is_read_only;
         std::mem::take(&mut known.abandoned)
     }
 
@@ -51,19 +60,23 @@ pub(crate) struct ServerState {
 pub(crate) const STARTED: &str = "(date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint";
 
 /// `alter database` and `alter role` reach only new sessions, so an older one looks their setting up.
-const DEFAULT_READ_ONLY: &str = "coalesce((
-    select split_part(setting, '=', 2)::boolean from pg_db_role_setting s, unnest(s.setconfig) as setting
-    where starts_with(setting, 'default_transaction_read_only=') and s.setdatabase::bigint in (0, {database})
-        and s.setrole in (0, to_regrole(quote_ident(session_user))::oid)
-    order by s.setrole = 0, s.setdatabase = 0 limit 1), false)";
+fn default_read_only(role: &str) -> String {
+    format!(
+        "coalesce((
+         select split_part(entry, '=', 2)::boolean from pg_db_role_setting s, unnest(s.setconfig) as entry
+         where starts_with(entry, 'default_transaction_read_only=') and s.setdatabase::bigint in (0, {DATABASE_OID})
+            and s.setrole in (0, {role})
+         order by s.setrole = 0, s.setdatabase = 0 limit 1), false)"
+    )
+}
 
 impl ServerState {
     pub(crate) fn query(may_read_defaults: bool) -> String {
-        let by_default = if may_read_defaults { DEFAULT_READ_ONLY } else { "false" };
+        let role = "to_regrole(quote_ident(session_user))::oid";
+        let by_default = if may_read_defaults { default_read_only(role) } else { "false".to_owned() };
         format!(
-            "select {STARTED} as started, current_setting('transaction_read_only')::boolean or {} as read_only,
-             current_setting('synchronous_standby_names') <> '' as synchronous",
-            by_default.replace("{database}", DATABASE_OID)
+            "select {STARTED} as started, current_setting('transaction_read_only')::boolean or {by_default} as read_only,
+             current_setting('synchronous_standby_names') <> '' as synchronous"
         )
     }
 
@@ -76,6 +89,36 @@ impl ServerState {
     }
 }
 
+/// A session that is read-only because of its role or options, on a server that is not a standby.
+///
+/// That setting hides the server's own, so the session cannot tell when its server stops being the primary. It
+/// therefore ends soon, and the next one searches the hosts again.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadOnlySession {
+    /// A promoted standby has a later timeline than its former primary.
+    pub(crate) timeline: i64,
+    opened: Instant,
+}
+
+impl ReadOnlySession {
+    const LIFETIME: Duration = Duration::from_secs(5);
+
+    /// The query for a read-only session. It returns no row if the whole server or database is read-only.
+    pub(crate) fn query(may_read_defaults: bool) -> String {
+        let for_all_roles = if may_read_defaults { default_read_only("0") } else { "false".to_owned() };
+        format!(
+            "select ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint as timeline
+             from pg_settings where name = 'default_transaction_read_only' and setting = 'on'
+                and source in ('user', 'database user', 'client', 'session')
+                and not pg_is_in_recovery() and not {for_all_roles}"
+        )
+    }
+
+    pub(crate) fn decode(row: &PgRow) -> Result<ReadOnlySession, sqlx::Error> {
+        Ok(ReadOnlySession { timeline: row.try_get("timeline")?, opened: Instant::now() })
+    }
+}
+
 /// Tells whether a connection still leads to the primary.
 #[derive(Clone, Debug)]
 pub(crate) struct PrimaryCheck {
@@ -83,6 +126,7 @@ pub(crate) struct PrimaryCheck {
     /// The message that reads the [`ServerState`].
     pub(crate) sql: Arc<str>,
     pub(crate) state: ServerState,
+    pub(crate) read_only: Option<ReadOnlySession>,
 }
 
 impl PrimaryCheck {
@@ -94,7 +138,8 @@ impl PrimaryCheck {
     /// Applies the reply to [`sql`](PrimaryCheck::sql), and returns whether the server is still the primary.
     pub(crate) fn update(&mut self, row: &PgRow) -> Result<bool, sqlx::Error> {
         let state = ServerState::decode(row)?;
-        match state.is_read_only || state.started != self.state.started {
+        let is_tolerated = self.read_only.is_some_and(|session| session.opened.elapsed() < ReadOnlySession::LIFETIME);
+        match (state.is_read_only && !is_tolerated) || state.started != self.state.started {
             true => self.demote(),
             false => self.state = state,
         }

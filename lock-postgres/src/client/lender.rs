@@ -66,7 +66,7 @@ pub(super) async fn lend(
         }
         let endpoint = Endpoint::of_pool(options(lender));
         let mut connection = check_server(config, client, endpoint, &lender.server, kind, &mark).await?;
-        connection.register(primary, 0).await;
+        connection.register(primary, 0).await?;
         Ok(connection)
     };
     lender.lend(config.connect_timeout, open).await
