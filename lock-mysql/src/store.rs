@@ -104,6 +104,7 @@ impl MySqlStore {
         let guarantees = server.guarantees();
         let decoder = RowDecoder { realm, retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()) };
         let context = dialect::context(&client, decoder, &server.variables, server.has_queue);
+        init::mark_as_used(&context).await;
         Ok(MySqlStore { context, guarantees, facts: server.facts().into(), has_one_writer: server.has_one_writer() })
     }
 

@@ -12,6 +12,7 @@ use crate::error;
 use crate::layout::record::{number, text};
 use crate::layout::schema;
 use crate::layout::statement::{Statement, Value};
+use crate::layout::statements::emptied::{ADD_MARK, LACKS_MARK};
 use crate::protocol::Context;
 
 /// Time limit for creating the tables: a disk that is busy takes seconds for it.
@@ -48,6 +49,18 @@ pub(crate) async fn read(client: &Client) -> Result<Realm> {
         )));
     }
     Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
+}
+
+/// Records that the lease table has rows, if an earlier release wrote them. A read-only user cannot.
+pub(crate) async fn mark_as_used(cx: &Context) {
+    let run = |sql| cx.client.run(Statement::new("marking the tables", cx.statements.marks.expand(sql)).with(&[]));
+    let marked = match run(LACKS_MARK).await {
+        Ok(reply) if reply.rows().next().is_some() => run(ADD_MARK).await,
+        checked => checked,
+    };
+    if let Err(error) = marked {
+        tracing::debug!(target: "leasehold", store = "mysql", %error, "could not mark the lease table as used");
+    }
 }
 
 /// Creates any missing tables and repairs the fence tables, as `leasehold init` does. It is idempotent.

@@ -58,22 +58,23 @@ const CHECKED: [&str; 9] = [
 ];
 
 /// Connects to the primary among the servers, with the login that is right now. Each server has the
-/// whole connect time-out.
+/// whole connect time-out. A read-only session is the last choice.
 pub(crate) async fn connect(config: &MySqlConfig) -> Result<Connection> {
     let config = &*config.logged_in().await?;
-    let mut refusal = None;
+    let (mut refusal, mut read_only) = (None, None);
     for address in addresses(config) {
         let limit = config.connect_timeout;
         let connected = timeout(limit, connect_to(config, address)).await;
         let late = || Error::no_answer(format_args!("{address}: connecting"), limit, Effect::None);
         match connected.unwrap_or_else(|_| Err(late())) {
+            Ok(connection) if connection.is_read_only => read_only = read_only.or(Some(connection)),
             Ok(connection) => return Ok(connection),
             // The refusal of a server that is up explains more than the silence of one that is down.
             Err(error) if !error.is_retryable() => refusal = Some(error),
             Err(error) => drop(refusal.get_or_insert(error)),
         }
     }
-    Err(refusal.unwrap_or_else(|| Error::invalid_config("no host is configured")))
+    read_only.ok_or_else(|| refusal.unwrap_or_else(|| Error::invalid_config("no host is configured")))
 }
 
 /// Returns the configured servers that answer, but are outside their cluster or have no majority.
@@ -126,7 +127,10 @@ pub(crate) async fn open_session(
     // In a message of its own: something between us and the server may give it to another session.
     let names = named(&[&CHECKED[..], &READ_ONLY, &CLUSTER_VARIABLES].concat());
     // Replicas filter logged statements by the selected database.
-    let check = format!("select @leasehold as mark; show session variables {names}; use {{database}}");
+    let check = format!(
+        "select @leasehold as mark; show session variables {names}; show global variables {}; use {{database}}",
+        named(&READ_ONLY)
+    );
     let mut results = Vec::new();
     match run(&mut client, config.table.with_names(&check), &mut results).await {
         // The database may not exist yet. The first statement that needs it reports that.
@@ -134,9 +138,11 @@ pub(crate) async fn open_session(
         checked => checked.map_err(failure)?,
     }
     let unexpected = || error::unexpected_reply(&server, "inspecting the server");
-    let [marked, shown, ..] = &results[..] else { return Err(unexpected()) };
+    let [marked, session, global, ..] = &results[..] else { return Err(unexpected()) };
     let seen = marked.rows.first().and_then(|row| text(row, "mark")).ok_or_else(unexpected)?;
-    let variables = Variables::read(&shown.rows);
+    let is_read_only = check_writable(&server, &Variables::read(&session.rows)).is_err();
+    // Only the global values tell whether this is the primary, so they replace the session's.
+    let variables = Variables::read(session.rows.iter().chain(&global.rows));
     check_membership(&mut client, &server, &variables).await?;
     check_group_mode(&server, &variables, config.failover)?;
     check_session(&server, seen == Some(&*mark), &variables)?;
@@ -146,7 +152,15 @@ pub(crate) async fn open_session(
     }
     let max_allowed_packet = variables.get("max_allowed_packet").parse().unwrap_or(usize::MAX);
     let (server, primary_check) = (Arc::from(server), PrimaryCheck::new(&variables));
-    Ok(Connection { client, server, logs_statements, primary_check, max_allowed_packet, may_prepare: true })
+    Ok(Connection {
+        client,
+        server,
+        logs_statements,
+        is_read_only,
+        primary_check,
+        max_allowed_packet,
+        may_prepare: true,
+    })
 }
 
 /// Refuses a cluster member that has not joined, or has no majority. Such a server can still be writable.

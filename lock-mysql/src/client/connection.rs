@@ -24,6 +24,8 @@ pub(crate) struct Connection {
     pub(crate) server: Arc<str>,
     /// The server logs statements, which replicas run again.
     pub(crate) logs_statements: bool,
+    /// The session is read-only although the server is not, as `init_connect` can arrange for one user.
+    pub(crate) is_read_only: bool,
     pub(crate) primary_check: PrimaryCheck,
     pub(crate) max_allowed_packet: usize,
     /// False once the server has refused to prepare more statements.

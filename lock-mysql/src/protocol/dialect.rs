@@ -16,6 +16,7 @@ use crate::layout::queue;
 use crate::layout::record::lease_values;
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::Statements;
+use crate::layout::statements::emptied::Marks;
 use crate::protocol::outcome::RowDecoder;
 use crate::protocol::wait::Poller;
 use crate::protocol::{Context, acquire, convert, hand_over, release, renew};
@@ -33,7 +34,7 @@ pub(crate) fn context(
     let (pools, in_flight) = (&client.pools, (1, client.config().connections));
     Arc::new_cyclic(|cx| Context {
         client: client.clone(),
-        statements: Statements::new(variables.catch_up_setting(), variables.logs_statements()),
+        statements: Statements::new(variables.catch_up_setting(), variables.logs_statements(), Marks { has_queue }),
         queue: has_queue.then(|| Queue::new(queue::statements(), false, client.config().poll_interval)),
         decoder,
         logs_statements: variables.logs_statements(),

@@ -7,12 +7,14 @@
 //! UTC, whatever the time zone of the session is, and replicates under every format of the log.
 
 pub(crate) mod batches;
+pub(crate) mod emptied;
 mod grants;
 pub(crate) mod runs;
 mod shares;
 
 use lock_sql::{ByTurn, CommonStatements, LeaseStatements, Turn};
 
+use self::emptied::Marks;
 use crate::layout::queue::{for_turn, is_reserved};
 use crate::layout::record::row_columns;
 use crate::layout::statement::{Statement, places};
@@ -20,6 +22,7 @@ use crate::layout::statement::{Statement, places};
 /// The statements of a store.
 pub(crate) struct Statements {
     pub(crate) common: CommonStatements<Statement>,
+    pub(crate) marks: Marks,
     pub(crate) request: ByTurn<Statement>,
     pub(crate) look: ByTurn<Statement>,
     pub(crate) commit_probe: Statement,
@@ -72,7 +75,8 @@ const HAND_OVER: &str = "update {t} set
 const COMMIT_PROBE: &str = "start transaction;
     update {t} set token = token where name = '';
     update {s} set token = token where name = '';
-    update {m} set floor = floor + 1 where id = 1;
+    select {had_rows} into @had_rows from {m} where id = 1 for update;
+    update {m} set floor = floor + 1, pruned_to = if(@had_rows, {marked(pruned_to)}, pruned_to) where id = 1;
     commit";
 
 /// The row of a name; only its realm, if there is none.
@@ -86,14 +90,14 @@ const LOOK: &str = concat!(
 /// Their token is that of the floor, below which are those of all rows that were removed. The floor is
 /// read under a lock that pruning waits for. If another process inserts the same row, that is as good.
 ///
-/// `init` and pruning mark an empty table with `pruned_to = x'00'`, which sorts before every name. An empty
-/// table without that mark may have lost its tokens to `TRUNCATE` or `DELETE`, so the floor jumps past them.
+/// If the table was [`emptied`] by `TRUNCATE` or `DELETE`, the floor jumps past its lost tokens.
 /// Fence rows that a `TRUNCATE` left get their leases back, or they would admit former holders forever.
-const INSERT_FREE: &str = "select pruned_to = x'00', pruned_to <> x'00' and not exists (select 1 from {t})
-        into @is_marked, @was_emptied from {m} where id = 1;
+const INSERT_FREE: &str =
+    "select {had_rows}, not exists (select 1 from {t}) and ({had_rows} or exists (select 1 from {tf}))
+        into @had_rows, @was_emptied from {m} where id = 1;
     start transaction;
-    update {m} set floor = floor + @was_emptied * 1000000000000, pruned_to = ''
-        where id = if(@is_marked or @was_emptied, 1, 0);
+    update {m} set floor = floor + @was_emptied * {jump}, pruned_to = {marked(pruned_to)}
+        where id = if(@was_emptied or not @had_rows, 1, 0);
     insert ignore into {t} (name, holder, state, token, since, expires_at)
         select name, holder, 'free', token, utc_timestamp(6), utc_timestamp(6) from {tf} where @was_emptied;
     insert ignore into {t} (name, holder, state, token, since, expires_at)
@@ -104,10 +108,10 @@ const INSERT_FREE: &str = "select pruned_to = x'00', pruned_to <> x'00' and not 
     commit";
 
 /// The SQL that inserts the first rows of this number of names, which are its values.
-pub(crate) fn insert_free(count: usize) -> String {
+pub(crate) fn insert_free(count: usize, marks: Marks) -> String {
     let others: String = (2..=count).map(|number| format!(" union all select ${number}")).collect();
     let wanted = format!("select $1 as name{others}");
-    INSERT_FREE.replace("{wanted}", &wanted).replace("{names}", &places(1..=count))
+    marks.expand(INSERT_FREE).replace("{wanted}", &wanted).replace("{names}", &places(1..=count))
 }
 
 /// Releases a lock that is held, unless its token is above `$3`.
@@ -187,7 +191,7 @@ const NEW_REALM: &str = "update {m} set realm = $1 where id = 1";
 /// it waited. The first one locks the shared names, and gives them an end: only this transaction sees
 /// such an end, and so the others do not touch a name that became shared meanwhile.
 const PRUNE: &str = "start transaction;
-    select {after} into @after from {m} where id = 1 for update;
+    select {after}, {had_rows} into @after, @had_rows from {m} where id = 1 for update;
     select count(*), max(name) into @seen, @last
         from (select name from {t} where name > @after order by name limit $2) n;
     delete from {s} where name > @after and name <= @last and {is_idle};
@@ -202,8 +206,8 @@ const PRUNE: &str = "start transaction;
     delete from {t} where name > @after and name <= @last and {is_idle} and token <= @highest;
     set @removed = row_count(), @last = if(@seen < $2, '', @last);
     select @removed as removed, @last as last;
-    select not exists (select 1 from {t}) into @is_empty;
-    update {m} set pruned_to = if(@is_empty and (@removed or pruned_to = x'00'), x'00', @last) where id = 1;
+    select not exists (select 1 from {t}) and not exists (select 1 from {tf}) into @is_empty;
+    update {m} set pruned_to = if(@is_empty and (@removed or not @had_rows), x'00', {marked(@last)}) where id = 1;
     commit";
 
 /// The condition for a row whose last lease ended `$1` microseconds ago.
@@ -211,7 +215,7 @@ const IS_IDLE: &str = "expires_at < timestampadd(microsecond, -$1, utc_timestamp
 
 impl Statements {
     /// `catch_up` is the session setting with which run records are read.
-    pub(crate) fn new(catch_up: Option<(&str, &str)>, logs_statements: bool) -> Statements {
+    pub(crate) fn new(catch_up: Option<(&str, &str)>, logs_statements: bool, marks: Marks) -> Statements {
         let request = |turn| match turn {
             Turn::Newcomer if logs_statements => {
                 for_turn(&format!("{{read_queue}}{}", REQUEST.replace("{is_reserved}", "@reserved")), turn)
@@ -219,14 +223,18 @@ impl Statements {
             _ => REQUEST.replace("{is_reserved}", &is_reserved(turn, "$1")),
         };
         Statements {
-            common: common(catch_up),
+            common: common(catch_up, marks),
+            marks,
             request: ByTurn::new(|turn| make("acquiring a lock", &request(turn)).followed_by_read()),
             look: ByTurn::new(|turn| {
                 make("acquiring a lock", &LOOK.replace("{is_reserved}", &is_reserved(turn, "$1")))
             }),
-            commit_probe: make("acquiring a lock", COMMIT_PROBE),
-            insert_free: make("acquiring a shared lock", &insert_free(1)),
-            insert_and_request: make("acquiring a lock", &format!("{};{}", insert_free(1), request(Turn::Unqueued))),
+            commit_probe: make("acquiring a lock", &marks.expand(COMMIT_PROBE)),
+            insert_free: make("acquiring a shared lock", &insert_free(1, marks)),
+            insert_and_request: make(
+                "acquiring a lock",
+                &format!("{};{}", insert_free(1, marks), request(Turn::Unqueued)),
+            ),
             grant: ByTurn::new(|turn| grants::expand("acquiring a shared lock", &for_turn(grants::GRANT, turn))),
             take_over: ByTurn::new(|turn| grants::expand("acquiring a lock", &for_turn(grants::TAKE_OVER, turn))),
             remove_ended: make("removing expired shared locks", grants::REMOVE_ENDED),
@@ -239,12 +247,12 @@ impl Statements {
             release_lingering_share: make("releasing a shared lock", shares::RELEASE_LINGERING),
             remove_mark: make("releasing a lock", shares::REMOVE_MARK),
             new_realm: make("starting a new realm", NEW_REALM),
-            prune_next: prune("pruned_to"),
+            prune_next: prune("pruned_to", marks),
         }
     }
 }
 
-fn common(catch_up: Option<(&str, &str)>) -> CommonStatements<Statement> {
+fn common(catch_up: Option<(&str, &str)>, marks: Marks) -> CommonStatements<Statement> {
     let of_lease = |publish, raise, evict: &str, [revoke, free]: [&str; 2]| LeaseStatements {
         publish: make("publishing a value", publish),
         raise: make("raising a token", raise),
@@ -260,7 +268,7 @@ fn common(catch_up: Option<(&str, &str)>) -> CommonStatements<Statement> {
         inspect: make("inspecting a lock", INSPECT),
         list_locks: list("n.name >= ' '"),
         list_permits: list("n.name < ' '"),
-        prune: vec![prune("$3")],
+        prune: vec![prune("$3", marks)],
         read_runs: vec![runs::read(runs::READ, catch_up)],
         list_runs: runs::read(runs::LIST, catch_up),
         insert_runs: runs::write(runs::INSERT),
@@ -273,6 +281,6 @@ fn make(action: &'static str, sql: &str) -> Statement {
     Statement::new(action, sql.replace("{is_held}", shares::IS_HELD))
 }
 
-fn prune(after: &str) -> Statement {
-    make("removing old rows", &PRUNE.replace("{after}", after).replace("{is_idle}", IS_IDLE))
+fn prune(after: &str, marks: Marks) -> Statement {
+    make("removing old rows", &marks.expand(PRUNE).replace("{after}", after).replace("{is_idle}", IS_IDLE))
 }

@@ -28,7 +28,7 @@ pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     // Sorted, so that two processes do not wait for each other.
     let names: BTreeSet<_> = missing.iter().map(|pending| row_name_of(&pending.op)).collect();
     let values: Vec<_> = names.into_iter().map(Value::from).collect();
-    let insert = Statement::new("acquiring locks", insert_free(values.len())).with(&values);
+    let insert = Statement::new("acquiring locks", insert_free(values.len(), cx.statements.marks)).with(&values);
     // If it inserts nothing, the next request finds no rows, and the callers send their own.
     if let Err(error) = run_batch(&cx.client, &mut connection, &insert).await {
         return PendingOp::reject_all(missing, &error);
