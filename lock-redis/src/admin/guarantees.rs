@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use lock_core::kit::sql::FailOver;
-use lock_core::{ClockKind, Error, Expiry, Fact, Fault, Faults, Guarantees, Offers, Result, WaitStyle};
+use lock_core::{ClockKind, Error, ErrorKind, Expiry, Fact, Fault, Faults, Guarantees, Offers, Result, WaitStyle};
 
 use crate::config::{RedisConfig, Topology};
 use crate::layout::script::{self, Call};
@@ -74,8 +74,9 @@ pub(crate) async fn probe(cx: &Context) -> Result<Vec<ServerInfo>> {
     });
     let servers = servers.collect::<Result<Vec<_>>>()?;
     if let Some(replica) = servers.iter().find(|server| server.is_replica) {
+        // During a failover, an address leads to the demoted master for a while.
         let text = format!("{} is a read-only replica; use the address of its master", replica.name);
-        return Err(Error::invalid_config(text));
+        return Err(Error::refused(ErrorKind::Unavailable, text));
     }
     Ok(servers)
 }
