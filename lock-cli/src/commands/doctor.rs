@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anstyle::{AnsiColor, Style};
-use leasehold::{ErrorKind, Finding, Guarantees, Locks, Severity, StoreUrl};
+use leasehold::{ErrorKind, Finding, Guarantees, LeaseLimits, Locks, Severity, StoreUrl};
 use serde_json::{Value, json};
 
 use crate::cli::{Doctor, StoreArgs};
@@ -68,6 +68,7 @@ impl Diagnosis {
             Err(error) if error.kind() == ErrorKind::InvalidConfig => RESERVED_NUMBER,
             _ => RESERVED_NAME,
         };
+        findings.push(limits(locks.guarantees().limits));
         findings.push(round_trip(&locks, name, ttl).await?);
         if !is_read_only && !locks.migrates_on_write() {
             findings.push(test_lock(&locks, name).await);
@@ -134,6 +135,23 @@ fn style(severity: Severity) -> Style {
         Severity::Info => Style::new(),
         Severity::Warning => AnsiColor::Yellow.on_default(),
         _ => AnsiColor::Red.on_default(),
+    }
+}
+
+/// The finding `limits`: the lease times that the store refuses.
+fn limits(limits: LeaseLimits) -> Finding {
+    let time = humantime::format_duration;
+    let refusals = [
+        limits.longest_ttl.map(|longest| format!("the TTL plus --lock-delay is limited to {}", time(longest))),
+        limits.longest_hold.map(|longest| {
+            format!("--hold-at-least is limited to {}, so use --once-per for longer periods", time(longest))
+        }),
+        limits.ends_with_process.then(|| "locks end with their process, so `acquire` is refused".to_owned()),
+    ];
+    let refusals: Vec<_> = refusals.into_iter().flatten().collect();
+    match refusals.is_empty() {
+        true => Finding::info("limits", "the store reports no limit on the TTL or hold time"),
+        false => Finding::info("limits", refusals.join("; ")),
     }
 }
 

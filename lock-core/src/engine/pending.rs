@@ -10,7 +10,7 @@ use super::shared::{Engine, closed};
 use crate::contract::{Attempt, Claim, Contention, Lease, Session, StoreCall};
 use crate::observe::{self, Verb};
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, FencingToken, LeaseLimits, Moment, Result, WaitStyle};
+use crate::words::{Effect, Error, ErrorKind, FencingToken, Moment, Result, WaitStyle};
 
 /// A granted claim, with its session and token.
 pub(crate) struct Grant {
@@ -146,7 +146,8 @@ impl<'e> Pending<'e> {
         if claim.ttl().saturating_sub(given) < Duration::from_millis(1) {
             return Ok(());
         }
-        LeaseLimits::NONE.longest_ttl(given).check(claim.ttl() - delay, delay, claim.is_fixed(), None)?;
+        let limits = self.engine.store.guarantees().limits.longest_ttl(given);
+        limits.check(claim.ttl() - delay, delay, claim.is_fixed(), None)?;
         if !self.engine.has_reported_ttl.swap(true, Ordering::Relaxed) {
             observe::ttl_lowered(claim.observed(), claim.ttl(), given);
         }

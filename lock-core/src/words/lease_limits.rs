@@ -21,8 +21,8 @@ pub struct LeaseLimits {
     pub shortest_ttl: Option<Duration>,
     /// The limit on the TTL plus the lock delay.
     ///
-    /// A fixed lease above it is refused. A renewed lease gets a shorter TTL and is renewed more often, unless
-    /// its lock delay would then take more than half of the limit, in which case it is refused too. A
+    /// A fixed lease above it is refused. A renewed lease gets a shorter TTL and is renewed more often. It is
+    /// refused too if its lock delay leaves neither the shortest TTL nor half of the limit. A
     /// [`Quorum`](crate::Quorum) refuses every lease above it, because its limit is a setting that all clients share.
     #[serde(rename = "longest_ttl_ms", with = "millis")]
     pub longest_ttl: Option<Duration>,
@@ -94,7 +94,8 @@ impl LeaseLimits {
             return Err(Error::invalid_config(text));
         }
         let Some(longest) = self.longest_ttl.filter(|longest| ttl + delay > *longest) else { return Ok(()) };
-        if !is_fixed && delay <= longest / 2 {
+        let needed = self.shortest_ttl.map_or(longest / 2, |shortest| shortest.min(longest / 2));
+        if !is_fixed && delay + needed <= longest {
             return Ok(());
         }
         let (asked, longest) = (format_duration(ttl), format_duration(longest));
@@ -144,6 +145,13 @@ mod tests {
             assert_eq!(checked.is_ok(), is_accepted, "{ttl} {delay} {is_fixed}");
             assert!(checked.err().is_none_or(|error| error.to_string().contains("limit of 40s")));
         }
+    }
+
+    #[test]
+    fn a_lock_delay_may_take_all_but_the_shortest_ttl() {
+        let limits = LeaseLimits::NONE.shortest_ttl(Duration::from_secs(8)).longest_ttl(Duration::from_secs(40));
+        let check = |delay, is_fixed| limits.check(Duration::from_secs(30), Duration::from_secs(delay), is_fixed, None);
+        assert!(check(32, false).is_ok() && check(33, false).is_err() && check(32, true).is_err());
     }
 
     #[test]
