@@ -13,19 +13,22 @@ mkdir -p "$releases"
 exec 9>"$releases/lock"
 flock 9
 
-for commit in df70faf 13a0f63; do
+for commit in df70faf 13a0f63 c64a118; do
     [ -x "$releases/$commit/leasehold" ] && continue
     if ! git -C "$repository" cat-file -e "$commit^{commit}" 2>/dev/null; then
         echo "commit $commit is not in $repository; use a full clone, or run: git fetch --unshallow" >&2
         exit 1
     fi
-    features=etcd,postgres,redis,zk
-    [ "$commit" = df70faf ] || features+=,consul,mysql,torture
+    case $commit in
+        df70faf) features=etcd,postgres,redis,zk ;;
+        13a0f63) features=consul,etcd,mysql,postgres,redis,torture,zk ;;
+        *) features=all-stores,torture ;;
+    esac
     echo "building the command of $commit" >&2
     rm -rf "$build/source"
     mkdir -p "$build/source" "$releases/$commit"
-    # Both commits share one target directory. With the commit's file times instead of -m, Cargo
-    # would take the other commit's artifacts for fresh.
+    # The commits share one target directory. With the commit's file times instead of -m, Cargo
+    # would take another commit's artifacts for fresh.
     git -C "$repository" archive "$commit" | tar -x -m -C "$build/source"
     (
         cd "$build/source"

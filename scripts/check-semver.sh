@@ -1,13 +1,16 @@
 #!/usr/bin/env bash
-# Fails if the public API of a library crate breaks a program written against the last release.
+# Fails if the public API of a library crate breaks a program written against 13a0f63 or a later release.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-release=13a0f63
+# Newest first, because the oldest has fewer crates.
+releases=(c64a118 13a0f63)
 # Must read the rustdoc JSON format of the toolchain in use.
 tool_version=0.51.0
-crates=(leasehold lock-core lock-conformance lock-consul lock-etcd lock-fence lock-mysql lock-postgres lock-redis
+first_crates=(leasehold lock-core lock-conformance lock-consul lock-etcd lock-fence lock-mysql lock-postgres lock-redis
   lock-sqlite lock-testkit lock-torture lock-zk)
+# lock-sql is internal, without a stable API.
+crates=("${first_crates[@]}" lock-cas lock-kubernetes lock-object-store)
 
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/leasehold/tools
 tool=$tools/bin/cargo-semver-checks
@@ -19,7 +22,7 @@ if [ "$("$tool" --version 2>/dev/null)" != "cargo-semver-checks $tool_version" ]
     "cargo-semver-checks@$tool_version"
 fi
 
-# Both commits build in the workspace's target directory, so they share their dependencies' artifacts.
+# All commits build in the workspace's target directory, so they share their dependencies' artifacts.
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 export CARGO_TARGET_DIR
 out=$CARGO_TARGET_DIR/semver
@@ -44,22 +47,25 @@ document() {
   done
 }
 
-baseline=$out/$release-$(rustc --version | cut -d' ' -f2)
-if [ ! -f "$baseline/${crates[-1]}.json" ]; then
-  source=$(mktemp -d)
-  trap 'rm -rf "$source"' EXIT
-  git archive "$release" | tar -x -C "$source"
-  # With the same version, cargo would take the artifacts of one commit for those of the other. The dependencies'
-  # artifacts are shared only under the same profile.
-  sed -i 's/^version = "\(.*\)"$/version = "\1+released"/' "$source/Cargo.toml"
-  (cd "$source" && CARGO_PROFILE_DEV_DEBUG=false document "$baseline")
-fi
-document "$out/current" --locked
-
 status=0
-for crate in "${crates[@]}"; do
-  echo "$crate"
-  "$tool" semver-checks --release-type minor \
-    --baseline-rustdoc "$baseline/$crate.json" --current-rustdoc "$out/current/$crate.json" || status=1
+document "$out/current" --locked
+source=$(mktemp -d)
+trap 'rm -rf "$source"' EXIT
+for release in "${releases[@]}"; do
+  baseline=$out/$release-$(rustc --version | cut -d' ' -f2)
+  [ "$release" != 13a0f63 ] || crates=("${first_crates[@]}")
+  if [ ! -f "$baseline/${crates[-1]}.json" ]; then
+    mkdir "$source/$release"
+    git archive "$release" | tar -x -C "$source/$release"
+    # With the same version, cargo would take the artifacts of one commit for those of another. The dependencies'
+    # artifacts are shared only under the same profile.
+    sed -i "s/^version = \"\(.*\)\"$/version = \"\1+$release\"/" "$source/$release/Cargo.toml"
+    (cd "$source/$release" && CARGO_PROFILE_DEV_DEBUG=false document "$baseline")
+  fi
+  for crate in "${crates[@]}"; do
+    echo "$crate, against $release"
+    "$tool" semver-checks --release-type minor \
+      --baseline-rustdoc "$baseline/$crate.json" --current-rustdoc "$out/current/$crate.json" || status=1
+  done
 done
 exit "$status"
