@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::TlsMode;
-use lock_core::{Effect, Error, ErrorKind, Result, Tls, random};
+use lock_core::{Effect, Error, ErrorKind, Result, random};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 use sqlx::{ConnectOptions as _, Connection as _, MySqlConnection};
 use tokio::time::timeout;
@@ -17,6 +17,7 @@ use crate::client::failover::{
     CLUSTER_VARIABLES, IS_GROUP_MEMBER, PrimaryCheck, READ_ONLY, check_group_mode, check_writable,
 };
 use crate::client::login::Logins;
+use crate::client::tls::with_tls;
 use crate::client::variables::{Variables, named};
 use crate::config::MySqlConfig;
 use crate::error;
@@ -236,29 +237,6 @@ pub(crate) fn connect_options(config: &MySqlConfig, address: Address<'_>) -> Res
         Address::Socket(path) => options.socket(path),
     };
     Ok(with_tls(options, config)?.disable_statement_logging())
-}
-
-/// Reads the files for each connection, so that renewed certificates are used.
-fn with_tls(mut options: MySqlConnectOptions, config: &MySqlConfig) -> Result<MySqlConnectOptions> {
-    let mode = match config.tls_mode {
-        TlsMode::Disable => return Ok(options.ssl_mode(MySqlSslMode::Disabled)),
-        TlsMode::VerifyFull => MySqlSslMode::VerifyIdentity,
-        TlsMode::VerifyCa => MySqlSslMode::VerifyCa,
-        _ if config.tls.ca.is_some() => MySqlSslMode::VerifyCa,
-        TlsMode::Require => MySqlSslMode::Required,
-        TlsMode::Allow | TlsMode::Prefer => MySqlSslMode::Preferred,
-    };
-    // Loading installs a crypto provider for the whole process, which sqlx needs only for `VerifyCa`.
-    if matches!(mode, MySqlSslMode::VerifyCa) || config.tls != Tls::default() {
-        let files = config.tls.load()?;
-        if let Some(ca) = files.ca {
-            options = options.ssl_ca_from_pem(ca.bytes().to_vec());
-        }
-        if let Some((certificate, key)) = files.identity {
-            options = options.ssl_client_cert_from_pem(certificate.bytes()).ssl_client_key_from_pem(key.bytes());
-        }
-    }
-    Ok(options.ssl_mode(mode))
 }
 
 #[cfg(test)]

@@ -125,7 +125,7 @@ fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
             (tls.certificate, tls.key) = (Some(certificate.into()), key);
         } else if let Some((certificate, key)) = default("postgresql.crt").zip(key) {
             // Nobody named this certificate, and the server may need none.
-            match Tls::default().identity(&certificate, &key).load() {
+            match Tls::default().identity(&certificate, &key).load_files() {
                 Ok(_) => (tls.certificate, tls.key) = (Some(certificate), Some(key)),
                 Err(error) => {
                     tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "no client certificate: {error}")
@@ -133,7 +133,7 @@ fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
             }
         }
     }
-    tls.load().map(drop)
+    tls.load_files().map(drop)
 }
 
 fn tls_mode(config: &PostgresConfig, given: &Parameters) -> Result<TlsMode> {
