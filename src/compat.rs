@@ -1,5 +1,14 @@
-//! Names that the first release had at the crate root. `docs/upgrading.md` lists their replacements.
+//! Names that released versions had at the crate root. `docs/upgrading.md` lists their replacements.
 
+#[doc(hidden)]
+pub use lock_core::{
+    AllOf, AnyOf, BreakMode, Clock, ClockKind, Connect, Credentials, CredentialsProvider, Effect, Eviction, Evidence,
+    Expiry, Fault, Faults, FenceMarks, Fenced, FencedGuard, FencedLeader, FencedPermit, FencedReadGuard, FencingToken,
+    Filesystem, Finding, Guarantees, Guard, HeldBy, Holder, HolderInfo, Leader, LeaseLimits, LeaseNeeds, LockGuard,
+    LockName, LocksBuilder, LossReason, Member, MemoryStore, MissingDriver, MultiGuard, Offer, Offers, Pass, Permit,
+    Profile, Purpose, Quorum, ReadGuard, Realm, Registry, Require, Run, RunOutcome, RunRecord, RwLock, Semaphore,
+    Sequencer, Severity, Share, Shortfall, Space, Start, StoreKind, StoreUrl, Tls, Validity, WaitStyle,
+};
 #[doc(hidden)]
 pub use lock_core::{
     Attempt, Claim, Driver, KeyValue, Lease, LockStore, MemoryDriver, Moment, QuorumDriver, Raise, Renewal, Session,

@@ -4,17 +4,31 @@
 //! Enable a store with a Cargo feature and select it with a URL. The API is the same for every store.
 //!
 //! ```
-//! # use std::time::Duration;
-//! # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-//! let locks = leasehold::connect("memory:").await?; // change the URL to switch stores
-//! let lock = locks.lock("nightly-report").wait(Duration::from_secs(5));
+//! use leasehold::Period;
 //!
-//! let guard = lock.acquire().await?; // renewed in the background
-//! guard.while_held(build_report()).await?; // stops if the lease is lost
-//! guard.release().await?; // Ok if it was held until now
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> std::io::Result<()> {
+//! let locks = leasehold::connect("memory:").await?; // change the URL to switch stores
+//!
+//! // Run some work while holding a lock.
+//! locks.lock("invoice/42").run(async |_guard| send_invoice().await).await??;
+//!
+//! // Run a job once a day, however many hosts start it.
+//! let job = locks.lock("report").once_per(Period::DAY);
+//! job.run(async |_run| build_report().await).await?.transpose()?;
+//!
+//! // Run a task on one host at a time. A standby takes over when the leader stops.
+//! locks.election("scheduler").lead("10.0.0.7", |_leader| schedule()).await?;
+//!
+//! locks.close().await;
 //! # Ok(()) }
-//! # async fn build_report() {}
+//! # async fn send_invoice() -> std::io::Result<()> { Ok(()) }
+//! # async fn build_report() -> std::io::Result<()> { Ok(()) }
+//! # async fn schedule() {}
 //! ```
+//!
+//! [`Lock::run`] renews the lock in the background, and drops the work if it is lost. Dropping a future does not stop
+//! a file write, a child process or a request in flight, so use [`Lock::run_to_completion`] for those. [`Job`]
+//! describes scheduled work, and [`Election`] leaders.
 //!
 //! # Efficiency or correctness
 //!
@@ -23,8 +37,8 @@
 //!
 //! | If work runs twice | Connect with | You get |
 //! |---|---|---|
-//! | it is wasteful (**efficiency**) | `connect(url).await?` | a [`LockGuard`] |
-//! | it is a bug (**correctness**) | `connect(url)` `.for_correctness()` `.await?` | a [`FencedGuard`]; send its token with each write, and a [`Fence`] rejects stale ones |
+//! | it is wasteful (**efficiency**) | `connect(url).await?` | a [`LockGuard`](locking::LockGuard) |
+//! | it is a bug (**correctness**) | `connect(url)` `.for_correctness()` `.await?` | a [`FencedGuard`](locking::FencedGuard); send its token with each write, and a [`Fence`] rejects stale ones |
 //!
 //! For correctness, connecting fails unless the store keeps its tokens in order through a crash, a power
 //! loss and a failover. The error lists what is missing.
@@ -43,48 +57,13 @@
 //!
 //! `docs/reference/features.md` describes each, and lists the versions of the client crates.
 //!
-//! # API overview
-//!
-//! | Task | Items |
-//! |---|---|
-//! | Connect to a store | [`connect`], [`Config`], [`StoreUrl`], [`Tls`], [`CredentialsProvider`], [`registry`] |
-//! | Require guarantees | [`Connect::for_correctness`], [`Guarantees`], [`Fault`], [`Offer`], [`LeaseNeeds`] |
-//! | Acquire a lock | [`Locks`], [`FencedLocks`], [`Lock`] |
-//! | Hold a lock | [`LockGuard`], [`FencedGuard`], [`Validity`], [`LossReason`] |
-//! | Hold a lock across processes | [`LockGuard::detach`], [`Locks::release_holder`], [`Locks::extend_holder`] |
-//! | Read-write locks | [`RwLock`], [`ReadGuard`], [`FencedReadGuard`] |
-//! | Semaphores | [`Semaphore`], [`Permit`], [`FencedPermit`] |
-//! | Leader election | [`Election`], [`Leader`], [`FencedLeader`] |
-//! | Hold all or one of several locks | [`AllOf`], [`AnyOf`], [`MultiGuard`] |
-//! | Fence writes | [`FencingToken`], [`Fence`], [`Pass`], [`FenceMarks`], [`Realm`], [`Sequencer`] |
-//! | Inspect and break locks | [`HeldBy`], [`Share`], [`Space`], [`Holder`], [`HolderInfo`], [`BreakMode`], [`Eviction`] |
-//! | Handle errors | [`Error`], [`ErrorKind`] |
-//! | Label metrics and traces | [`Lock::class`] |
-//! | Check a store's configuration | [`Locks::diagnose`], [`Finding`], [`Severity`] |
-//! | Implement a store | [`store`] |
-//!
-//! # Glossary
-//!
-//! | Term | Meaning |
-//! |---|---|
-//! | **lease** | a lock that the store grants for a limited time, the TTL |
-//! | **validity** | how long the holder can rely on its lease: the TTL, minus the time since the request was sent, minus a margin |
-//! | **renewal** | extending a lease that is still held; an expired lease is never reacquired |
-//! | **lost** | the holder can no longer rely on its lease; this is permanent |
-//! | **holder** | a random ID, generated for each acquisition |
-//! | **share** | the lock mode: exclusive, read, or a semaphore permit |
-//! | **vacant** | not held but not yet available, after a revocation or during a minimum hold time |
-//! | **fencing token** | a number that increases with each acquisition of a name |
-//! | **fence** | a record at the protected resource of the highest token seen, used to reject smaller ones |
-//! | **realm** | the identity of a store's data; tokens are comparable only within one realm |
-//! | **guarantees** | what a store provides as it is configured |
-//!
 //! # Further reading
 //!
 //! These paths are relative to the repository root.
 //!
 //! - `docs/guides/fencing.md`: fencing files, services, databases, Redis, S3 and queues
 //! - `docs/guides/recipes.md`: periodic jobs, leaders, worker pools, queues and multiple locks
+//! - `docs/guides/errors.md`: what each error means, and what to retry
 //! - `examples/`: short, complete programs
 //! - `docs/guides/shutting-down.md`, `docs/guides/runtimes.md`, `docs/guides/testing.md`,
 //!   `docs/guides/deploy.md` and `docs/guides/operators.md`
@@ -97,28 +76,68 @@
 mod compat;
 mod stores;
 
-pub use lock_core::{AllOf, AnyOf, MultiGuard};
-pub use lock_core::{BreakMode, Eviction, HeldBy, Holder, HolderInfo, Share, Space};
-pub use lock_core::{Clock, ClockKind, Expiry, Fault, Faults, Guarantees, Offer, Offers, Shortfall, WaitStyle};
-pub use lock_core::{
-    Config, Connect, Credentials, CredentialsProvider, MissingDriver, Profile, Purpose, Registry, Require, StoreKind,
-    StoreUrl, Tls,
-};
-pub use lock_core::{Effect, Error, ErrorKind, LossReason, Result};
-pub use lock_core::{Election, FencedLeader, Leader};
-pub use lock_core::{Evidence, Finding, LeaseLimits, LeaseNeeds, Severity};
-pub use lock_core::{Fence, FenceMarks, FencingToken, Filesystem, Pass, Realm, Sequencer};
-pub use lock_core::{
-    Fenced, FencedGuard, FencedLocks, Guard, Lock, LockGuard, LockName, Locks, LocksBuilder, Validity,
-};
-pub use lock_core::{FencedPermit, Permit, Semaphore};
-pub use lock_core::{FencedReadGuard, ReadGuard, RwLock};
-pub use lock_core::{Job, Period, Run, RunOutcome, RunRecord, Start};
-pub use lock_core::{Member, MemoryStore, Quorum};
+pub use lock_core::{Config, Election, Error, ErrorKind, Fence, FencedLocks, Job, Lock, Locks, Period, Result};
 
 #[doc(hidden)]
 pub use self::compat::*;
 pub use self::stores::*;
+
+/// Guards, read-write locks, semaphores and sets of locks.
+///
+/// | Term | Meaning |
+/// |---|---|
+/// | **lease** | a lock that the store grants for a limited time, the TTL |
+/// | **validity** | how long the holder can rely on its lease: the TTL, minus the time since the request was sent, minus a margin |
+/// | **renewal** | extending a lease that is still held; an expired lease is never reacquired |
+/// | **lost** | the holder can no longer rely on its lease; this is permanent |
+pub mod locking {
+    pub use lock_core::{
+        AllOf, AnyOf, Fenced, FencedGuard, FencedLeader, FencedPermit, FencedReadGuard, Guard, Leader, LockGuard,
+        LockName, LossReason, MaybeRan, MultiGuard, Permit, ReadGuard, RwLock, Semaphore, Validity,
+    };
+}
+
+/// The runs of a [`Job`], and their records.
+pub mod scheduling {
+    pub use lock_core::{Run, RunOutcome, RunRecord, Start};
+}
+
+/// Fencing tokens, and what a [`Fence`] works with.
+///
+/// | Term | Meaning |
+/// |---|---|
+/// | **fencing token** | a number that increases with each acquisition of a name |
+/// | **fence** | a record at the protected resource of the highest token seen, used to reject smaller ones |
+/// | **realm** | the identity of a store's data; tokens are comparable only within one realm |
+pub mod fencing {
+    pub use lock_core::{FenceMarks, FencingToken, Filesystem, Pass, Realm, Sequencer};
+}
+
+/// Ways to open a store: URLs, profiles, credentials and builders.
+pub mod connecting {
+    pub use lock_core::{
+        Clock, Connect, Credentials, CredentialsProvider, LocksBuilder, Member, MemoryStore, Profile, Purpose, Quorum,
+        Registry, Require, StoreUrl, Tls,
+    };
+}
+
+/// What a store provides as it is configured, and what a program can [require](connecting::Connect::require).
+pub mod guarantees {
+    pub use lock_core::{
+        ClockKind, Expiry, Fault, Faults, Guarantees, LeaseLimits, LeaseNeeds, Offer, Offers, Shortfall, WaitStyle,
+    };
+}
+
+/// Inspecting and breaking locks, and [diagnosing](Locks::diagnose) a store.
+///
+/// | Term | Meaning |
+/// |---|---|
+/// | **holder** | a random ID, generated for each acquisition |
+/// | **share** | the lock mode: exclusive, read, or a semaphore permit |
+/// | **vacant** | not held but not yet available, after a revocation or during a minimum hold time |
+pub mod inspecting {
+    pub use lock_core::{BreakMode, Eviction, Evidence, Finding, HeldBy, Holder, HolderInfo, Severity, Share, Space};
+}
 
 /// Traits and types for implementing a store.
 ///
@@ -182,7 +201,7 @@ pub fn connect_url(url: StoreUrl) -> Connect {
 /// # }
 /// ```
 ///
-/// Blocking work cannot be interrupted, so it should check the [`Validity`] that `while_held` passes to
+/// Blocking work cannot be interrupted, so it should check the [`Validity`](locking::Validity) that `while_held` passes to
 /// it. A wait ends at its limit, or when another thread cancels it. See [`lock_core::blocking`] for
 /// details, including use inside an async runtime.
 #[cfg(feature = "blocking")]

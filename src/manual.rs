@@ -13,6 +13,9 @@ mod comparing_backends {}
 #[doc = include_str!("../docs/guides/configuration.md")]
 mod configuration {}
 
+#[doc = include_str!("../docs/guides/errors.md")]
+mod errors {}
+
 #[doc = include_str!("../docs/guides/recipes.md")]
 mod recipes {}
 

@@ -183,3 +183,20 @@ async fn a_handler_that_panics_does_so_before_its_caller_and_lets_the_next_one_i
     let token: FencingToken = "x.7.r".parse().unwrap();
     drop(fence.enter(&LockName::new("ledger").unwrap(), &token).await.unwrap());
 }
+
+#[test]
+fn runtime_shutdown_does_not_free_the_pass_of_a_running_handler() {
+    let (fence, started) = (Fence::in_memory(), Arc::new(Notify::new()));
+    let start = started.clone();
+    let handler = service_fn(move |_: Request<String>| {
+        start.notify_one();
+        std::future::pending::<Result<Response<String>, Infallible>>()
+    });
+    let service = FenceLayer::new(fence.clone(), name_from_path).layer(handler);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.spawn(service.oneshot(write("ledger", "x.1.r")));
+    runtime.block_on(started.notified());
+    drop(runtime);
+    let later = sequencer("ledger", "x.2.r");
+    assert!(pin!(fence.admit(&later)).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+}

@@ -59,12 +59,14 @@ where
             if let Some(body) = upload::as_axum(&mut body) {
                 upload::limit(body, stall_timeout, released);
             }
-            let response = service.call(Request::from_parts(parts, body));
+            let response = Box::pin(service.call(Request::from_parts(parts, body)));
             // This future is dropped when the client goes away, and what the handler has under way may
             // still take effect: a task keeps the pass until the handler has ended.
+            let handler = RunningHandler(Some(pass));
             let handling = async move {
+                let mut handler = handler;
                 let response = response.await;
-                drop(pass);
+                handler.0 = None;
                 response
             };
             let handled = tokio::spawn(handling.in_current_span()).await;
@@ -79,6 +81,18 @@ where
                 },
             }
         })
+    }
+}
+
+/// The pass of a running handler. A runtime that shuts down drops the handler but not its blocking work, so the
+/// pass then stays held until the process exits.
+struct RunningHandler(Option<Pass>);
+
+impl Drop for RunningHandler {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            std::mem::forget(self.0.take());
+        }
     }
 }
 

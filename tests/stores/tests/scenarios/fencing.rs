@@ -17,11 +17,13 @@ use sqlx::{Connection, MySqlConnection, PgConnection};
 type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
 async fn add_line(fence: &Fence, ledger: &Path, guard: &FencedGuard, line: &str) -> Result {
-    let pass = fence.enter(guard.name(), guard.token()).await?; // fails if the token is stale
-    let text = fs::read_to_string(ledger)? + line;
-    fs::write(ledger.with_extension("new"), text)?;
-    fs::rename(ledger.with_extension("new"), ledger)?;
-    drop(pass); // the next holder may enter
+    let (ledger, line) = (ledger.to_owned(), line.to_owned());
+    let write = move || {
+        let text = fs::read_to_string(&ledger)? + &line;
+        fs::write(ledger.with_extension("new"), text)?;
+        fs::rename(ledger.with_extension("new"), ledger)
+    };
+    fence.write_blocking(guard.name(), guard.token(), write).await??; // fails if the token is stale
     Ok(())
 }
 
@@ -50,10 +52,12 @@ struct Order {
     amount: u32,
 }
 
-async fn consume(fence: &Fence, message: &str, book: impl AsyncFnOnce(u32) -> Result) -> Result {
-    let order: Order = serde_json::from_str(message)?;
-    let _pass = fence.admit(&order.lease).await?; // fails if the token is stale
-    book(order.amount).await
+async fn consume<F>(fence: &Fence, message: &str, book: impl FnOnce(u32) -> F) -> Result
+where
+    F: Future<Output = Result> + Send + 'static,
+{
+    let Order { lease, amount } = serde_json::from_str(message)?;
+    fence.write_to_completion(lease.name(), lease.token(), book(amount)).await? // fails if the token is stale
 }
 
 struct Record {
@@ -67,8 +71,8 @@ fn replace(record: &Record, guard: &FencedGuard, value: &str) -> Result<Record> 
     Ok(Record { version: record.version + 1, fence: fence.to_string(), value: value.to_owned() })
 }
 
-async fn send_mail(fence: &Fence, guard: &FencedGuard, call: impl Future<Output = Result>) -> Result {
-    fence.write(guard.name(), guard.token(), call).await?
+async fn send_mail(fence: &Fence, guard: &FencedGuard, call: impl Future<Output = Result> + Send + 'static) -> Result {
+    fence.write_to_completion(guard.name(), guard.token(), call).await?
 }
 
 /// Two holders of one lock, of which the first was paused past its lease.
@@ -147,14 +151,14 @@ async fn an_object() -> Result {
 async fn messages() -> Result {
     let ((late, next), fence) = (holders("orders").await?, Fence::in_memory());
     let message = |guard: &FencedGuard, amount| serde_json::to_string(&Order { lease: guard.sequencer(), amount });
-    let mut booked = Vec::new();
-    let mut book = async |amount: u32| -> Result {
-        booked.push(amount);
-        Ok(())
+    let (sender, booked) = std::sync::mpsc::channel();
+    let book = |amount: u32| {
+        let sender = sender.clone();
+        async move { Ok(sender.send(amount)?) }
     };
-    consume(&fence, &message(&next, 41)?, &mut book).await?;
-    assert_refused(consume(&fence, &message(&late, 42)?, &mut book).await);
-    assert_eq!(booked, [41]);
+    consume(&fence, &message(&next, 41)?, book).await?;
+    assert_refused(consume(&fence, &message(&late, 42)?, book).await);
+    assert_eq!(booked.try_iter().collect::<Vec<_>>(), [41]);
     Ok(())
 }
 
