@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use leasehold::{ErrorKind, Fence, FencedGuard, FencedLocks, Result};
+use leasehold::locking::FencedGuard;
+use leasehold::{ErrorKind, Fence, FencedLocks, Result};
 
 /// The protected resource. Writing replaces all orders.
 struct Orders {
@@ -17,6 +18,7 @@ struct Orders {
 
 impl Orders {
     async fn write(&mut self, list: Vec<&'static str>, guard: &FencedGuard) -> Result<()> {
+        // Enough for a change in memory. A file needs `Fence::write_blocking`, which survives cancellation.
         let _pass = match &self.fence {
             Some(fence) => Some(fence.enter(guard.name(), guard.token()).await?), // kept until the write is done
             None => None,

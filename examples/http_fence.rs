@@ -11,8 +11,9 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::put;
+use leasehold::Fence;
 use leasehold::http::{FenceLayer, name_from_path, set_sequencer};
-use leasehold::{Fence, FencedGuard};
+use leasehold::locking::FencedGuard;
 use tokio::net::TcpListener;
 
 /// Only the latest holder of the lock "ledger" reaches this handler.

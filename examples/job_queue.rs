@@ -21,11 +21,14 @@ async fn ship(order: usize) {
 async fn handle(locks: Locks, order: usize) -> Result<()> {
     // Another delivery of this order waits here until it is clear what became of the first. One that is only tried and
     // acknowledged would be lost if the first worker died.
-    let guard = locks.lock(format!("order/{order}")).acquire().await?;
-    if PARCELS[order].load(SeqCst) == 0 {
-        guard.while_held(ship(order)).await?;
-    }
-    guard.release().await
+    let lock = locks.lock(format!("order/{order}"));
+    // A request to the carrier cannot be called back, so the lock is held until it has ended.
+    lock.run_to_completion(async move |_guard| {
+        if PARCELS[order].load(SeqCst) == 0 {
+            ship(order).await;
+        }
+    })
+    .await
 }
 
 #[tokio::main]

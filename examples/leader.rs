@@ -4,7 +4,8 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
-use leasehold::{HeldBy, Locks};
+use leasehold::Locks;
+use leasehold::inspecting::HeldBy;
 use tokio::sync::Notify;
 
 static LEADERS: AtomicU32 = AtomicU32::new(0);

@@ -4,7 +4,9 @@
 
 use std::time::Duration;
 
-use leasehold::{BreakMode, ErrorKind, LossReason};
+use leasehold::ErrorKind;
+use leasehold::inspecting::BreakMode;
+use leasehold::locking::LossReason;
 
 /// Work without an end, which can be stopped at each await.
 async fn import(rows: &mut u32) {

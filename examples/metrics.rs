@@ -6,7 +6,8 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 
-use leasehold::{BreakMode, Locks};
+use leasehold::Locks;
+use leasehold::inspecting::BreakMode;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
 use tokio::task::JoinSet;
 

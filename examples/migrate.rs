@@ -4,7 +4,8 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
-use leasehold::{Locks, MultiGuard, Result};
+use leasehold::locking::MultiGuard;
+use leasehold::{Locks, Result};
 use tokio::task::{JoinSet, yield_now};
 
 const WORKERS: usize = 4;

@@ -6,8 +6,9 @@
 
 use std::env;
 
+use leasehold::fencing::Sequencer;
 use leasehold::postgres::{self, FenceCondition, PostgresConfig, PostgresStore};
-use leasehold::{Error, ErrorKind, Locks, Sequencer};
+use leasehold::{Error, ErrorKind, Locks};
 use lock_testkit::PostgresServer;
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;

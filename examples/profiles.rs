@@ -3,7 +3,8 @@
 //!
 //! Run with `cargo run --example profiles --features sqlite`. It uses a temporary directory.
 
-use leasehold::{Config, ErrorKind, FencedGuard};
+use leasehold::locking::FencedGuard;
+use leasehold::{Config, ErrorKind};
 use serde::Deserialize;
 
 const FILE: &str = r#"

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use leasehold::{Locks, MemoryStore, Result};
+use leasehold::connecting::MemoryStore;
+use leasehold::{Locks, Result};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::task::JoinSet;

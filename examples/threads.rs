@@ -6,7 +6,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use leasehold::{Result, Validity, blocking};
+use leasehold::locking::Validity;
+use leasehold::{Result, blocking};
 
 const TTL: Duration = Duration::from_secs(2);
 

@@ -13,27 +13,24 @@ static BUSY: [AtomicBool; 2] = [const { AtomicBool::new(false) }; 2];
 
 /// A job that needs a licence, whichever.
 async fn render(locks: Locks) -> Result<()> {
-    let licence = locks.semaphore("render-licences", 3).acquire().await?;
     let work = async {
         assert!(LICENCES_IN_USE.fetch_add(1, SeqCst) < 3, "more holders than licences");
         yield_now().await;
         LICENCES_IN_USE.fetch_sub(1, SeqCst);
     };
-    licence.while_held(work).await?;
-    licence.release().await
+    locks.semaphore("render-licences", 3).run_to_completion(|_licence| work).await
 }
 
 /// A job that needs a machine, and to know which.
 async fn train(locks: Locks) -> Result<()> {
-    let machine = locks.any_of(MACHINES).acquire().await?;
-    let busy = &BUSY[usize::from(machine.name().as_str() == MACHINES[1])];
-    let work = async {
+    let machines = locks.any_of(MACHINES);
+    let trained = machines.run_to_completion(async |machine| {
+        let busy = &BUSY[usize::from(machine.name().as_str() == MACHINES[1])];
         assert!(!busy.swap(true, SeqCst), "{:?} has two jobs", machine.name());
         yield_now().await;
         busy.store(false, SeqCst);
-    };
-    machine.while_held(work).await?;
-    machine.release().await
+    });
+    trained.await
 }
 
 #[tokio::main]

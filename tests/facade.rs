@@ -101,3 +101,39 @@ async fn a_fenced_guard_has_a_token_and_the_next_one_a_greater() {
     let second = locks.lock("invoice/42").acquire().await.expect("it is free");
     assert!(*second.token() > token);
 }
+
+#[cfg(feature = "sqlite")]
+#[tokio::test]
+async fn dropped_writer_cannot_overwrite_the_next_holders_file() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let url = format!("sqlite:{}/locks.db", folder.path().display());
+    let locks = leasehold::connect(url).for_correctness().await.expect("SQLite keeps its tokens");
+    let (ledger, fence_file) = (folder.path().join("ledger"), folder.path().join("ledger.fence"));
+    // Two handles, like two processes, exclude each other only through the file.
+    let fences = [(); 2].map(|()| leasehold::Fence::open(&fence_file).expect("a fence"));
+    let export = async |fence: &leasehold::Fence, text: &'static str, before: Box<dyn FnOnce() + Send>| {
+        let ledger = ledger.clone();
+        let write = move || {
+            before();
+            std::fs::write(ledger, text)
+        };
+        let lock = locks.lock("ledger");
+        let written = lock.run(async |guard| fence.write_blocking(guard.name(), guard.token(), write).await).await;
+        written.expect("the lock").expect("the fence").expect("the file");
+    };
+    let ((start, started), (finish, finished)) = (tokio::sync::oneshot::channel(), std::sync::mpsc::channel::<()>());
+    let stall = move || {
+        start.send(()).expect("the test waits");
+        _ = finished.recv();
+    };
+    tokio::select! {
+        () = export(&fences[0], "first", Box::new(stall)) => panic!("the first write ended early"),
+        _ = started => {}
+    }
+    let mut second = std::pin::pin!(export(&fences[1], "second", Box::new(|| ())));
+    let early = tokio::time::timeout(std::time::Duration::from_millis(300), &mut second).await;
+    assert!(early.is_err(), "the second holder wrote during the first write");
+    drop(finish);
+    second.await;
+    assert_eq!(std::fs::read_to_string(&ledger).expect("the ledger"), "second");
+}
