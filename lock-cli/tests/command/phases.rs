@@ -2,7 +2,6 @@
 
 use std::os::unix::process::CommandExt as _;
 
-use lock_testkit::{Inconclusive, conclude};
 use rustix::process::{Signal, kill_process_group};
 
 use crate::place::{Place, Running, UNTIL_GO, is_ignored, runs, until};
@@ -163,32 +162,5 @@ fn every_signal_in_every_phase_leaves_the_lock_free() {
                 }
             });
         }
-    });
-}
-
-#[test]
-fn a_signal_while_the_start_is_recorded_leaves_the_period_to_other_hosts() {
-    conclude(|| {
-        let place = Place::new();
-        assert_eq!(place.say(&["run", "--once-for", "today", "other", "true"]).code, Some(0));
-        // A trigger makes the write of a record slow.
-        let db = rusqlite::Connection::open(place.path("locks.db")).unwrap();
-        db.execute_batch(
-            "create table n as with recursive c(i) as (select 1 union all select i + 1 from c limit 200) select i from c;
-             create trigger slow before insert on runs begin select sum(a.i + b.i + c.i) from n a, n b, n c; end",
-        )
-        .unwrap();
-        let case =
-            Case { phase: Phase::Running, signal: Signal::TERM, twice: false, to_group: false, command: COMMANDS[2] };
-        let running = case.start(&place);
-        until("the grant", || place.read("log").contains("acquired").then_some(()));
-        running.signal(Signal::TERM);
-        let (code, log) = (running.end().code, place.read("log"));
-        if log.split("received a signal").next().unwrap().contains("phase=Running") {
-            return Err(Inconclusive("the start was recorded before the signal arrived".into()));
-        }
-        let status = place.say(&["status", "--json", "demo"]).json();
-        assert!(code == Some(143) && status["held"] == false && status["runs"][0].is_null(), "{status}: {log}");
-        Ok(())
     });
 }

@@ -12,7 +12,7 @@ fn cut_off(store: &TestStore) {
 #[tokio::test(start_paused = true)]
 async fn finished_work_is_returned_although_the_lease_expires_afterwards() {
     let store = TestStore::new();
-    let work = async |_: &lock_core::Run| {
+    let work = async |_: &lock_core::Run<lock_core::FencedGuard>| {
         cut_off(&store);
         Ok::<_, ()>(7)
     };
