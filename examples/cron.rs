@@ -2,15 +2,16 @@
 //!
 //! Run with `cargo run --example cron`.
 
-use leasehold::{Locks, Period, Result, Run};
+use leasehold::{Locks, MaybeRan, Result, Run, Schedule};
 
 /// What cron starts on each host.
 async fn start(locks: &Locks, host: &str) -> Result<()> {
-    let job = locks.lock("nightly-report").once_per(Period::DAY.in_time_zone("Europe/Berlin")?);
-    match job.run(async |run| build_report(host, run).await).await? {
-        Some(Ok(())) => println!("{host}: done."),
-        Some(Err(error)) => println!("{host}: failed, and will not be repeated today: {error}"),
-        None => println!("{host}: another host has started today's report."),
+    let schedule = "0 3 * * *".parse::<Schedule>()?.in_time_zone("Europe/Berlin")?;
+    let job = locks.lock("nightly-report").on_schedule(schedule);
+    match job.run_once(async |run| build_report(host, run).await).await? {
+        MaybeRan::Ran(Ok(())) => println!("{host}: done."),
+        MaybeRan::Ran(Err(error)) => println!("{host}: failed, and will not be repeated today: {error}"),
+        MaybeRan::Skipped => println!("{host}: another host has started today's report."),
     }
     Ok(())
 }

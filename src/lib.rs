@@ -4,17 +4,15 @@
 //! Enable a store with a Cargo feature and select it with a URL. The API is the same for every store.
 //!
 //! ```
-//! use leasehold::Period;
-//!
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> std::io::Result<()> {
 //! let locks = leasehold::connect("memory:").await?; // change the URL to switch stores
 //!
 //! // Run some work while holding a lock.
 //! locks.lock("invoice/42").run(async |_guard| send_invoice().await).await??;
 //!
-//! // Run a job once a day, however many hosts start it.
-//! let job = locks.lock("report").once_per(Period::DAY);
-//! job.run(async |_run| build_report().await).await?.transpose()?;
+//! // Start the run that was due at 03:00, unless another host has.
+//! let job = locks.lock("report").on_schedule("0 3 * * *".parse()?);
+//! job.run_once(async |_run| build_report().await).await?.transpose()?;
 //!
 //! // Run a task on one host at a time. A standby takes over when the leader stops.
 //! locks.election("scheduler").lead("10.0.0.7", |_leader| schedule()).await?;
@@ -76,7 +74,9 @@
 mod compat;
 mod stores;
 
-pub use lock_core::{Config, Election, Error, ErrorKind, Fence, FencedLocks, Job, Lock, Locks, Period, Result};
+pub use lock_core::{
+    Config, Election, Error, ErrorKind, Fence, FencedLocks, Job, Lock, Locks, Period, Result, Schedule,
+};
 
 #[doc(hidden)]
 pub use self::compat::*;
@@ -99,7 +99,7 @@ pub mod locking {
 
 /// The runs of a [`Job`], and their records.
 pub mod scheduling {
-    pub use lock_core::{Run, RunOutcome, RunRecord, Start};
+    pub use lock_core::{JobState, JobStatus, Run, RunOutcome, RunRecord, Start};
 }
 
 /// Fencing tokens, and what a [`Fence`] works with.

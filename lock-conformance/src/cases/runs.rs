@@ -174,7 +174,9 @@ async fn lets_one_of_several_hosts_run_a_period(cx: Context) -> CaseResult {
         let mut hosts = tokio::task::JoinSet::new();
         for locks in [&a, &b, &c] {
             let job = locks.lock("job").once_for(period);
-            hosts.spawn(async move { job.run(async |_| Ok::<_, ()>(())).await });
+            hosts.spawn(
+                async move { job.run_once(async |_| Ok::<_, ()>(())).await.map(lock_core::MaybeRan::into_option) },
+            );
         }
         let ran = hosts.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
         ensure!(ran.iter().flatten().count() == 1, "the hosts ran {period} so: {ran:?}");

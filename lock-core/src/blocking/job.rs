@@ -1,17 +1,23 @@
 //! [`Job`]: work that runs once per period, for threads.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::fmt::Display;
+use std::time::{Duration, SystemTime};
 
 use super::description::Description;
 use super::wait_for::wait_for;
-use crate::jobs::{Period, Run, Start};
-use crate::locks::Guard;
-use crate::words::Result;
+use crate::jobs::{Period, Run, Schedule, Start};
+use crate::locks::{Guard, MaybeRan};
+use crate::words::{ErrorKind, Result};
 
 /// The blocking version of [`crate::Job`].
 pub type Job<G = crate::LockGuard> = Description<crate::Job<G>>;
 
 impl<G: Guard> Description<crate::Lock<G>> {
+    /// Returns a job that runs at most once for each planned time, like [`crate::Lock::on_schedule`].
+    pub fn on_schedule(self, schedule: Schedule) -> Job<G> {
+        self.map(|lock| lock.on_schedule(schedule))
+    }
+
     /// Returns a job that runs at most once in each calendar period, like [`crate::Lock::once_per`].
     pub fn once_per(self, period: Period) -> Job<G> {
         self.map(|lock| lock.once_per(period))
@@ -30,32 +36,93 @@ impl<G: Guard> Description<crate::Job<G>> {
         self.map(crate::Job::retry)
     }
 
-    /// Runs `work` unless the period has a run, like [`crate::Job::run`]. The work is not interrupted if the
-    /// lease is lost: it should [check](crate::Validity::check) the run's guard between steps.
+    /// Limits the attempts per period, like [`crate::Job::max_attempts`].
+    #[must_use]
+    pub fn max_attempts(self, attempts: u32) -> Self {
+        self.map(|job| job.max_attempts(attempts))
+    }
+
+    /// Sets the pause between attempts, like [`crate::Job::retry_delay`].
+    #[must_use]
+    pub fn retry_delay(self, delay: Duration) -> Self {
+        self.map(|job| job.retry_delay(delay))
+    }
+
+    /// Also holds this lock during each run, like [`crate::Job::also`].
+    #[must_use]
+    pub fn also(self, lock: Description<crate::Lock<G>>) -> Self {
+        self.map(|job| job.also(lock.inner().clone()))
+    }
+
+    /// Chooses the period by this time, like [`crate::Job::started_at`].
+    #[must_use]
+    pub fn started_at(self, time: SystemTime) -> Self {
+        self.map(|job| job.started_at(time))
+    }
+
+    /// Makes [`repeat`](Job::repeat) begin with the latest planned time, like [`crate::Job::catch_up`].
+    #[must_use]
+    pub fn catch_up(self) -> Self {
+        self.map(crate::Job::catch_up)
+    }
+
+    /// Runs `work` unless the period has a run, like [`crate::Job::run_once`]. The work is not interrupted if the
+    /// lease is lost: it should [check](Run::check) the run between steps.
     ///
     /// # Errors
     ///
-    /// As [`crate::Job::run`] and [`Lock::acquire`](super::Lock::acquire).
-    pub fn run<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
+    /// As [`crate::Job::run_once`] and [`Lock::acquire`](super::Lock::acquire).
+    pub fn run_once<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<MaybeRan<Result<T, E>>> {
         run_if_started(Some(self.wait_for(self.inner().start())?), work)
     }
 
-    /// Like `run`, but also returns `None`, without waiting, if the lock is held.
+    /// Like [`run_once`](Job::run_once), but also skips the work, without waiting, if the lock is held.
     ///
     /// # Errors
     ///
-    /// As [`crate::Job::try_run`] and [`Lock::acquire`](super::Lock::acquire).
-    pub fn try_run<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
+    /// As [`crate::Job::run_or_skip`] and [`Lock::acquire`](super::Lock::acquire).
+    pub fn run_or_skip<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<MaybeRan<Result<T, E>>> {
         run_if_started(self.wait_for(self.inner().try_start())?, work)
+    }
+
+    /// Like [`run_once`](Job::run_once), but returns `None` if the period was skipped.
+    #[deprecated(since = "0.1.1", note = "use `run_once`, whose result warns if the work's error is ignored")]
+    pub fn run<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
+        self.run_once(work).map(MaybeRan::into_option)
+    }
+
+    /// Like [`run_or_skip`](Job::run_or_skip), but returns `None` if the work was skipped.
+    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, whose result warns if the work's error is ignored")]
+    pub fn try_run<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
+        self.run_or_skip(work).map(MaybeRan::into_option)
+    }
+
+    /// Runs `work` on this thread at each planned time that no other host runs, like [`crate::Job::repeat`]. Returns
+    /// `Ok` once the job is [cancelled](Description::cancelled_by) or the handle is closed, after any run in progress.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Job::repeat`] and [`Lock::acquire`](super::Lock::acquire).
+    pub fn repeat<E: Display>(&self, mut work: impl FnMut(&Run<G>) -> Result<(), E>) -> Result<()> {
+        let mut job = self.inner().clone();
+        let mut ticked = self.wait_for(job.tick());
+        while ticked.is_ok() {
+            let ended = self.wait_for(job.start()).and_then(|start| run_if_started(Some(start), &mut work));
+            if !job.should_retry(ended)? {
+                ticked = self.wait_for(job.tick());
+            }
+        }
+        ticked.or_else(|error| match error.kind() {
+            ErrorKind::Closed | ErrorKind::Cancelled => Ok(()),
+            _ => Err(error),
+        })
     }
 }
 
 fn run_if_started<G: Guard, T, E>(
     start: Option<Start<G>>,
     work: impl FnOnce(&Run<G>) -> Result<T, E>,
-) -> Result<Option<Result<T, E>>> {
-    let Some(Start::Started(run)) = start else { return Ok(None) };
-    // The work ran to its end, so its outcome is recorded even if the release then reports a loss.
-    let ended = catch_unwind(AssertUnwindSafe(|| work(&run)));
-    wait_for(run.conclude(Ok(ended))).map(Some)
+) -> Result<MaybeRan<Result<T, E>>> {
+    let Some(Start::Started(run)) = start else { return Ok(MaybeRan::Skipped) };
+    wait_for(run.conclude(run.supervise_blocking(|| work(&run)))).map(MaybeRan::Ran)
 }

@@ -214,6 +214,33 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.runs(name))
     }
 
+    /// Returns the names of all jobs that have records.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::jobs`].
+    pub fn jobs(&self) -> Result<Vec<crate::LockName>> {
+        wait_for(self.0.jobs())
+    }
+
+    /// Returns the status of each schedule that has records under this name.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::job_status`].
+    pub fn job_status(&self, name: impl AsRef<str>, grace: std::time::Duration) -> Result<Vec<crate::JobStatus>> {
+        wait_for(self.0.job_status(name, grace))
+    }
+
+    /// Deletes all records of a schedule that is no longer used.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::clear_schedule`].
+    pub fn clear_schedule(&self, name: impl AsRef<str>, schedule: &crate::Schedule) -> Result<bool> {
+        wait_for(self.0.clear_schedule(name, schedule))
+    }
+
     /// Deletes the record of one period, so that the job can run in it again.
     ///
     /// # Errors

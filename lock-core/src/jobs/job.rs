@@ -1,113 +1,131 @@
-//! [`Job`]: starts a run unless its period has one.
+//! [`Job`]: the settings of work that runs once per period.
 
-use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::{Duration, SystemTime};
 
-use futures_util::FutureExt as _;
-
+use super::calendar::{Interval, Period, Schedule};
+use super::identity::RunId;
 use super::log::RunLog;
-use super::period::Period;
-use super::record::{self, RunOutcome, RunRecord};
-use super::run::Run;
-use crate::locks::scoped::unless_lost;
+use super::run::Start;
+use super::start::{Retries, Starter};
 use crate::locks::{Guard, Lock, LockGuard};
-use crate::runtime;
-use crate::words::{Error, FencingToken, Guarantees, LossReason, Result};
+use crate::words::{Guarantees, Result};
 
-/// How often a host that waits for the lock checks whether another has started the period.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The defaults of [`Job::retry`] on a schedule.
+const DEFAULT_ATTEMPTS: u32 = 3;
+const DEFAULT_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Work that runs at most once per period, however many hosts start it. Created by [`Lock::once_per`] or
-/// [`Lock::once_for`].
+/// Work that runs at most once per period, however many hosts start it. Created by [`Lock::on_schedule`],
+/// [`Lock::once_per`] or [`Lock::once_for`].
 ///
-/// Before the work starts, the holder of the lock writes a [`RunRecord`] to the store. The record has no TTL,
-/// so it lasts as long as the store keeps its data. The last [`RunRecord::KEPT`] periods are remembered.
+/// Before the work starts, the holder of the lock writes a [`RunRecord`](crate::RunRecord) to the store. The record
+/// has no TTL, so it lasts as long as the store keeps its data. Jobs with different schedules may share a lock:
+/// they exclude each other, and have separate records.
 ///
 /// ```
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-/// # let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
-/// let job = locks.lock("nightly-report").once_per(lock_core::Period::DAY);
-/// match job.run(async |run| std::io::Result::Ok(format!("report for {}", run.period()))).await? {
-///     Some(report) => println!("{report:?}"),
-///     None => println!("another host has started today's report"),
+/// # use lock_core as leasehold;
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+/// let job = locks.lock("nightly-report").on_schedule("0 3 * * *".parse()?);
+/// match job.run_once(async |run| std::io::Result::Ok(format!("report for {}", run.period()))).await?.transpose()? {
+///     Some(report) => println!("{report}"),
+///     None => println!("another host has started this report"),
 /// }
 /// # Ok(()) }
 /// ```
+///
+/// That starts the run that is due now. To start each planned run without cron, use [`repeat`](Job::repeat).
 #[derive(Debug)]
 pub struct Job<G: Guard = LockGuard> {
-    lock: Lock<G>,
-    schedule: Schedule,
-    retries: bool,
+    pub(super) lock: Lock<G>,
+    also: Vec<Lock<G>>,
+    pub(super) plan: Plan,
+    pub(super) started_at: Option<SystemTime>,
+    pub(super) catches_up: bool,
+    pub(super) retries: bool,
+    max_attempts: Option<u32>,
+    retry_delay: Option<Duration>,
 }
 
 #[derive(Clone, Debug)]
-enum Schedule {
-    Calendar(Period),
+pub(super) enum Plan {
+    Schedule(Schedule),
+    /// A start belongs to the period that contains it, and waits like a lock.
+    Period(Schedule),
     Id(String),
 }
 
-/// The result of starting a [`Job`].
-#[derive(Debug)]
-#[must_use = "dropping a run abandons it"]
-#[allow(clippy::large_enum_variant, reason = "it is matched at once, and a box would complicate that")]
-pub enum Start<G: Guard = LockGuard> {
-    /// This caller runs the period.
-    Started(Run<G>),
-    /// The period already has this run.
-    Skipped(RunRecord),
-}
-
 impl<G: Guard> Lock<G> {
-    /// Returns a job that runs under this lock at most once in each calendar period. The period is the one in
-    /// which the job is started, by this host's clock, even if it then waits for the lock.
-    pub fn once_per(self, period: Period) -> Job<G> {
-        Job { lock: self, schedule: Schedule::Calendar(period), retries: false }
+    /// Returns a job that runs under this lock at most once for each planned time.
+    ///
+    /// A start belongs to the latest planned time, or to the next one if it is
+    /// [a few seconds early](Schedule::period_of_start). It waits for the lock and through outages of the store, until
+    /// the next planned time or this lock's own [`wait`](Lock::wait) limit. If no host has started the run by then,
+    /// it is recorded as [missed](crate::RunOutcome::Missed), and the start fails.
+    pub fn on_schedule(mut self, schedule: Schedule) -> Job<G> {
+        self.ignore_default_wait();
+        Job::new(self, Plan::Schedule(schedule))
     }
 
-    /// Returns a job that runs under this lock at most once for this ID, such as a scheduler's planned start
-    /// time. The ID has 1 to [`RunRecord::MAX_TEXT_BYTES`] bytes and no control characters.
+    /// Returns a job that runs under this lock at most once in each calendar period. The period is the one in
+    /// which the job is started, by this host's clock, even if it then waits for the lock.
+    ///
+    /// To pass a `Duration`, write `once_per(duration.try_into()?)`.
+    pub fn once_per(self, period: Period) -> Job<G> {
+        Job::new(self, Plan::Period(period.into()))
+    }
+
+    /// Returns a job that runs under this lock at most once for this ID, such as the name of an input file. The ID
+    /// has 1 to [`RunRecord::MAX_TEXT_BYTES`](crate::RunRecord::MAX_TEXT_BYTES) bytes and no control characters.
     pub fn once_for(self, id: impl Into<String>) -> Job<G> {
-        Job { lock: self, schedule: Schedule::Id(id.into()), retries: false }
+        Job::new(self, Plan::Id(id.into()))
     }
 }
 
 impl<G: Guard> Job<G> {
+    fn new(lock: Lock<G>, plan: Plan) -> Job<G> {
+        let (started_at, max_attempts, retry_delay) = (None, None, None);
+        Job { lock, also: Vec::new(), plan, started_at, catches_up: false, retries: false, max_attempts, retry_delay }
+    }
+
     /// Also starts a period whose last run failed or was abandoned. The work can then run more than once, so
-    /// it must be safe to repeat.
+    /// it must be safe to repeat. While another host runs the period, this one waits as a standby; the default
+    /// wait limit of [`Locks`](crate::Locks) does not apply to it.
+    ///
+    /// A job [on a schedule](Lock::on_schedule) has 3 attempts, which are 10 seconds apart, or a tenth of the time
+    /// between planned runs if that is less. Other jobs have no limit and no delay.
     #[must_use]
     pub fn retry(mut self) -> Self {
+        self.lock.ignore_default_wait();
         self.retries = true;
         self
     }
 
-    /// Runs `work` unless the period has a run, records its outcome and releases the lock. Returns `None` if
-    /// the period was skipped.
-    ///
-    /// An `Err` from `work`, a panic and a lost lease are recorded as failures. If the lease is lost, `work`
-    /// is dropped at its current await point.
-    ///
-    /// # Errors
-    ///
-    /// As [`start`](Job::start) and [`Lock::run`].
-    ///
-    /// # Cancel safety
-    ///
-    /// If the future is dropped, the run may be recorded as started, and then shows as abandoned.
-    pub async fn run<T, E>(&self, work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
-        run_if_started(Some(self.start().await?), work).await
+    /// Enables [`retry`](Job::retry), with at most this many attempts per period on all hosts together. The
+    /// first attempt always takes place.
+    #[must_use]
+    pub fn max_attempts(self, attempts: u32) -> Self {
+        Job { max_attempts: Some(attempts), ..self.retry() }
     }
 
-    /// Like [`run`](Job::run), but also returns `None`, without waiting, if the lock is held.
-    ///
-    /// # Errors
-    ///
-    /// As [`try_start`](Job::try_start) and [`Lock::run`].
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`run`](Job::run).
-    pub async fn try_run<T, E>(&self, work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
-        run_if_started(self.try_start().await?, work).await
+    /// Enables [`retry`](Job::retry), with this pause between the end of an attempt and the next.
+    #[must_use]
+    pub fn retry_delay(self, delay: Duration) -> Self {
+        Job { retry_delay: Some(delay), ..self.retry() }
+    }
+
+    /// Also holds this lock during each run. The locks are acquired as by [`Locks::all`](crate::Locks::all), within
+    /// the wait limit of the job's own lock, which keeps the records.
+    #[must_use]
+    pub fn also(mut self, lock: Lock<G>) -> Self {
+        self.also.push(lock);
+        self
+    }
+
+    /// Chooses the period by this time instead of the current one. Pass the time at which the program started if
+    /// connecting may take long, or the planned time if your scheduler knows it.
+    #[must_use]
+    pub fn started_at(self, time: SystemTime) -> Self {
+        Job { started_at: Some(time), ..self }
     }
 
     /// Acquires the lock and records a run, unless the period has one. It waits for the lock only as long as
@@ -119,37 +137,18 @@ impl<G: Guard> Job<G> {
     /// [run records](Guarantees::run_records); [`Lost`](crate::ErrorKind::Lost) if the lease was lost first.
     /// After an error of the store, the period may be recorded as started although no work began.
     ///
+    /// A missed run is [`Contended`](crate::ErrorKind::Contended), or the store's error after an outage.
+    ///
     /// # Cancel safety
     ///
-    /// As [`run`](Job::run).
+    /// If the future is dropped, the run may be recorded as started, and then shows as abandoned.
     pub async fn start(&self) -> Result<Start<G>> {
-        let (log, period, end) = self.prepare()?;
-        // Acquiring reports an outage, after the retries that the lock's settings allow.
-        let look = async || match self.done(&log, &period).await {
-            Err(error) if error.is_retryable() => Ok(None),
-            done => done,
-        };
-        if let Some(run) = look().await? {
-            return Ok(Start::Skipped(run));
-        }
-        let watch = async {
-            loop {
-                let clock = &log.engine.clock;
-                runtime::on_any_runtime(clock.sleep_until(clock.now().after(POLL_INTERVAL))).await;
-                if let Some(done) = look().await.transpose() {
-                    return done;
-                }
-            }
-        };
-        let guard = tokio::select! {
-            biased;
-            guard = self.lock.acquire() => guard?,
-            run = watch => return run.map(Start::Skipped),
-        };
-        self.record(guard, log, period, end).await
+        // Boxed, so that the future of the work around it stays small.
+        Box::pin(self.starter()?.start()).await
     }
 
-    /// Like [`start`](Job::start), but returns `None` without waiting if the lock is held.
+    /// Like [`start`](Job::start), but returns `None` without waiting if the lock is held or a
+    /// [retry delay](Job::retry_delay) has not passed. It records no missed run.
     ///
     /// # Errors
     ///
@@ -157,122 +156,42 @@ impl<G: Guard> Job<G> {
     ///
     /// # Cancel safety
     ///
-    /// As [`run`](Job::run).
+    /// As [`start`](Job::start).
     pub async fn try_start(&self) -> Result<Option<Start<G>>> {
-        let (log, period, end) = self.prepare()?;
-        if let Some(run) = self.done(&log, &period).await? {
-            return Ok(Some(Start::Skipped(run)));
-        }
-        let Some(guard) = self.lock.try_acquire().await? else { return Ok(None) };
-        self.record(guard, log, period, end).await.map(Some)
+        Box::pin(self.starter()?.try_start()).await
     }
 
-    /// The job's records, and the ID and the end of the current period.
-    fn prepare(&self) -> Result<(RunLog, String, Option<SystemTime>)> {
+    pub(super) fn run_log(&self) -> Result<RunLog> {
         let owner = self.lock.owner();
         let log = RunLog { engine: owner.engine().clone(), name: self.lock.name()?.clone() };
-        owner.require(&Guarantees::NONE.run_records(true))?;
-        match &self.schedule {
-            Schedule::Calendar(period) => period.at(SystemTime::now()).map(|(id, end)| (log, id, Some(end))),
-            Schedule::Id(id) if id.trim().is_empty() => {
-                Err(Error::invalid_config("the period ID is empty; check the variable that it comes from"))
-            }
-            Schedule::Id(id) if id.len() > RunRecord::MAX_TEXT_BYTES || id.contains(char::is_control) => {
-                let (start, limit) = (id.chars().take(60).collect::<String>(), RunRecord::MAX_TEXT_BYTES);
-                let text = format!("invalid period ID {start:?}: use at most {limit} bytes and no control characters");
-                Err(Error::invalid_config(text))
-            }
-            Schedule::Id(id) => Ok((log, id.clone(), None)),
-        }
+        owner.require(&Guarantees::NONE.run_records(true)).map(|()| log)
     }
 
-    fn may_replace(&self, run: &RunRecord) -> bool {
-        self.retries && run.outcome != RunOutcome::Succeeded
+    fn starter(&self) -> Result<Starter<'_, G>> {
+        let log = self.run_log()?;
+        let time = self.started_at.unwrap_or_else(|| log.engine.clock.wall_time());
+        let id = match &self.plan {
+            Plan::Schedule(schedule) => RunId::Planned(schedule.clone(), schedule.interval_of_start(time)?),
+            Plan::Period(schedule) => RunId::Planned(schedule.clone(), schedule.interval_at(time)?),
+            Plan::Id(id) => RunId::given(id)?,
+        };
+        let scheduled = id.interval().filter(|_| matches!(self.plan, Plan::Schedule(_)));
+        let (retries, ends_at) = (self.retries(scheduled), scheduled.map(|interval| interval.end));
+        Ok(Starter::new(&self.lock, &self.also, log, id, retries, ends_at))
     }
 
-    /// The run of this period, if it makes another attempt unnecessary.
-    async fn done(&self, log: &RunLog, period: &str) -> Result<Option<RunRecord>> {
-        Ok(log.read().await?.into_iter().find(|run| run.period == period && !self.may_replace(run)))
-    }
-
-    async fn record(&self, guard: G, log: RunLog, period: String, end: Option<SystemTime>) -> Result<Start<G>> {
-        let (lease, began) = (guard.lease().validity(), log.engine.clock.now());
-        let mut record = RunRecord {
-            period,
-            attempt: 1,
-            holder: lease.holder(),
-            token: guard.token_if_any().map(FencingToken::number),
-            host: lease.claim().info().host.clone(),
-            pid: lease.claim().info().pid,
-            outcome: RunOutcome::Running,
-            reason: String::new(),
-            started_ms: record::unix_millis(SystemTime::now()),
-            duration_ms: None,
-            period_end_ms: end.map(record::unix_millis),
+    fn retries(&self, scheduled: Option<&Interval>) -> Retries {
+        let (attempts, delay) = match scheduled {
+            _ if !self.retries => (1, Duration::ZERO),
+            Some(interval) => (DEFAULT_ATTEMPTS, DEFAULT_RETRY_DELAY.min(interval.length() / 10)),
+            None => (u32::MAX, Duration::ZERO),
         };
-        let mut replaced = None;
-        let change = |runs: &mut Vec<RunRecord>| {
-            let at = runs.iter().position(|run| run.period == record.period);
-            match at.map(|at| &runs[at]) {
-                Some(run) if run.is(&record) => return None,
-                Some(run) if !self.may_replace(run) => return Some(run.clone()),
-                _ => {}
-            }
-            replaced = at.map(|at| runs.remove(at));
-            record.attempt = replaced.as_ref().map_or(1, |run| run.attempt.saturating_add(1));
-            runs.push(record.clone());
-            None
-        };
-        let skipped = match log.update(Some(lease), lease.ttl(), change).await {
-            Ok(None) => {
-                let run = Run { guard, log, record, replaced, began };
-                let Err(lost) = run.validity().check() else { return Ok(Start::Started(run)) };
-                let _ = run.cancel().await;
-                return Err(lost.into());
-            }
-            Ok(Some(run)) => Ok(Start::Skipped(run)),
-            Err(error) => Err(error),
-        };
-        guard.waive_hold();
-        let _ = guard.release().await;
-        skipped
+        Retries { attempts: self.max_attempts.unwrap_or(attempts), delay: self.retry_delay.unwrap_or(delay) }
     }
 }
 
 impl<G: Guard> Clone for Job<G> {
     fn clone(&self) -> Self {
-        Job { lock: self.lock.clone(), schedule: self.schedule.clone(), retries: self.retries }
-    }
-}
-
-async fn run_if_started<G: Guard, T, E>(
-    start: Option<Start<G>>,
-    work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
-) -> Result<Option<Result<T, E>>> {
-    let Some(Start::Started(run)) = start else { return Ok(None) };
-    // The panic is resumed by `conclude`, so no broken state is observed.
-    let work = AssertUnwindSafe(async { work(&run).await }).catch_unwind();
-    let ended = run.validity().while_held(work).await;
-    run.conclude(ended).await.map(Some)
-}
-
-impl<G: Guard> Run<G> {
-    /// Records how the work ended, releases the lock, and passes on the work's result or panic.
-    pub(crate) async fn conclude<T, E>(
-        self,
-        ended: Result<std::thread::Result<Result<T, E>>, LossReason>,
-    ) -> Result<Result<T, E>> {
-        // The work's error is not stored, because its text may contain secrets.
-        let reason = match &ended {
-            Ok(Ok(Ok(_))) => None,
-            Ok(Ok(Err(_))) => Some("the work returned an error"),
-            Ok(Err(_)) => Some("the work panicked"),
-            Err(_) => Some("the lease was lost"),
-        };
-        let released = match reason {
-            None => self.succeed().await,
-            Some(reason) => self.fail(reason).await,
-        };
-        unless_lost(ended?.unwrap_or_else(|panic| resume_unwind(panic)), released)
+        Job { lock: self.lock.clone(), also: self.also.clone(), plan: self.plan.clone(), ..*self }
     }
 }

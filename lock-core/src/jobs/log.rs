@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::record::{self, RunOutcome, RunRecord};
+use super::format;
+use super::record::{RunOutcome, RunRecord};
 use crate::contract::{RunStore, StoredRuns};
 use crate::engine::Engine;
 use crate::locks::Validity;
@@ -13,6 +14,7 @@ use crate::runtime;
 use crate::words::{Error, ErrorKind, LockName, Result, Space};
 
 /// The run records of one job.
+#[derive(Clone)]
 pub(super) struct RunLog {
     pub(super) engine: Arc<Engine>,
     pub(super) name: LockName,
@@ -26,7 +28,7 @@ impl RunLog {
 
     async fn read_stored(&self) -> Result<(Option<StoredRuns>, Vec<RunRecord>)> {
         let stored = self.engine.bounded(Verb::Runs, self.store()?.read_runs(&self.name)).await?;
-        let runs = stored.as_ref().map(|stored| record::decode(&self.name, &stored.text)).transpose()?;
+        let runs = stored.as_ref().map(|stored| format::decode(&self.name, &stored.text)).transpose()?;
         Ok((stored, runs.unwrap_or_default()))
     }
 
@@ -93,7 +95,7 @@ impl RunLog {
         if runs == before {
             return Ok(Some(output));
         }
-        let text = record::encode(&runs);
+        let text = format::encode(&runs);
         let write =
             self.store()?.replace_runs(&self.name, lease.map(Validity::claim), stored.as_ref(), text.as_deref());
         Ok(self.engine.bounded(Verb::Runs, write).await?.then_some(output))

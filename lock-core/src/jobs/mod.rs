@@ -2,21 +2,30 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `period` | [`Period`]: calendar periods and their IDs |
-//! | `record` | [`RunRecord`], and the stored text that lists a job's recent runs |
-//! | `log` | reads that text, and changes it by compare-and-swap |
+//! | `record`, `format` | [`RunRecord`], and the stored text that lists a job's recent runs |
+//! | `calendar/` | [`Schedule`] and [`Period`]: planned times, intervals and their IDs |
+//! | `identity` | which records belong to a start's period |
+//! | `log` | reads the stored text, and changes it by compare-and-swap |
 //! | `run` | [`Run`]: a started run, which records its outcome |
-//! | `job` | [`Job`]: starts a run unless its period has one |
-//! | `admin` | showing, clearing and pruning records |
+//! | `start` | waits for the lock and records a run, or records that it was missed |
+//! | `job`, `work`, `repeat` | [`Job`]: its settings, its forms of `run`, and the loop over planned times |
+//! | `status`, `admin` | [`JobStatus`]; showing, clearing and pruning records |
 
 mod admin;
+mod calendar;
+mod format;
+mod identity;
 mod job;
 mod log;
-mod period;
 mod record;
+mod repeat;
 mod run;
+mod start;
+mod status;
+mod work;
 
-pub use self::job::{Job, Start};
-pub use self::period::Period;
+pub use self::calendar::{Period, Schedule};
+pub use self::job::Job;
 pub use self::record::{RunOutcome, RunRecord};
-pub use self::run::Run;
+pub use self::run::{Run, Start};
+pub use self::status::{JobState, JobStatus};

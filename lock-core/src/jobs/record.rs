@@ -1,16 +1,11 @@
-//! [`RunRecord`], and the stored text that lists a job's recent runs.
-//!
-//! The text is JSON: `{"format":1,"runs":[…]}`, with the runs in the order in which they started.
+//! [`RunRecord`]: the latest attempt to run a job in one period.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use crate::contract::StoredRuns;
-use crate::words::{Error, Holder, LockName, Result};
-
-const FORMAT: u32 = 1;
+use crate::words::Holder;
 
 /// The latest attempt to run a job in one period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +13,7 @@ const FORMAT: u32 = 1;
 pub struct RunRecord {
     /// The ID of the period.
     pub period: String,
-    /// The number of this attempt, from 1.
+    /// The number of this attempt, from 1. It is 0 for a missed run.
     pub attempt: u32,
     /// The holder of the job's lock.
     pub holder: Holder,
@@ -37,6 +32,15 @@ pub struct RunRecord {
     pub(super) duration_ms: Option<u64>,
     /// The end of a calendar period, before which the record is never pruned.
     pub(super) period_end_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) period_start_ms: Option<u64>,
+    /// The job's cron expression or period. It is `None` for [`once_for`](crate::Lock::once_for), and in records
+    /// that version 0.1.0 wrote last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<String>,
+    /// The IANA name of the schedule's time zone, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
 }
 
 /// The state of a run.
@@ -52,10 +56,12 @@ pub enum RunOutcome {
     Failed,
     /// Its holder no longer has the lock and recorded no outcome, as after a crash.
     Abandoned,
+    /// No host could start it in time. A host that still can replaces this record.
+    Missed,
 }
 
 impl RunRecord {
-    /// The number of periods that are remembered for each job: those that were started last.
+    /// The number of periods that are remembered for each schedule of a job: those that were started last.
     pub const KEPT: usize = 64;
 
     /// The maximum length of a period's ID, and of a reason, in bytes.
@@ -63,13 +69,24 @@ impl RunRecord {
 
     /// When the run started, by the clock of its host.
     pub fn started(&self) -> SystemTime {
-        // A damaged record must not overflow, or leave the range that can be printed.
-        UNIX_EPOCH + Duration::from_millis(self.started_ms.min(253_402_300_799_000))
+        from_unix_millis(self.started_ms)
+    }
+
+    /// The planned time of the run: the start of its period. It is `None` for [`once_for`](crate::Lock::once_for),
+    /// and for periods of whole days that version 0.1.0 recorded.
+    pub fn scheduled_time(&self) -> Option<SystemTime> {
+        self.period_end_ms.and(self.period_start_ms()).map(from_unix_millis)
     }
 
     /// How long the run took, if it recorded an outcome.
     pub fn duration(&self) -> Option<Duration> {
         self.duration_ms.map(Duration::from_millis)
+    }
+
+    /// The start of the period. Version 0.1.0 stored it only in the ID, which for whole days has no time zone.
+    pub(super) fn period_start_ms(&self) -> Option<u64> {
+        let from_id = || u64::try_from(self.period.parse::<jiff::Timestamp>().ok()?.as_millisecond()).ok();
+        self.period_start_ms.or_else(from_id)
     }
 
     /// True if both describe one attempt, whatever its outcome.
@@ -78,9 +95,14 @@ impl RunRecord {
             == (&other.period, other.attempt, other.holder, other.started_ms)
     }
 
+    /// The end of the run, or its start if it recorded none.
+    pub(super) fn ended_ms(&self) -> u64 {
+        self.started_ms.saturating_add(self.duration_ms.unwrap_or(0))
+    }
+
     /// The end of the run or of its period, whichever is later.
     pub(super) fn last_use_ms(&self) -> u64 {
-        self.started_ms.saturating_add(self.duration_ms.unwrap_or(0)).max(self.period_end_ms.unwrap_or(0))
+        self.ended_ms().max(self.period_end_ms.unwrap_or(0))
     }
 }
 
@@ -91,8 +113,15 @@ impl fmt::Display for RunOutcome {
             RunOutcome::Succeeded => "succeeded",
             RunOutcome::Failed => "failed",
             RunOutcome::Abandoned => "abandoned",
+            RunOutcome::Missed => "missed",
         })
     }
+}
+
+/// Cuts a reason to [`RunRecord::MAX_TEXT_BYTES`].
+pub(super) fn shorten(reason: &str) -> String {
+    let fits = |(at, letter): &(usize, char)| at + letter.len_utf8() <= RunRecord::MAX_TEXT_BYTES;
+    reason.char_indices().take_while(fits).map(|(_, letter)| letter).collect()
 }
 
 pub(super) fn millis(time: Duration) -> u64 {
@@ -103,64 +132,7 @@ pub(super) fn unix_millis(time: SystemTime) -> u64 {
     millis(time.duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-#[derive(Serialize, Deserialize)]
-struct Stored<R> {
-    format: u32,
-    runs: R,
-}
-
-/// Parses the text of the job `name`. A text that cannot be read never counts as "not run yet".
-pub(super) fn decode(name: &LockName, text: &str) -> Result<Vec<RunRecord>> {
-    #[derive(Deserialize)]
-    struct Version {
-        format: u32,
-    }
-    let why = match serde_json::from_str(text) {
-        Ok(Version { format }) if format != FORMAT => format!("they have format {format}; upgrade leasehold"),
-        _ => match serde_json::from_str(text) {
-            Ok(Stored { runs, .. }) => return Ok(runs),
-            Err(error) => format!("{error}; delete them in the store"),
-        },
-    };
-    Err(Error::unexpected_reply(format!("cannot read the run records of \"{name}\": {why}")))
-}
-
-/// Encodes the most recent runs that fit; `None` if there are none.
-pub(super) fn encode(runs: &[RunRecord]) -> Option<String> {
-    let text = |from| serde_json::to_string(&Stored { format: FORMAT, runs: &runs[from..] }).ok();
-    let texts = (runs.len().saturating_sub(RunRecord::KEPT)..runs.len()).filter_map(text);
-    texts.into_iter().find(|text| text.len() <= StoredRuns::MAX_BYTES)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TEXT: &str = r#"{"format":1,"runs":[{"period":"2026-03-29","attempt":2,"holder":"00000000000000000000000000000007","token":41,"host":"web-1","pid":9,"outcome":"failed","reason":"exit code 3","started_ms":1774749600000,"duration_ms":1500,"period_end_ms":1774828800000}]}"#;
-
-    #[test]
-    fn the_stored_format_is_kept() {
-        let runs = decode(&LockName::new("job").unwrap(), TEXT).unwrap();
-        assert_eq!((runs[0].outcome, runs[0].duration()), (RunOutcome::Failed, Some(Duration::from_millis(1500))));
-        assert_eq!(encode(&runs).unwrap(), TEXT);
-    }
-
-    #[test]
-    fn a_damaged_or_newer_text_is_an_error() {
-        let name = LockName::new("job").unwrap();
-        assert!((0..TEXT.len()).all(|cut| decode(&name, &TEXT[..cut]).is_err()));
-        let newer = decode(&name, r#"{"format":2,"periods":{}}"#).unwrap_err().to_string();
-        assert!(newer.contains("format 2; upgrade"), "{newer}");
-    }
-
-    #[test]
-    fn the_oldest_runs_are_dropped_to_stay_within_the_limits() {
-        let name = LockName::new("job").unwrap();
-        let one = decode(&name, TEXT).unwrap().remove(0);
-        for (host_bytes, kept) in [(5, RunRecord::KEPT), (10_000, 5)] {
-            let run = |attempt| RunRecord { attempt, host: "h".repeat(host_bytes), ..one.clone() };
-            let runs: Vec<_> = (0..100).map(run).collect();
-            assert_eq!(decode(&name, &encode(&runs).unwrap()).unwrap(), runs[100 - kept..]);
-        }
-    }
+pub(super) fn from_unix_millis(millis: u64) -> SystemTime {
+    // A damaged record must not overflow, or leave the range that can be printed.
+    UNIX_EPOCH + Duration::from_millis(millis.min(253_402_300_799_000))
 }

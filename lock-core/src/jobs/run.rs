@@ -1,19 +1,34 @@
 //! [`Run`]: a started run, which records its outcome.
 
 use std::fmt;
+use std::ops::Deref;
 
 use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
-use crate::locks::{Guard, LockGuard, Validity};
+use crate::locks::leases::{HasLeases, Leases};
+use crate::locks::{Guard, LockGuard, MultiGuard};
 use crate::words::{Effect, Error, ErrorKind, LossReason, Moment, Result};
 
-/// A run of a [`Job`](crate::Job) that is recorded as started, and holds the job's lock.
+/// The result of starting a [`Job`](crate::Job).
+#[derive(Debug)]
+#[must_use = "dropping a run abandons it"]
+#[allow(clippy::large_enum_variant, reason = "it is matched at once, and a box would complicate that")]
+pub enum Start<G: Guard = LockGuard> {
+    /// This caller runs the period.
+    Started(Run<G>),
+    /// The period already has this run.
+    Skipped(RunRecord),
+}
+
+/// A run of a [`Job`](crate::Job) that is recorded as started, and holds the job's lock. It dereferences to the
+/// guard of that lock.
 ///
 /// Dropping it releases the lock without an outcome, so the run shows as
 /// [abandoned](RunOutcome::Abandoned).
 #[must_use = "dropping a run abandons it; call `succeed`, `fail` or `cancel`"]
 pub struct Run<G: Guard = LockGuard> {
-    pub(super) guard: G,
+    /// The guard of the job's own lock comes first.
+    pub(super) guards: MultiGuard<G>,
     pub(super) log: RunLog,
     pub(super) record: RunRecord,
     /// The attempt that this one retries.
@@ -34,11 +49,26 @@ impl<G: Guard> Run<G> {
 
     /// The guard of the job's lock.
     pub fn guard(&self) -> &G {
-        &self.guard
+        &self.guards()[0]
     }
 
-    pub(crate) fn validity(&self) -> &Validity {
-        self.guard.lease().validity()
+    /// The guards of the job's lock and then of those that it [also](crate::Job::also) holds.
+    pub fn guards(&self) -> &[G] {
+        self.guards.guards()
+    }
+
+    /// The record that was written at the start, with the [planned time](RunRecord::scheduled_time).
+    pub fn record(&self) -> &RunRecord {
+        &self.record
+    }
+
+    /// Checks that all locks of this run are still held.
+    ///
+    /// # Errors
+    ///
+    /// The reason for the first lost lease.
+    pub fn check(&self) -> Result<(), LossReason> {
+        self.guards.check()
     }
 
     /// Records that the work succeeded, and releases the lock.
@@ -56,7 +86,7 @@ impl<G: Guard> Run<G> {
     ///
     /// If the future is dropped, the outcome may not be recorded, and the lock is released in the background.
     pub async fn succeed(self) -> Result<()> {
-        self.finish(RunOutcome::Succeeded, "").await
+        self.end(Some(self.succeeded())).await
     }
 
     /// Records that the work failed, and releases the lock. Anyone who can read the store can see `reason`,
@@ -70,7 +100,7 @@ impl<G: Guard> Run<G> {
     ///
     /// As [`succeed`](Run::succeed).
     pub async fn fail(self, reason: &str) -> Result<()> {
-        self.finish(RunOutcome::Failed, reason).await
+        self.end(Some(self.failed(reason))).await
     }
 
     /// Withdraws the record of this run and releases the lock, so that another host can start the period.
@@ -83,28 +113,29 @@ impl<G: Guard> Run<G> {
     /// # Cancel safety
     ///
     /// As [`succeed`](Run::succeed).
-    pub async fn cancel(mut self) -> Result<()> {
-        self.guard.waive_hold();
-        let replaced = self.replaced.take();
-        self.end(replaced).await
+    pub async fn cancel(self) -> Result<()> {
+        self.guards.waive_hold();
+        self.end(self.replaced.clone()).await
     }
 
-    async fn finish(self, outcome: RunOutcome, reason: &str) -> Result<()> {
-        let fits = |(at, letter): &(usize, char)| at + letter.len_utf8() <= RunRecord::MAX_TEXT_BYTES;
-        let reason = reason.char_indices().take_while(fits).map(|(_, letter)| letter).collect();
+    pub(super) fn succeeded(&self) -> RunRecord {
         let duration_ms = Some(record::millis(self.log.engine.clock.now().since(self.began)));
-        let finished = RunRecord { outcome, reason, duration_ms, ..self.record.clone() };
-        self.end(Some(finished)).await
+        RunRecord { outcome: RunOutcome::Succeeded, duration_ms, ..self.record.clone() }
     }
 
-    async fn end(self, record: Option<RunRecord>) -> Result<()> {
+    pub(super) fn failed(&self, reason: &str) -> RunRecord {
+        RunRecord { outcome: RunOutcome::Failed, reason: record::shorten(reason), ..self.succeeded() }
+    }
+
+    /// Replaces the record of this run, or deletes it, and releases the locks.
+    pub(super) async fn end(&self, record: Option<RunRecord>) -> Result<()> {
         let change = |runs: &mut Vec<RunRecord>| {
             if let Some(at) = runs.iter().position(|run| run.is(&self.record)) {
                 runs.splice(at..=at, record.clone());
             }
         };
-        let was_held = self.validity().check().is_ok();
-        let recorded = self.log.update(None, self.validity().ttl(), change).await.map_err(|error| {
+        let was_held = self.check().is_ok();
+        let recorded = self.log.update(None, self.guard().lease().validity().ttl(), change).await.map_err(|error| {
             let (name, period) = (&self.log.name, self.period());
             tracing::warn!(%name, period, %error, "could not record the outcome of a run");
             let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
@@ -112,8 +143,8 @@ impl<G: Guard> Run<G> {
             Error::new(error.kind(), effect, text).with_source(error)
         });
         // A break may have happened during the work, however late it is noticed.
-        let ended_later = was_held && self.validity().check().is_err_and(|loss| loss != LossReason::NotHeld);
-        match self.guard.release().await {
+        let ended_later = was_held && self.check().is_err_and(|loss| loss != LossReason::NotHeld);
+        match self.leases().release().await {
             Err(error) if error.kind() == ErrorKind::Lost => match ended_later {
                 true => recorded,
                 false => Err(error),
@@ -123,8 +154,22 @@ impl<G: Guard> Run<G> {
     }
 }
 
+impl<G: Guard> Deref for Run<G> {
+    type Target = G;
+
+    fn deref(&self) -> &G {
+        self.guard()
+    }
+}
+
+impl<G: Guard> HasLeases for Run<G> {
+    fn leases(&self) -> Leases<'_> {
+        self.guards.leases()
+    }
+}
+
 impl<G: Guard> fmt::Debug for Run<G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Run").field("record", &self.record).field("guard", &self.guard).finish_non_exhaustive()
+        f.debug_struct("Run").field("record", &self.record).field("guards", &self.guards()).finish_non_exhaustive()
     }
 }

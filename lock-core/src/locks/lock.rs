@@ -167,7 +167,11 @@ impl<G: Guard> Lock<G> {
         guard.lease().start_times(self.terms.hold_at_least, self.terms.at_most);
     }
 
-    pub(super) fn wait_limit(&self) -> Option<Duration> {
+    pub(crate) fn ignore_default_wait(&mut self) {
+        self.terms.ignore_default_wait();
+    }
+
+    pub(crate) fn wait_limit(&self) -> Option<Duration> {
         self.terms.wait
     }
 }

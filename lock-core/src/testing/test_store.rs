@@ -2,13 +2,14 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use super::faulty::Faulty;
 use crate::block_on::block_on;
 use crate::contract::LockStore as _;
 use crate::locks::{FencedLocks, Locks, LocksBuilder};
 use crate::memory::MemoryStore;
-use crate::words::{Faults, Guarantees, LockName, LossReason};
+use crate::words::{Clock, Faults, Guarantees, LockName, LossReason};
 
 /// An in-memory store for testing your code. It issues fencing tokens and fails on demand. Clones are cheap
 /// and share the same state.
@@ -35,12 +36,12 @@ use crate::words::{Faults, Guarantees, LockName, LossReason};
 /// # Ok(()) }
 /// ```
 ///
-/// Leases follow tokio's clock, so they work with paused time.
+/// Leases and the schedules of jobs follow tokio's clock, so they work with paused time.
 ///
 /// It claims that its tokens survive every fault, so that [`for_correctness`](Locks::for_correctness)
 /// accepts it. This holds only within one test; never use it in production.
 #[derive(Clone, Debug)]
-pub struct TestStore(Arc<Faulty>);
+pub struct TestStore(Arc<Faulty>, Clock);
 
 impl TestStore {
     /// Creates an empty store without faults.
@@ -52,7 +53,14 @@ impl TestStore {
     /// [`at_best`](crate::StoreKind::at_best). It refuses what that store would refuse, and has sessions and a
     /// queue only if that store does.
     pub fn like(guarantees: Guarantees) -> TestStore {
-        TestStore(Faulty::new(Arc::new(MemoryStore::imitating(guarantees))))
+        TestStore(Faulty::new(Arc::new(MemoryStore::imitating(guarantees))), Clock::for_tests().0)
+    }
+
+    /// Sets the current time of day, which decides when jobs are due. It applies to handles that this value
+    /// creates afterwards, so clones can imitate hosts whose clocks differ.
+    #[must_use]
+    pub fn at_time(self, now: SystemTime) -> TestStore {
+        TestStore(self.0, Clock::for_tests_at(now).0)
     }
 
     /// Returns a handle with default settings. Each handle behaves like a separate process.
@@ -68,7 +76,7 @@ impl TestStore {
     /// Returns a builder for a handle. `build()` gives unfenced guards, and `build().for_correctness()?`
     /// gives fenced ones.
     pub fn builder(&self) -> LocksBuilder {
-        Locks::builder_of(self.0.clone())
+        Locks::builder_of(self.0.clone()).clock(self.1.clone())
     }
 
     /// Ends the lease on this name. Use [`NotHeld`](LossReason::NotHeld) to simulate an operator breaking

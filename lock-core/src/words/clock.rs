@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// The clock that measures lease validity. It never steps, and keeps counting while the machine is
 /// suspended.
@@ -23,7 +23,14 @@ pub struct Clock {
 #[derive(Clone)]
 enum Suspended {
     Machine,
-    Test(Arc<AtomicU64>),
+    Test(Arc<TestTime>),
+}
+
+#[derive(Debug)]
+struct TestTime {
+    suspended_nanos: AtomicU64,
+    /// The time of day at one moment. From there it advances with tokio's clock.
+    origin: (SystemTime, Moment),
 }
 
 /// An instant on a [`Clock`]. All clocks in a process share the same origin.
@@ -32,12 +39,12 @@ pub struct Moment(u64);
 
 /// Simulates machine suspension for a [`Clock::for_tests`].
 #[derive(Clone, Debug)]
-pub struct Suspender(Arc<AtomicU64>);
+pub struct Suspender(Arc<TestTime>);
 
 impl Suspender {
     /// Suspends the machine for this long: time passes, and timers do not run.
     pub fn suspend(&self, time: Duration) {
-        self.0.fetch_add(nanos(time), Ordering::SeqCst);
+        self.0.suspended_nanos.fetch_add(nanos(time), Ordering::SeqCst);
     }
 }
 
@@ -51,10 +58,31 @@ impl Clock {
         Clock { suspended: Suspended::Machine, margin: None }
     }
 
-    /// Returns a clock based on tokio's pausable clock, whose suspended time a test controls.
+    /// Returns a clock based on tokio's pausable clock, whose suspended time a test controls. The schedules of
+    /// jobs follow it too.
     pub fn for_tests() -> (Clock, Suspender) {
-        let suspended = Arc::new(AtomicU64::new(0));
-        (Clock { suspended: Suspended::Test(suspended.clone()), margin: None }, Suspender(suspended))
+        Clock::for_tests_at(SystemTime::now())
+    }
+
+    /// Like [`for_tests`](Clock::for_tests), with this as the current time of day.
+    pub(crate) fn for_tests_at(now: SystemTime) -> (Clock, Suspender) {
+        let time = Arc::new(TestTime { suspended_nanos: AtomicU64::new(0), origin: (now, Moment(awake())) });
+        (Clock { suspended: Suspended::Test(time.clone()), margin: None }, Suspender(time))
+    }
+
+    /// The time of day, for schedules. Unlike a [`Moment`], it can step.
+    pub(crate) fn wall_time(&self) -> SystemTime {
+        match &self.suspended {
+            Suspended::Machine => SystemTime::now(),
+            Suspended::Test(time) => time.origin.0 + self.now().since(time.origin.1),
+        }
+    }
+
+    /// Sleeps until the time of day is `time`, or less, so that the caller notices if the system's clock is set.
+    pub(crate) async fn sleep_towards(&self, time: SystemTime) {
+        // A test may simulate years, so it checks less often.
+        let limit = if matches!(self.suspended, Suspended::Machine) { 1 } else { 3600 } * SUSPEND_CHECK_INTERVAL;
+        tokio::time::sleep(time.duration_since(self.wall_time()).unwrap_or_default().min(limit)).await;
     }
 
     /// Sets a fixed margin for all TTLs.
@@ -69,7 +97,7 @@ impl Clock {
         let awake = awake();
         let suspended = match &self.suspended {
             Suspended::Machine => suspended_by_machine(awake),
-            Suspended::Test(nanos) => nanos.load(Ordering::SeqCst),
+            Suspended::Test(time) => time.suspended_nanos.load(Ordering::SeqCst),
         };
         Moment(awake.saturating_add(suspended))
     }

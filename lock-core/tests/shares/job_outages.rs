@@ -16,7 +16,7 @@ async fn finished_work_is_returned_although_the_lease_expires_afterwards() {
         cut_off(&store);
         Ok::<_, ()>(7)
     };
-    assert_eq!(store.locks().lock("job").once_for("monday").run(work).await.unwrap(), Some(Ok(7)));
+    assert_eq!(store.locks().lock("job").once_for("monday").run_once(work).await.unwrap().into_option(), Some(Ok(7)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,7 @@
 //! Jobs that run once per period.
 
+#![allow(deprecated, reason = "these tests also cover the released forms of `run`")]
+
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

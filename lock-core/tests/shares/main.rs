@@ -16,8 +16,12 @@ mod late_calls;
 mod limits;
 mod multi;
 mod rw_locks;
+#[cfg(feature = "test-util")]
+mod schedules;
 mod scoped;
 mod semaphores;
+#[cfg(feature = "test-util")]
+mod simulated_year;
 mod terms;
 
 use std::time::Duration;

@@ -1,12 +1,16 @@
 //! [`Period`]: calendar periods and their IDs.
 
+use std::fmt;
 use std::str::FromStr;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use jiff::civil::{Date, Time, date};
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Span, Timestamp, ToSpan as _};
+use jiff::{SignedDuration, Span, Timestamp, ToSpan as _, ZonedDateTime};
+use serde::{Deserialize, Deserializer};
 
+use super::interval::{Interval, out_of_range};
+use super::zone;
 use crate::words::{Error, Result};
 
 const HOUR: i64 = 3600;
@@ -26,20 +30,22 @@ const FIRST_DAY: Date = date(1970, 1, 5);
 /// Longer periods follow the wall clock, so a day can have 23 or 25 hours.
 ///
 /// ```
-/// # fn main() -> lock_core::Result<()> {
-/// let nightly = lock_core::Period::DAY.in_time_zone("America/New_York")?;
+/// # use lock_core as leasehold;
+/// # fn main() -> leasehold::Result<()> {
+/// let nightly = leasehold::Period::DAY.in_time_zone("America/New_York")?;
 /// assert_eq!(nightly.id_at(std::time::UNIX_EPOCH)?, "1969-12-31");
-/// let quarter_hour: lock_core::Period = "15m".parse()?;
-/// # drop(quarter_hour); Ok(()) }
+/// let quarter_hour: leasehold::Period = "15m".parse()?;
+/// assert_eq!(quarter_hour, std::time::Duration::from_secs(900).try_into()?);
+/// # Ok(()) }
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Period {
-    length: Length,
-    zone: TimeZone,
+    pub(super) length: Length,
+    pub(super) zone: TimeZone,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Length {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Length {
     Seconds(i64),
     Days(i64),
     Months(i64),
@@ -55,16 +61,14 @@ impl Period {
     /// Calendar months in UTC.
     pub const MONTH: Period = Period { length: Length::Months(1), zone: TimeZone::UTC };
 
-    /// Aligns the periods to an IANA time zone, such as `Europe/Berlin`. All hosts of a job must use the same.
+    /// Aligns the periods to an IANA time zone, such as `Europe/Berlin`, or to the host's with `local`.
+    /// All hosts of a job should use the same.
     ///
     /// # Errors
     ///
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an unknown zone.
     pub fn in_time_zone(self, name: &str) -> Result<Period> {
-        let zone = TimeZone::get(name).ok().filter(|zone| !zone.is_unknown()).ok_or_else(|| {
-            Error::invalid_config(format!("unknown time zone {name:?}; use an IANA name such as Europe/Berlin or UTC"))
-        })?;
-        Ok(Period { zone, ..self })
+        Ok(Period { zone: zone::named(name)?, ..self })
     }
 
     /// Returns the ID of the period that contains `time`.
@@ -73,42 +77,7 @@ impl Period {
     ///
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the period is outside the years -9999 to 9999.
     pub fn id_at(&self, time: SystemTime) -> Result<String> {
-        self.at(time).map(|(id, _)| id)
-    }
-
-    /// The ID and the end of the period that contains `time`.
-    pub(super) fn at(&self, time: SystemTime) -> Result<(String, SystemTime)> {
-        let period = Timestamp::try_from(time).and_then(|time| self.around(time));
-        period.and_then(|(id, end)| Ok((id, end.try_into()?))).map_err(|error| {
-            Error::invalid_config(format!("cannot determine the period: {error}; check its length and the clock"))
-        })
-    }
-
-    fn around(&self, time: Timestamp) -> Result<(String, Timestamp), jiff::Error> {
-        let now = time.to_zoned_datetime(self.zone.clone());
-        let (first, next) = match self.length {
-            Length::Seconds(length) => {
-                let elapsed = now.time().duration_since(Time::midnight()).as_secs();
-                let midnight = now.date().to_datetime(Time::midnight());
-                let start = midnight.checked_add(SignedDuration::from_secs(elapsed - elapsed % length))?;
-                let end = start.checked_add(SignedDuration::from_secs(length))?;
-                // The current offset tells the two passes of a repeated hour apart.
-                let zone = if length <= HOUR { now.offset().to_time_zone() } else { self.zone.clone() };
-                let id = zone.to_zoned_datetime(start)?.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string();
-                return Ok((id, zone.to_timestamp(end)?));
-            }
-            Length::Days(length) => {
-                let elapsed = i64::from(now.date().since(FIRST_DAY)?.get_days()).rem_euclid(length);
-                let first = now.date().checked_sub(elapsed.days())?;
-                (first, first.checked_add(Span::new().try_days(length)?)?)
-            }
-            Length::Months(length) => {
-                let elapsed = (i64::from(now.year()) * 12 + i64::from(now.month()) - 1).rem_euclid(length);
-                let first = now.date().first_of_month().checked_sub(elapsed.months())?;
-                (first, first.checked_add(Span::new().try_months(length)?)?)
-            }
-        };
-        Ok((first.to_string(), next.to_zoned_datetime(self.zone.clone())?.timestamp()))
+        Ok(self.length.interval_at(&self.zone, Timestamp::try_from(time).map_err(out_of_range)?)?.id)
     }
 }
 
@@ -126,7 +95,81 @@ impl FromStr for Period {
     }
 }
 
+/// Converts a divisor of a day, or a number of whole days, to a period in UTC.
+impl TryFrom<Duration> for Period {
+    type Error = Error;
+
+    fn try_from(length: Duration) -> Result<Period> {
+        format!("{}s", length.as_secs_f64()).parse()
+    }
+}
+
+impl<'de> Deserialize<'de> for Period {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Period, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+    }
+}
+
+/// Writes the length, without the time zone.
+impl fmt::Display for Period {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (count, unit) = match self.length {
+            Length::Seconds(seconds) if seconds % HOUR == 0 => (seconds / HOUR, "h"),
+            Length::Seconds(seconds) if seconds % 60 == 0 => (seconds / 60, "m"),
+            Length::Seconds(seconds) => (seconds, "s"),
+            Length::Days(days) if days % 7 == 0 => (days / 7, "w"),
+            Length::Days(days) => (days, "d"),
+            Length::Months(months) if months % 12 == 0 => (months / 12, "y"),
+            Length::Months(months) => (months, "mo"),
+        };
+        f.pad(&format!("{count}{unit}"))
+    }
+}
+
 impl Length {
+    /// The period that contains `time`.
+    pub(super) fn interval_at(self, zone: &TimeZone, time: Timestamp) -> Result<Interval> {
+        let (start, end) = self.bounds(zone, time).map_err(out_of_range)?;
+        match self {
+            Length::Seconds(_) => Interval::of_time(&start, end),
+            _ => Interval::of_days(&start, end),
+        }
+    }
+
+    fn bounds(self, zone: &TimeZone, time: Timestamp) -> Result<(ZonedDateTime, Timestamp), jiff::Error> {
+        let now = time.to_zoned_datetime(zone.clone());
+        let first = self.first_day(now.date())?;
+        let span = match self {
+            Length::Seconds(length) => {
+                let elapsed = now.time().duration_since(Time::midnight()).as_secs();
+                let midnight = first.to_datetime(Time::midnight());
+                let start = midnight.checked_add(SignedDuration::from_secs(elapsed - elapsed % length))?;
+                let end = start.checked_add(SignedDuration::from_secs(length))?;
+                // The current offset tells the two passes of a repeated hour apart.
+                let zone = if length <= HOUR { now.offset().to_time_zone() } else { zone.clone() };
+                return Ok((zone.to_zoned_datetime(start)?, zone.to_timestamp(end)?));
+            }
+            Length::Days(length) => Span::new().try_days(length)?,
+            Length::Months(length) => Span::new().try_months(length)?,
+        };
+        let next = first.checked_add(span)?.to_zoned_datetime(zone.clone())?;
+        Ok((first.to_zoned_datetime(zone.clone())?, next.timestamp()))
+    }
+
+    /// The day on which the period that contains `day` begins.
+    pub(super) fn first_day(self, day: Date) -> Result<Date, jiff::Error> {
+        match self {
+            Length::Seconds(_) => Ok(day),
+            Length::Days(length) => {
+                day.checked_sub(i64::from(day.since(FIRST_DAY)?.get_days()).rem_euclid(length).days())
+            }
+            Length::Months(length) => {
+                let elapsed = (i64::from(day.year()) * 12 + i64::from(day.month()) - 1).rem_euclid(length);
+                day.first_of_month().checked_sub(elapsed.months())
+            }
+        }
+    }
+
     fn of(span: Span) -> Option<Length> {
         let months = i64::from(span.get_years()) * 12 + i64::from(span.get_months());
         let rest = span.years(0).months(0).to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
@@ -158,7 +201,7 @@ mod tests {
 
     #[test]
     fn periods_are_aligned_to_the_calendar() {
-        let time = "2026-08-13T22:47:09.5Z".parse::<Timestamp>().unwrap().try_into().unwrap();
+        let time = "2026-08-13T22:47:09.5Z".parse::<Timestamp>().unwrap();
         for (length, zone, id, end) in [
             ("1s", "UTC", "2026-08-13T22:47:09+00:00", "2026-08-13T22:47:10Z"),
             ("15m", "UTC", "2026-08-13T22:45:00+00:00", "2026-08-13T23:00:00Z"),
@@ -173,7 +216,10 @@ mod tests {
             ("1y", "UTC", "2026-01-01", "2027-01-01T00:00:00Z"),
         ] {
             let end = end.parse::<Timestamp>().unwrap().try_into().unwrap();
-            assert_eq!(period(length, zone).at(time).unwrap(), (id.to_owned(), end), "{length}");
+            let period = period(length, zone);
+            let interval = period.length.interval_at(&period.zone, time).unwrap();
+            assert_eq!((interval.id.as_str(), interval.end), (id, end), "{length}");
+            assert_eq!(period.to_string().parse::<Period>().unwrap().length, period.length);
         }
     }
 

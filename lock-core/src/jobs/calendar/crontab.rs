@@ -1,0 +1,70 @@
+//! Cron expressions, read as crontab(5) reads them.
+
+use croner::parser::{CronParser, FixedTimeRule, Year};
+use croner::{Cron, Weekday};
+use jiff::civil::{Date, date};
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan as _};
+
+use super::interval::{Interval, out_of_range};
+use crate::words::Result;
+
+/// A parsed cron expression.
+#[derive(Debug)]
+pub(super) struct Crontab(Cron);
+
+impl Crontab {
+    /// Parses an expression, or says what is wrong with it.
+    pub(super) fn parse(text: &str) -> Result<Crontab, String> {
+        let fields: Vec<_> = text.split_whitespace().collect();
+        let mut parser = CronParser::builder().sloppy_ranges(true).year(Year::Disallowed);
+        match fields.as_slice() {
+            [name] if name.eq_ignore_ascii_case("@reboot") => return Err("@reboot has no planned time".to_owned()),
+            [name] if name.starts_with('@') => {}
+            [time @ .., day, _, weekday] if (2..=3).contains(&time.len()) => {
+                // Cron looks only at the first character of a field, so `*/2` counts as unrestricted in both rules.
+                let is_star = |field: &&str| field.starts_with('*');
+                parser = parser.dom_and_dow(is_star(day) || is_star(weekday));
+                if !time.iter().any(is_star) {
+                    parser = parser.fixed_time_rule(FixedTimeRule::All);
+                }
+            }
+            _ => return Err(format!("it has {} fields instead of 5", fields.len())),
+        }
+        let crontab = Crontab(parser.build().parse(text).map_err(|error| match fields.len() {
+            1 => "the name is unknown".to_owned(),
+            _ => error.to_string().trim_end_matches('.').to_owned(),
+        })?);
+        // Dates and weekdays repeat after 28 years.
+        match date(2001, 1, 1).series(1.day()).take(28 * 366).any(|day| crontab.plans_day(day)) {
+            true => Ok(crontab),
+            false => Err("no such date exists".to_owned()),
+        }
+    }
+
+    /// The interval from the latest planned time at or before `time` to the next.
+    pub(super) fn interval_at(&self, zone: &TimeZone, time: Timestamp) -> Result<Interval> {
+        let time = Timestamp::from_second(time.as_second()).map_err(out_of_range)?.to_zoned_datetime(zone.clone());
+        let start = self.0.find_previous_occurrence(&time, true).map_err(out_of_range)?;
+        let end = self.0.find_next_occurrence(&time, false).map_err(out_of_range)?;
+        if [&start, &end].into_iter().all(|time| time.start_of_day().is_ok_and(|midnight| midnight == *time)) {
+            return Interval::of_days(&start, end.timestamp());
+        }
+        Interval::of_time(&start, end.timestamp())
+    }
+
+    pub(super) fn plans_day(&self, day: Date) -> bool {
+        let (pattern, month) = (&self.0.pattern, day.month() as u32);
+        let weekday = Weekday::from_days_from_sunday(day.weekday().to_sunday_zero_offset() as u32);
+        pattern.month_match(month).unwrap_or(false)
+            && pattern.day_match(day.year().into(), month, day.day() as u32, weekday).unwrap_or(false)
+    }
+
+    /// Whether a planned day has a start this many seconds after midnight.
+    pub(super) fn plans_second(&self, second: u32) -> bool {
+        let pattern = &self.0.pattern;
+        pattern.second_match(second % 60).unwrap_or(false)
+            && pattern.minute_match(second / 60 % 60).unwrap_or(false)
+            && pattern.hour_match(second / 3600).unwrap_or(false)
+    }
+}

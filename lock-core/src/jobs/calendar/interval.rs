@@ -1,0 +1,38 @@
+//! [`Interval`]: the time from one planned start to the next.
+
+use std::time::{Duration, SystemTime};
+
+use jiff::{Timestamp, ZonedDateTime};
+
+use crate::words::{Error, Result};
+
+/// One period of a schedule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::jobs) struct Interval {
+    /// The date if it consists of whole days, and otherwise its start time. Released versions compare only this.
+    pub(in crate::jobs) id: String,
+    pub(in crate::jobs) start: SystemTime,
+    pub(in crate::jobs) end: SystemTime,
+}
+
+impl Interval {
+    pub(super) fn of_days(start: &ZonedDateTime, end: Timestamp) -> Result<Interval> {
+        Interval::new(start.date().to_string(), start.timestamp(), end)
+    }
+
+    pub(super) fn of_time(start: &ZonedDateTime, end: Timestamp) -> Result<Interval> {
+        Interval::new(start.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string(), start.timestamp(), end)
+    }
+
+    fn new(id: String, start: Timestamp, end: Timestamp) -> Result<Interval> {
+        Ok(Interval { id, start: start.try_into().map_err(out_of_range)?, end: end.try_into().map_err(out_of_range)? })
+    }
+
+    pub(in crate::jobs) fn length(&self) -> Duration {
+        self.end.duration_since(self.start).unwrap_or_default()
+    }
+}
+
+pub(super) fn out_of_range(error: impl std::fmt::Display) -> Error {
+    Error::invalid_config(format!("cannot determine the period: {error}; check its length and the clock"))
+}

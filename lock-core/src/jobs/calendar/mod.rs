@@ -1,0 +1,11 @@
+//! When jobs are due: calendar periods, cron expressions and time zones. Nothing here reads a clock or a store.
+
+mod crontab;
+mod interval;
+mod period;
+mod schedule;
+mod zone;
+
+pub(super) use self::interval::Interval;
+pub use self::period::Period;
+pub use self::schedule::Schedule;

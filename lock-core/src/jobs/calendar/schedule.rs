@@ -1,0 +1,352 @@
+//! [`Schedule`]: the planned start times of a job.
+
+use std::fmt;
+use std::ops::Range;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use jiff::civil::{Date, date};
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan as _};
+use serde::{Deserialize, Deserializer};
+
+use super::crontab::Crontab;
+use super::interval::{Interval, out_of_range};
+use super::period::{Length, Period};
+use super::zone;
+use crate::jobs::record::RunRecord;
+use crate::words::{Error, Result};
+
+/// How early a start may be and still belong to the coming planned time.
+const EARLY_START_TOLERANCE: Duration = Duration::from_secs(5);
+
+/// The planned start times of a [`Job`](crate::Job): a cron expression or a [`Period`], in a time zone.
+///
+/// | Text | Planned times |
+/// |---|---|
+/// | `0 3 * * *`, `*/5 9-17 * * mon-fri` | as in crontab(5); Sunday is 0 or 7 |
+/// | `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly` | as in crontab(5) |
+/// | `*/10 * * * * *` | with six fields, the first is the second |
+/// | `30s`, `15m`, `1d` | the start of each [`Period`] |
+///
+/// A parsed schedule uses the host's time zone, as cron does, unless you call
+/// [`in_time_zone`](Schedule::in_time_zone). When the clocks change, an expression with a fixed time of day runs
+/// once: at the end of a skipped hour, or in the first pass of a repeated one. An expression whose minute or hour
+/// begins with `*` follows the clock.
+///
+/// ```
+/// # use lock_core as leasehold;
+/// # fn main() -> leasehold::Result<()> {
+/// let nightly = "0 3 * * *".parse::<leasehold::Schedule>()?.in_time_zone("Europe/Berlin")?;
+/// let first = nightly.next_after(std::time::UNIX_EPOCH)?;
+/// assert_eq!(first, std::time::UNIX_EPOCH + std::time::Duration::from_secs(2 * 3600));
+/// # Ok(()) }
+/// ```
+#[derive(Clone)]
+pub struct Schedule {
+    text: Arc<str>,
+    rule: Rule,
+    /// `None` for the host's zone.
+    zone: Option<TimeZone>,
+}
+
+#[derive(Clone)]
+enum Rule {
+    Every(Length),
+    Cron(Arc<Crontab>),
+}
+
+impl Schedule {
+    /// Sets the IANA time zone, such as `Europe/Berlin`, or `local` for the host's.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an unknown zone.
+    pub fn in_time_zone(self, name: &str) -> Result<Schedule> {
+        Ok(Schedule { zone: Some(zone::named(name)?), ..self })
+    }
+
+    /// Returns the IANA name of the time zone, or `None` if the host's zone has no name.
+    pub fn time_zone(&self) -> Option<String> {
+        self.zone().ok()?.iana_name().map(str::to_owned)
+    }
+
+    /// Returns the first planned time after `time`.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if `TZ` names an unknown zone, or `time` is thousands
+    /// of years away.
+    pub fn next_after(&self, time: SystemTime) -> Result<SystemTime> {
+        Ok(self.interval_at(time)?.end)
+    }
+
+    /// Returns the range from the planned time that a start at `time` belongs to, up to the next planned time.
+    ///
+    /// A start belongs to the latest planned time, or to the next one if it is early by at most 5 seconds and at
+    /// most a tenth of the time between the two.
+    ///
+    /// # Errors
+    ///
+    /// As [`next_after`](Schedule::next_after).
+    pub fn period_of_start(&self, time: SystemTime) -> Result<Range<SystemTime>> {
+        self.interval_of_start(time).map(|interval| interval.start..interval.end)
+    }
+
+    pub(in crate::jobs) fn interval_of_start(&self, time: SystemTime) -> Result<Interval> {
+        let latest = self.interval_at(time)?;
+        let early = latest.end.duration_since(time).unwrap_or_default();
+        if early <= EARLY_START_TOLERANCE.min(latest.length() / 10) { self.interval_at(latest.end) } else { Ok(latest) }
+    }
+
+    /// The interval that contains `time`.
+    pub(in crate::jobs) fn interval_at(&self, time: SystemTime) -> Result<Interval> {
+        let (zone, timestamp) = (self.zone()?, Timestamp::try_from(time).map_err(out_of_range)?);
+        let interval = match &self.rule {
+            Rule::Every(length) => length.interval_at(&zone, timestamp)?,
+            Rule::Cron(crontab) => crontab.interval_at(&zone, timestamp)?,
+        };
+        if interval.end <= time {
+            // The wall clock is in the second pass of a repeated hour, before a boundary that has already passed.
+            return self.interval_at(interval.end);
+        }
+        if self.zone.is_none() && interval.length() <= Duration::from_secs(3600) {
+            // A released `once_per` without a zone names the same interval in UTC, and must find the record.
+            let [start, end] = [interval.start, interval.end].map(Timestamp::try_from);
+            let start = start.map_err(out_of_range)?.to_zoned_datetime(TimeZone::UTC);
+            return Interval::of_time(&start, end.map_err(out_of_range)?);
+        }
+        Ok(interval)
+    }
+
+    /// True for a period, which does not say when in each interval the job is started.
+    pub(in crate::jobs) fn is_period(&self) -> bool {
+        matches!(self.rule, Rule::Every(_))
+    }
+
+    /// True if both plan the same wall clock times, however they are written: `@daily`, `0 0 * * *` or `1d`.
+    pub(in crate::jobs) fn has_same_times(&self, other: &Schedule) -> bool {
+        let mut days = date(2001, 1, 1).series(1.day()).take(4 * 366);
+        match (&self.rule, &other.rule) {
+            _ if self.text == other.text => true,
+            (Rule::Every(a), Rule::Every(b)) => a == b,
+            (a, b) => {
+                days.all(|day| a.plans_day(day) == b.plans_day(day))
+                    && (0..86_400).all(|second| a.plans_second(second) == b.plans_second(second))
+            }
+        }
+    }
+
+    /// The schedule that wrote this record, if the record names one.
+    pub(in crate::jobs) fn of_run(run: &RunRecord) -> Option<Schedule> {
+        let schedule: Schedule = run.schedule.as_ref()?.parse().ok()?;
+        Some(Schedule { zone: run.time_zone.as_ref().and_then(|name| zone::named(name).ok()), ..schedule })
+    }
+
+    /// Seconds east of UTC at this time.
+    pub(in crate::jobs) fn offset_at(&self, time: SystemTime) -> Option<i32> {
+        Some(self.zone().ok()?.to_offset(Timestamp::try_from(time).ok()?).seconds())
+    }
+
+    fn zone(&self) -> Result<TimeZone> {
+        self.zone.clone().map_or_else(zone::of_host, Ok)
+    }
+}
+
+impl Rule {
+    fn plans_day(&self, day: Date) -> bool {
+        match self {
+            Rule::Every(length) => length.first_day(day).is_ok_and(|first| first == day),
+            Rule::Cron(crontab) => crontab.plans_day(day),
+        }
+    }
+
+    fn plans_second(&self, second: u32) -> bool {
+        match self {
+            Rule::Every(Length::Seconds(length)) => i64::from(second) % length == 0,
+            Rule::Every(_) => second == 0,
+            Rule::Cron(crontab) => crontab.plans_second(second),
+        }
+    }
+}
+
+/// Keeps the period's time zone, which is UTC by default.
+impl From<Period> for Schedule {
+    fn from(period: Period) -> Schedule {
+        Schedule { text: period.to_string().into(), rule: Rule::Every(period.length), zone: Some(period.zone) }
+    }
+}
+
+impl FromStr for Schedule {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Schedule> {
+        if let Ok(period) = text.parse::<Period>() {
+            return Ok(Schedule { zone: None, ..period.into() });
+        }
+        let fields = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let parsed = match fields.len() {
+            ..=RunRecord::MAX_TEXT_BYTES => Crontab::parse(&fields),
+            _ => Err(format!("it is longer than {} bytes", RunRecord::MAX_TEXT_BYTES)),
+        };
+        let crontab = parsed.map_err(|why| {
+            let (start, why) = (text.chars().take(60).collect::<String>(), why.escape_debug().to_string());
+            Error::invalid_config(format!(
+                "invalid schedule {start:?}: {}; use a quoted cron expression such as '0 3 * * *', a name such as \
+                 @daily, or a period such as 15m",
+                why.replace("\\'", "'")
+            ))
+        })?;
+        Ok(Schedule { text: fields.into(), rule: Rule::Cron(Arc::new(crontab)), zone: None })
+    }
+}
+
+impl<'de> Deserialize<'de> for Schedule {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Schedule, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+    }
+}
+
+/// Writes the expression or the period, without the time zone.
+impl fmt::Display for Schedule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.text)
+    }
+}
+
+impl fmt::Debug for Schedule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Schedule").field("text", &self.text).field("time_zone", &self.time_zone()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn schedule(text: &str, zone: &str) -> Schedule {
+        text.parse::<Schedule>().unwrap().in_time_zone(zone).unwrap()
+    }
+
+    fn time(text: &str) -> SystemTime {
+        text.parse::<Timestamp>().unwrap().try_into().unwrap()
+    }
+
+    /// The IDs of the next periods.
+    fn ids(schedule: &Schedule, from: &str, count: usize) -> Vec<String> {
+        let first = schedule.interval_at(schedule.next_after(time(from)).unwrap()).ok();
+        let intervals = std::iter::successors(first, |last| schedule.interval_at(last.end).ok());
+        intervals.take(count).map(|interval| interval.id).collect()
+    }
+
+    #[test]
+    fn crontab_syntax_is_accepted() {
+        // From a Monday.
+        for (text, expected) in [
+            ("@daily", ["2027-03-02", "2027-03-03"]),
+            ("@midnight", ["2027-03-02", "2027-03-03"]),
+            ("@weekly", ["2027-03-07", "2027-03-14"]),
+            ("@annually", ["2028-01-01", "2029-01-01"]),
+            (" 0\t0 * * 7 ", ["2027-03-07", "2027-03-14"]),
+            ("0 0 * * 0", ["2027-03-07", "2027-03-14"]),
+            ("0 0 * Apr SUN", ["2027-04-04", "2027-04-11"]),
+            ("0 0 * * sat-sun", ["2027-03-06", "2027-03-07"]),
+            ("0 0 * * 6-7", ["2027-03-06", "2027-03-07"]),
+            ("00 00 29 02 *", ["2028-02-29", "2032-02-29"]),
+            ("0 0 3 * fri", ["2027-03-03", "2027-03-05"]),
+            ("0 0 */2 * tue", ["2027-03-09", "2027-03-23"]),
+            ("*/7 13 * * *", ["2027-03-01T13:00:00+00:00", "2027-03-01T13:07:00+00:00"]),
+            ("*/90 * * * *", ["2027-03-01T13:00:00+00:00", "2027-03-01T14:00:00+00:00"]),
+            ("23 0-23/2 * * *", ["2027-03-01T12:23:00+00:00", "2027-03-01T14:23:00+00:00"]),
+            ("*/2 * * * * *", ["2027-03-01T12:00:02+00:00", "2027-03-01T12:00:04+00:00"]),
+            ("15m", ["2027-03-01T12:15:00+00:00", "2027-03-01T12:30:00+00:00"]),
+        ] {
+            assert_eq!(ids(&schedule(text, "UTC"), "2027-03-01T12:00:00.5Z", 2), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn invalid_schedule_is_refused_in_one_line() {
+        let long = format!("{}0 * * * *", "0,".repeat(100));
+        for text in [
+            "",
+            "0 3 * *",
+            "0 3 * * * root",
+            "0 24 * * *",
+            "*/0 * * * *",
+            "0 0 30 2 *",
+            "@reboot",
+            "@often",
+            "7m",
+            "0 3 * * \u{1b}",
+            "0 3 * * é",
+            "0 0 3 * * * 2027",
+            &long,
+        ] {
+            let error = text.parse::<Schedule>().unwrap_err().to_string();
+            assert!(error.starts_with("invalid schedule \"") && error.contains("'0 3 * * *'"), "{error}");
+            assert!(!error.contains(char::is_control), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn clock_changes_follow_cron() {
+        let london = |text, from, count| ids(&schedule(text, "Europe/London"), from, count);
+        assert_eq!(london("30 1,5 * * *", "2027-03-27T12:00Z", 1), ["2027-03-28T02:00:00+01:00"]);
+        assert_eq!(
+            london("30 1 * * *", "2027-10-30T12:00Z", 2),
+            ["2027-10-31T01:30:00+01:00", "2027-11-01T01:30:00+00:00"]
+        );
+        assert_eq!(
+            london("30 * * * *", "2027-10-31T00:00Z", 2),
+            ["2027-10-31T01:30:00+01:00", "2027-10-31T01:30:00+00:00"]
+        );
+    }
+
+    #[test]
+    fn every_time_is_in_the_interval_that_it_maps_to() {
+        for (zone, changes) in [
+            ("Europe/London", ["2027-03-27T22:00Z", "2027-10-30T22:00Z"]),
+            ("America/Santiago", ["2025-04-06T00:00Z", "2025-09-07T00:00Z"]),
+            ("Australia/Lord_Howe", ["2027-04-03T12:00Z", "2027-10-02T12:00Z"]),
+        ] {
+            for text in ["30 1 * * *", "15 0-3 * * *", "@daily", "*/20 * * * *", "0,45 1,2 * * *", "80m", "1h"] {
+                let schedule = schedule(text, zone);
+                for now in changes.iter().flat_map(|from| (0..36).map(|at| time(from) + Duration::from_secs(600 * at)))
+                {
+                    let interval = schedule.interval_at(now).unwrap();
+                    assert!(now < interval.end, "{text} in {zone} at {now:?}: {interval:?}");
+                    if !schedule.is_period() {
+                        assert_eq!(schedule.interval_at(interval.start).unwrap(), interval, "{text} in {zone}");
+                        assert_eq!(schedule.interval_at(interval.end).unwrap().start, interval.end, "{text} in {zone}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn slightly_early_start_belongs_to_the_next_planned_time() {
+        for (text, start, planned) in [
+            ("0 3 * * *", "2027-03-02T02:59:55Z", "2027-03-02T03:00:00Z"),
+            ("0 3 * * *", "2027-03-02T02:59:54Z", "2027-03-01T03:00:00Z"),
+            ("0 3 * * *", "2027-03-02T14:00:00Z", "2027-03-02T03:00:00Z"),
+            ("2s", "2027-03-02T00:00:01Z", "2027-03-02T00:00:00Z"),
+            ("2s", "2027-03-02T00:00:01.9Z", "2027-03-02T00:00:02Z"),
+        ] {
+            assert_eq!(schedule(text, "UTC").period_of_start(time(start)).unwrap().start, time(planned), "{start}");
+        }
+    }
+
+    #[test]
+    fn spelling_does_not_distinguish_schedules() {
+        let same = |a, b| schedule(a, "UTC").has_same_times(&schedule(b, "UTC"));
+        for (a, b) in [("@daily", "1d"), ("*/5 * * * *", "5m"), ("0 3 * * 7", "0 3 * * sun"), ("0 0 * * 1", "1w")] {
+            assert!(same(a, b), "{a} and {b}");
+        }
+        for (a, b) in [("0 3 * * *", "0 3 * * 1-5"), ("0 3 * * *", "0 3 1-30 * *"), ("@daily", "12h"), ("1d", "1w")] {
+            assert!(!same(a, b), "{a} and {b}");
+        }
+    }
+}

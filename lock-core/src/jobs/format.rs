@@ -1,0 +1,136 @@
+//! The stored text that lists a job's recent runs, and which of them it keeps.
+//!
+//! The text is JSON: `{"format":1,"runs":[…],"missed":[…]}`, with the runs in the order in which they started.
+//! Version 0.1.0 ignores `missed` and the fields of a record that it does not know, and drops them when it writes.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::record::{RunOutcome, RunRecord};
+use crate::contract::StoredRuns;
+use crate::words::{Error, LockName, Result};
+
+const FORMAT: u32 = 1;
+/// The number of missed runs that are remembered for each schedule.
+const MISSED_KEPT: usize = 16;
+
+#[derive(Serialize, Deserialize)]
+struct Stored<R> {
+    format: u32,
+    runs: Vec<R>,
+    /// Missed runs, each with its position among all records. In `runs`, version 0.1.0 would refuse their outcome.
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    missed: Vec<(usize, R)>,
+}
+
+/// Parses the text of the job `name`. A text that cannot be read never counts as "not run yet".
+pub(super) fn decode(name: &LockName, text: &str) -> Result<Vec<RunRecord>> {
+    #[derive(Deserialize)]
+    struct Version {
+        format: u32,
+    }
+    let why = match serde_json::from_str(text) {
+        Ok(Version { format }) if format != FORMAT => format!("they have format {format}; upgrade leasehold"),
+        _ => match serde_json::from_str(text) {
+            Ok(Stored { mut runs, missed, .. }) => {
+                missed.into_iter().for_each(|(at, run)| runs.insert(at.min(runs.len()), run));
+                return Ok(runs);
+            }
+            Err(error) => format!("{error}; delete them in the store"),
+        },
+    };
+    Err(Error::unexpected_reply(format!("cannot read the run records of \"{name}\": {why}")))
+}
+
+/// Encodes the most recent runs of each schedule that fit; `None` if there are none.
+pub(super) fn encode(runs: &[RunRecord]) -> Option<String> {
+    let mut runs: Vec<_> = runs.iter().collect();
+    while let Some(group) = largest_group(&runs, |run| if is_missed(run) { MISSED_KEPT } else { RunRecord::KEPT }) {
+        evict(&mut runs, &group);
+    }
+    while !runs.is_empty() {
+        let missed = runs.iter().copied().enumerate().filter(|(_, run)| is_missed(run)).collect();
+        let started = runs.iter().copied().filter(|run| !is_missed(run)).collect();
+        let text = serde_json::to_string(&Stored { format: FORMAT, runs: started, missed }).ok()?;
+        if text.len() <= StoredRuns::MAX_BYTES {
+            return Some(text);
+        }
+        let group = largest_group(&runs, |_| 0)?;
+        evict(&mut runs, &group);
+    }
+    None
+}
+
+fn is_missed(run: &RunRecord) -> bool {
+    run.outcome == RunOutcome::Missed
+}
+
+/// The positions of the largest group of records that exceeds its limit. Each schedule has one group for its runs and
+/// one for its missed runs, so that a frequent schedule or a long outage evicts nothing else.
+fn largest_group(runs: &[&RunRecord], limit: impl Fn(&RunRecord) -> usize) -> Option<Vec<usize>> {
+    let mut groups = BTreeMap::<_, Vec<usize>>::new();
+    for (at, run) in runs.iter().enumerate() {
+        groups.entry((run.schedule.as_deref(), is_missed(run))).or_default().push(at);
+    }
+    let too_large = groups.into_values().filter(|group| group.len() > limit(runs[group[0]]));
+    too_large.max_by_key(|group| (group.len(), Reverse(group[0])))
+}
+
+/// Removes the oldest record of a group, but keeps the last success while there is an alternative.
+fn evict(runs: &mut Vec<&RunRecord>, group: &[usize]) {
+    let last_success = group.iter().rfind(|at| runs[**at].outcome == RunOutcome::Succeeded);
+    runs.remove(if last_success == group.first() && group.len() > 2 { group[1] } else { group[0] });
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const TEXT: &str = r#"{"format":1,"runs":[{"period":"2026-03-29","attempt":2,"holder":"00000000000000000000000000000007","token":41,"host":"web-1","pid":9,"outcome":"failed","reason":"exit code 3","started_ms":1774749600000,"duration_ms":1500,"period_end_ms":1774828800000}]}"#;
+
+    #[test]
+    fn the_stored_format_is_kept() {
+        let runs = decode(&LockName::new("job").unwrap(), TEXT).unwrap();
+        assert_eq!((runs[0].outcome, runs[0].duration()), (RunOutcome::Failed, Some(Duration::from_millis(1500))));
+        assert_eq!(encode(&runs).unwrap(), TEXT);
+    }
+
+    #[test]
+    fn a_damaged_or_newer_text_is_an_error() {
+        let name = LockName::new("job").unwrap();
+        assert!((0..TEXT.len()).all(|cut| decode(&name, &TEXT[..cut]).is_err()));
+        let newer = decode(&name, r#"{"format":2,"periods":{}}"#).unwrap_err().to_string();
+        assert!(newer.contains("format 2; upgrade"), "{newer}");
+    }
+
+    #[test]
+    fn the_oldest_runs_are_dropped_to_stay_within_the_limits() {
+        let name = LockName::new("job").unwrap();
+        let one = decode(&name, TEXT).unwrap().remove(0);
+        for (host_bytes, kept) in [(5, RunRecord::KEPT), (10_000, 5)] {
+            let run = |attempt| RunRecord { attempt, host: "h".repeat(host_bytes), ..one.clone() };
+            let runs: Vec<_> = (0..100).map(run).collect();
+            assert_eq!(decode(&name, &encode(&runs).unwrap()).unwrap(), runs[100 - kept..]);
+        }
+    }
+
+    #[test]
+    fn frequent_schedule_and_missed_runs_evict_no_other_records() {
+        let name = LockName::new("job").unwrap();
+        let one = decode(&name, TEXT).unwrap().remove(0);
+        let run = |schedule: &str, outcome| RunRecord { schedule: Some(schedule.to_owned()), outcome, ..one.clone() };
+        let mut runs = vec![run("1d", RunOutcome::Failed), run("5m", RunOutcome::Succeeded)];
+        runs.extend((0..100).flat_map(|_| [run("5m", RunOutcome::Failed), run("5m", RunOutcome::Missed)]));
+        let text = encode(&runs).unwrap();
+        let kept = decode(&name, &text).unwrap();
+        assert_eq!((&kept[..2], kept.len()), (&runs[..2], 1 + RunRecord::KEPT + MISSED_KEPT));
+        assert!(kept.ends_with(&runs[runs.len() - 2 * MISSED_KEPT..]));
+
+        let stored: serde_json::Value = serde_json::from_str(&text).unwrap();
+        assert!(stored["runs"].as_array().unwrap().iter().all(|run| run["outcome"] != "missed"));
+    }
+}

@@ -1,0 +1,149 @@
+//! [`Job::repeat`]: starts each planned run, without cron.
+
+use std::fmt::Display;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use super::calendar::Schedule;
+use super::job::{Job, Plan};
+use super::run::Run;
+use super::work::OnLoss;
+use crate::locks::{Guard, MaybeRan};
+use crate::runtime;
+use crate::words::{Error, ErrorKind, Result};
+
+/// A clock that is set back further than this was wrong, and its planned times are not waited for.
+const MAX_CLOCK_STEP: Duration = Duration::from_secs(3 * 3600);
+
+impl<G: Guard> Job<G> {
+    /// Makes [`repeat`](Job::repeat) begin with the latest planned time instead of the next one, so that a run that
+    /// was missed while all hosts were down takes place late. A new job therefore runs at once.
+    #[must_use]
+    pub fn catch_up(mut self) -> Self {
+        self.catches_up = true;
+        self
+    }
+
+    /// Runs `work` at each planned time that no other host runs, with [retries](Job::retry) if they are enabled, until
+    /// the handle is closed. Failed runs, missed runs and outages are logged as warnings, and do not end the loop.
+    ///
+    /// Each run is a task of its own, which is cancelled only if its lease is lost.
+    /// [`Locks::close`](crate::Locks::close) waits for a run in progress, and this future then returns `Ok`.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// # async fn build_report(_: &str) -> std::io::Result<()> { Ok(()) }
+    /// let job = locks.lock("nightly-report").on_schedule("0 3 * * *".parse()?);
+    /// let reports = tokio::spawn(job.repeat(|run| async move { build_report(run.period()).await }));
+    /// // At shutdown:
+    /// locks.close().await;
+    /// reports.await??;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`tick`](Job::tick); or [`InvalidConfig`](ErrorKind::InvalidConfig) for an invalid setting of the lock.
+    ///
+    /// # Panics
+    ///
+    /// A panic of `work` is recorded as a failure, and resumed.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future starts no further run; one in progress continues. A run that is being started may show as
+    /// abandoned, which closing the handle avoids.
+    pub fn repeat<F, W, E>(&self, work: F) -> impl Future<Output = Result<()>> + use<G, F, W, E>
+    where
+        F: FnMut(Arc<Run<G>>) -> W,
+        W: Future<Output = Result<(), E>> + Send + 'static,
+        E: Display + Send + 'static,
+    {
+        let (mut job, mut work) = (self.clone(), Box::new(work));
+        async move {
+            let mut ticked = job.tick().await;
+            while ticked.is_ok() {
+                let ended = job.run_in_task(&mut *work, OnLoss::Cancel).await;
+                if !job.should_retry(ended)? {
+                    ticked = job.tick().await;
+                }
+            }
+            ticked.or_else(|error| if error.kind() == ErrorKind::Closed { Ok(()) } else { Err(error) })
+        }
+    }
+
+    /// Waits until the next planned time, and makes it the [start time](Job::started_at) of this job. It is the
+    /// step of a custom loop around [`start`](Job::start) or [`run_once`](Job::run_once).
+    ///
+    /// It returns at once if a planned time has passed since the last tick. After a longer gap, it returns once for
+    /// the last period that is over, so that a start records it as missed. From the first tick on, a job
+    /// [per period](crate::Lock::once_per) behaves like one [on a schedule](crate::Lock::on_schedule).
+    ///
+    /// # Errors
+    ///
+    /// [`Closed`](ErrorKind::Closed) once the handle is closed; [`InvalidConfig`](ErrorKind::InvalidConfig) for a job
+    /// without a schedule; [`InvalidName`](ErrorKind::InvalidName) or [`TooWeak`](ErrorKind::TooWeak) as for a start.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    pub async fn tick(&mut self) -> Result<()> {
+        let (Plan::Schedule(schedule) | Plan::Period(schedule)) = self.plan.clone() else {
+            return Err(Error::invalid_config("a job for one ID cannot be repeated; use on_schedule or once_per"));
+        };
+        let engine = self.run_log()?.engine;
+        let mut latest = engine.clock.wall_time();
+        let mut next = self.next_time(&schedule, latest)?;
+        latest = latest.max(self.started_at.unwrap_or(latest));
+        loop {
+            drop(engine.admit()?);
+            let now = engine.clock.wall_time();
+            if now >= next {
+                break;
+            }
+            if now + MAX_CLOCK_STEP < latest {
+                (latest, next) = (now, schedule.next_after(now)?);
+            }
+            tokio::select! {
+                () = runtime::on_any_runtime(engine.clock.sleep_towards(next)) => {}
+                () = engine.closing() => {}
+            }
+        }
+        self.lock.ignore_default_wait();
+        (self.plan, self.started_at) = (Plan::Schedule(schedule), Some(next));
+        Ok(())
+    }
+
+    fn next_time(&self, schedule: &Schedule, now: SystemTime) -> Result<SystemTime> {
+        let current = schedule.interval_at(now)?;
+        let Some(last) = self.started_at else { return Ok(if self.catches_up { now } else { current.end }) };
+        let next = schedule.interval_of_start(last)?.end;
+        if next >= current.start {
+            return Ok(next);
+        }
+        Ok(next.max(schedule.interval_at(current.start - Duration::from_millis(1))?.start))
+    }
+
+    /// Logs how an attempt of the loop ended. Returns true if its period may need another.
+    pub(crate) fn should_retry<E: Display>(&self, ended: Result<MaybeRan<Result<(), E>>>) -> Result<bool> {
+        let name = self.lock.name()?;
+        match ended {
+            Ok(MaybeRan::Skipped | MaybeRan::Ran(Ok(()))) => Ok(false),
+            Ok(MaybeRan::Ran(Err(error))) => {
+                tracing::warn!(%name, %error, "a scheduled run failed");
+                Ok(self.retries)
+            }
+            Err(error) => match error.kind() {
+                ErrorKind::InvalidName | ErrorKind::InvalidConfig | ErrorKind::TooWeak => Err(error),
+                ErrorKind::Closed | ErrorKind::Cancelled => Ok(false),
+                kind => {
+                    tracing::warn!(%name, %error, "a scheduled run was missed or stopped");
+                    Ok(self.retries && kind == ErrorKind::Lost)
+                }
+            },
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The forms of [`Job::run_once`]: start a run, supervise its work, and record the outcome on every path.
+//!
+//! As for locks, the work's future is stored once and its closure is boxed, so a job adds a constant to its size.
+
+use std::future::Future;
+use std::mem::ManuallyDrop;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+use tracing::Instrument as _;
+
+use super::job::Job;
+use super::run::{Run, Start};
+use crate::locks::leases::{Ended, HasLeases as _};
+use crate::locks::scoped::{SharedGuard, conclude};
+use crate::locks::{Guard, MaybeRan};
+use crate::runtime;
+use crate::words::Result;
+
+/// What happens to work whose lease is lost.
+#[derive(Clone, Copy)]
+pub(super) enum OnLoss {
+    Cancel,
+    Finish,
+}
+
+impl<G: Guard> Job<G> {
+    /// Runs `work` unless the period has a run, records its outcome and releases the lock. Each call makes at most
+    /// one attempt.
+    ///
+    /// An `Err` from `work`, a panic and a lost lease are recorded as failures. Work that cannot fail ends with
+    /// `Ok::<_, Infallible>(())`. If the lease is lost, `work` is dropped at its current await point. **That does not
+    /// stop blocking work, tasks, processes or requests that it has started**; for those, use
+    /// [`run_to_completion`](Job::run_to_completion).
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Job::start) and [`Lock::run`](crate::Lock::run).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the run may be recorded as started, and then shows as abandoned.
+    pub fn run_once<T, E>(
+        &self,
+        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
+    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> {
+        run_if_started(|| self.start().map(|start| start.map(Some)), Box::new(work), MaybeRan::from)
+    }
+
+    /// Like [`run_once`](Job::run_once), but also skips the work, without waiting, if the lock is held.
+    ///
+    /// # Errors
+    ///
+    /// As [`try_start`](Job::try_start) and [`Lock::run`](crate::Lock::run).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`run_once`](Job::run_once).
+    pub fn run_or_skip<T, E>(
+        &self,
+        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
+    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> {
+        run_if_started(|| self.try_start(), Box::new(work), MaybeRan::from)
+    }
+
+    /// Like [`run_once`](Job::run_once), but returns `None` if the period was skipped.
+    #[deprecated(since = "0.1.1", note = "use `run_once`, whose result warns if the work's error is ignored")]
+    pub fn run<T, E>(
+        &self,
+        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
+    ) -> impl Future<Output = Result<Option<Result<T, E>>>> {
+        run_if_started(|| self.start().map(|start| start.map(Some)), Box::new(work), std::convert::identity)
+    }
+
+    /// Like [`run_or_skip`](Job::run_or_skip), but returns `None` if the work was skipped.
+    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, whose result warns if the work's error is ignored")]
+    pub fn try_run<T, E>(
+        &self,
+        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
+    ) -> impl Future<Output = Result<Option<Result<T, E>>>> {
+        run_if_started(|| self.try_start(), Box::new(work), std::convert::identity)
+    }
+
+    /// Like [`run_once`](Job::run_once), but the future does not borrow `self`, so it fits `tokio::spawn` and
+    /// `select!`.
+    ///
+    /// # Errors
+    ///
+    /// As [`run_once`](Job::run_once).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`run_once`](Job::run_once).
+    pub fn run_owned<F, W, T, E>(
+        &self,
+        work: F,
+    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> + use<G, F, W, T, E>
+    where
+        F: FnOnce(Arc<Run<G>>) -> W,
+        W: Future<Output = Result<T, E>>,
+    {
+        let (job, work) = (self.clone(), Box::new(work));
+        async move {
+            let Start::Started(run) = job.start().await? else { return Ok(MaybeRan::Skipped) };
+            let run = SharedGuard::new(run);
+            let ended = run.0.supervise(pin!(async { (*work)(run.0.clone()).await }), OnLoss::Cancel).await;
+            run.0.conclude(ended).await.map(MaybeRan::Ran)
+        }
+    }
+
+    /// Like [`run_once`](Job::run_once), but runs `work` in a task that holds the lock until the work has ended,
+    /// like [`Lock::run_to_completion`](crate::Lock::run_to_completion). The work is never cancelled.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Job::start) and [`Lock::run_to_completion`](crate::Lock::run_to_completion).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`start`](Job::start) until the work has started. After that, dropping the future only discards the output.
+    pub fn run_to_completion<F, W, T, E>(
+        &self,
+        work: F,
+    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> + Send + use<G, F, W, T, E>
+    where
+        F: FnOnce(Arc<Run<G>>) -> W + Send + 'static,
+        W: Future<Output = Result<T, E>> + Send + 'static,
+        T: Send + 'static,
+        E: Send + 'static,
+    {
+        let (job, work) = (self.clone(), Box::new(work));
+        async move { job.run_in_task(|run| async move { (*work)(run).await }, OnLoss::Finish).await }
+    }
+
+    /// Starts a run, and waits for its work in a task that [`Locks::close`](crate::Locks::close) waits for too.
+    pub(super) async fn run_in_task<W, T, E>(
+        &self,
+        work: impl FnOnce(Arc<Run<G>>) -> W,
+        on_loss: OnLoss,
+    ) -> Result<MaybeRan<Result<T, E>>>
+    where
+        W: Future<Output = Result<T, E>> + Send + 'static,
+        T: Send + 'static,
+        E: Send + 'static,
+    {
+        let runtime = runtime::for_work()?;
+        // Keeps `close` from finishing between the grant and the start of the task.
+        let admitted = self.lock.owner().engine().admit()?;
+        let Start::Started(run) = self.start().await? else { return Ok(MaybeRan::Skipped) };
+        let run = SharedGuard::new(run);
+        let work = Box::pin(work(run.0.clone()));
+        let task = self.spawn(&runtime, run, work, on_loss);
+        drop(admitted);
+        runtime::join(task).await?.map(MaybeRan::Ran)
+    }
+
+    fn spawn<T: Send + 'static, E: Send + 'static>(
+        &self,
+        runtime: &Handle,
+        run: SharedGuard<Run<G>>,
+        mut work: Pin<Box<impl Future<Output = Result<T, E>> + Send + 'static>>,
+        on_loss: OnLoss,
+    ) -> JoinHandle<Result<Result<T, E>>> {
+        let task = async move {
+            // A runtime that shuts down drops this task but not its blocking work, so the lock must stay held.
+            let run = ManuallyDrop::new(run);
+            let ended = run.0.supervise(work.as_mut(), on_loss).await;
+            drop(work);
+            ManuallyDrop::into_inner(run).0.conclude(ended).await
+        };
+        self.lock.owner().spawn(runtime, task.in_current_span())
+    }
+}
+
+async fn run_if_started<G: Guard, S: Future<Output = Result<Option<Start<G>>>>, T, E, R>(
+    start: impl FnOnce() -> S,
+    work: Box<impl AsyncFnOnce(&Run<G>) -> Result<T, E>>,
+    wrap: fn(Option<Result<T, E>>) -> R,
+) -> Result<R> {
+    let Some(Start::Started(run)) = start().await? else { return Ok(wrap(None)) };
+    let ended = run.supervise(pin!(async { (*work)(&run).await }), OnLoss::Cancel).await;
+    Ok(wrap(Some(run.conclude(ended).await?)))
+}
+
+/// How a run's work ended, and whether it succeeded if it ran to its end.
+pub(crate) struct Supervised<T, E>(Ended<Result<T, E>>, Option<bool>);
+
+impl<G: Guard> Run<G> {
+    async fn supervise<T, E>(
+        &self,
+        work: Pin<&mut impl Future<Output = Result<T, E>>>,
+        on_loss: OnLoss,
+    ) -> Supervised<T, E> {
+        let (leases, mut succeeded) = (self.leases(), None);
+        let ended = {
+            let work = pin!(work.inspect(|output| succeeded = Some(output.is_ok())));
+            match on_loss {
+                OnLoss::Cancel => leases.run(work).await,
+                OnLoss::Finish => leases.run_to_completion(work).await,
+            }
+        };
+        Supervised(ended, succeeded)
+    }
+
+    #[cfg(feature = "blocking")]
+    pub(crate) fn supervise_blocking<T, E>(&self, work: impl FnOnce() -> Result<T, E>) -> Supervised<T, E> {
+        let mut succeeded = None;
+        let ended = self.leases().run_blocking(|| {
+            let output = work();
+            succeeded = Some(output.is_ok());
+            output
+        });
+        Supervised(ended, succeeded)
+    }
+
+    /// Records how the work ended, releases the locks, and passes on the work's result or panic.
+    pub(crate) async fn conclude<T, E>(&self, Supervised(ended, succeeded): Supervised<T, E>) -> Result<Result<T, E>> {
+        // The work's error is not stored, because its text may contain secrets.
+        let record = match (succeeded, &ended) {
+            (Some(true), _) => Some(self.succeeded()),
+            (Some(false), _) => Some(self.failed("the work returned an error")),
+            (None, Ok(_)) => Some(self.failed("the work panicked")),
+            (None, Err(lost)) if lost.may_have_taken_effect() => Some(self.failed("the lease was lost")),
+            (None, Err(_)) => self.replaced.clone(),
+        };
+        conclude(ended, Box::pin(self.end(record)).await)
+    }
+}
