@@ -1,8 +1,10 @@
 //! The command on Redis.
 
-use lock_testkit::{RedisServer, free_port, redlock_url};
+use std::time::Duration;
 
-use crate::place::{Place, patient};
+use lock_testkit::{Inconclusive, Proxy, RedisServer, conclude, free_port, redlock_url, until};
+
+use crate::place::{Place, Running, patient};
 use crate::servers;
 
 fn url(redis: &RedisServer) -> String {
@@ -76,10 +78,8 @@ fn the_wait_covers_a_store_that_is_down_at_the_start() {
     ];
     let waiting = commands.map(|args| {
         let said = std::fs::File::create(place.path(args[0])).unwrap();
-        let running = crate::place::Running::begin_saying(&mut place.leasehold(&[&["-v"], args].concat()), said.into());
-        lock_testkit::until("a failed connection", || {
-            place.read(args[0]).contains("waiting for the store").then_some(())
-        });
+        let running = Running::begin_saying(&mut place.leasehold(&[&["-v"], args].concat()), said.into());
+        until("a failed connection", || place.read(args[0]).contains("waiting for the store").then_some(()));
         running
     });
     assert_eq!(place.say(&["run", "--wait", "200ms", "a", "--", "true"]).code, Some(69));
@@ -92,10 +92,10 @@ fn waiters_and_candidates_outlast_a_restart_and_a_refused_login() {
     let mut redis =
         RedisServer::start(&[PERSISTENT, &["--user", "app", "on", ">secret", "~*", "&*", "+@all"]].concat());
     let place = Place::at(url(&redis).replace("redis://", "redis://app:secret@"));
-    let logs = |log: &str, text: &str| lock_testkit::until(text, || place.read(log).contains(text).then_some(()));
+    let logs = |log: &str, text: &str| until(text, || place.read(log).contains(text).then_some(()));
     let start = |args: &[&str]| {
         let log = std::fs::File::create(place.path(args[0])).unwrap();
-        crate::place::Running::begin_saying(&mut place.leasehold(&[&["-v"], args].concat()), log.into())
+        Running::begin_saying(&mut place.leasehold(&[&["-v"], args].concat()), log.into())
     };
     let holder = place.say(&["acquire", "--ttl", "1h", "demo"]).out;
     let standby = start(&["elect", "demo", "true"]);
@@ -110,8 +110,43 @@ fn waiters_and_candidates_outlast_a_restart_and_a_refused_login() {
     redis.kill();
     logs("wait", "waiting for the store");
     redis.start_again();
-    lock_testkit::until("the release", || {
+    until("the release", || {
         (place.say(&["release", "demo", "--holder", holder.trim()]).code != Some(69)).then_some(())
     });
     assert_eq!([standby.end().code, observer.end().code], [Some(0); 2], "{}", place.read("elect"));
+}
+
+#[test]
+fn a_signal_while_the_start_is_recorded_leaves_the_period_to_other_hosts() {
+    conclude(|| {
+        let redis = RedisServer::start(&[]);
+        let (place, proxy) = (Place::at(url(&redis)), Proxy::to(redis.port()));
+        let store = patient(format!("redis://127.0.0.1:{}", proxy.port()));
+        std::fs::write(place.path("profile"), format!("[locks.a]\nurl = '{store}'\ncall-timeout = '1m'")).unwrap();
+        let logs = |text: &str| until(text, || place.read("log").contains(text).then_some(()));
+        let status = || place.say(&["status", "--json", "job"]).json();
+        let holder = place.say(&["acquire", "--ttl", "1h", "job"]).out;
+        let log = std::fs::File::create(place.path("log")).unwrap();
+        let options = ["-v", "--config", "profile", "--ttl", "1h", "--once-for", "today", "job"];
+        let running = place.run_saying(&options, "exec sleep 600", log.into());
+        logs("waiting name=job");
+
+        // The delay leaves time to hold back the reply to the write of the record.
+        proxy.delay(Duration::from_millis(400));
+        assert_eq!(place.say(&["release", "job", "--holder", holder.trim()]).code, Some(0));
+        until("the record", || status()["runs"].get(0).cloned());
+        proxy.hold();
+        running.signal(rustix::process::Signal::TERM);
+        logs("received a signal");
+        let is_late = place.read("log").split("received a signal").next().unwrap().contains("phase=Running");
+        proxy.delay(Duration::ZERO);
+        proxy.forward();
+        let code = running.end().code;
+        if is_late {
+            return Err(Inconclusive("the reply arrived before it could be held back".into()));
+        }
+        let (status, log) = (status(), place.read("log"));
+        assert!(code == Some(143) && status["held"] == false && status["runs"][0].is_null(), "{status}: {log}");
+        Ok(())
+    });
 }
