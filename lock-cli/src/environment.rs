@@ -2,10 +2,11 @@
 
 use std::env::var_os;
 
-use leasehold::{Holder, LockName, Sequencer};
+use leasehold::{Holder, LockName, Run, Sequencer};
 
 use crate::failure::Failure;
 use crate::holding::Holding;
+use crate::output;
 use crate::supervise::Job;
 
 /// The name that the command holds; of several the first.
@@ -22,8 +23,10 @@ pub(crate) const SEQUENCER: &str = "LEASEHOLD_SEQUENCER";
 /// The URL of its store, without secrets. It selects nothing: a nested command only warns if it falls back to
 /// another store.
 pub(crate) const OUTER_STORE: &str = "LEASEHOLD_OUTER_STORE";
-/// The period of a scheduled job. Nested commands inherit it.
+/// The period of a scheduled job, its planned time and the number of its attempt. Nested commands inherit them.
 const PERIOD: &str = "LEASEHOLD_PERIOD";
+const SCHEDULED_TIME: &str = "LEASEHOLD_SCHEDULED_TIME";
+const ATTEMPT: &str = "LEASEHOLD_ATTEMPT";
 /// The proofs of all leases that the command runs under, also those of the commands around it, with
 /// spaces between.
 const HELD: &str = "LEASEHOLD_HELD";
@@ -32,7 +35,10 @@ const HELD: &str = "LEASEHOLD_HELD";
 pub(crate) fn describe(holding: &Holding, job: Job) -> Job {
     let (lease, own) = (holding.first(), holding.sequencers());
     let job = job.env(NAME, lease.name().as_str()).env(HOLDER, lease.holder().to_string());
-    let job = holding.period().into_iter().fold(job, |job, period| job.env(PERIOD, period));
+    let of_run = holding.run().map(Run::record).into_iter().flat_map(|run| {
+        let planned = run.scheduled_time().map(|time| output::format_time(time, run.time_zone.as_deref()));
+        [(PERIOD, Some(run.period.clone())), (SCHEDULED_TIME, planned), (ATTEMPT, Some(run.attempt.to_string()))]
+    });
     let first = own.first();
     let exclusive = first.map(Sequencer::token).filter(|token| !token.is_shared());
     let variables = [
@@ -42,9 +48,11 @@ pub(crate) fn describe(holding: &Holding, job: Job) -> Job {
         (HELD, Some(join(own.iter().chain(&held())))),
     ];
     // Without a value they are removed: an outer command may have set them, for another name.
-    variables.into_iter().fold(job, |job, (variable, value)| match value.filter(|value| !value.is_empty()) {
-        Some(value) => job.env(variable, value),
-        None => job.env_remove(variable),
+    variables.into_iter().chain(of_run).fold(job, |job, (variable, value)| {
+        match value.filter(|value| !value.is_empty()) {
+            Some(value) => job.env(variable, value),
+            None => job.env_remove(variable),
+        }
     })
 }
 

@@ -10,6 +10,8 @@ use leasehold::{Error, ErrorKind};
 pub(crate) mod status {
     /// There was nothing to break.
     pub(crate) const NOTHING_DONE: u8 = 1;
+    /// A job is unknown, or failed its check.
+    pub(crate) const CHECK_FAILED: u8 = 1;
     /// The command line is not accepted.
     pub(crate) const USAGE: u8 = 64;
     /// The store cannot be reached.
@@ -89,6 +91,11 @@ impl Failure {
     /// The line for people; empty if there is none.
     pub(crate) fn message(&self) -> &str {
         &self.message
+    }
+
+    /// The number of the exit status.
+    pub(crate) fn code(&self) -> u8 {
+        self.status
     }
 
     /// The exit status.

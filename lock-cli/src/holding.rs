@@ -30,8 +30,8 @@ pub(crate) trait AnyGuard {
     /// Waives the time for which the name is to be held at least.
     fn free_at_once(&self);
 
-    /// The period, if this is the run of a scheduled job.
-    fn job_period(&self) -> Option<&str> {
+    /// Itself, if this is the run of a scheduled job.
+    fn as_run(&self) -> Option<&Run> {
         None
     }
 
@@ -76,8 +76,8 @@ impl AnyGuard for Run {
         self.guard().free_at_once();
     }
 
-    fn job_period(&self) -> Option<&str> {
-        Some(self.period())
+    fn as_run(&self) -> Option<&Run> {
+        Some(self)
     }
 
     fn give_back(self: Box<Self>, work: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
@@ -106,7 +106,7 @@ impl Holding {
 
     /// The leases.
     pub(crate) fn leases(&self) -> Leases {
-        Leases::new(self.0.iter().map(|guard| guard.lease()).collect())
+        Leases::new(self.guards().map(AnyGuard::lease).collect())
     }
 
     /// The lease of NAME.
@@ -114,9 +114,15 @@ impl Holding {
         self.0.first().expect("BUG: a command holds a name").lease()
     }
 
-    /// The period of a scheduled job.
-    pub(crate) fn period(&self) -> Option<&str> {
-        self.0.first()?.job_period()
+    /// The run of a scheduled job.
+    pub(crate) fn run(&self) -> Option<&Run> {
+        self.0.first()?.as_run()
+    }
+
+    /// One guard per name. A run holds its further names itself.
+    fn guards(&self) -> impl Iterator<Item = &dyn AnyGuard> {
+        let further = self.run().into_iter().flat_map(|run| &run.guards()[1..]);
+        self.0.iter().map(|guard| &**guard).chain(further.map(|guard| guard as _))
     }
 
     /// The proofs of the leases, where the store gives tokens.
@@ -125,12 +131,12 @@ impl Holding {
             let lease = guard.lease();
             Some(Sequencer::new(lease.name().clone(), guard.fencing_token()?.clone(), lease.holder()))
         };
-        self.0.iter().filter_map(|guard| proof(&**guard)).collect()
+        self.guards().filter_map(proof).collect()
     }
 
     /// Waives the time for which the names are to be held at least.
     pub(crate) fn waive_hold(&self) {
-        self.0.iter().for_each(|guard| guard.free_at_once());
+        self.guards().for_each(AnyGuard::free_at_once);
     }
 
     /// Records the outcome and releases all names concurrently. Returns `None` if `deadline` completes first; the

@@ -5,8 +5,10 @@ use std::io::{self, IsTerminal as _, Write};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use leasehold::store::kit::locked;
 use leasehold::{FencingToken, HeldBy, LockName, Share};
 use serde_json::{Value, json};
@@ -58,6 +60,13 @@ pub(crate) fn format_duration(time: Duration) -> String {
         Duration::from_secs(time.as_secs())
     };
     humantime::format_duration(whole).to_string()
+}
+
+/// A time in RFC 3339, with the offset of this zone or else of the host's.
+pub(crate) fn format_time(time: SystemTime, zone: Option<&str>) -> String {
+    let zone = zone.and_then(|name| TimeZone::get(name).ok()).unwrap_or_else(TimeZone::system);
+    let time = Timestamp::try_from(time).unwrap_or(Timestamp::MAX).to_zoned_datetime(zone);
+    time.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string()
 }
 
 /// These names, quoted, for a sentence, with this word between them.

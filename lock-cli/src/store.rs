@@ -35,6 +35,20 @@ pub(crate) fn chosen(args: &StoreArgs) -> Result<Profile, Failure> {
     }
 }
 
+/// Like [`chosen`], for work that is meant to happen on one of several hosts. Warns of this `consequence` if no store is
+/// named.
+pub(crate) fn chosen_for_hosts(args: &StoreArgs, consequence: &str) -> Result<Profile, Failure> {
+    let store = chosen(args)?;
+    if named(args)?.is_none() && ignored_choice(&store).is_none() {
+        output::print_mistake(&Mistake::MayNotExclude(format!(
+            "no store is named, so this command uses a local SQLite file and {consequence}; set --store or \
+             LEASEHOLD_STORE, for a single host to {}",
+            describe(&store)
+        )));
+    }
+    Ok(store)
+}
+
 /// Describes a sign that the user expects another store than the default.
 fn ignored_choice(default: &Profile) -> Option<String> {
     if let Some(outer) = std::env::var(environment::OUTER_STORE).ok().filter(|outer| *outer != describe(default)) {

@@ -68,6 +68,21 @@ impl WaitingLine {
         WaitingLine { names, style, since: Instant::now(), limit: None, ahead: Ahead::default(), drawn: false }
     }
 
+    /// Uses this cell, for a lock that is waited for repeatedly, and forgets its holder.
+    pub(crate) fn reusing(mut self, ahead: &Ahead) -> WaitingLine {
+        *ahead.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.ahead = ahead.clone();
+        self
+    }
+
+    /// Prints nothing to a pipe or file, for a wait that is routine under cron.
+    pub(crate) fn only_on_terminal(mut self) -> WaitingLine {
+        if self.style == Style::Once {
+            self.style = Style::Quiet;
+        }
+        self
+    }
+
     /// Also shows the limit of the wait.
     pub(crate) fn up_to(mut self, limit: Option<Duration>) -> WaitingLine {
         self.limit = limit;

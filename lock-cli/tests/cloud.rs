@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 
 use lock_testkit::{Authority, Kubernetes, Minio, Process};
 
+#[path = "command/repeating.rs"]
+mod repeating;
+
 const TTL: Duration = Duration::from_secs(12);
 
 fn a_fresh_try_follows_a_killed_holder(url: &str) {
@@ -43,6 +46,18 @@ fn a_fresh_try_follows_a_killed_holder_on_kubernetes() {
 fn a_fresh_try_follows_a_killed_holder_on_s3() {
     let server = Minio::start();
     a_fresh_try_follows_a_killed_holder(&format!("{}&connect_timeout=30s", server.url("app")));
+}
+
+#[test]
+fn repeat_runs_each_period_once_on_kubernetes() {
+    let cluster = Kubernetes::start();
+    repeating::check(&cluster.deploy("locks", include_str!("../../docs/deploy/kubernetes-role.yaml")).0);
+}
+
+#[test]
+fn repeat_runs_each_period_once_on_s3() {
+    let server = Minio::start();
+    repeating::check(&server.url("app"));
 }
 
 #[test]

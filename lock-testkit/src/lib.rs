@@ -75,5 +75,5 @@ pub use self::redis::{
 pub use self::release::Release;
 pub use self::server::Server;
 pub use self::tier::{is_full_tier, may_use_root};
-pub use self::until::{Check, WAIT_TIMEOUT, bounded, equal, eventually, until, wait_until};
+pub use self::until::{Check, WAIT_TIMEOUT, bounded, equal, eventually, until, wait_at_most, wait_until};
 pub use self::zookeeper::{ZooKeeper, ZooKeeperServer};

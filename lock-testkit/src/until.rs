@@ -80,8 +80,13 @@ pub fn until<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
     wait_until(what, poll)
 }
 
+/// [`wait_until`] with another time limit.
+///
+/// # Panics
+///
+/// After `limit`.
 #[track_caller]
-fn wait_at_most<C: Check>(limit: Duration, what: &str, mut check: impl FnMut() -> C) -> C::Output {
+pub fn wait_at_most<C: Check>(limit: Duration, what: &str, mut check: impl FnMut() -> C) -> C::Output {
     let started = Instant::now();
     loop {
         match check().into_result() {

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use leasehold::Profile;
+use leasehold::{Profile, Share};
 
 use super::once::Once;
 use super::time::{duration, hold, seconds, ttl};
@@ -55,9 +55,10 @@ pub(crate) struct Run {
     /// Do not wait; exit with code 75 if the lock is held
     #[arg(short = 'n', long = "try", aliases = ["nonblock", "nonblocking", "nb"], conflicts_with = "wait")]
     pub(crate) try_once: bool,
-    /// Exit code if the lock is not acquired in time; use 0 if it is enough that another host runs the job
-    #[arg(short = 'E', long, value_name = "STATUS", default_value_t = status::NOT_FREE)]
-    pub(crate) conflict_exit_code: u8,
+    /// Exit code if the lock is not acquired in time (default: 75); with --schedule, if another host has the run
+    /// (default: 0)
+    #[arg(short = 'E', long, value_name = "STATUS")]
+    pub(crate) conflict_exit_code: Option<u8>,
     #[command(flatten)]
     pub(crate) terms: Terms,
     /// Take a read lock, which is shared with other readers and excludes writers
@@ -117,6 +118,26 @@ struct Flock {
 }
 
 impl Run {
+    /// The exit code if the lock is not acquired in time.
+    pub(crate) fn conflict_exit_code(&self) -> u8 {
+        self.conflict_exit_code.unwrap_or(status::NOT_FREE)
+    }
+
+    /// The word between several names.
+    pub(crate) fn conjunction(&self) -> &'static str {
+        if self.or.is_empty() { "and" } else { "or" }
+    }
+
+    /// The part of the name that the command line asks for.
+    pub(crate) fn share(&self) -> Share {
+        match self.slots {
+            Some(slots) => Share::Permit(slots),
+            None if self.read => Share::Read,
+            None if self.write => Share::Write,
+            None => Share::Lock,
+        }
+    }
+
     /// Translates the options of flock(1) into our own.
     pub(super) fn apply_flock_options(&mut self) {
         self.terms.wait = self.terms.wait.or(self.flock.timeout);

@@ -24,7 +24,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 pub(crate) use self::fence::{FenceAdopt, FenceCommand, FenceRaise, FenceRun, FenceShow, TokenArg};
 pub(crate) use self::generate::Generate;
 pub(crate) use self::hold::{Elect, OnFailure, Run, Terms};
-pub(crate) use self::once::Clear;
+pub(crate) use self::once::{Clear, Jobs, Once};
 pub(crate) use self::operators::{Break, Doctor, Init, Leader, List, Prune, Realm, Status, Stores, Wait};
 pub(crate) use self::steps::{Acquire, Extend, Release};
 use self::store_args::GLOBAL;
@@ -69,6 +69,8 @@ pub(crate) enum Command {
     Status(Status),
     /// List held locks
     List(List),
+    /// List scheduled jobs, or check that they ran
+    Jobs(Jobs),
     /// Wait until a lock is free, without acquiring it
     Wait(Wait),
     /// Acquire a lock for a fixed time and exit; release it later with `release`
@@ -79,7 +81,7 @@ pub(crate) enum Command {
     Release(Release),
     /// Evict the holder of a lock
     Break(Break),
-    /// Delete the record of a job's period, so that it can run again
+    /// Delete the record of a job's period, so that it can run again, or those of an unused schedule
     Clear(Clear),
     /// Show the supported stores and their guarantees
     Stores(Stores),
@@ -111,7 +113,10 @@ Examples:
 const RUN_EXAMPLES: &str = "\
 Examples:
   leasehold run --wait 5m nightly -- ./report.sh
-  leasehold run --try --store redis://10.0.0.1 nightly -- ./report.sh";
+  leasehold run --try --store redis://10.0.0.1 nightly -- ./report.sh
+  leasehold run --schedule '0 3 * * *' --store redis://10.0.0.1 nightly -- /opt/report.sh
+
+A job gets LEASEHOLD_PERIOD, LEASEHOLD_SCHEDULED_TIME and LEASEHOLD_ATTEMPT.";
 
 /// What stands below the options of a command that runs another one.
 const RUN_NOTES: &str = "\
@@ -120,7 +125,7 @@ TIME is a number with a unit, such as 500ms, 30s, 5m, 1h30m or 2d.
 Exit codes:
   the command's exit code, or 128 + n if it was killed by signal n
   69  the store is unreachable
-  75  the lock was not acquired in time, or the period was already started
+  75  the lock was not acquired in time, or --once-per found its period started
   76  the lease was lost, and the command was stopped
   78  the configuration is invalid, or the store lacks a required guarantee";
 

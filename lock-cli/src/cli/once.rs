@@ -1,31 +1,80 @@
-//! The options of `run` for scheduled jobs, and `clear`.
+//! The options of `run` for scheduled jobs, `jobs` and `clear`.
 
 use std::ffi::OsString;
+use std::num::NonZeroU32;
+use std::str::FromStr;
+use std::time::Duration;
 
-use clap::Args;
-use leasehold::Period;
+use clap::{ArgGroup, Args};
+use leasehold::{Period, Schedule};
+
+use super::time::duration;
 
 const HEADING: &str = "Scheduled jobs";
+const NOT_FOR_JOBS: [&str; 5] = ["read", "write", "slots", "or", "reentrant"];
 
 /// Options that name a period in which the command runs once.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("calendar").args(["schedule", "once_per"]))]
 pub(crate) struct Once {
+    /// Run once for each planned time on all hosts, such as '0 3 * * *', @daily or 15m; exit with 0 if another host
+    /// has this run, and with 75 if nobody could start it before the next one
+    #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, group = "once", help_heading = HEADING)]
+    #[arg(conflicts_with_all = NOT_FOR_JOBS)]
+    pub(crate) schedule: Option<Schedule>,
+    /// Stay running and start each planned run, instead of being started by cron
+    #[arg(long, requires = "schedule", conflicts_with_all = ["once_per", "once_for"], help_heading = HEADING)]
+    pub(crate) repeat: bool,
+    /// With --repeat, begin with the latest planned run if no host has started it
+    #[arg(long, requires = "repeat", conflicts_with_all = ["once_per", "once_for"], help_heading = HEADING)]
+    pub(crate) catch_up: bool,
     /// Run at most once per calendar period on all hosts, such as 15m, 1h, 1d, 1w or 1mo; exit with code 75 if
     /// the period was already started
-    #[arg(long, value_name = "PERIOD", value_parser = period, group = "once", help_heading = HEADING)]
-    #[arg(conflicts_with_all = ["read", "write", "slots", "also", "or", "reentrant"])]
+    #[arg(long, value_name = "PERIOD", value_parser = parse::<Period>, group = "once", help_heading = HEADING)]
+    #[arg(conflicts_with_all = NOT_FOR_JOBS)]
     pub(crate) once_per: Option<Period>,
-    /// Run at most once for this ID, such as the scheduler's planned start time
-    #[arg(long, value_name = "ID", group = "once", help_heading = HEADING)]
-    #[arg(conflicts_with_all = ["read", "write", "slots", "also", "or", "reentrant"])]
+    /// Run at most once for this ID, such as the name of an input file
+    #[arg(long, value_name = "ID", group = "once", conflicts_with_all = NOT_FOR_JOBS, help_heading = HEADING)]
     pub(crate) once_for: Option<String>,
-    /// Time zone of --once-per, such as Europe/Berlin (default: UTC)
+    /// Time zone such as Europe/Berlin, or local (default: the host's for --schedule, UTC for --once-per)
     #[arg(long, value_name = "ZONE", value_parser = zone, help_heading = HEADING)]
-    #[arg(requires = "once_per", conflicts_with = "once_for")]
+    #[arg(requires = "calendar", conflicts_with = "once_for")]
     pub(crate) time_zone: Option<String>,
     /// Run again in the same period if the last run failed or its host died
     #[arg(long, requires = "once", help_heading = HEADING)]
-    pub(crate) retry: bool,
+    retry: bool,
+    /// Retry, with at most N attempts on all hosts together (default: 3 for --schedule, otherwise no limit)
+    #[arg(long, value_name = "N", value_parser = attempts, requires = "once", help_heading = HEADING)]
+    pub(crate) max_attempts: Option<NonZeroU32>,
+    /// Retry, with this pause between attempts (default: up to 10s for --schedule, otherwise none)
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "once", help_heading = HEADING)]
+    pub(crate) retry_delay: Option<Duration>,
+}
+
+impl Once {
+    pub(crate) fn is_job(&self) -> bool {
+        self.schedule.is_some() || self.once_per.is_some() || self.once_for.is_some()
+    }
+
+    pub(crate) fn retries(&self) -> bool {
+        self.retry || self.max_attempts.is_some() || self.retry_delay.is_some()
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Jobs {
+    /// Exit with 0 only if the last due run of each job succeeded or is still within its time; print only the others
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// How long after its planned time a run may start before it counts as missed
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "5m")]
+    pub(crate) grace: Duration,
+    /// Print a JSON array
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Lock names of the jobs (default: all jobs that have records)
+    #[arg(value_name = "NAME")]
+    pub(crate) names: Vec<OsString>,
 }
 
 #[derive(Debug, Args)]
@@ -34,14 +83,21 @@ pub(crate) struct Clear {
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,
     /// The period, as shown by `status`
-    #[arg(value_name = "PERIOD")]
-    pub(crate) period: String,
+    #[arg(value_name = "PERIOD", required_unless_present = "schedule")]
+    pub(crate) period: Option<String>,
+    /// Instead, delete all records of a schedule that is no longer used
+    #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, conflicts_with = "period")]
+    pub(crate) schedule: Option<Schedule>,
 }
 
-fn period(text: &str) -> Result<Period, String> {
+fn parse<T: FromStr<Err = leasehold::Error>>(text: &str) -> Result<T, String> {
     text.parse().map_err(|error: leasehold::Error| error.to_string())
 }
 
 fn zone(name: &str) -> Result<String, String> {
     Period::DAY.in_time_zone(name).map(|_| name.to_owned()).map_err(|error| error.to_string())
+}
+
+fn attempts(text: &str) -> Result<NonZeroU32, String> {
+    text.parse().map_err(|_| "expected a number of attempts, 1 or more".to_owned())
 }

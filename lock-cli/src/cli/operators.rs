@@ -112,6 +112,9 @@ pub(crate) struct Prune {
     /// Delete records unused for this long (default: for locks the URL's prune_after or 7days, for jobs 90days)
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) idle: Option<Duration>,
+    /// Use this time instead of --idle for the records of jobs; a deleted record lets its --once-for ID run again
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) jobs_idle: Option<Duration>,
 }
 
 #[derive(Debug, Args)]

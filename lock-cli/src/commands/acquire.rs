@@ -25,7 +25,21 @@ macro_rules! with_terms {
     }};
 }
 
-pub(super) use with_terms;
+/// Sets the terms and the hold times of any kind of lock.
+macro_rules! with_times {
+    ($description:expr, $args:expr, $ahead:expr) => {{
+        let mut description = crate::commands::acquire::with_terms!($description, &$args.terms, $ahead);
+        if let Some(time) = $args.hold_at_least {
+            description = description.hold_at_least(time);
+        }
+        if let Some(limit) = $args.at_most {
+            description = description.at_most(limit);
+        }
+        description
+    }};
+}
+
+pub(super) use {with_terms, with_times};
 
 /// The time between SIGTERM and SIGKILL. With more than half of the TTL the command would get
 /// SIGTERM although the first renewals may still succeed.

@@ -24,7 +24,7 @@ const DENIED_RETRY_DELAY: Duration = Duration::from_secs(2);
 pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let name = store::name(&args.name)?;
     args.check_value()?;
-    let store = store::chosen(store_args)?;
+    let store = store::chosen_for_hosts(store_args, "every host elects its own leader")?;
     let has_own_wait = args.terms.wait.is_some();
     args.terms.complete(&store);
     let command = HeldCommand {

@@ -4,14 +4,14 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use leasehold::{Error, ErrorKind, LockName, LossReason, Validity};
+use leasehold::{Error, ErrorKind, LockName, LossReason, Profile, Validity};
 
 use super::lifecycle::Lifecycle;
-use crate::cli::OnFailure;
+use crate::cli::{OnFailure, Run};
 use crate::failure::{self, Failure, status};
 use crate::holding::{Holding, Work};
 use crate::supervise::{Ending, Job, StopPolicy, StopReason};
-use crate::{environment, output};
+use crate::{environment, output, store};
 
 /// A command that runs while names are held.
 pub(super) struct HeldCommand<'a> {
@@ -42,7 +42,13 @@ struct Lease {
     renewal: Option<Error>,
 }
 
-impl HeldCommand<'_> {
+impl<'a> HeldCommand<'a> {
+    /// The command of `leasehold run`.
+    pub(super) fn of_run(args: &'a Run, store: &Profile, grace: Duration) -> HeldCommand<'a> {
+        let (at_most, on_failure) = (args.at_most, args.on_failure);
+        HeldCommand { command: &args.command, store: store::describe(store), grace, at_most, on_failure }
+    }
+
     /// Runs it, and releases the names. Before running it again, check [`Lifecycle::stop_request`].
     pub(super) async fn run(&self, holding: Holding, lifecycle: &mut Lifecycle) -> Outcome {
         let began = Instant::now();
@@ -58,7 +64,7 @@ impl HeldCommand<'_> {
         // The grant was a little earlier, and the command is stopped before the limit.
         let used = began.elapsed() + policy.grace + 2 * policy.lead;
         let is_over = self.at_most.is_some_and(|limit| used >= limit);
-        let is_job = holding.period().is_some();
+        let is_job = holding.run().is_some();
         let released = lifecycle.release(holding, work(&ending, is_over)).await.unwrap_or_else(|| {
             let text = match is_job {
                 true => "could not record the outcome or release the lock in the time left after a signal",

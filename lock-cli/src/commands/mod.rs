@@ -11,6 +11,7 @@ mod generate;
 mod held_command;
 mod holders;
 mod init;
+mod jobs;
 mod leader;
 mod lifecycle;
 mod list;
@@ -19,6 +20,7 @@ mod outage;
 mod prune;
 mod realm;
 mod run;
+mod run_job;
 mod runs;
 mod status;
 mod steps;
@@ -63,6 +65,7 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Leader(args) => return leader::run(args, store).await,
         Command::Status(args) => status::run(args, store).await?,
         Command::List(args) => list::run(args, store).await?,
+        Command::Jobs(args) => return jobs::run(args, store).await,
         Command::Wait(args) => wait::run(args, store).await?,
         Command::Acquire(args) => steps::acquire(args, store).await?,
         Command::Extend(args) => steps::extend(args, store).await?,

@@ -17,7 +17,7 @@ pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failu
     if let Some(rows) = rows {
         output::print(&format!("{rows} rows removed"))?;
     }
-    let jobs = match prune_runs(&store_args, args.idle.unwrap_or(DEFAULT_RUNS_IDLE)).await {
+    let jobs = match prune_runs(&store_args, args.jobs_idle.or(args.idle).unwrap_or(DEFAULT_RUNS_IDLE)).await {
         Ok(jobs) => jobs,
         // Scripts that prune only locks must not start to fail.
         Err(failure) => {

@@ -4,14 +4,14 @@ use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitCode;
 
-use leasehold::{Error, Lock, LockName, Locks, Share, Start};
+use leasehold::{Error, LockName, Locks, Share};
 
-use super::acquire::{grace, with_terms};
+use super::acquire::{grace, with_times};
 use super::held_command::{HeldCommand, Outcome};
+use super::holders;
 use super::lifecycle::Lifecycle;
-use super::runs;
 use crate::cli::{Run, StoreArgs};
-use crate::failure::{Failure, status};
+use crate::failure::Failure;
 use crate::holding::Holding;
 use crate::supervise::{Job, Leases, StopPolicy};
 use crate::waiting_line::{Ahead, WaitingLine};
@@ -21,28 +21,21 @@ use crate::{environment, output, store};
 pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let names = [&args.name].into_iter().chain(&args.also).chain(&args.or).map(|name| store::name(name));
     let names = names.collect::<Result<Vec<_>, _>>()?;
+    if args.once.is_job() {
+        return super::run_job::run(args, &names, store_args).await;
+    }
     let store = store::chosen(store_args)?;
-    let is_standby = args.once.retry && args.terms.wait.is_none();
     args.terms.complete(&store);
     if args.try_once {
         // The profile's wait would apply to connecting.
         args.terms.wait = None;
     }
-    let held = HeldCommand {
-        command: &args.command,
-        store: store::describe(&store),
-        grace: grace(&args.terms, args.at_most)?,
-        at_most: args.at_most,
-        on_failure: args.on_failure,
-    };
+    let grace = grace(&args.terms, args.at_most)?;
     let (mut lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await?;
-    if is_standby {
-        // A standby that ended at the profile's wait could not take over a failed run.
-        args.terms.wait = None;
-    }
+    let held = HeldCommand::of_run(&args, &store, grace);
     let ended = hold(&locks, &names, &args, &held, &mut lifecycle).await;
     lifecycle.close(&locks, &names[0], args.terms.ttl()).await;
-    ended.map_err(|failure| failure.with_conflict_status(args.conflict_exit_code))
+    ended.map_err(|failure| failure.with_conflict_status(args.conflict_exit_code()))
 }
 
 async fn hold(
@@ -52,7 +45,7 @@ async fn hold(
     held: &HeldCommand<'_>,
     lifecycle: &mut Lifecycle,
 ) -> Result<ExitCode, Failure> {
-    if args.reentrant && is_held_around(locks, &names[0], share(args), lifecycle).await? {
+    if args.reentrant && is_held_around(locks, &names[0], args.share(), lifecycle).await? {
         // It ends with the command around it, whose variables and deadline it has.
         let policy = StopPolicy::new(args.terms.ttl(), held.grace);
         return lifecycle.run(Job::new(&args.command), &Leases::default(), policy).await?.code();
@@ -60,41 +53,16 @@ async fn hold(
     if args.hold_at_least.is_some() && locks.guarantees().limits.stretches_hold {
         output::print_advice(
             "this store can keep the lock for longer than --hold-at-least, as after a server restart; for a \
-             scheduled job use --once-per",
+             scheduled job use --schedule",
         );
     }
-    let mut line = WaitingLine::new(output::quote(names, conjunction(args))).up_to(args.terms.wait);
-    let holding = match job(locks.lock(&names[0]), args, &line.ahead())? {
-        Some(job) => {
-            let starting = async { if args.try_once { job.try_start().await } else { job.start().await.map(Some) } };
-            match lifecycle.wait_for_start(starting, (locks, &names[0]), &mut line).await? {
-                Some(Start::Started(run)) => Some(Holding::one(run)),
-                Some(Start::Skipped(run)) => return Err(runs::skipped(&names[0], &run)),
-                None => None,
-            }
-        }
-        None => lifecycle.wait(acquire(locks, names, args, &line.ahead()), &mut line).await??,
-    };
-    let Some(holding) = holding else { return Err(contended(locks, names, args).await) };
+    let mut line = WaitingLine::new(output::quote(names, args.conjunction())).up_to(args.terms.wait);
+    let holding = lifecycle.wait(acquire(locks, names, args, &line.ahead()), &mut line).await??;
+    let Some(holding) = holding else { return Err(holders::contended(locks, names, args).await) };
     drop(line);
     match held.run(holding, lifecycle).await {
         Outcome::Ended(ended) => ended,
         Outcome::Lost(failure) => Err(failure),
-    }
-}
-
-/// The word between several names.
-fn conjunction(args: &Run) -> &'static str {
-    if args.or.is_empty() { "and" } else { "or" }
-}
-
-/// The part of the name that the command line asks for.
-fn share(args: &Run) -> Share {
-    match args.slots {
-        Some(slots) => Share::Permit(slots),
-        None if args.read => Share::Read,
-        None if args.write => Share::Write,
-        None => Share::Lock,
     }
 }
 
@@ -125,32 +93,6 @@ async fn is_held_around(
 
 type Acquiring = Pin<Box<dyn Future<Output = Result<Option<Holding>, Error>> + Send>>;
 
-/// Sets the terms and the hold times of any kind of lock.
-macro_rules! with_times {
-    ($description:expr, $args:expr, $ahead:expr) => {{
-        let mut description = with_terms!($description, &$args.terms, $ahead);
-        if let Some(time) = $args.hold_at_least {
-            description = description.hold_at_least(time);
-        }
-        if let Some(limit) = $args.at_most {
-            description = description.at_most(limit);
-        }
-        description
-    }};
-}
-
-/// The scheduled job that the command line asks for, if any.
-fn job(lock: Lock, args: &Run, ahead: &Ahead) -> Result<Option<leasehold::Job>, Error> {
-    let (lock, once) = (with_times!(lock, args, ahead), &args.once);
-    let job = match (once.once_per.clone(), &once.time_zone, &once.once_for) {
-        (Some(period), Some(zone), _) => lock.once_per(period.in_time_zone(zone)?),
-        (Some(period), None, _) => lock.once_per(period),
-        (None, _, Some(id)) => lock.once_for(id),
-        (None, _, None) => return Ok(None),
-    };
-    Ok(Some(if once.retry { job.retry() } else { job }))
-}
-
 /// Acquires what the command line asks for; `None` if it is held, and not waited for.
 fn acquire(locks: &Locks, names: &[LockName], args: &Run, ahead: &Ahead) -> Acquiring {
     macro_rules! acquire {
@@ -163,7 +105,7 @@ fn acquire(locks: &Locks, names: &[LockName], args: &Run, ahead: &Ahead) -> Acqu
         }};
     }
     let name = names[0].as_str();
-    match share(args) {
+    match args.share() {
         Share::Permit(slots) => {
             acquire!(with_times!(locks.semaphore(name, slots.get()), args, ahead), acquire or try_acquire, Holding::one)
         }
@@ -183,15 +125,4 @@ fn acquire(locks: &Locks, names: &[LockName], args: &Run, ahead: &Ahead) -> Acqu
             acquire!(all, acquire or try_acquire, several)
         }
     }
-}
-
-/// The failure of a try: names the holder, if it can be read.
-async fn contended(locks: &Locks, names: &[LockName], args: &Run) -> Failure {
-    for name in names {
-        let holders = locks.inspect_in(share(args).space(), name).await.unwrap_or_default();
-        if !holders.is_empty() {
-            return Failure::new(status::NOT_FREE, format!("\"{name}\" {}", output::held_by(&holders)));
-        }
-    }
-    Failure::new(status::NOT_FREE, format!("{} is held", output::quote(names, conjunction(args))))
 }

@@ -1,6 +1,7 @@
 //! Run records: how `run` and `status` show them, and `leasehold clear`.
 
 use std::process::ExitCode;
+use std::time::SystemTime;
 
 use leasehold::{Error, ErrorKind, LockName, Locks, RunOutcome, RunRecord};
 use serde_json::{Value, json};
@@ -12,14 +13,34 @@ use crate::{output, store};
 /// The number of runs in the text of `status`. Its JSON has all of them.
 const SHOWN_RUNS: usize = 7;
 
-/// Deletes the record of one period.
+/// Deletes the record of one period, or those of a schedule.
 pub(crate) async fn clear(args: Clear, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
-    let (name, period) = (store::name(&args.name)?, args.period);
-    if !super::locks(store_args).await?.clear_run(&name, &period).await? {
-        let text = format!("\"{name}\" has no run for the period {period:?}; `leasehold status` lists its periods");
-        return Err(Failure::new(status::NOTHING_DONE, text));
+    let (name, locks) = (store::name(&args.name)?, super::locks(store_args).await?);
+    let before = locks.runs(&name).await?;
+    let (is_cleared, done, missing) = match (&args.schedule, args.period.unwrap_or_default()) {
+        (Some(schedule), _) => (
+            locks.clear_schedule(&name, schedule).await?,
+            format!("no longer has the schedule '{schedule}'"),
+            format!("has no run on the schedule '{schedule}'; `leasehold jobs` lists its schedules"),
+        ),
+        (None, period) => (
+            locks.clear_run(&name, &period).await?,
+            format!("can run again for {period}"),
+            format!("has no run for the period {period:?}; `leasehold status` lists its periods"),
+        ),
+    };
+    if !is_cleared {
+        return Err(Failure::new(status::NOTHING_DONE, format!("\"{name}\" {missing}")));
     }
-    output::print_notice(&format!("\"{name}\" can run again for {period}"));
+    output::print_notice(&format!("\"{name}\" {done}"));
+    if let Some(run) = before.iter().find(|run| run.outcome == RunOutcome::Running)
+        && locks.runs(&name).await.is_ok_and(|after| after.iter().all(|kept| kept.holder != run.holder))
+    {
+        output::print_warning(&format!(
+            "warning: the run for {} is still going on {}; it was not stopped, and its outcome will not be recorded",
+            run.period, run.host
+        ));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -34,29 +55,44 @@ pub(super) async fn read(locks: &Locks, name: &LockName) -> Result<Vec<RunRecord
     }
 }
 
-/// The failure of a run whose period was already started.
-pub(super) fn skipped(name: &LockName, run: &RunRecord) -> Failure {
+/// The same run as `status` shows it, which tells a running one from an abandoned one.
+pub(super) async fn refreshed(locks: &Locks, name: &LockName, run: RunRecord) -> RunRecord {
+    if run.outcome != RunOutcome::Running {
+        return run;
+    }
+    let runs = locks.runs(name).await.unwrap_or_default();
+    runs.into_iter().find(|shown| shown.holder == run.holder).unwrap_or(run)
+}
+
+/// Says that a period was already started.
+pub(super) fn skipped(name: &LockName, run: &RunRecord) -> String {
     let outcome = match run.outcome {
         RunOutcome::Running => String::new(),
+        RunOutcome::Abandoned => ", and was abandoned".to_owned(),
         outcome => format!(", and {outcome}"),
     };
-    let (period, host) = (&run.period, &run.host);
-    let text = format!("\"{name}\" was already started for {period} on {host} at {}{outcome}", started(run));
-    Failure::new(status::NOT_FREE, text)
+    format!("\"{name}\" was already started for {} on {} at {}{outcome}", run.period, run.host, started(run))
+}
+
+/// The outcome with its reason, and the attempt if it is not the first.
+pub(super) fn outcome(run: &RunRecord) -> String {
+    let reason = if run.reason.is_empty() { String::new() } else { format!(": {}", run.reason) };
+    let attempt = if run.attempt > 1 { format!(" (attempt {})", run.attempt) } else { String::new() };
+    format!("{}{reason}{attempt}", run.outcome)
+}
+
+pub(super) fn format_utc(time: SystemTime) -> String {
+    humantime::format_rfc3339_seconds(time).to_string()
 }
 
 fn started(run: &RunRecord) -> String {
-    humantime::format_rfc3339_seconds(run.started()).to_string()
+    format_utc(run.started())
 }
 
 pub(super) fn table(runs: &[RunRecord]) -> String {
     let row = |run: &RunRecord| {
-        let reason = if run.reason.is_empty() { String::new() } else { format!(": {}", run.reason) };
-        let attempt = if run.attempt > 1 { format!(" (attempt {})", run.attempt) } else { String::new() };
         let duration = run.duration().map_or("–".to_owned(), output::format_duration);
-        [&run.period, &started(run), &run.host, &duration, &format!("{}{reason}{attempt}", run.outcome)]
-            .map(|cell| output::escape(cell))
-            .to_vec()
+        [&run.period, &started(run), &run.host, &duration, &outcome(run)].map(|cell| output::escape(cell)).to_vec()
     };
     let head = ["PERIOD", "STARTED", "HOST", "DURATION", "OUTCOME"].map(str::to_owned).to_vec();
     output::table(&std::iter::once(head).chain(runs.iter().take(SHOWN_RUNS).map(row)).collect::<Vec<_>>())
@@ -75,5 +111,8 @@ pub(super) fn json(run: &RunRecord) -> Value {
         "pid": run.pid,
         "holder": run.holder,
         "token": run.token,
+        "schedule": run.schedule,
+        "time_zone": run.time_zone,
+        "scheduled_time": run.scheduled_time().map(format_utc),
     })
 }

@@ -30,6 +30,7 @@ mod frame;
 mod job;
 mod leases;
 mod mask;
+mod program;
 mod run_limit;
 mod signals;
 mod spawn;
@@ -42,6 +43,7 @@ mod watched_command;
 
 pub(crate) use self::job::{Ending, Job, StopReason};
 pub(crate) use self::leases::Leases;
+pub(crate) use self::program::check_program;
 pub(crate) use self::signals::Signals;
 pub(crate) use self::stop_policy::StopPolicy;
 pub(crate) use self::supervisor::supervise;

@@ -6,6 +6,7 @@ mod configuration;
 #[cfg(feature = "consul")]
 mod consul;
 mod counter;
+mod cron;
 mod deploy;
 mod descendants;
 #[cfg(all(
@@ -54,6 +55,7 @@ mod recipes;
 #[cfg(feature = "redis")]
 mod redis;
 mod run;
+mod schedules;
 mod secrets;
 #[cfg(any(feature = "consul", feature = "etcd", feature = "redis"))]
 mod servers;

@@ -8,6 +8,9 @@ use rustix::process::Signal;
 
 use crate::place::{Place, Running, patient, until};
 
+#[path = "repeating.rs"]
+mod repeating;
+
 const PERIODS: usize = 30;
 const JOBS: [&str; 2] = ["once", "retried"];
 
@@ -33,7 +36,7 @@ fn start(place: &Place, job: &str, round: usize, host: usize) -> Running {
 }
 
 fn check(place: &Place, mut server: Option<&mut dyn Server>) {
-    assert_eq!(place.say(&["init"]).code, Some(0));
+    repeating::check(&place.store());
     for round in 0..PERIODS {
         let last = second();
         until("the next period", || (second() > last).then_some(()));

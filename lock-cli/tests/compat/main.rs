@@ -15,6 +15,7 @@ mod command_lines;
 mod consul;
 mod etcd;
 mod fence;
+mod job_lines;
 mod mysql;
 mod postgres;
 mod program;

@@ -1,0 +1,228 @@
+//! `leasehold run` with `--schedule`, `--once-per` or `--once-for`.
+
+use std::process::ExitCode;
+use std::time::{Duration, SystemTime};
+
+use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Start};
+
+use super::acquire::with_times;
+use super::held_command::{HeldCommand, Outcome};
+use super::lifecycle::Lifecycle;
+use super::{holders, runs};
+use crate::cli::{Once, Run, StoreArgs};
+use crate::failure::{Failure, status};
+use crate::holding::Holding;
+use crate::output::{self, Mistake};
+use crate::waiting_line::{Ahead, WaitingLine};
+use crate::{store, supervise};
+
+/// A job on its store.
+struct Runner<'a> {
+    args: &'a Run,
+    names: &'a [LockName],
+    command: HeldCommand<'a>,
+    schedule: Option<Schedule>,
+    locks: Locks,
+    lifecycle: Lifecycle,
+    ahead: Ahead,
+    /// Whether a start was refused for a reason that no later start can overcome.
+    is_misconfigured: bool,
+}
+
+/// Runs the command for the period of this start, or with `--repeat` for each planned time.
+pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArgs) -> Result<ExitCode, Failure> {
+    // Reading the configuration and connecting can take until the next period.
+    let started = SystemTime::now();
+    let schedule = in_zone(args.once.schedule.clone(), &args.once, Schedule::in_time_zone)?;
+    let store = shared_store(store_args, schedule.is_some())?;
+    let own_wait = if args.try_once { Some(Duration::ZERO) } else { args.terms.wait };
+    args.terms.complete(&store);
+    let grace = super::acquire::grace(&args.terms, args.at_most)?;
+    // A host that records a run and then withdraws it may have made the others skip the period.
+    supervise::check_program(&args.command)?;
+
+    // The profile's wait is meant for locks: it would end a standby, or give up on a run that still has time.
+    let uses_profile_wait = schedule.is_none() && !args.once.retries();
+    args.terms.wait = match &schedule {
+        None => own_wait.or(args.terms.wait),
+        Some(schedule) => {
+            let left = schedule.period_of_start(started)?.end.duration_since(started).unwrap_or_default();
+            Some(if args.once.repeat { Duration::MAX } else { own_wait.unwrap_or(left).min(left) })
+        }
+    };
+    let (lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await.map_err(|failure| {
+        match schedule.is_some() && failure.code() == status::UNAVAILABLE {
+            true => {
+                Failure::new(failure.code(), format!("\"{}\" may have missed its run: {}", names[0], failure.message()))
+            }
+            false => failure,
+        }
+    })?;
+    if args.once.repeat || (own_wait.is_none() && !uses_profile_wait) {
+        args.terms.wait = own_wait;
+    }
+    let command = HeldCommand::of_run(&args, &store, grace);
+    let (args, ahead) = (&args, Ahead::default());
+    let mut runner = Runner { args, names, command, schedule, locks, lifecycle, ahead, is_misconfigured: false };
+    let ended = runner.run(started).await;
+    runner.lifecycle.close(&runner.locks, &names[0], args.terms.ttl()).await;
+    ended
+}
+
+/// The store, which must be shared between hosts if the job is to run only once.
+fn shared_store(args: &StoreArgs, is_required: bool) -> Result<Profile, Failure> {
+    if is_required {
+        return store::named(args)?.ok_or_else(|| {
+            Failure::config(
+                "--schedule needs a store that all hosts share; set LEASEHOLD_STORE, in the crontab itself for cron, or \
+                 pass --store (sqlite:/PATH for a single host)",
+            )
+        });
+    }
+    store::chosen_for_hosts(args, "the job runs on every host")
+}
+
+fn in_zone<T>(calendar: Option<T>, once: &Once, set: fn(T, &str) -> Result<T, Error>) -> Result<Option<T>, Error> {
+    match &once.time_zone {
+        Some(zone) => calendar.map(|calendar| set(calendar, zone)).transpose(),
+        None => Ok(calendar),
+    }
+}
+
+impl Runner<'_> {
+    async fn run(&mut self, started: SystemTime) -> Result<ExitCode, Failure> {
+        let job = self.job()?;
+        match &self.schedule {
+            Some(schedule) if self.args.once.repeat => {
+                let was_due_while_connecting = schedule.next_after(started)? <= SystemTime::now();
+                self.repeat(if self.args.once.catch_up || was_due_while_connecting { job.catch_up() } else { job })
+                    .await
+            }
+            Some(_) => self.run_planned(&job.started_at(started)).await,
+            None => {
+                let ended = self.run_period(&job.started_at(started), started).await;
+                ended.map_err(|failure| failure.with_conflict_status(self.args.conflict_exit_code()))
+            }
+        }
+    }
+
+    fn job(&self) -> Result<Job, Error> {
+        let (args, once) = (self.args, &self.args.once);
+        let lock = |name: &LockName| with_times!(self.locks.lock(name), args, &self.ahead);
+        let own = lock(&self.names[0]);
+        let mut job =
+            match (self.schedule.clone(), in_zone(once.once_per.clone(), once, leasehold::Period::in_time_zone)?) {
+                (Some(schedule), _) => own.on_schedule(schedule),
+                (None, Some(period)) => own.once_per(period),
+                (None, None) => own.once_for(once.once_for.clone().unwrap_or_default()),
+            };
+        job = self.names[1..].iter().map(lock).fold(job, Job::also);
+        job = once.max_attempts.into_iter().fold(job, |job, attempts| job.max_attempts(attempts.get()));
+        job = once.retry_delay.into_iter().fold(job, Job::retry_delay);
+        Ok(if once.retries() { job.retry() } else { job })
+    }
+
+    /// Starts each planned run until a signal asks to stop.
+    async fn repeat(&mut self, mut job: Job) -> Result<ExitCode, Failure> {
+        loop {
+            self.lifecycle.or_signal(job.tick()).await??;
+            let ended = match supervise::check_program(&self.args.command) {
+                Ok(()) => self.run_planned(&job).await,
+                Err(failure) => Err(failure),
+            };
+            if self.lifecycle.stop_request().is_some() || self.is_misconfigured {
+                return ended;
+            }
+            match ended {
+                Ok(code) if code == ExitCode::SUCCESS => {}
+                Ok(_) => {
+                    output::print_warning(&format!("the run of \"{}\" failed; see `leasehold status`", self.names[0]))
+                }
+                Err(failure) if failure.message().is_empty() => {}
+                Err(failure) => output::print_warning(failure.message()),
+            }
+        }
+    }
+
+    /// Runs one planned time, with its retries.
+    async fn run_planned(&mut self, job: &Job) -> Result<ExitCode, Failure> {
+        let mut failed = None;
+        loop {
+            let run = match self.start(job, false).await?.expect("BUG: only a try gives up without an error") {
+                Start::Started(run) => run,
+                Start::Skipped(run) => {
+                    // This host's failure stands unless another host has taken over.
+                    let is_taken_over =
+                        |(attempt, _): &(u32, _)| run.attempt > *attempt && run.outcome != RunOutcome::Failed;
+                    if let Some((_, ended)) = failed.filter(|failed| !is_taken_over(failed)) {
+                        return ended;
+                    }
+                    output::print_advice(&runs::skipped(&self.names[0], &run));
+                    return Err(Failure::new(self.args.conflict_exit_code.unwrap_or(0), ""));
+                }
+            };
+            let attempt = run.attempt();
+            let ended = self.execute(run).await;
+            let is_final = match &ended {
+                Ok(code) => *code == ExitCode::SUCCESS,
+                // The other codes mean that the command cannot run on this host.
+                Err(failure) => failure.code() != status::LOST,
+            };
+            if is_final || !self.args.once.retries() || self.lifecycle.stop_request().is_some() {
+                return ended;
+            }
+            failed = Some((attempt, ended));
+        }
+    }
+
+    /// Makes one attempt for the period of `--once-per` or `--once-for`.
+    async fn run_period(&mut self, job: &Job, started: SystemTime) -> Result<ExitCode, Failure> {
+        match self.start(job, self.args.try_once).await? {
+            Some(Start::Started(run)) => self.execute(run).await,
+            Some(Start::Skipped(run)) => {
+                let text =
+                    runs::skipped(&self.names[0], &runs::refreshed(&self.locks, &self.names[0], run.clone()).await);
+                Err(Failure::new(status::NOT_FREE, text + &self.zone_hint(&run, started).unwrap_or_default()))
+            }
+            None => Err(holders::contended(&self.locks, self.names, self.args).await),
+        }
+    }
+
+    async fn start(&mut self, job: &Job, is_try: bool) -> Result<Option<Start>, Failure> {
+        let line = WaitingLine::new(output::quote(self.names, "and")).reusing(&self.ahead).up_to(self.args.terms.wait);
+        let mut line = if self.schedule.is_some() { line.only_on_terminal() } else { line };
+        let starting = async {
+            let start = if is_try { job.try_start().await } else { job.start().await.map(Some) };
+            let kind = start.as_ref().err().map(Error::kind);
+            self.is_misconfigured = matches!(kind, Some(ErrorKind::InvalidConfig | ErrorKind::TooWeak));
+            start
+        };
+        self.lifecycle.wait_for_start(starting, (&self.locks, &self.names[0]), &mut line).await
+    }
+
+    async fn execute(&mut self, run: leasehold::Run) -> Result<ExitCode, Failure> {
+        match self.command.run(Holding::one(run), &mut self.lifecycle).await {
+            Outcome::Ended(ended) => ended,
+            Outcome::Lost(failure) => Err(failure),
+        }
+    }
+
+    /// Names the host's zone after a skipped period in UTC. Warns even with `--quiet` if that zone's period has no run.
+    fn zone_hint(&self, run: &RunRecord, started: SystemTime) -> Option<String> {
+        let utc = self.args.once.once_per.clone().filter(|_| self.args.once.time_zone.is_none())?;
+        let local = utc.clone().in_time_zone("local").ok()?;
+        let (in_utc, in_local) = (Schedule::from(utc), Schedule::from(local.clone()));
+        if in_utc.next_after(started).ok()? == in_local.next_after(started).ok()? {
+            return None;
+        }
+        let zone = in_local.time_zone().unwrap_or_else(|| "local".to_owned());
+        let hint = format!(
+            "periods are in UTC, but this host's time zone is {zone}; pass --time-zone {zone} or use --schedule"
+        );
+        if local.id_at(run.started()).ok()? == local.id_at(started).ok()? {
+            return Some(format!("; {hint}"));
+        }
+        output::print_mistake(&Mistake::MayNotExclude(format!("\"{}\" skips a run: {hint}", self.names[0])));
+        None
+    }
+}

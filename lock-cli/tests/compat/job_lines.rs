@@ -1,0 +1,56 @@
+//! Scheduled jobs beside the released commands, and the upgrade guide's way to change their lines.
+
+use crate::program::Program;
+
+const RELEASE: &str = "c64a118";
+const SCHEDULE: &str = "run --schedule 100y --time-zone UTC";
+
+/// Runs the lines in both orders, each order on a new name, and expects one run. They end with `NAME --`.
+fn assert_one_run(old: (&str, &str), new: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let store = format!("sqlite:{}", directory.path().join("locks.db").display());
+    let lines = [(Program::released(old.0, &store), old.1), (Program::today(&store), new)];
+    for (name, order) in [("a", [0, 1, 0]), ("b", [1, 0, 1])] {
+        let run = |at: usize| lines[at].0.ok(&format!("{} echo ran", lines[at].1.replace("NAME", name)));
+        assert_eq!(order.map(run), ["ran", "", ""], "{old:?} and {new}, in the order {order:?}");
+    }
+}
+
+#[test]
+#[ignore = "full tier"]
+fn release_beside_today_runs_no_period_twice() {
+    let old = "run -E 0 --once-per 100y NAME --";
+    for new in [old, "run -E 0 --once-per 100y --time-zone Europe/Berlin NAME --", &format!("{SCHEDULE} NAME --")] {
+        assert_one_run((RELEASE, old), new);
+    }
+}
+
+#[test]
+#[ignore = "full tier"]
+fn release_reads_records_with_a_missed_run() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = format!("sqlite:{}", directory.path().join("locks.db").display());
+    let (old, new) = (Program::released(RELEASE, &store), Program::today(&store));
+    let held = new.hold(&["run --once-for earlier job"]);
+    new.expect(75, &format!("{SCHEDULE} --try job -- true"));
+    drop(held);
+    old.expect(75, "run --once-for earlier job -- true");
+    assert_eq!(old.ok("run --once-per 100y job -- echo ran"), "ran");
+    assert_eq!(new.ok(&format!("{SCHEDULE} job -- echo ran")), "");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn wrapped_line_excludes_both_the_old_line_and_the_new() {
+    for (release, old) in [
+        ("13a0f63", "run -q --try --conflict-exit-code 0 --hold-at-least 23h NAME --"),
+        (RELEASE, "run -E 0 --once-per 100y NAME --"),
+    ] {
+        let new = "run --schedule '0 3 1 1 *' NAME-scheduled --";
+        assert_one_run((release, old), &format!("{new} leasehold {old}"));
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let today = Program::today(&format!("sqlite:{}", directory.path().join("locks.db").display()));
+    assert_eq!(today.ok(&format!("{SCHEDULE} new -- leasehold run --once-per 100y old -- echo ran")), "ran");
+    assert_eq!(today.ok(&format!("{SCHEDULE} new -- echo ran")), "");
+}
