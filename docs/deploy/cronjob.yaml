@@ -9,7 +9,12 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      backoffLimit: 3
+      # After the last attempt, a new pod would skip the run and complete the Job. Only an evicted pod is replaced.
+      backoffLimit: 0
+      podFailurePolicy:
+        rules:
+          - action: Ignore
+            onPodConditions: [{ type: DisruptionTarget, status: "True" }]
       template:
         spec:
           restartPolicy: Never
@@ -18,10 +23,10 @@ spec:
           containers:
             - name: report
               image: registry.example.com/report:1
-              # --wait exceeds the TTL, so that a replacement pod outlasts a dead pod's lease.
-              # --retry lets a replacement pod or another cluster repeat a failed run.
-              command: ["leasehold", "run", "--ttl", "5m", "--wait", "10m", "--conflict-exit-code", "0",
-                        "--once-per", "1d", "--retry", "nightly-report", "--", "/app/build-report"]
+              # Keep the schedule and its zone equal to the CronJob's. --at-most stops a run that hangs.
+              # With --retry, this pod, its replacement or another cluster repeats a failed run.
+              command: ["/usr/local/bin/leasehold", "run", "--schedule", "0 3 * * *", "--time-zone", "UTC", "--retry",
+                        "--ttl", "5m", "--at-most", "6h", "nightly-report", "--", "/app/build-report"]
               env:
                 - name: LEASEHOLD_STORE
                   valueFrom: { secretKeyRef: { name: leasehold, key: url } }
