@@ -35,12 +35,15 @@ fn the_pages_show_code_that_runs() {
 }
 
 #[test]
-fn the_front_page_lists_every_feature() {
+fn the_feature_reference_lists_every_feature() {
     let manifest: toml::Table = include_str!("../Cargo.toml").parse().expect("the manifest");
     let features = manifest["features"].as_table().expect("features").keys().filter(|feature| *feature != "default");
-    let page = include_str!("../src/lib.rs");
-    let missing: Vec<_> = features.filter(|feature| !page.contains(&format!("//! | `{feature}` | "))).collect();
-    assert!(missing.is_empty(), "the table of features in src/lib.rs lacks {missing:?}");
+    let page = include_str!("../docs/reference/features.md");
+    let (_, table) = page.split_once("| Feature | Enables |").expect("the table of features");
+    let listed: String =
+        table.lines().take_while(|row| !row.is_empty()).filter_map(|row| row.split('|').nth(1)).collect();
+    let missing: Vec<_> = features.filter(|feature| !listed.contains(&format!("`{feature}`"))).collect();
+    assert!(missing.is_empty(), "the table in docs/reference/features.md lacks {missing:?}");
 }
 
 #[tokio::test]

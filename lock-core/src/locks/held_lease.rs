@@ -50,6 +50,7 @@ impl HeldLease {
             }
         }
         if let Some(length) = at_most {
+            self.validity.note_limit();
             self.engine.limit(self.claim(), self.engine.clock.now().after(length));
         }
     }

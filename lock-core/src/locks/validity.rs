@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -36,11 +37,21 @@ use crate::{observe, runtime};
 pub struct Validity {
     claim: Claim,
     session: Session,
+    /// Whether the lease has a maximum hold time, which the claim no longer shows once it is lost.
+    has_limit: AtomicBool,
 }
 
 impl Validity {
     pub(crate) fn new(claim: Claim, session: Session) -> Validity {
-        Validity { claim, session }
+        Validity { claim, session, has_limit: AtomicBool::new(false) }
+    }
+
+    pub(super) fn note_limit(&self) {
+        self.has_limit.store(true, Ordering::Relaxed);
+    }
+
+    fn has_limit(&self) -> bool {
+        self.has_limit.load(Ordering::Relaxed)
     }
 
     pub(crate) fn claim(&self) -> &Claim {
@@ -53,7 +64,7 @@ impl Validity {
 
     /// Returns another view of the same lease, for example to pass to a worker.
     pub fn validity(&self) -> Validity {
-        Validity { claim: self.claim.clone(), session: self.session.clone() }
+        Validity { claim: self.claim.clone(), session: self.session.clone(), has_limit: self.has_limit().into() }
     }
 
     /// The lock's name.
@@ -107,8 +118,7 @@ impl Validity {
     pub(crate) fn loss_error(&self, reason: LossReason) -> Error {
         let name = self.name().as_str();
         let why = match reason {
-            // Only a maximum hold time gives the claim a deadline of its own.
-            LossReason::Expired if self.claim.loss_at(self.session.now()) == Some(reason) => {
+            LossReason::Expired if self.has_limit() && self.claim.loss_at(self.session.now()) == Some(reason) => {
                 "it reached its maximum hold time"
             }
             LossReason::Expired if self.claim.is_fixed() => "its fixed TTL ended",

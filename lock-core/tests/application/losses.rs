@@ -54,6 +54,13 @@ async fn time_limits_are_not_reported_as_failed_renewals() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn injected_expiry_is_reported_as_a_failed_renewal() {
+    let store = testing::TestStore::new();
+    let ended = store.locks().lock("a").run(async |_| store.lose("a", LossReason::Expired)).await;
+    assert_lost(&ended.unwrap_err(), true, "no renewal was confirmed");
+}
+
+#[tokio::test(start_paused = true)]
 async fn guard_errors_name_the_lock() {
     let (here, there) = processes();
     let guard = here.lock("invoice/42").acquire().await.unwrap();
