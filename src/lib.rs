@@ -35,8 +35,8 @@
 //!
 //! | If work runs twice | Connect with | You get |
 //! |---|---|---|
-//! | it is wasteful (**efficiency**) | `connect(url).await?` | a [`LockGuard`](locking::LockGuard) |
-//! | it is a bug (**correctness**) | `connect(url)` `.for_correctness()` `.await?` | a [`FencedGuard`](locking::FencedGuard); send its token with each write, and a [`Fence`] rejects stale ones |
+//! | it is wasteful (**efficiency**) | `connect(url).await?` | a [`LockGuard`] |
+//! | it is a bug (**correctness**) | `connect(url)` `.for_correctness()` `.await?` | a [`FencedGuard`]; send its token with each write, and a [`Fence`] rejects stale ones |
 //!
 //! For correctness, connecting fails unless the store keeps its tokens in order through a crash, a power
 //! loss and a failover. The error lists what is missing.
@@ -201,7 +201,7 @@ pub fn connect_url(url: StoreUrl) -> Connect {
 /// # }
 /// ```
 ///
-/// Blocking work cannot be interrupted, so it should check the [`Validity`](locking::Validity) that `while_held` passes to
+/// Blocking work cannot be interrupted, so it should check the [`Validity`] that `while_held` passes to
 /// it. A wait ends at its limit, or when another thread cancels it. See [`lock_core::blocking`] for
 /// details, including use inside an async runtime.
 #[cfg(feature = "blocking")]
