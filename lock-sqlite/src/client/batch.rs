@@ -218,7 +218,12 @@ impl<'c> Worker<'c> {
     fn transact(&mut self, ops: &mut [Op]) -> Result<(), TransactionError> {
         self.check_in_place().map_err(TransactionError::Refused)?;
         let (tx, path) = (&mut self.tx, &self.open.file.path);
-        let rows_written = tx.db.total_changes();
+        // rusqlite 0.31 has no method for this.
+        let total_changes = |db: &rusqlite::Connection| {
+            let count = db.query_row("select total_changes()", [], |row| row.get::<_, i64>(0));
+            count.map_err(|failed| TransactionError::Failed(error::classify(path, failed)))
+        };
+        let rows_written = total_changes(tx.db)?;
         let is_synced = ops.iter().any(|op| !matches!(op.kind, OpKind::UnsyncedWrite | OpKind::UnsyncedRequest));
         let may_write = ops.iter().any(|op| !matches!(op.kind, OpKind::Read | OpKind::EmptyWrite));
         let migrated = if may_write { tx.migrate() } else { Ok(()) };
@@ -229,7 +234,7 @@ impl<'c> Worker<'c> {
         for op in &mut *ops {
             op.call.run(tx).map_err(|failed| TransactionError::Failed(error::classify(path, failed)))?;
         }
-        let has_written = tx.db.total_changes() != rows_written;
+        let has_written = total_changes(tx.db)? != rows_written;
         let needs_sync = tx.needs_sync || ops.iter().any(|op| matches!(op.kind, OpKind::Write | OpKind::UrgentWrite));
         // SQLite fixes the sync level before a transaction begins, so a wrong guess means running it again. That happens
         // at most twice, because `Write` is final.

@@ -6,6 +6,7 @@ use lock_core::{HeldBy, Share, Space};
 use rusqlite::{Connection, Error as SqliteError, Row as Columns};
 
 use super::record::{elapsed, holder_of};
+use super::schema::has_column;
 use crate::error::OpResult;
 
 /// Each entry records its boot, because an earlier release that opens the file after a reboot does not clear the table.
@@ -29,9 +30,9 @@ pub(crate) const CREATE: &str = "
 /// The columns that [`read_waiter`] decodes.
 pub(crate) const WAITER_COLUMNS: &str = "holder, most, writes, since, lapses_at, info";
 
-/// Returns true if the file has the table. Inside a transaction it only looks at the cached schema.
+/// Returns true if the file has the table.
 pub(crate) fn exists(db: &Connection) -> rusqlite::Result<bool> {
-    db.column_exists(Some("main"), "queue", "lapses_at")
+    has_column(db, "queue", "lapses_at")
 }
 
 /// Returns true unless another program's table or view has taken the name.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use rusqlite::{Connection, OptionalExtension};
+use rusqlite::{Connection, ErrorCode, OptionalExtension};
 
 use crate::error::{OpResult, invalid_file};
 
@@ -150,6 +150,15 @@ pub(crate) fn kind(path: &Path, db: &Connection) -> OpResult<FileKind> {
         "is a database of another program; give the path of a lock file or of a new file".to_owned()
     };
     Err(invalid_file(path, mismatch).into())
+}
+
+/// Returns true if the table exists with this column, or with any for `*`.
+pub(crate) fn has_column(db: &Connection, table: &str, column: &str) -> rusqlite::Result<bool> {
+    // Older versions of rusqlite have no `column_exists`.
+    match db.prepare(&format!("select {column} from main.{table}")) {
+        Err(error) if matches!(error.sqlite_error_code(), None | Some(ErrorCode::Unknown)) => Ok(false),
+        prepared => prepared.map(|_| true),
+    }
 }
 
 /// Returns true if the file still has layout 1.

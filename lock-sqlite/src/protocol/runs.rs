@@ -6,11 +6,12 @@ use rusqlite::{Connection, OptionalExtension as _};
 use super::leases;
 use crate::client::{Client, OpKind};
 use crate::layout::keys::Key;
+use crate::layout::schema::has_column;
 
 const CREATE: &str = "create table if not exists runs (name text primary key, records text not null) strict";
 
 fn records(db: &Connection, name: &LockName) -> rusqlite::Result<Option<String>> {
-    if !db.table_exists(Some("main"), "runs")? {
+    if !has_column(db, "runs", "*")? {
         return Ok(None);
     }
     db.query_row("select records from runs where name = ?1", [name.as_str()], |row| row.get(0)).optional()
@@ -51,7 +52,7 @@ pub(crate) async fn replace(
 pub(crate) async fn list(client: &Client, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
     let (after, limit) = (after.map_or("", LockName::as_str).to_owned(), i64::try_from(limit).unwrap_or(i64::MAX));
     let list = client.run(OpKind::Read, move |tx| {
-        if !tx.db.table_exists(Some("main"), "runs")? {
+        if !has_column(tx.db, "runs", "*")? {
             return Ok(Vec::new());
         }
         let mut select = tx.db.prepare("select name from runs where name > ?1 order by name limit ?2")?;

@@ -81,7 +81,7 @@ impl LockFile {
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false)?;
-            let read_only = connection.is_readonly("main")?;
+            let read_only = connection.is_readonly(rusqlite::MAIN_DB)?;
             Ok((connection, read_only))
         };
         let (connection, read_only) = connect().map_err(|e| error::classify_open(&self.path, e))?;
