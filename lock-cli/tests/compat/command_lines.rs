@@ -1,11 +1,11 @@
-//! The command lines of 13a0f63, with their exit codes and piped output.
+//! The command lines of 13a0f63 and c64a118, with their exit codes and piped output.
 //!
-//! In the transcript, `$` begins a shell line, and `?` its exit code after its output. All lines
+//! In a transcript, `$` begins a shell line, and `?` its exit code after its output. All lines
 //! run in one directory, on one SQLite file. Messages for people are not part of it.
 
 use serde_json::Value;
 
-use crate::program::{Program, SECOND, output};
+use crate::program::{Program, SECOND, THIRD, output};
 use crate::text::{fixture, replace, without_ids};
 
 fn masked(text: &str) -> String {
@@ -35,11 +35,11 @@ fn covers(actual: &Value, expected: &Value, types_only: bool) -> bool {
     }
 }
 
-fn replay(program: impl FnOnce(&str) -> Program) {
+fn replay(release: &str, program: impl FnOnce(&str) -> Program) {
     let directory = tempfile::tempdir().unwrap();
     let program = program("sqlite:locks.db");
     let mut failures = Vec::new();
-    for case in format!("\n{}", fixture("commands-13a0f63.txt")).split("\n$ ").skip(1) {
+    for case in format!("\n{}", fixture(&format!("commands-{release}.txt"))).split("\n$ ").skip(1) {
         let (line, rest) = case.split_once('\n').unwrap();
         let (expected, code) = rest.rsplit_once("? ").unwrap();
         let mut shell = program.shell(line);
@@ -62,7 +62,8 @@ fn replay(program: impl FnOnce(&str) -> Program) {
 
 #[test]
 fn command_lines_give_the_same_results() {
-    replay(Program::today);
+    replay(SECOND, Program::today);
+    replay(THIRD, Program::today);
 }
 
 #[test]
@@ -76,6 +77,8 @@ fn the_options_of_torture_are_accepted() {
 
 #[test]
 #[ignore = "full tier"]
-fn the_transcript_is_what_the_release_prints() {
-    replay(|store| Program::released(SECOND, store));
+fn the_transcripts_are_what_the_releases_print() {
+    for release in [SECOND, THIRD] {
+        replay(release, |store| Program::released(release, store));
+    }
 }

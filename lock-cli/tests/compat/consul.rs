@@ -1,11 +1,11 @@
-//! Consul (13a0f63).
+//! Consul (13a0f63 and c64a118).
 
 use std::collections::BTreeSet;
 
 use lock_testkit::Consul;
 use serde_json::{Value, json};
 
-use crate::program::SECOND;
+use crate::program::{SECOND, THIRD};
 use crate::stored::{Store, assert_taken, store_tests};
 use crate::text::pinned;
 
@@ -22,6 +22,7 @@ fn get(consul: &Consul, path: &str) -> Vec<Value> {
 impl Store for Consul {
     const NAME: &str = "consul";
     const HAS_READERS: bool = false;
+    const HAS_QUEUE: bool = false;
 
     fn start() -> Consul {
         Consul::start_in_memory()
@@ -71,7 +72,7 @@ impl Store for Consul {
     }
 }
 
-store_tests!(Consul, &[SECOND]);
+store_tests!(Consul, &[SECOND, THIRD]);
 
 #[test]
 fn an_unknown_kind_of_key_holds_the_name() {

@@ -1,9 +1,9 @@
-//! etcd, without a realm mark (df70faf) and with one (13a0f63).
+//! etcd, without a realm mark (df70faf) and with one (later releases).
 
 use lock_testkit::Etcd;
 use serde_json::{Value, json};
 
-use crate::program::{FIRST, SECOND, stdout};
+use crate::program::{FIRST, SECOND, THIRD, stdout};
 use crate::side_by_side::{after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude};
 use crate::stored::{Store, assert_taken, store_tests};
 use crate::text::{pinned, replace};
@@ -64,7 +64,7 @@ impl Store for Etcd {
     }
 }
 
-store_tests!(Etcd, &[FIRST, SECOND]);
+store_tests!(Etcd, &[FIRST, SECOND, THIRD]);
 
 #[test]
 fn an_unknown_kind_of_key_holds_the_name() {

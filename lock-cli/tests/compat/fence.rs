@@ -8,7 +8,7 @@ use std::thread;
 use leasehold::{Fence, FenceMarks, FencingToken, LockName, Realm, Sequencer};
 use lock_testkit::until;
 
-use crate::program::{FIRST, Program, SECOND, output};
+use crate::program::{FIRST, Program, SECOND, THIRD, output};
 use crate::text::{fixture, fixture_path};
 
 /// A directory, and the path of a fence file in it.
@@ -37,7 +37,7 @@ fn write_fence(program: &Program, release: &str) -> String {
 #[test]
 fn the_file_format_is_kept() {
     let today = Program::today("");
-    for release in [FIRST, SECOND] {
+    for release in [FIRST, SECOND, THIRD] {
         let ((_directory, file), name) = (fence_path(), format!("fence-{release}.txt"));
         fs::copy(fixture_path(&name), &file).unwrap();
         let highest = if release == FIRST { 7 } else { 9 };
@@ -169,7 +169,7 @@ fn the_variables_that_were_set_last_decide_which_token_is_checked() {
 #[test]
 #[ignore = "full tier"]
 fn the_file_fixtures_are_what_the_releases_write() {
-    for release in [FIRST, SECOND] {
+    for release in [FIRST, SECOND, THIRD] {
         assert_eq!(write_fence(&Program::released(release, ""), release), fixture(&format!("fence-{release}.txt")));
     }
 }
@@ -178,7 +178,7 @@ fn the_file_fixtures_are_what_the_releases_write() {
 #[ignore = "full tier"]
 fn writers_of_each_release_and_this_version_exclude_each_other() {
     let today = Program::today("");
-    for old in [FIRST, SECOND].map(|release| Program::released(release, "")) {
+    for old in [FIRST, SECOND, THIRD].map(|release| Program::released(release, "")) {
         for (first, second) in [(&old, &today), (&today, &old)] {
             for write in ["run --name a --token 8 --realm test:one -- true", "raise a 8", "adopt test:two"] {
                 let ((_directory, file), (verb, args)) = (fence_path(), write.split_once(' ').unwrap());

@@ -1,4 +1,4 @@
-//! Compatibility with the released commits, df70faf and 13a0f63.
+//! Compatibility with the released commits, df70faf, 13a0f63 and c64a118.
 //!
 //! The files in `fixtures` were written by those commits. Never edit one to make a test pass: a new
 //! format gets a new version and a new fixture.
@@ -11,6 +11,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
+#[cfg(any(feature = "kubernetes", feature = "s3"))]
+mod cloud;
 mod command_lines;
 mod consul;
 mod etcd;
@@ -19,8 +21,10 @@ mod job_lines;
 mod mysql;
 mod postgres;
 mod program;
+mod records;
 mod redis;
 mod redlock;
+mod restored;
 mod side_by_side;
 mod sqlite;
 mod stored;

@@ -1,37 +1,24 @@
-//! MySQL: layout 1 (13a0f63).
+//! MySQL: layout 1 (13a0f63 and c64a118).
 
 use std::fmt::Write as _;
 
 use lock_testkit::MariaDb;
 
-use crate::program::{Program, SECOND, stdout};
+use crate::program::{Program, SECOND, THIRD, stdout};
 use crate::side_by_side::exclude_each_other;
 use crate::stored::{Store, assert_taken, load, store_tests};
 use crate::text::fixture;
 
-struct MySql(MariaDb);
+pub(crate) struct MySql(pub(crate) MariaDb);
 
 impl MySql {
-    fn query(&self, sql: &str) -> String {
+    pub(crate) fn query(&self, sql: &str) -> String {
         stdout(self.0.client().args(["--raw", "-e", &format!("use locks;\n{sql}")]))
     }
-}
 
-impl Store for MySql {
-    const NAME: &str = "mysql";
-
-    fn start() -> MySql {
-        MySql(MariaDb::start(&[]))
-    }
-
-    fn url(&self) -> String {
-        format!("{}?connect_timeout=30s&response_timeout=30s", self.0.url())
-    }
-
-    fn dump(&self) -> String {
+    fn dump_tables(&self, is_queue: bool) -> String {
         let mut dump = String::new();
-        // The wait queue is an addition that releases ignore.
-        for table in self.query("show tables").lines().filter(|table| !table.ends_with("_queue")) {
+        for table in self.query("show tables").lines().filter(|table| table.ends_with("_queue") == is_queue) {
             let create = self.query(&format!("show create table {table}"));
             writeln!(dump, "{};", create.split_once('\t').unwrap().1.trim()).unwrap();
             let literal = |line: &str| match line.split('\t').collect::<Vec<_>>()[..] {
@@ -47,6 +34,27 @@ impl Store for MySql {
         }
         dump
     }
+}
+
+impl Store for MySql {
+    const NAME: &str = "mysql";
+
+    fn start() -> MySql {
+        MySql(MariaDb::start(&[]))
+    }
+
+    fn url(&self) -> String {
+        format!("{}?connect_timeout=30s&response_timeout=30s", self.0.url())
+    }
+
+    fn dump(&self) -> String {
+        // The wait queue is an addition that earlier releases ignore.
+        self.dump_tables(false)
+    }
+
+    fn dump_queue(&self) -> String {
+        self.dump_tables(true)
+    }
 
     fn load(&self, dump: &str) {
         self.0.sql(&format!(
@@ -59,7 +67,7 @@ impl Store for MySql {
     }
 }
 
-store_tests!(MySql, &[SECOND]);
+store_tests!(MySql, &[SECOND, THIRD]);
 
 #[test]
 fn an_unknown_state_holds_the_name() {
@@ -91,10 +99,11 @@ fn fence_marks_are_kept() {
 
 #[test]
 #[ignore = "full tier"]
-fn advisory_locks_of_the_last_release_and_this_version_exclude_each_other() {
+fn advisory_locks_of_the_releases_and_this_version_exclude_each_other() {
     let store = MySql::start();
     let url = format!("{}&mode=advisory", store.url());
-    let old = Program::released(SECOND, &url);
-    store.init(&old);
-    exclude_each_other(&old, &Program::today(&url), &[("", "")]);
+    for old in [SECOND, THIRD].map(|release| Program::released(release, &url)) {
+        store.init(&old);
+        exclude_each_other(&old, &Program::today(&url), &[("", "")]);
+    }
 }

@@ -1,11 +1,11 @@
-//! PostgreSQL: layout 1 (df70faf) and layout 2 (13a0f63).
+//! PostgreSQL: layout 1 (df70faf) and layout 2 (later releases).
 
 use std::path::Path;
 use std::process::Command;
 
 use lock_testkit::PostgresServer;
 
-use crate::program::{FIRST, Program, SECOND, stdout};
+use crate::program::{FIRST, Program, SECOND, THIRD, stdout};
 use crate::side_by_side::{after_first_release, exclude_each_other};
 use crate::stored::{Store, assert_taken, load, store_tests};
 use crate::text::fixture;
@@ -18,6 +18,17 @@ struct Postgres {
 impl Postgres {
     fn with_mode(mode: &'static str) -> Postgres {
         Postgres { mode, ..Postgres::start() }
+    }
+
+    fn pg_dump(&self, tables: &str) -> String {
+        let mut pg_dump = Command::new(Path::new(self.server.psql_command().get_program()).with_file_name("pg_dump"));
+        pg_dump.arg(tables);
+        let dump = stdout(pg_dump.args(["--inserts", "--no-owner", &self.server.url()]).env("PGTZ", "UTC"));
+        let is_setup = |line: &str| ["--", "SET ", "SELECT ", "\\"].iter().any(|start| line.starts_with(start));
+        // The triggers that keep tokens rising after a manual delete. Releases work unchanged with or without them.
+        let trigger = ["keep_tokens", "LANGUAGE plpgsql", "SET search_path TO", "declare highest"];
+        let is_shown = |line: &&str| !line.is_empty() && !is_setup(line) && !trigger.iter().any(|of| line.contains(of));
+        dump.lines().filter(is_shown).map(|line| format!("{line}\n")).collect()
     }
 }
 
@@ -33,15 +44,12 @@ impl Store for Postgres {
     }
 
     fn dump(&self) -> String {
-        let mut pg_dump = Command::new(Path::new(self.server.psql_command().get_program()).with_file_name("pg_dump"));
-        // The wait queue is an addition that releases ignore.
-        pg_dump.arg("--exclude-table=*_queue");
-        let dump = stdout(pg_dump.args(["--inserts", "--no-owner", &self.server.url()]).env("PGTZ", "UTC"));
-        let is_setup = |line: &str| ["--", "SET ", "SELECT ", "\\"].iter().any(|start| line.starts_with(start));
-        // The triggers that keep tokens rising after a manual delete. Releases work unchanged with or without them.
-        let trigger = ["keep_tokens", "LANGUAGE plpgsql", "SET search_path TO", "declare highest"];
-        let is_shown = |line: &&str| !line.is_empty() && !is_setup(line) && !trigger.iter().any(|of| line.contains(of));
-        dump.lines().filter(is_shown).map(|line| format!("{line}\n")).collect()
+        // The wait queue is an addition that earlier releases ignore.
+        self.pg_dump("--exclude-table=*_queue")
+    }
+
+    fn dump_queue(&self) -> String {
+        self.pg_dump("--table=*_queue")
     }
 
     fn load(&self, dump: &str) {
@@ -64,7 +72,7 @@ impl Store for Postgres {
     }
 }
 
-store_tests!(Postgres, &[FIRST, SECOND]);
+store_tests!(Postgres, &[FIRST, SECOND, THIRD]);
 
 #[test]
 fn an_unknown_kind_of_lease_holds_the_name() {
@@ -92,11 +100,12 @@ fn fence_marks_are_kept() {
 
 #[test]
 #[ignore = "full tier"]
-fn advisory_locks_of_the_last_release_and_this_version_exclude_each_other() {
+fn advisory_locks_of_the_releases_and_this_version_exclude_each_other() {
     let store = Postgres::with_mode("advisory&key_form=sqlx");
-    let old = Program::released(SECOND, &store.url());
-    store.init(&old);
-    exclude_each_other(&old, &Program::today(&store.url()), &[("", "")]);
+    for old in [SECOND, THIRD].map(|release| Program::released(release, &store.url())) {
+        store.init(&old);
+        exclude_each_other(&old, &Program::today(&store.url()), &[("", "")]);
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 pub(crate) const FIRST: &str = "df70faf";
 pub(crate) const SECOND: &str = "13a0f63";
+pub(crate) const THIRD: &str = "c64a118";
 
 /// One version of the command, with the store that it uses.
 #[derive(Clone, Debug)]
@@ -73,11 +74,16 @@ impl Program {
     pub(crate) fn hold(&self, commands: &[impl AsRef<str>]) -> Held {
         let nested: Vec<_> = commands.iter().map(|args| format!("leasehold {} --", args.as_ref())).collect();
         let script = format!("exec {} sh -c 'echo held; exec cat'", nested.join(" "));
-        let mut held = Held(self.shell(&script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+        let mut held = self.spawn(&script);
         let mut line = String::new();
         BufReader::new(held.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
         assert_eq!(line, "held\n", "{}: {script}", self.path.display());
         held
+    }
+
+    /// Starts a script. Dropping the result waits for it to succeed.
+    pub(crate) fn spawn(&self, script: &str) -> Held {
+        Held(self.shell(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
     }
 }
 

@@ -1,9 +1,9 @@
-//! Redis, in the layouts of both releases.
+//! Redis, in the layouts of all releases.
 
 use lock_testkit::RedisServer;
 use serde_json::json;
 
-use crate::program::{FIRST, SECOND};
+use crate::program::{FIRST, SECOND, THIRD};
 use crate::side_by_side::{after_first_release, exclude_each_other, new_kinds_exclude};
 use crate::stored::{Store, assert_taken, store_tests};
 use crate::text::{fixture, pinned};
@@ -12,6 +12,7 @@ pub(crate) struct Redis(pub(crate) RedisServer);
 
 impl Store for Redis {
     const NAME: &str = "redis";
+    const CAN_LOAD_WAITERS: bool = false;
 
     fn start() -> Redis {
         Redis(RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]))
@@ -61,7 +62,7 @@ impl Store for Redis {
     }
 }
 
-store_tests!(Redis, &[FIRST, SECOND]);
+store_tests!(Redis, &[FIRST, SECOND, THIRD]);
 
 #[test]
 fn an_unknown_kind_of_value_holds_the_name() {

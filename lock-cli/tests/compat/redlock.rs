@@ -1,8 +1,8 @@
-//! Redlock, without a membership record (df70faf) and with one (13a0f63).
+//! Redlock, without a membership record (df70faf) and with one (later releases).
 
 use std::collections::BTreeSet;
 
-use crate::program::{FIRST, SECOND};
+use crate::program::{FIRST, SECOND, THIRD};
 use crate::redis::Redis;
 use crate::side_by_side::{after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude};
 use crate::stored::{Store, assert_taken, store_tests};
@@ -14,6 +14,8 @@ impl Store for Redlock {
     const NAME: &str = "redlock";
     const HAS_PERMITS: bool = false;
     const HAS_ELECTIONS: bool = false;
+    const HAS_RUNS: bool = false;
+    const HAS_QUEUE: bool = false;
 
     fn start() -> Redlock {
         Redlock([(); 3].map(|()| Redis::start()))
@@ -45,7 +47,7 @@ impl Store for Redlock {
     }
 }
 
-store_tests!(Redlock, &[FIRST, SECOND]);
+store_tests!(Redlock, &[FIRST, SECOND, THIRD]);
 
 #[test]
 fn an_unknown_kind_of_value_holds_the_name() {

@@ -1,6 +1,7 @@
 //! A released command beside today's, on one store.
 
-use crate::program::{FIRST, Program, SECOND};
+use crate::program::{FIRST, Program, THIRD};
+use crate::records;
 use crate::stored::Store;
 
 /// Checks, in both directions, that a holder with the first options excludes one with the second.
@@ -17,9 +18,14 @@ pub(crate) fn exclude_each_other(old: &Program, today: &Program, cases: &[(&str,
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
 
-pub(crate) fn with_second_release<S: Store>() {
+/// Runs each of these releases beside today's version. The first release has its own upgrade tests.
+pub(crate) fn with_releases<S: Store>(releases: &[&str]) {
+    releases.iter().filter(|release| **release != FIRST).for_each(|release| with_release::<S>(release));
+}
+
+fn with_release<S: Store>(release: &str) {
     let store = S::start();
-    let (old, today) = (Program::released(SECOND, &store.url()), Program::today(&store.url()));
+    let (old, today) = (Program::released(release, &store.url()), Program::today(&store.url()));
     store.init(&old);
     let mut cases = vec![("", "")];
     if S::HAS_READERS {
@@ -36,6 +42,12 @@ pub(crate) fn with_second_release<S: Store>() {
         if S::HAS_ELECTIONS {
             let _leader = holder.hold(&[format!("elect --value {name} leader-{name}")]);
             assert_eq!(other.ok(&format!("leader leader-{name}")), name);
+        }
+        if release == THIRD && S::HAS_RUNS {
+            records::jobs_run_once(holder, other, &format!("once-{name}"));
+        }
+        if release == THIRD && S::HAS_QUEUE {
+            records::waiters_keep_their_order(holder, other, &format!("queue-{name}"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! SQLite: layout 1 (df70faf) and layout 2 (13a0f63).
+//! SQLite: layout 1 (df70faf) and layout 2 (later releases).
 
 use std::fmt::Write as _;
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use rusqlite::Connection;
 use rusqlite::types::Value;
 
-use crate::program::{FIRST, Program, SECOND};
+use crate::program::{FIRST, Program, SECOND, THIRD};
 use crate::side_by_side::after_first_release;
 use crate::stored::{Store, assert_taken, load, store_tests};
 
@@ -35,7 +35,9 @@ fn literal(column: &str, value: Value) -> String {
     match (column, value) {
         ("machine" | "place", _) | (_, Value::Null) => "null".to_owned(),
         ("since", Value::Integer(time)) if (now - HOUR..now).contains(&time) => "1".to_owned(),
-        ("expires_at", Value::Integer(time)) if (now..now + HOUR).contains(&time) => (1_i64 << 62).to_string(),
+        ("expires_at" | "lapses_at", Value::Integer(time)) if (now..now + HOUR).contains(&time) => {
+            (1_i64 << 62).to_string()
+        }
         (_, Value::Integer(number)) => number.to_string(),
         (_, Value::Real(number)) => number.to_string(),
         (_, Value::Text(text)) => format!("'{}'", text.replace(&boot_id(), "BOOT")),
@@ -90,7 +92,7 @@ impl Store for Sqlite {
     }
 }
 
-store_tests!(Sqlite, &[FIRST, SECOND]);
+store_tests!(Sqlite, &[FIRST, SECOND, THIRD]);
 
 #[test]
 fn read_only_commands_show_layout_1_and_leave_it_unchanged() {

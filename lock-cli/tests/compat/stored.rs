@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::program::{FIRST, Program, SECOND};
+use crate::program::{FIRST, Program};
 use crate::text::{fixture, fixture_path, pinned, without_ids};
 
 /// A store whose data can be dumped as text and loaded again.
@@ -12,6 +12,11 @@ pub(crate) trait Store {
     const HAS_READERS: bool = true;
     const HAS_PERMITS: bool = true;
     const HAS_ELECTIONS: bool = true;
+    const HAS_RUNS: bool = true;
+    /// Waiters for a lock are ordered across processes.
+    const HAS_QUEUE: bool = true;
+    /// False if a waiter whose entry lasts until 2100 counts as lapsed, so that only live waiters can be tested.
+    const CAN_LOAD_WAITERS: bool = Self::HAS_QUEUE;
     /// Options for the locks in a fixture.
     const TTL: &str = "--ttl 10m";
 
@@ -20,6 +25,11 @@ pub(crate) trait Store {
     fn dump(&self) -> String;
     /// Replaces all data by a dump.
     fn load(&self, dump: &str);
+
+    /// The wait queue, where [`dump`](Store::dump) leaves it out.
+    fn dump_queue(&self) -> String {
+        String::new()
+    }
 
     /// Prepares an empty store for use.
     fn init(&self, _program: &Program) {}
@@ -162,11 +172,13 @@ fn check_reader<S: Store>(store: &S, release: &str) {
     assert!(today.token("released") > last, "tokens of {release} do not rise");
 }
 
-/// The fixtures of these releases open, and today's version writes what the last release wrote.
+/// The fixtures of these releases open, and today's version writes what they wrote, apart from the first.
 pub(crate) fn formats_are_kept<S: Store>(releases: &[&str]) {
     let store = S::start();
     releases.iter().for_each(|release| check_reader(&store, release));
-    check_writer(&store, &Program::today(&store.url()), SECOND);
+    // The later releases write the same leases.
+    let written = releases.iter().find(|release| **release != FIRST).unwrap();
+    check_writer(&store, &Program::today(&store.url()), written);
 }
 
 /// The fixtures are what these releases write. A missing fixture is recorded.
@@ -193,12 +205,20 @@ pub(crate) fn assert_taken(store: &impl Store, name: &str, options: &[&str]) {
     assert_ne!(today.ok(&format!("status {name}")), "free");
 }
 
-/// Defines the tests that every store has, for the releases that had this store.
+/// Defines the tests that every store has, for the releases that had this store. `$tier` applies to those that need
+/// no released command.
 macro_rules! store_tests {
-    ($store:ty, $releases:expr) => {
+    ($store:ty, $releases:expr $(, #[$tier:meta])?) => {
         #[test]
+        $(#[$tier])?
         fn stored_formats_are_kept() {
             $crate::stored::formats_are_kept::<$store>($releases);
+        }
+
+        #[test]
+        $(#[$tier])?
+        fn run_records_and_waiters_are_kept() {
+            $crate::records::check_reader::<$store>($crate::program::Program::today);
         }
 
         #[test]
@@ -209,8 +229,14 @@ macro_rules! store_tests {
 
         #[test]
         #[ignore = "full tier"]
-        fn the_last_release_and_this_version_exclude_each_other() {
-            $crate::side_by_side::with_second_release::<$store>();
+        fn the_release_reads_its_records_fixture() {
+            $crate::records::fixture_is_genuine::<$store>();
+        }
+
+        #[test]
+        #[ignore = "full tier"]
+        fn the_releases_and_this_version_exclude_each_other() {
+            $crate::side_by_side::with_releases::<$store>($releases);
         }
     };
 }

@@ -5,6 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use regex::bytes::{Captures, Regex};
 
+pub(crate) const GUID: &str = "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}";
+
 pub(crate) fn fixture_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/fixtures").join(name)
 }
@@ -22,7 +24,7 @@ pub(crate) fn replace(text: &str, pattern: &str, with: impl Fn(&str) -> String) 
 
 /// Hides random identifiers and remaining times, but not their form.
 pub(crate) fn without_ids(text: &str) -> String {
-    let text = replace(text, "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", |_| "GUID".to_owned());
+    let text = replace(text, GUID, |_| "GUID".to_owned());
     // What remains of the ten minutes for which a name lingers.
     let text = replace(&text, r"\b(5\d{5}|600000)(ms)?\b", |time| replace(time, r"\d+", |_| "600000".to_owned()));
     replace(&text, "[0-9a-f]{32}", |_| "ID".to_owned())
@@ -34,8 +36,8 @@ pub(crate) fn without_ids(text: &str) -> String {
 pub(crate) fn pinned(dump: &str) -> String {
     let now = SystemTime::now();
     let millis = now.duration_since(UNIX_EPOCH).unwrap().as_millis();
-    let text = replace(dump, r#""host":"[^"]*""#, |_| r#""host":"host""#.to_owned());
-    let text = replace(&text, r#""pid":\d+"#, |_| r#""pid":1"#.to_owned());
+    let text = replace(dump, r#""host\\*":\\*"[^"\\]*"#, |field| replace(field, r#"[^"]+$"#, |_| "host".to_owned()));
+    let text = replace(&text, r#""pid\\*":\d+"#, |field| replace(field, r"\d+", |_| "1".to_owned()));
     let text = replace(&text, r"\b(\d{10}|\d{13})\b", |number| {
         let unit = if number.len() == 10 { 1000 } else { 1 };
         match number.parse::<u128>().unwrap() * unit {

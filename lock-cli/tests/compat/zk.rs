@@ -1,11 +1,11 @@
-//! ZooKeeper, in the layouts of both releases.
+//! ZooKeeper, in the layouts of all releases.
 
 use lock_testkit::{WAIT_TIMEOUT, ZooKeeper};
 use serde_json::json;
 use tokio::runtime::Runtime;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 
-use crate::program::{FIRST, Program, SECOND};
+use crate::program::{FIRST, Program, SECOND, THIRD};
 use crate::side_by_side::{after_first_release, exclude_each_other};
 use crate::stored::{Store, assert_taken, store_tests};
 use crate::text::pinned;
@@ -50,8 +50,11 @@ impl Store for Zk {
 
     /// One node per line, with its data and whether it is ephemeral. Directories are implied.
     fn dump(&self) -> String {
+        // The empty child of a run record is its version.
+        let is_version = |path: &str| path.strip_prefix("/app/%runs/").is_some_and(|rest| rest.split('/').count() == 3);
+        let nodes = self.nodes("/app").into_iter();
         let nodes =
-            self.nodes("/app").into_iter().filter(|(path, data, _)| !data.is_empty() && !path.contains("%sessions"));
+            nodes.filter(|(path, data, _)| (!data.is_empty() || is_version(path)) && !path.contains("%sessions"));
         let line = |(path, data, stat): (String, Vec<u8>, Stat)| {
             format!("{}\n", json!([path, pinned(&String::from_utf8(data).unwrap()), stat.ephemeral_owner != 0]))
         };
@@ -82,7 +85,7 @@ impl Store for Zk {
     }
 }
 
-store_tests!(Zk, &[FIRST, SECOND]);
+store_tests!(Zk, &[FIRST, SECOND, THIRD]);
 
 #[test]
 fn an_unknown_kind_of_node_holds_the_name() {
