@@ -54,6 +54,7 @@ needed_by_full=(
   mvn:maven
   sqlite3:sqlite3
   strace:strace
+  cron:cron
   git:git
   pkg-config:pkg-config
   /usr/include/sqlite3.h:libsqlite3-dev
