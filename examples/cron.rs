@@ -2,7 +2,9 @@
 //!
 //! Run with `cargo run --example cron`.
 
-use leasehold::{Locks, MaybeRan, Result, Run, Schedule};
+use leasehold::locking::MaybeRan;
+use leasehold::scheduling::Run;
+use leasehold::{Locks, Result, Schedule};
 
 /// What cron starts on each host.
 async fn start(locks: &Locks, host: &str) -> Result<()> {

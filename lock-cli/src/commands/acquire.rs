@@ -10,7 +10,7 @@ use crate::output;
 macro_rules! with_terms {
     // Without any limit, the library gives up on a store that has been unavailable for one TTL.
     ($description:expr, $terms:expr, $ahead:expr) => {
-        with_terms!($description, $terms, $ahead, Some(std::time::Duration::MAX))
+        crate::commands::acquire::with_terms!($description, $terms, $ahead, Some(std::time::Duration::MAX))
     };
     ($description:expr, $terms:expr, $ahead:expr, $unlimited:expr) => {{
         let (terms, ahead) = ($terms, $ahead.clone());

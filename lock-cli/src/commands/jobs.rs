@@ -3,7 +3,8 @@
 use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 
-use leasehold::{ErrorKind, JobState, JobStatus, LockName, RunRecord, Schedule};
+use leasehold::scheduling::{JobState, JobStatus};
+use leasehold::{ErrorKind, LockName, RunRecord, Schedule};
 use serde_json::{Value, json};
 
 use super::runs;
