@@ -13,7 +13,7 @@ use crate::contract::StoredRuns;
 use crate::words::{Error, LockName, Result};
 
 const FORMAT: u32 = 1;
-/// The number of missed runs that are remembered for each schedule.
+/// The number of missed runs that are remembered for each job.
 const MISSED_KEPT: usize = 16;
 
 #[derive(Serialize, Deserialize)]
@@ -44,11 +44,14 @@ pub(super) fn decode(name: &LockName, text: &str) -> Result<Vec<RunRecord>> {
     Err(Error::unexpected_reply(format!("cannot read the run records of \"{name}\": {why}")))
 }
 
-/// Encodes the most recent runs of each schedule that fit; `None` if there are none.
+/// Encodes the most recent runs that fit; `None` if there are none.
 pub(super) fn encode(runs: &[RunRecord]) -> Option<String> {
     let mut runs: Vec<_> = runs.iter().collect();
-    while let Some(group) = largest_group(&runs, |run| if is_missed(run) { MISSED_KEPT } else { RunRecord::KEPT }) {
-        evict(&mut runs, &group);
+    // Missed runs have their own limit, so that a long outage evicts no real run.
+    for (missed, limit) in [(false, RunRecord::KEPT), (true, MISSED_KEPT)] {
+        while runs.iter().filter(|run| is_missed(run) == missed).count() > limit {
+            evict(&mut runs, |run| is_missed(run) == missed);
+        }
     }
     while !runs.is_empty() {
         let missed = runs.iter().copied().enumerate().filter(|(_, run)| is_missed(run)).collect();
@@ -57,8 +60,7 @@ pub(super) fn encode(runs: &[RunRecord]) -> Option<String> {
         if text.len() <= StoredRuns::MAX_BYTES {
             return Some(text);
         }
-        let group = largest_group(&runs, |_| 0)?;
-        evict(&mut runs, &group);
+        evict(&mut runs, |_| true);
     }
     None
 }
@@ -67,21 +69,16 @@ fn is_missed(run: &RunRecord) -> bool {
     run.outcome == RunOutcome::Missed
 }
 
-/// The positions of the largest group of records that exceeds its limit. Each schedule has one group for its runs and
-/// one for its missed runs, so that a frequent schedule or a long outage evicts nothing else.
-fn largest_group(runs: &[&RunRecord], limit: impl Fn(&RunRecord) -> usize) -> Option<Vec<usize>> {
-    let mut groups = BTreeMap::<_, Vec<usize>>::new();
-    for (at, run) in runs.iter().enumerate() {
-        groups.entry((run.schedule.as_deref(), is_missed(run))).or_default().push(at);
+/// Removes the oldest candidate of the schedule that has the most, so that a frequent schedule cannot push out a rare
+/// one. The schedule's last success stays while there is an alternative.
+fn evict(runs: &mut Vec<&RunRecord>, is_candidate: impl Fn(&RunRecord) -> bool) {
+    let mut schedules = BTreeMap::<_, Vec<usize>>::new();
+    for (at, run) in runs.iter().enumerate().filter(|(_, run)| is_candidate(run)) {
+        schedules.entry(run.schedule.as_deref()).or_default().push(at);
     }
-    let too_large = groups.into_values().filter(|group| group.len() > limit(runs[group[0]]));
-    too_large.max_by_key(|group| (group.len(), Reverse(group[0])))
-}
-
-/// Removes the oldest record of a group, but keeps the last success while there is an alternative.
-fn evict(runs: &mut Vec<&RunRecord>, group: &[usize]) {
-    let last_success = group.iter().rfind(|at| runs[**at].outcome == RunOutcome::Succeeded);
-    runs.remove(if last_success == group.first() && group.len() > 2 { group[1] } else { group[0] });
+    let Some(own) = schedules.into_values().max_by_key(|own| (own.len(), Reverse(own[0]))) else { return };
+    let last_success = own.iter().rfind(|at| runs[**at].outcome == RunOutcome::Succeeded);
+    runs.remove(if last_success == own.first() && own.len() > 2 { own[1] } else { own[0] });
 }
 
 #[cfg(test)]
@@ -127,7 +124,7 @@ mod tests {
         runs.extend((0..100).flat_map(|_| [run("5m", RunOutcome::Failed), run("5m", RunOutcome::Missed)]));
         let text = encode(&runs).unwrap();
         let kept = decode(&name, &text).unwrap();
-        assert_eq!((&kept[..2], kept.len()), (&runs[..2], 1 + RunRecord::KEPT + MISSED_KEPT));
+        assert_eq!((&kept[..2], kept.len()), (&runs[..2], RunRecord::KEPT + MISSED_KEPT));
         assert!(kept.ends_with(&runs[runs.len() - 2 * MISSED_KEPT..]));
 
         let stored: serde_json::Value = serde_json::from_str(&text).unwrap();

@@ -61,7 +61,8 @@ pub enum RunOutcome {
 }
 
 impl RunRecord {
-    /// The number of periods that are remembered for each schedule of a job: those that were started last.
+    /// The number of periods that are remembered for each job: those that were started last. Schedules that share a
+    /// name share this number, and the one with the most records loses its oldest.
     pub const KEPT: usize = 64;
 
     /// The maximum length of a period's ID, and of a reason, in bytes.

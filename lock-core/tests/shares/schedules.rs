@@ -300,7 +300,7 @@ async fn repeat_runs_each_planned_time_once_and_stops_after_the_current_run() {
 async fn run_that_overruns_several_periods_records_a_miss_and_resumes() {
     let store = store();
     tokio::spawn(job(&store, "* * * * *").catch_up().repeat(|run| async move {
-        sleep(if run.period().contains("03:00") { 200 * SECOND } else { SECOND }).await;
+        sleep(if run.period().contains("T03:00") { 200 * SECOND } else { SECOND }).await;
         Ok::<_, Infallible>(())
     }));
     sleep(230 * SECOND).await;
