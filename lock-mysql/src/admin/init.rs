@@ -79,13 +79,21 @@ pub async fn init(config: MySqlConfig) -> Result<()> {
     config.check()?;
     let config = MySqlConfig { response_timeout: INIT_TIMEOUT, ..config };
     let mut connection = connect::connect(&config).await?;
-    let script = schema::script(&config.table);
+    let mut script = schema::script(&config.table);
+    let mut without_updates = Some(schema::script_without_updates(&config.table));
     let creating = async {
         loop {
             match connection.run(script.clone(), &mut Vec::new()).await {
                 // Another `init` is running, and the script can be repeated.
                 Err(failed) if error::is_row_locked(&failed) || error::is_conflict(&failed) => {
                     sleep(INIT_RETRY_INTERVAL).await;
+                }
+                // Creating new tables needs no `UPDATE` privilege.
+                Err(failed) if error::is_denied(&failed) => {
+                    let mut needed = Vec::new();
+                    let checked = connection.run(schema::needs_updates(&config.table), &mut needed).await;
+                    let can_skip = checked.is_ok() && needed.iter().all(|result| result.rows.is_empty());
+                    script = without_updates.take().filter(|_| can_skip).ok_or(failed)?;
                 }
                 ended => return ended,
             }

@@ -21,8 +21,7 @@ pub(crate) const VERSION: u32 = 1;
 ///
 /// Replicas filter table definitions by the selected database. The realm is drawn when the script runs, and
 /// again before a missing lease table is created, because tokens then start over. `pruned_to = x'00'` marks a
-/// lease table that has never had a row. The two updates are prepared only where they apply, so that creating
-/// new tables needs no `UPDATE` privilege.
+/// lease table that has never had a row.
 const SCHEMA: &str = "create database if not exists {database};
 use {database};
 create table if not exists {m} (
@@ -33,13 +32,7 @@ create table if not exists {m} (
     pruned_to varbinary(513) not null default '',
     replica_seen datetime(6)
 ) engine = InnoDB;
-set @leasehold_sql = if(exists (select 1 from {m}) and not exists (
-    select 1 from information_schema.tables where table_schema = database() and table_name = '{name}'),
-    'update `{name}_meta` set realm = {quoted_realm}, pruned_to = 0x00 where id = 1 and not exists (
-    select 1 from information_schema.tables where table_schema = database() and table_name = ''{name}'')', 'do 0');
-prepare leasehold_step from @leasehold_sql;
-execute leasehold_step;
-create table if not exists {t} (
+{renew_realm}create table if not exists {t} (
     name varbinary(513) not null primary key,
     holder binary(16) not null,
     state enum('free', 'held', 'vacant', 'shared') not null,
@@ -79,14 +72,7 @@ create table if not exists {sf} (
     primary key (name, token, holder),
     {share_constraint}foreign key (name, token, holder) references {s} (name, token, holder) on update cascade on delete cascade
 ) engine = InnoDB row_format = dynamic;
-set @leasehold_sql = if(exists (select 1 from {m} where floor = 0 and pruned_to = '')
-    and not exists (select 1 from {t}) and not exists (select 1 from {tf}) and not exists (
-    select 1 from information_schema.tables where table_schema = database() and table_name = '{name}_queue'),
-    'update `{name}_meta` set pruned_to = 0x00 where id = 1 and length(pruned_to) = 0', 'do 0');
-prepare leasehold_step from @leasehold_sql;
-execute leasehold_step;
-deallocate prepare leasehold_step;
-create table if not exists {q} (
+{mark_unused}create table if not exists {q} (
     name varbinary(513) not null,
     holder binary(16) not null,
     place bigint not null,
@@ -100,6 +86,20 @@ create table if not exists {q} (
 insert ignore into {m} (id, version, realm, floor, pruned_to) values (1, {version}, {realm}, 0, x'00');
 ";
 
+const RENEW_REALM: &str = "update {m} set realm = {realm}, pruned_to = x'00' where id = 1 and not exists (
+    select 1 from information_schema.tables where table_schema = database() and table_name = '{name}');
+";
+
+/// Marks tables that a release without the queue created and never used.
+const MARK_UNUSED: &str = "update {m} set pruned_to = x'00' where id = 1 and floor = 0 and pruned_to = ''
+    and not exists (select 1 from {t}) and not exists (select 1 from {tf}) and not exists (
+    select 1 from information_schema.tables where table_schema = database() and table_name = '{name}_queue');
+";
+
+/// Returns a row if either update may apply: the tables were initialized, and the lease or queue table is missing.
+const NEEDS_UPDATES: &str = "select 1 from {m} where id = 1 and 2 > (select count(*) from information_schema.tables
+    where table_schema = database() and table_name in ('{name}', '{name}_queue'))";
+
 const FRESH_REALM: &str = "concat('mysql:', left(sha2(concat(rand(), rand(), utc_timestamp(6)), 256), 32))";
 
 /// The server names a foreign key after its table, and refuses a result of 64 characters or more.
@@ -107,14 +107,26 @@ const MAX_NAME_FOR_GENERATED_KEYS: usize = 63 - "_shares_fence_ibfk_1".len();
 
 /// The statements that create the tables. They are idempotent.
 pub(crate) fn script(table: &Table) -> String {
+    expand(table, &SCHEMA.replace("{renew_realm}", RENEW_REALM).replace("{mark_unused}", MARK_UNUSED))
+}
+
+/// The script for a user without the `UPDATE` privilege. It is safe only if [`needs_updates`] returns no row.
+pub(crate) fn script_without_updates(table: &Table) -> String {
+    expand(table, &SCHEMA.replace("{renew_realm}", "").replace("{mark_unused}", ""))
+}
+
+pub(crate) fn needs_updates(table: &Table) -> String {
+    expand(table, NEEDS_UPDATES)
+}
+
+fn expand(table: &Table, sql: &str) -> String {
     let constraint = |suffix| match table.name().len() > MAX_NAME_FOR_GENERATED_KEYS {
         true => format!("constraint `{{name}}_{suffix}` "),
         false => String::new(),
     };
-    let script = SCHEMA
+    let script = sql
         .replace("{version}", &VERSION.to_string())
         .replace("{realm}", FRESH_REALM)
-        .replace("{quoted_realm}", &FRESH_REALM.replace('\'', "''"))
         .replace("{lease_constraint}", &constraint("lease_fk"))
         .replace("{share_constraint}", &constraint("share_fk"));
     table.with_names(&script.replace("{name}", table.name()))

@@ -89,6 +89,9 @@ fn init_of_new_tables_needs_no_update_or_delete_privilege() {
     creator.ok("init");
     creator.ok("init");
     assert_eq!(Program::today(&store.url()).token("job"), 1);
+    // Tokens would restart in the same realm.
+    store.query("drop table leasehold_fence, leasehold");
+    creator.expect(78, "init");
 }
 
 #[test]
