@@ -85,7 +85,6 @@ def fleet_table(rows: list[Row]) -> str:
     columns: dict[str, Callable[[Row], str]] = {
         "Processes": size,
         "Grants/s": rate,
-        "p99 wait": lambda row: median(row, "p99", tenths),
         "Longest wait": lambda row: median(row, "longest", tenths),
         "Share, %": share,
         "Calls per grant": lambda row: median(row, "calls", tenths),
