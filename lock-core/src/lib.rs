@@ -27,7 +27,7 @@
 //! # The files, in reading order
 //!
 //! A folder imports only from folders above it in this table, and from the five helper files at its
-//! end.
+//! end. The exception is `kit/`, which re-exports helpers of `open/`.
 //!
 //! | file | contents |
 //! |---|---|

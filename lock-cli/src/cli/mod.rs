@@ -56,6 +56,7 @@ pub(crate) struct Cli {
 }
 
 #[derive(Debug, Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one value of it")]
 pub(crate) enum Command {
     /// Run a command while holding a lock, and stop it if the lease is lost
     #[command(after_help = format!("{RUN_EXAMPLES}\n\n{RUN_NOTES}"))]

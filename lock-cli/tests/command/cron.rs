@@ -19,6 +19,7 @@ const HOST: &str = r#"
     mount --bind /dev/null /etc/crontab
     mount --bind cron.d /etc/cron.d
     mount --bind passwd /etc/passwd
+    mount --bind shadow /etc/shadow
     mount --bind bin /usr/local/bin
     exec cron -f"#;
 
@@ -37,7 +38,8 @@ fn shipped_crontab_runs_the_job_once_on_two_hosts() {
     let store = crontab.lines().find_map(|line| line.strip_prefix("LEASEHOLD_STORE=")).unwrap();
     write("cron.d/nightly-report", &crontab.replace("0 3 * * *", "* * * * *").replace(store, &redis.url()), 0o600);
     let users = std::fs::read_to_string("/etc/passwd").unwrap();
-    write("passwd", &format!("{users}report:*:64321:64321::{home}:/bin/sh\n"), 0o644);
+    write("passwd", &format!("{users}report:x:64321:64321::{home}:/bin/sh\n"), 0o644);
+    write("shadow", "report:*:20000:0:99999:7:::\n", 0o600);
     write("bin/build-report", "#!/bin/sh\necho $LEASEHOLD_SCHEDULED_TIME >> runs\n", 0o755);
     // Notes the minute, the exit code and whatever cron would mail.
     let wrapper =

@@ -21,8 +21,8 @@ use crate::words::{Guarantees, HeldBy, LockName, Realm, Result, Share, Space};
 /// The trait that a store implements. Each method is a single operation.
 ///
 /// The core does the rest for every store: timestamps, call timeouts, waiting, retries, withdrawal,
-/// completing cancelled calls, and checking the waiter's session after each wait. A store has no renewal,
-/// retry or wait loop, and trusts only its server's clock.
+/// completing cancelled calls, and checking the waiter's session after each wait. A store needs no
+/// renewal, retry or wait loop, though it may poll within one call, and trusts only its server's clock.
 ///
 /// Every check-and-act must be **atomic on the server** (a script, transaction or conditional statement) and
 /// conditional on the holder. A store must not panic. If no response arrives, the error must report
