@@ -124,7 +124,7 @@ fn default_rustls_lends_its_provider() {
         (patient(format!("{}?sslmode=require", plain.url())), "does not support TLS"),
         (patient(minio.url("app")), LOCKED),
         (patient(format!("{}?sslmode=disable", mariadb.url())), LOCKED),
-        (patient(format!("zk://{}/app", zookeeper.member(0))), LOCKED),
+        (patient(format!("zk://{}/app", zookeeper.endpoints()[0])), LOCKED),
         // These clients have no TLS until one of the two features is enabled.
         (format!("{}?sslmode=require", mariadb.url()), NO_TLS),
         (format!("etcds://{redis}/app"), NO_TLS),

@@ -11,13 +11,20 @@ pub fn run(own: impl AsyncFnOnce(String) -> Result) -> Result {
     let address = arguments.next().ok_or("no address")?;
     tokio::runtime::Runtime::new()?.block_on(async {
         for url in arguments {
-            match async { lock(&leasehold::connect(url).await?).await }.await {
+            match lock_at(&url).await {
                 Ok(()) => println!("locked"),
                 Err(error) => println!("{:?}: {error}", error.kind()),
             }
         }
         own(address).await
     })
+}
+
+async fn lock_at(url: &str) -> leasehold::Result<()> {
+    if url.starts_with("postgres:") || url.starts_with("mysql:") {
+        leasehold::registry().init(&url.parse()?).await?;
+    }
+    lock(&leasehold::connect(url).await?).await
 }
 
 /// Acquires and releases a lock, and checks that it excludes a second holder.

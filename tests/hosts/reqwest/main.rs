@@ -1,4 +1,4 @@
-//! An application with reqwest's default TLS, and the newest rusqlite that leasehold accepts.
+//! An application with reqwest's default TLS, and its own SQLite in the newest rusqlite that leasehold accepts.
 
 fn main() -> host::Result {
     host::run(async |url| {
