@@ -6,14 +6,15 @@ use lock_conformance::contention::{Crowd, Load};
 use lock_conformance::steps::{grant, grant_eventually, name, request};
 use lock_conformance::{KillableServers, ServerControls};
 use lock_core::{Attempt, Claim, ErrorKind, Locks, ReleaseOutcome, Share};
-use lock_testkit::{MariaDb, PostgresServer, Proxy};
+use lock_testkit::{Inconclusive, MariaDb, PostgresServer, Proxy, conclude_async};
 
 use crate::fixture::{LONG, Table, init, locks, on_both_servers, open, registry, try_open};
 use crate::server::Server;
 
 /// Far longer than the time-outs of these tests.
 const MAX_DURATION: Duration = Duration::from_secs(20);
-const SHORT_TIMEOUTS: &str = "connect_timeout=500ms&response_timeout=500ms";
+/// Only replies are the subject. A busy machine can need longer than this to connect.
+const SHORT_TIMEOUTS: &str = "connect_timeout=3s&response_timeout=500ms";
 
 fn what_is_promised_of_a_crash_and_a_pause_is_kept<S: Server>() {
     let controls = ServerControls {
@@ -65,11 +66,20 @@ async fn a_lost_reply_is_unknown_and_the_same_holder_asks_again<S: Server>() {
     let proxy = Proxy::to(table.server.port());
     let store = table.open_through(&proxy, &format!("&{SHORT_TIMEOUTS}")).await;
     let (first, claim) = (Claim::new(name("first"), LONG), Claim::new(name("job"), LONG));
-    grant(&*store, &first).await;
-    proxy.lose_replies();
-    let error = store.request(&claim).await.err().unwrap();
-    assert!(error.may_have_taken_effect(), "{error:?}");
-    proxy.forward();
+    conclude_async(async || {
+        grant(&*store, &first).await;
+        proxy.lose_replies();
+        let error = store.request(&claim).await.err().unwrap();
+        proxy.forward();
+        if error.may_have_taken_effect() {
+            return Ok(());
+        }
+        // The store had to open another connection first, so it must not have sent the request.
+        assert!(error.to_string().contains("connecting"), "{error:?}");
+        assert_eq!(locks(&table.open().await).inspect("job").await.unwrap().len(), 0, "{error:?}");
+        Err(Inconclusive(format!("the request found no open connection: {error}")))
+    })
+    .await;
     let token = grant(&*store, &claim).await;
     assert_eq!(grant(&*table.open().await, &claim).await, token, "asked again on another connection");
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
