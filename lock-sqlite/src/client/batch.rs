@@ -220,7 +220,9 @@ impl<'c> Worker<'c> {
         let (tx, path) = (&mut self.tx, &self.open.file.path);
         // rusqlite 0.31 has no method for this.
         let total_changes = |db: &rusqlite::Connection| {
-            let count = db.query_row("select total_changes()", [], |row| row.get::<_, i64>(0));
+            let count = db
+                .prepare_cached("select total_changes()")
+                .and_then(|mut it| it.query_row([], |row| row.get::<_, i64>(0)));
             count.map_err(|failed| TransactionError::Failed(error::classify(path, failed)))
         };
         let rows_written = total_changes(tx.db)?;
