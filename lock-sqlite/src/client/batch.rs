@@ -218,14 +218,8 @@ impl<'c> Worker<'c> {
     fn transact(&mut self, ops: &mut [Op]) -> Result<(), TransactionError> {
         self.check_in_place().map_err(TransactionError::Refused)?;
         let (tx, path) = (&mut self.tx, &self.open.file.path);
-        // rusqlite 0.31 has no method for this.
-        let total_changes = |db: &rusqlite::Connection| {
-            let count = db
-                .prepare_cached("select total_changes()")
-                .and_then(|mut it| it.query_row([], |row| row.get::<_, i64>(0)));
-            count.map_err(|failed| TransactionError::Failed(error::classify(path, failed)))
-        };
-        let rows_written = total_changes(tx.db)?;
+        let failure = |failed| TransactionError::Failed(error::classify(path, failed));
+        let rows_written = tx.total_changes().map_err(failure)?;
         let is_synced = ops.iter().any(|op| !matches!(op.kind, OpKind::UnsyncedWrite | OpKind::UnsyncedRequest));
         let may_write = ops.iter().any(|op| !matches!(op.kind, OpKind::Read | OpKind::EmptyWrite));
         let migrated = if may_write { tx.migrate() } else { Ok(()) };
@@ -236,7 +230,7 @@ impl<'c> Worker<'c> {
         for op in &mut *ops {
             op.call.run(tx).map_err(|failed| TransactionError::Failed(error::classify(path, failed)))?;
         }
-        let has_written = total_changes(tx.db)? != rows_written;
+        let has_written = tx.total_changes().map_err(failure)? != rows_written;
         let needs_sync = tx.needs_sync || ops.iter().any(|op| matches!(op.kind, OpKind::Write | OpKind::UrgentWrite));
         // SQLite fixes the sync level before a transaction begins, so a wrong guess means running it again. That happens
         // at most twice, because `Write` is final.

@@ -152,6 +152,11 @@ impl<'c> Transaction<'c> {
         Ok(())
     }
 
+    /// The number of rows that this connection has changed. rusqlite 0.31 has no method for it.
+    pub(crate) fn total_changes(&mut self) -> rusqlite::Result<i64> {
+        self.statement(Sql::TotalChanges)?.query_row([], |row| row.get(0))
+    }
+
     /// The start of this transaction, on the boot-time clock.
     pub(crate) fn now(&self) -> i64 {
         self.now

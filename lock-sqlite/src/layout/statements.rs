@@ -34,6 +34,7 @@ statements! {
     Commit = "commit",
     Rollback = "rollback",
     DataVersion = "pragma data_version",
+    TotalChanges = "select total_changes()",
     Meta = "select realm, boot from meta where id = 1",
     SetRealm = "update meta set realm = ?1 where id = 1",
 
