@@ -29,6 +29,7 @@ impl Crontab {
                     parser = parser.fixed_time_rule(FixedTimeRule::All);
                 }
             }
+            [_] => return Err("it is neither five fields nor a period that divides a day".to_owned()),
             _ => return Err(format!("it has {} fields instead of 5", fields.len())),
         }
         let crontab = Crontab(parser.build().parse(text).map_err(|error| match fields.len() {
