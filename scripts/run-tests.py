@@ -152,7 +152,7 @@ def cargo_test(cloud: bool) -> list[str]:
         f"{package['name']}/{feature}"
         for package in json.loads(metadata)["packages"]
         for feature in package["features"]
-        if feature not in ("kubernetes", "all-stores")
+        if feature != "all-stores" and "kubernetes" not in package["name"] + feature
     ]
     return [*command, "--exclude=lock-kubernetes", f"--features={','.join(features)}"]
 
