@@ -66,6 +66,25 @@ async fn readers_that_come_at_the_same_time_do_not_keep_each_other_out<S: Server
     }
 }
 
+/// One of the readers inserts the name's row while the others are deciding.
+async fn first_readers_of_a_name_are_all_granted<S: Server>() {
+    let table = Table::<S>::new().await;
+    let mut stores = Vec::new();
+    for _ in 0..8 {
+        stores.push(open(&table.url("&connections=1")).await);
+    }
+    for round in 0..100 {
+        let mut readers = tokio::task::JoinSet::new();
+        for store in stores.iter().cloned() {
+            let reader = Claim::new(name(&format!("job-{round}")), LONG).with_share(Share::Read);
+            readers.spawn(async move { store.request(&reader).await.unwrap() });
+        }
+        for attempt in readers.join_all().await {
+            assert!(matches!(attempt, Attempt::Granted(_)), "round {round}: {attempt:?}");
+        }
+    }
+}
+
 async fn a_lease_that_nobody_gives_back_is_waited_out<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
@@ -78,5 +97,6 @@ on_both_servers! {
     asking_waits_for_no_row_that_another_transaction_has_locked,
     a_row_that_is_locked_holds_up_no_other_renewal,
     readers_that_come_at_the_same_time_do_not_keep_each_other_out,
+    first_readers_of_a_name_are_all_granted,
     a_lease_that_nobody_gives_back_is_waited_out,
 }

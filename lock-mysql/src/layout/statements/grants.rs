@@ -26,22 +26,24 @@ const LOCK_NAME: &str = "set @taken = null, @marked = 0, @whole = 0, @shared = 0
         into @others, @least, @shared from {s} where name = $1";
 
 /// Returns the row of the name, that of the claim's share, and that of the share which ends first
-/// among the others.
+/// among the others. `stale` is set if the obstacle that `LOCK_NAME` saw may be gone: a missing row
+/// cannot be locked, so another client may have inserted it since, and leases and marks expire.
 const SHOW_NAME: &str = concat!(
     "select ",
     row_columns!(),
     ", 'name' as role, if(l.wanted_by <> $2, timestampdiff(microsecond, utc_timestamp(6), l.wanted_until), 0) as marked,
-      @fenced as fenced, @reserved as reserved
+      @fenced as fenced, @reserved as reserved,
+      coalesce(@taken, 1) or coalesce(@marked and l.wanted_until <= utc_timestamp(6), 0) as stale
       from {m} m join {t} l on l.name = $1 where m.id = 1
       union all
       select ",
     row_columns!(),
-    ", 'own', 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder = $2
+    ", 'own', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder = $2
       where m.id = 1 and l.state = 'held' and l.expires_at > utc_timestamp(6)
       union all
       (select ",
     row_columns!(),
-    ", 'other', 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder <> $2
+    ", 'other', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder <> $2
       where m.id = 1 order by l.expires_at limit 1)"
 );
 

@@ -27,6 +27,8 @@ pub(crate) struct Standing {
     is_fenced: bool,
     /// The name has waiters, which the claim may not pass.
     is_reserved: bool,
+    /// The grant was decided on an earlier state than these rows show.
+    is_stale: bool,
 }
 
 impl Standing {
@@ -94,6 +96,9 @@ pub(crate) async fn request_share(cx: &Context, claim: &Claim, is_last: bool) ->
     if standing.is_reserved {
         return Ok(Some(reserved()));
     }
+    if standing.is_stale {
+        return Ok(None);
+    }
     if standing.has_ended_share() {
         return remove_ended_shares(cx, claim).await.map(|removed| (!removed).then(busy));
     }
@@ -103,6 +108,8 @@ pub(crate) async fn request_share(cx: &Context, claim: &Claim, is_last: bool) ->
     let (by, remaining) = match &standing.other {
         // A whole name is kept by shares alone.
         Some(row) if is_whole || standing.marked.is_zero() => (cx.decoder.held_by(row), row.remaining),
+        // The shares in the way were released meanwhile, which does not lock the name's row.
+        None if standing.marked.is_zero() => return Ok(is_last.then(busy)),
         // The mark of another claim, which holds nothing.
         _ => (HeldBy::default(), standing.marked),
     };
@@ -119,6 +126,7 @@ pub(crate) fn read_standing(cx: &Context, reply: &Reply) -> Result<Standing> {
                 standing.marked = Duration::from_micros(number(found, "marked").unwrap_or(0));
                 standing.is_fenced = number(found, "fenced") == Some(1_u8);
                 standing.is_reserved = number(found, "reserved") == Some(1_u8);
+                standing.is_stale = number(found, "stale") == Some(1_u8);
                 standing.name = Some(row);
             }
             Some("own") => standing.own = Some(row),
