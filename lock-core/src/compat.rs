@@ -11,7 +11,7 @@ use crate::contract::{
     RenewalOutcome, Retention, Session,
 };
 use crate::open::{CredentialsProvider, MissingDriver};
-use crate::words::{Clock, Error, Moment};
+use crate::types::{Clock, Error, Moment};
 
 macro_rules! renamed {
     ($($old:ident = $new:ty, $note:literal;)*) => {$(

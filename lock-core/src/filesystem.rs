@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use crate::contract::Fact;
-use crate::words::Fault;
+use crate::types::Fault;
 
 /// The durability of a file system, which determines the guarantees of a file-based store or fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -31,7 +31,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `words/` | names, holders, tokens, guarantees, errors, the clock |
+//! | `types/` | names, holders, tokens, guarantees, errors, the clock |
 //! | `contract/` | [`LockStore`], and the types that pass between the core and a store: claims, sessions, batches of renewals |
 //! | `engine/` | the loop that acquires, and the task that renews and withdraws; the same for every store |
 //! | `kit/` | for stores: sessions driven by one protocol, batched operations, single flight, names and records in a server, checks of settings |
@@ -94,6 +94,8 @@ mod contract;
 mod engine;
 mod fence;
 mod filesystem;
+#[doc(hidden)]
+pub mod internal;
 mod jobs;
 pub mod kit;
 mod locks;
@@ -105,7 +107,7 @@ pub mod runtime;
 mod sync;
 #[cfg(feature = "test-util")]
 pub mod testing;
-mod words;
+mod types;
 
 pub use async_trait::async_trait;
 
@@ -133,8 +135,8 @@ pub use self::open::{
     Registry, Require, StoreKind, StoreParts, StoreUrl, Tls, TlsFiles,
 };
 pub use self::quorum::{Member, Quorum, QuorumDriver};
-pub use self::words::random;
-pub use self::words::{
+pub use self::types::random;
+pub use self::types::{
     Clock, ClockKind, Effect, Error, ErrorKind, Expiry, Fault, Faults, FencingToken, Guarantees, HeldBy, Holder,
     HolderInfo, LeaseLimits, LeaseNeeds, LockName, LossReason, Moment, Offer, Offers, ParseHolderError,
     ParseTokenError, Realm, Result, Share, Shortfall, Space, Suspender, WaitStyle,

@@ -29,7 +29,7 @@ pub(crate) use self::in_span::in_span;
 pub(crate) use self::meter::{ClassMeter, LeaseMeter, Meter, Waiter};
 pub(crate) use self::outage::Outage;
 pub(crate) use self::verb::Verb;
-use crate::words::{Error, ErrorKind, FencingToken, HeldBy, Holder, LockName, LossReason, Moment, Realm};
+use crate::types::{Error, ErrorKind, FencingToken, HeldBy, Holder, LockName, LossReason, Moment, Realm};
 
 /// The lease, or the wish for one, that an event is about.
 #[derive(Clone, Copy)]

@@ -28,7 +28,7 @@ use tokio::runtime::{Builder, Handle, Id};
 use tokio::task::{AbortHandle, JoinHandle};
 
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, Result};
+use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// The background runtime: one thread, which the first use starts, and which lives as long as the
 /// process.

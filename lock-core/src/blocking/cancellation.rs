@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::words::{Error, ErrorKind, Result};
+use crate::types::{Error, ErrorKind, Result};
 
 /// Cancels lock waits on other threads, like dropping a future does in async code. Clones share the same
 /// state, and cancellation is permanent.

@@ -4,8 +4,8 @@ use std::future::Future;
 
 use super::cancellation::Cancellation;
 use super::wait_for::wait_for;
-use crate::locks::terms::{HasTerms, Terms, terms_methods};
-use crate::words::Result;
+use crate::locks::options::{HasOptions, LockOptions, option_methods};
+use crate::types::Result;
 
 /// A blocking wrapper around an async lock handle. Creating one acquires nothing.
 ///
@@ -52,12 +52,12 @@ impl<D> Description<D> {
     }
 }
 
-impl<D: HasTerms> Description<D> {
-    terms_methods!();
+impl<D: HasOptions> Description<D> {
+    option_methods!();
 }
 
-impl<D: HasTerms> HasTerms for Description<D> {
-    fn terms_mut(&mut self) -> &mut Terms {
-        self.inner.terms_mut()
+impl<D: HasOptions> HasOptions for Description<D> {
+    fn options_mut(&mut self) -> &mut LockOptions {
+        self.inner.options_mut()
     }
 }

@@ -7,7 +7,7 @@ use super::description::Description;
 use super::guard::BlockingGuard;
 use super::wait_for::wait_for;
 use crate::locks::Guard;
-use crate::words::{Error, ErrorKind, HeldBy, Result};
+use crate::types::{Error, ErrorKind, HeldBy, Result};
 
 /// The blocking version of [`crate::Election`].
 pub type Election<G = crate::LockGuard> = Description<crate::Election<G>>;

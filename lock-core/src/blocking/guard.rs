@@ -9,7 +9,7 @@ use super::wait_for::wait_for;
 use crate::locks::guard::sealed::Held;
 use crate::locks::{Sequencer, Validity};
 use crate::observe;
-use crate::words::{Holder, LossReason, Result};
+use crate::types::{Holder, LossReason, Result};
 
 /// A guard with blocking methods. It dereferences to the async guard and to [`Validity`], so
 /// `guard.check()`, `guard.remaining()` and `guard.token()` work as usual.

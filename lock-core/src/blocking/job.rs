@@ -7,7 +7,7 @@ use super::description::Description;
 use super::wait_for::wait_for;
 use crate::jobs::{Period, Run, Schedule, Start};
 use crate::locks::{Guard, MaybeRan};
-use crate::words::{ErrorKind, Result};
+use crate::types::{ErrorKind, Result};
 
 /// The blocking version of [`crate::Job`].
 pub type Job<G = crate::LockGuard> = Description<crate::Job<G>>;

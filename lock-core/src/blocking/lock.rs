@@ -4,7 +4,7 @@ use super::description::Description;
 use super::guard::BlockingGuard;
 use super::scoped::run_methods;
 use crate::locks::{Guard, MaybeRan};
-use crate::words::{Holder, LockName, Result};
+use crate::types::{Holder, LockName, Result};
 
 /// The blocking version of [`crate::Lock`].
 pub type Lock<G = crate::LockGuard> = Description<crate::Lock<G>>;

@@ -10,7 +10,7 @@ use super::wait_for::wait_for;
 use crate::contract::{BreakMode, Eviction, Finding};
 use crate::locks::{Guard, Sequencer};
 use crate::open::Connect;
-use crate::words::{Guarantees, HeldBy, Holder, LockName, Realm, Result, Space};
+use crate::types::{Guarantees, HeldBy, Holder, LockName, Realm, Result, Space};
 
 /// The blocking version of [`crate::Locks`]. Clones are cheap and share the same store.
 ///

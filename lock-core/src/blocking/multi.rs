@@ -9,7 +9,7 @@ use super::wait_for::wait_for;
 use crate::locks::Guard;
 use crate::locks::guard::sealed::Held;
 use crate::locks::leases::HasLeases as _;
-use crate::words::{LossReason, Result};
+use crate::types::{LossReason, Result};
 
 /// The blocking version of [`crate::AllOf`].
 pub type AllOf<G = crate::LockGuard> = Description<crate::AllOf<G>>;

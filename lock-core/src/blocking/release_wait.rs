@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
 use crate::contract::Claim;
-use crate::words::{Clock, LossReason};
+use crate::types::{Clock, LossReason};
 
 /// The longest wait. After it, the release continues in the background.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,7 +4,7 @@ use super::description::Description;
 use super::guard::BlockingGuard;
 use super::scoped::run_methods;
 use crate::locks::Guard;
-use crate::words::Result;
+use crate::types::Result;
 
 /// The blocking version of [`crate::RwLock`].
 pub type RwLock<G = crate::LockGuard> = Description<crate::RwLock<G>>;

@@ -4,7 +4,7 @@ use super::guard::BlockingGuard;
 use super::wait_for::wait_for;
 use crate::locks::leases::HasLeases;
 use crate::locks::scoped::conclude;
-use crate::words::Result;
+use crate::types::Result;
 
 pub(super) fn run_and_release<H: HasLeases, T>(
     guard: BlockingGuard<H>,

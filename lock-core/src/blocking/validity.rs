@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::block_on::block_on;
 use crate::locks::Validity;
 use crate::runtime;
-use crate::words::LossReason;
+use crate::types::LossReason;
 
 impl Validity {
     /// Blocks the thread for `time`, or until the lease is lost. Use it to pause blocking work, or in a

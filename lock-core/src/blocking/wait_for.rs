@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 
 use crate::block_on::block_on;
 use crate::runtime;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// Waits for `future` on this thread, with the timers and connections of the background runtime: a
 /// runtime of the caller may stand still meanwhile.

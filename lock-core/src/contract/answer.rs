@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::poll_interval::PollInterval;
 use super::session::Session;
-use crate::words::{FencingToken, HeldBy, LockName, Realm};
+use crate::types::{FencingToken, HeldBy, LockName, Realm};
 
 /// The record that a store keeps for a [`Quorum`](crate::Quorum), with the realm of its data.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::deadline::Deadline;
 use crate::observe::{self, ClassMeter, LeaseMeter, Observed};
 use crate::sync::locked;
-use crate::words::{Clock, Holder, HolderInfo, LockName, LossReason, Moment, Share};
+use crate::types::{Clock, Holder, HolderInfo, LockName, LossReason, Moment, Share};
 
 /// One holder's request for one name and TTL. The core passes it to the store, and reuses it for retries.
 ///

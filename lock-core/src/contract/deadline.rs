@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-use crate::words::{LossReason, Moment};
+use crate::types::{LossReason, Moment};
 
 /// The deadline of a belief. It can be extended until it has passed. Once over, it stays over.
 ///

@@ -1,7 +1,7 @@
 //! [`Fact`]: a property of a deployment on which a guarantee depends.
 
 use super::finding::{Evidence, Finding};
-use crate::words::{Faults, Guarantees, Shortfall};
+use crate::types::{Faults, Guarantees, Shortfall};
 
 /// A property of a deployment on which a guarantee depends, such as "every commit is synced".
 ///
@@ -158,7 +158,7 @@ impl Guarantees {
 mod tests {
     use super::*;
     use crate::contract::Severity;
-    use crate::words::Fault;
+    use crate::types::Fault;
 
     #[test]
     fn an_unknown_fact_costs_the_same_guarantees_as_a_refuted_one() {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::words::Guarantees;
+use crate::types::Guarantees;
 
 /// The result of one check by [`LockStore::diagnose`](crate::LockStore::diagnose).
 ///
@@ -223,7 +223,7 @@ impl fmt::Display for Evidence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::words::Faults;
+    use crate::types::Faults;
 
     #[test]
     fn severities_are_ordered_from_a_fact_to_a_fault() {

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 
 use super::answer::Lease;
 use super::claim::Claim;
-use crate::words::Result;
+use crate::types::Result;
 
 /// Passes a lock to the next holder atomically. Waiters in one process then need one call per handover,
 /// instead of a release and a request.

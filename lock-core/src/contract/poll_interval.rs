@@ -27,7 +27,11 @@ impl PollInterval {
 
     /// Returns the interval for the given time since the last change.
     pub fn after(self, since_change: Duration) -> Duration {
-        (since_change / FRACTION).max(self.shortest).min(self.longest)
+        self.clamp(since_change / FRACTION)
+    }
+
+    pub(crate) fn clamp(self, pause: Duration) -> Duration {
+        pause.max(self.shortest).min(self.longest)
     }
 }
 

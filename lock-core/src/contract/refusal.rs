@@ -1,7 +1,7 @@
 //! [`require`]: refuses a store that lacks a guarantee, with the cause.
 
 use super::store::LockStore;
-use crate::words::{Error, ErrorKind, Guarantees, Result};
+use crate::types::{Error, ErrorKind, Guarantees, Result};
 
 /// Checks that `store`, which the error calls `whom`, provides at least `least`.
 ///

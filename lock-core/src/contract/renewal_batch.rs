@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::claim::Claim;
 use super::session::Session;
 use crate::sync::locked;
-use crate::words::{Clock, Error, LossReason, Moment};
+use crate::types::{Clock, Error, LossReason, Moment};
 
 /// A batch of renewals, with one entry per session.
 ///
@@ -170,7 +170,7 @@ mod tests {
 
     use super::*;
     use crate::locks::Validity;
-    use crate::words::{ErrorKind, LockName};
+    use crate::types::{ErrorKind, LockName};
 
     #[test]
     fn a_lease_knows_why_its_last_renewal_was_not_confirmed() {

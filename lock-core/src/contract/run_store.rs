@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::claim::Claim;
-use crate::words::{LockName, Result};
+use crate::types::{LockName, Result};
 
 /// Stores one text per lock name, in which the core records the recent runs of a [`Job`](crate::Job).
 ///

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::words::{Error, Moment};
+use crate::types::{Error, Moment};
 
 /// Schedule of the renewals of one session.
 ///

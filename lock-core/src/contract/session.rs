@@ -12,7 +12,7 @@ use super::deadline::Deadline;
 use super::schedule::Schedule;
 use crate::observe;
 use crate::sync::locked;
-use crate::words::{Clock, Holder, LossReason, Moment};
+use crate::types::{Clock, Holder, LossReason, Moment};
 
 /// A unit of renewal that owns leases, such as an etcd lease or a ZooKeeper session. For a lease with its
 /// own TTL, the core creates a single-lease session.

@@ -16,7 +16,7 @@ use super::hand_over::HandOver;
 use super::renewal_batch::RenewalBatch;
 use super::run_store::RunStore;
 use super::token_raiser::TokenRaiser;
-use crate::words::{Guarantees, HeldBy, LockName, Realm, Result, Share, Space};
+use crate::types::{Guarantees, HeldBy, LockName, Realm, Result, Share, Space};
 
 /// The trait that a store implements. Each method is a single operation.
 ///
@@ -169,6 +169,9 @@ pub trait LockStore: Debug + Send + Sync + 'static {
 
     /// Ends the lease of the holder in `seen`, and no other. Returns `None` if that holder no longer has the
     /// lock.
+    ///
+    /// If `seen` is [waiting](HeldBy::waiting), a store that can evict waiters removes its queue entry instead, and
+    /// fails that waiter's next request with [`Contended`](crate::ErrorKind::Contended). No token is consumed.
     ///
     /// # Errors
     ///

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 
 use super::answer::{RaiseOutcome, StoredRecord};
 use super::claim::Claim;
-use crate::words::Result;
+use crate::types::Result;
 
 /// Raises the token of a lease, so that the members of a [`Quorum`](crate::Quorum) can agree on
 /// one.

@@ -10,7 +10,7 @@ use super::shared::{Engine, closed};
 use super::wait_queue::{Ticket, held_by};
 use crate::contract::{Claim, Contention, PollInterval, Session};
 use crate::observe::{self, ClassMeter, Waiter};
-use crate::words::{Error, HeldBy, Holder, LockName, Moment, Result, Share, WaitStyle};
+use crate::types::{Error, HeldBy, Holder, LockName, Moment, Result, Share, WaitStyle};
 
 /// An acquisition as the caller requests it.
 pub(crate) struct AcquireRequest {
@@ -23,14 +23,14 @@ pub(crate) struct AcquireRequest {
     pub(crate) ttl: Duration,
     pub(crate) lock_delay: Duration,
     pub(crate) fixed: bool,
-    pub(crate) patience: Patience,
+    pub(crate) patience: WaitLimit,
     pub(crate) on_wait: Option<OnWait>,
     pub(crate) meter: ClassMeter,
 }
 
 /// How long an acquire waits for a lock that is held.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub(crate) enum WaitLimit {
     None,
     For(Duration),
     Unlimited,
@@ -39,7 +39,7 @@ pub(crate) enum Patience {
 impl AcquireRequest {
     /// A new claim, with a fresh holder unless the caller supplied one.
     fn claim(&self, engine: &Engine) -> Claim {
-        let (ttl, waits) = (self.ttl + self.lock_delay, self.patience != Patience::None);
+        let (ttl, waits) = (self.ttl + self.lock_delay, self.patience != WaitLimit::None);
         let (info, meter) = (engine.info.clone(), self.meter.clone());
         let mut claim = Claim::of(Holder::fresh(), self.name.clone(), ttl, self.fixed, waits, info, meter);
         // What a plain lock does not need is not set, since most are plain.
@@ -67,19 +67,19 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
     // Without this, a caller's loop over a store that answers at once would starve other tasks.
     tokio::task::coop::consume_budget().await;
     let _admitted = engine.admit()?;
-    let is_single_attempt = matches!(wanted.patience, Patience::None | Patience::For(Duration::ZERO));
+    let is_single_attempt = matches!(wanted.patience, WaitLimit::None | WaitLimit::For(Duration::ZERO));
     if is_single_attempt && engine.withdrawing.load(Ordering::Acquire) > 0 {
         // If the release hangs, the request reports what the store says.
         let _ = Box::pin(tokio::time::timeout(engine.call_timeout, engine.dropped.attempted(&wanted.name))).await;
     }
     let started = engine.clock.now();
-    let waits = wanted.patience != Patience::None;
+    let waits = wanted.patience != WaitLimit::None;
     let ticket =
         if waits { engine.queues.join_existing(&wanted.name, wanted.share, wanted.value.is_some()) } else { None };
     let until = match wanted.patience {
-        Patience::None => Some(started),
-        Patience::For(limit) => Some(started.after(limit)),
-        Patience::Unlimited => None,
+        WaitLimit::None => Some(started),
+        WaitLimit::For(limit) => Some(started.after(limit)),
+        WaitLimit::Unlimited => None,
     };
     let mut pending = Pending::new(engine, wanted.claim(engine));
     let mut first = None;

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::call::catch_panic;
 use crate::contract::{Attempt, Claim, Lease, LockStore, ReleaseOutcome, StoreCall};
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, Result};
+use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// Time that a waiter has to take the lease that it is offered, and then to pass it on by itself. Its
 /// future may not be polled, and the holder must not wait for that.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::task::coop::unconstrained;
 
-use crate::words::{Effect, Error, ErrorKind, Result};
+use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// Answer of `call`; `None` if none comes within `limit`.
 pub(crate) async fn answer_within<T>(

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 use crate::sync::locked;
-use crate::words::LockName;
+use crate::types::LockName;
 
 /// Background releases that have not had their first attempt yet. An acquire that does not wait lets them go
 /// first, so that it is not refused because of a guard that its own process has dropped.

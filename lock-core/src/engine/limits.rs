@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::contract::Claim;
-use crate::words::{Holder, LockName, LossReason, Moment};
+use crate::types::{Holder, LockName, LossReason, Moment};
 
 /// Claims whose leases are given back at a moment of their own, in the order of these moments.
 #[derive(Default)]

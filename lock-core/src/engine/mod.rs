@@ -24,12 +24,12 @@ mod baton;
 mod call;
 mod dropped;
 mod limits;
+mod local_turn;
 mod pending;
 mod progress;
 mod renewal_round;
 mod reused_holders;
 mod shared;
-mod stint;
 mod task;
 mod timers;
 mod wait_queue;
@@ -39,13 +39,13 @@ mod withdrawal_state;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use self::acquire::{AcquireRequest, OnWait, Patience, acquire};
+pub(crate) use self::acquire::{AcquireRequest, OnWait, WaitLimit, acquire};
 pub(crate) use self::call::catch_panic;
 pub(crate) use self::pending::Grant;
 pub(crate) use self::shared::{Engine, check_call_timeout};
 pub(crate) use self::withdrawal::Withdrawal;
 use crate::contract::LockStore;
-use crate::words::{Clock, HolderInfo};
+use crate::types::{Clock, HolderInfo};
 
 /// Makes the engine for the locks of this store. Its task starts with the first acquire.
 pub(crate) fn new(store: Arc<dyn LockStore>, clock: Clock, call_timeout: Duration, info: HolderInfo) -> Arc<Engine> {

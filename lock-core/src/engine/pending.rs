@@ -10,7 +10,7 @@ use super::shared::{Engine, closed};
 use crate::contract::{Attempt, Claim, Contention, Lease, Session, StoreCall};
 use crate::observe::{self, Verb};
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, FencingToken, Moment, Result, WaitStyle};
+use crate::types::{Effect, Error, ErrorKind, FencingToken, Moment, Result, WaitStyle};
 
 /// A granted claim, with its session and token.
 pub(crate) struct Grant {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::call::answer_within;
-use crate::words::{Moment, Result};
+use crate::types::{Moment, Result};
 
 /// The answers to the calls of one kind.
 ///

@@ -7,7 +7,7 @@ use super::shared::Engine;
 use crate::contract::{RenewalBatch, RenewalOutcome, Session};
 use crate::observe::{self, Verb};
 use crate::sync::locked;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// One renewal call. While it is in flight, and after it ends without an answer, its sessions are
 /// retried later than others.

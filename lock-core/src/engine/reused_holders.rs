@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use crate::contract::Claim;
 use crate::contract::claim::WeakClaim;
 use crate::sync::locked;
-use crate::words::{Holder, LockName, LossReason};
+use crate::types::{Holder, LockName, LossReason};
 
 /// Orders the successive claims of one holder on one name.
 ///

@@ -21,7 +21,7 @@ use crate::contract::{Attempt, Claim, LockStore, Session, StoreCall};
 use crate::observe::{Meter, Outage, Verb, store_kind};
 use crate::runtime;
 use crate::sync::locked;
-use crate::words::{Clock, Effect, Error, ErrorKind, Holder, HolderInfo, LossReason, Moment, Result};
+use crate::types::{Clock, Effect, Error, ErrorKind, Holder, HolderInfo, LossReason, Moment, Result};
 
 /// Maximum number of background releases in flight at once.
 const MAX_BACKGROUND_RELEASES: usize = 256;

@@ -14,7 +14,7 @@ use super::shared::Engine;
 use super::withdrawal::Withdrawal;
 use crate::contract::Session;
 use crate::sync::locked;
-use crate::words::{LossReason, Moment};
+use crate::types::{LossReason, Moment};
 
 /// Maximum number of sessions in one renewal call: few enough for one packet or script, and 10,000
 /// leases are 20 calls.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use crate::contract::Session;
-use crate::words::Moment;
+use crate::types::Moment;
 
 /// Moment of a session's next check, and a number that makes it unique.
 type Tick = (Moment, u64);
@@ -125,7 +125,7 @@ impl Timers {
 mod tests {
     use super::*;
     use crate::contract::Claim;
-    use crate::words::{Clock, LockName};
+    use crate::types::{Clock, LockName};
 
     fn session(clock: &Clock, ttl: Duration) -> Session {
         let claim = Claim::new(LockName::new("job").expect("a name"), ttl);

@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::baton::{Baton, BatonSlot};
-use super::stint::Stint;
+use super::local_turn::LocalTurn;
 use crate::contract::{Claim, LockStore, PollInterval, ReleaseOutcome, Session, StoreCall};
 use crate::sync::locked;
-use crate::words::{Clock, Error, HeldBy, LockName, Moment, Share, Space};
+use crate::types::{Clock, Error, HeldBy, LockName, Moment, Share, Space};
 
 /// The number of waiters per name that may have a leased entry in the store's queue. Each costs a request per second.
 const MAX_LEASED_ENTRIES: usize = 64;
@@ -32,7 +32,7 @@ struct WaitQueue {
     /// The waiters of this queue that were granted the name and still hold it: while one of them is
     /// in the way, no request is needed.
     holders: Vec<(Claim, Session)>,
-    stint: Stint,
+    stint: LocalTurn,
     /// The holder in the store's last answer to the head.
     last_seen: Option<HeldBy>,
     /// Since when the head's requests have failed, and the last error.

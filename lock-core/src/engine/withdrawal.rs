@@ -9,7 +9,7 @@ use super::shared::Engine;
 use super::withdrawal_state::{Calls, WithdrawalState};
 use crate::contract::{Claim, ReleaseOutcome};
 use crate::observe::{self, Verb};
-use crate::words::{Error, Moment, Result};
+use crate::types::{Error, Moment, Result};
 
 /// Releases whatever a claim may hold: a lease, an entry in the queue, or what a request in flight
 /// will still get.

@@ -3,7 +3,7 @@
 use super::dropped::FirstAttempt;
 use super::reused_holders::Releasing;
 use crate::contract::{Attempt, Claim, ReleaseOutcome, StoreCall};
-use crate::words::{LockName, Moment};
+use crate::types::{LockName, Moment};
 
 /// State of a withdrawal between two runs of it.
 pub(crate) struct WithdrawalState {

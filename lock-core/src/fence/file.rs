@@ -21,7 +21,7 @@ use super::journal::Journal;
 use super::path::{create, resolve};
 use crate::block_on::block_on;
 use crate::filesystem::Filesystem;
-use crate::words::{Error, FencingToken, LockName, Realm, Result};
+use crate::types::{Error, FencingToken, LockName, Realm, Result};
 
 /// Maximum number of outdated records before the file is rewritten, in addition to one for each
 /// name.

@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind as Io};
 use std::path::Path;
 
-use crate::words::{Effect, Error, ErrorKind};
+use crate::types::{Effect, Error, ErrorKind};
 
 /// Reason why a file was not opened.
 pub(super) enum OpenError {

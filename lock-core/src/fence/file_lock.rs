@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use super::file_error::{OpenError, io_error, missing};
 use super::path::{beside, check_alone, fresh_file, is_same, metadata};
 use crate::sync::locked;
-use crate::words::Result;
+use crate::types::Result;
 
 /// The lock of the file, held while this handle has passes: it ends when the last pass is dropped.
 pub(super) struct FileLock {

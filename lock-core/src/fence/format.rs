@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::highest::Record;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// Start of the first line, before the version.
 pub(super) const KIND: &str = "leasehold fence ";

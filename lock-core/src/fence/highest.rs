@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use serde::{Deserialize, Serialize};
 
 use super::marks::Marks;
-use crate::words::{Error, ErrorKind, FencingToken, LockName, Realm, Result, Share};
+use crate::types::{Error, ErrorKind, FencingToken, LockName, Realm, Result, Share};
 
 /// The highest tokens of each name, for each realm, and the realm whose tokens are admitted.
 #[derive(Clone, Default)]

@@ -11,7 +11,7 @@ use super::format::{HEADER, KIND, check_version, line, parse, unreadable};
 use super::highest::{HighestTokens, Record};
 use super::path::{beside, check_alone, fresh_file, is_same, metadata, sync_directory};
 use crate::filesystem::Filesystem;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// Maximum length of an appended record, and so of a torn one. It fits the longest name with a realm
 /// of 400 bytes; a longer record is stored by a rewrite.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::observe;
-use crate::words::{Error, ErrorKind, FencingToken, Realm, Result, Share};
+use crate::types::{Error, ErrorKind, FencingToken, Realm, Result, Share};
 
 /// The highest numbers that were admitted for one name, within one realm.
 ///
@@ -132,8 +132,8 @@ impl FromStr for FenceMarks {
 mod tests {
     use super::*;
     use crate::fence::Fence;
-    use crate::words::LockName;
-    use crate::words::random::bits128;
+    use crate::types::LockName;
+    use crate::types::random::bits128;
 
     #[test]
     fn marks_that_travel_as_text_admit_what_a_fence_admits() {

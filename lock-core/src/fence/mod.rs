@@ -19,7 +19,7 @@ use crate::block_on::block_on;
 use crate::filesystem::Filesystem;
 use crate::locks::Sequencer;
 use crate::sync::locked;
-use crate::words::{FencingToken, LockName, Realm, Result};
+use crate::types::{FencingToken, LockName, Realm, Result};
 use crate::{observe, runtime};
 
 #[cfg(unix)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::highest::HighestTokens;
 use crate::filesystem::Filesystem;
-use crate::words::{Error, FencingToken, LockName, Realm, Result};
+use crate::types::{Error, FencingToken, LockName, Realm, Result};
 
 /// The lock of a file. There is none.
 pub(super) enum FileLock {}

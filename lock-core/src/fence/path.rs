@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::file_error::{OpenError, io_error, missing};
 use super::format::HEADER;
 use crate::filesystem::Filesystem;
-use crate::words::{Error, Result, random};
+use crate::types::{Error, Result, random};
 
 /// Creates an empty fence at `path`, unless another process has created it meanwhile.
 pub(super) fn create(path: &Path) -> Result<()> {

@@ -8,7 +8,7 @@ use super::record::{self, RunOutcome, RunRecord};
 use super::status::{self, History, JobStatus};
 use crate::locks::{Guard, Locks};
 use crate::observe::Verb;
-use crate::words::{ErrorKind, Guarantees, LockName, Result};
+use crate::types::{ErrorKind, Guarantees, LockName, Result};
 
 const PAGE_SIZE: usize = 500;
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::StoredRuns;
-use crate::words::{Error, LockName, Result};
+use crate::types::{Error, LockName, Result};
 
 const FORMAT: u32 = 1;
 /// The number of missed runs that are remembered for each job.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::calendar::{Interval, Schedule};
 use super::record::{self, RunOutcome, RunRecord};
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// The length of `2026-03-29T03:00:00`, the part of an ID before its offset.

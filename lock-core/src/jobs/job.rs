@@ -8,7 +8,7 @@ use super::log::RunLog;
 use super::run::Start;
 use super::start::{Retries, Starter};
 use crate::locks::{Guard, Lock, LockGuard};
-use crate::words::{Guarantees, Result};
+use crate::types::{Guarantees, Result};
 
 /// The defaults of [`Job::retry`] on a schedule.
 const DEFAULT_ATTEMPTS: u32 = 3;

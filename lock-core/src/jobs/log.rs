@@ -11,7 +11,7 @@ use crate::locks::Validity;
 use crate::locks::retry::Retry;
 use crate::observe::Verb;
 use crate::runtime;
-use crate::words::{Error, ErrorKind, LockName, Result, Space};
+use crate::types::{Error, ErrorKind, LockName, Result, Space};
 
 /// The run records of one job.
 #[derive(Clone)]

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use crate::words::Holder;
+use crate::types::Holder;
 
 /// The latest attempt to run a job in one period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

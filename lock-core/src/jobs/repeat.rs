@@ -11,7 +11,7 @@ use super::run::Run;
 use super::work::OnLoss;
 use crate::locks::{Guard, MaybeRan};
 use crate::runtime;
-use crate::words::{Error, ErrorKind, Result};
+use crate::types::{Error, ErrorKind, Result};
 
 /// A clock that is set back further than this was wrong, and its planned times are not waited for.
 const MAX_CLOCK_STEP: Duration = Duration::from_secs(3 * 3600);

@@ -7,7 +7,7 @@ use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
 use crate::locks::leases::{HasLeases, Leases};
 use crate::locks::{Guard, LockGuard, MultiGuard};
-use crate::words::{Effect, Error, ErrorKind, LossReason, Moment, Result};
+use crate::types::{Effect, Error, ErrorKind, LossReason, Moment, Result};
 
 /// The result of starting a [`Job`](crate::Job).
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use super::run::{Run, Start};
 use crate::kit::MISTAKE_TARGET;
 use crate::locks::{AllOf, Guard, Lock, MultiGuard};
 use crate::runtime;
-use crate::words::{Effect, Error, ErrorKind, FencingToken, Holder, Moment, Result};
+use crate::types::{Effect, Error, ErrorKind, FencingToken, Holder, Moment, Result};
 
 /// How often a host that waits for the lock checks whether another has started the period, at first and at last.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);

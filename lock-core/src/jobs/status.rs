@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use super::calendar::{Interval, Schedule};
 use super::identity::{self, RunId};
 use super::record::{self, RunOutcome, RunRecord};
-use crate::words::Result;
+use crate::types::Result;
 
 /// The state of one schedule of a job, from [`Locks::job_status`](crate::Locks::job_status).
 #[derive(Clone, Debug)]

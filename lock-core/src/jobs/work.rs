@@ -18,7 +18,7 @@ use crate::locks::leases::{Ended, HasLeases as _};
 use crate::locks::scoped::{SharedGuard, conclude};
 use crate::locks::{Guard, MaybeRan};
 use crate::runtime;
-use crate::words::Result;
+use crate::types::Result;
 
 /// What happens to work whose lease is lost.
 #[derive(Clone, Copy)]

@@ -1,6 +1,6 @@
 //! [`certificate_refusal`]: tells a refused certificate from a server that is down.
 
-use crate::words::Error;
+use crate::types::Error;
 
 /// The beginnings of the names of alerts by which a server refuses a client's certificate (RFC 8446,
 /// section 6.2). `DecryptError` is that of a wrong signature.

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::batcher::PendingOp;
 use super::idle_connections::IdleConnections;
-use crate::words::Result;
+use crate::types::Result;
 
 /// Opens the connections of a [`ConnectionPool`].
 pub trait Connector: Send + Sync + 'static {
@@ -258,7 +258,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, AtomicU32};
 
     use super::*;
-    use crate::words::{Error, ErrorKind};
+    use crate::types::{Error, ErrorKind};
 
     /// Counts the connections, each of which is a number.
     #[derive(Default)]

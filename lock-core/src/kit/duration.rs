@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// Range of the time limits that every store takes, such as `connect_timeout` and
 /// `response_timeout`: 1 millisecond to 60 seconds.

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::contract::Claim;
-use crate::words::{Holder, HolderInfo};
+use crate::types::{Holder, HolderInfo};
 
 /// The holder of a lock as JSON, for a server that keeps a value with each entry of its queue. It
 /// decides nothing but what people see, and what a revocation leaves.

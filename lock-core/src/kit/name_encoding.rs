@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::words::LockName;
+use crate::types::LockName;
 
 /// The name with `%` and two upper-case hexadecimal digits for each byte of a character that is not
 /// plain. `%` never is, so that every name has its own encoding.

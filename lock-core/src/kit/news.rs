@@ -1,6 +1,6 @@
 //! [`has_news`]: tells if holders or their values have changed.
 
-use crate::words::{FencingToken, HeldBy};
+use crate::types::{FencingToken, HeldBy};
 
 /// True if the holders `now` are others than those that were `seen`, or show other values: what
 /// [`Publisher::changed`](crate::Publisher::changed) waits for. Times are no news, and neither are
@@ -15,7 +15,7 @@ pub fn has_news(now: &[HeldBy], seen: &[HeldBy]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::words::Holder;
+    use crate::types::Holder;
 
     #[test]
     fn another_holder_or_value_is_news_and_a_time_or_a_blocked_name_is_not() {

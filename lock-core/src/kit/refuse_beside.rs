@@ -1,6 +1,6 @@
 //! [`refuse_beside`]: settings that a connection of the program decides.
 
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// Checks that no setting is set that a connection of the program decides, which `own` names, as in
 /// "your own pool"; `settings` has each with whether it is set.

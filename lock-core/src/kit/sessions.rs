@@ -12,7 +12,7 @@ use futures_util::future::{join, join_all};
 use super::single_flight::SingleFlight;
 use crate::contract::{Claim, Renewal, RenewalBatch, RenewalOutcome, Session};
 use crate::sync::locked;
-use crate::words::{Clock, LossReason, Moment, Result};
+use crate::types::{Clock, LossReason, Moment, Result};
 
 /// A store's side of a session: its id, its connection, and the core's [`Session`].
 pub trait SessionHandle: Send + Sync + 'static {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::runtime;
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, Result};
+use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// One call for all who need its result at the same time: the first starts it, the others wait for
 /// its result.

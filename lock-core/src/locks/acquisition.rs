@@ -10,9 +10,9 @@ use tracing::field::Empty;
 use super::guard::sealed::Held;
 use super::handle::EngineHandle;
 use super::held_lease::{HeldLease, check_value};
-use super::terms::Terms;
-use crate::engine::{AcquireRequest, Patience, acquire};
-use crate::words::{Error, Expiry, LockName, Offer, Offers, Result, Share};
+use super::options::LockOptions;
+use crate::engine::{AcquireRequest, WaitLimit, acquire};
+use crate::types::{Error, Expiry, LockName, Offer, Offers, Result, Share};
 use crate::{observe, runtime};
 
 /// A share of a name, as a description asks for it: what every kind of lock makes its acquisitions
@@ -20,29 +20,29 @@ use crate::{observe, runtime};
 pub(super) struct Acquisition<'a> {
     pub(super) owner: &'a Arc<EngineHandle>,
     pub(super) name: &'a Result<LockName>,
-    pub(super) terms: &'a Terms,
+    pub(super) options: &'a LockOptions,
     pub(super) share: Share,
     /// The value that the holder publishes.
     pub(super) value: Option<Arc<[u8]>>,
 }
 
 impl Acquisition<'_> {
-    /// Acquires it, waiting as its terms say.
+    /// Acquires it, waiting as its options say.
     pub(super) fn acquire<T: Held>(self) -> impl Future<Output = Result<T>> + Send + 'static + use<T> {
-        let granted = self.start(self.terms.patience());
+        let granted = self.start(self.options.patience());
         granted.map_ok(|granted| granted.expect("BUG: an acquire that waits ends with a lease or an error"))
     }
 
     /// Acquires it if it is free now.
     pub(super) fn try_acquire<T: Held>(self) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
-        self.start(Patience::None)
+        self.start(WaitLimit::None)
     }
 
-    fn start<T: Held>(&self, patience: Patience) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
+    fn start<T: Held>(&self, patience: WaitLimit) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
         let wanted = self.request(patience);
-        let (owner, class) = (self.owner.clone(), self.terms.class);
+        let (owner, class) = (self.owner.clone(), self.options.class);
         let (at_least, at_most) =
-            if self.terms.starts_times { (self.terms.hold_at_least, self.terms.at_most) } else { (None, None) };
+            if self.options.starts_times { (self.options.hold_at_least, self.options.at_most) } else { (None, None) };
         async move {
             let wanted = wanted?;
             let span = tracing::debug_span!(
@@ -67,27 +67,27 @@ impl Acquisition<'_> {
         }
     }
 
-    fn request(&self, patience: Patience) -> Result<AcquireRequest> {
+    fn request(&self, patience: WaitLimit) -> Result<AcquireRequest> {
         let name = self.name.clone()?;
         let publish = if self.value.is_some() { Offer::Publish.into() } else { Offers::NONE };
-        self.owner.require_offers(self.share.needs() | self.terms.needs() | publish)?;
+        self.owner.require_offers(self.share.needs() | self.options.needs() | publish)?;
         let engine = self.owner.engine();
         let guarantees = engine.store.guarantees();
-        if self.terms.holder.is_some() && !matches!(guarantees.expiry, Some(Expiry::Ttl(_))) {
+        if self.options.holder.is_some() && !matches!(guarantees.expiry, Some(Expiry::Ttl(_))) {
             return Err(Error::invalid_config(
                 "this store does not support a caller-supplied holder: its leases end with the session of the \
                  acquiring process",
             ));
         }
-        let mut request = self.terms.request(name, self.share, patience, engine.clock.margin(self.terms.ttl))?;
-        guarantees.limits.check(request.ttl, request.lock_delay, request.fixed, self.terms.hold_at_least)?;
-        let may_stretch = guarantees.limits.stretches_hold && self.terms.hold_at_least.is_some();
+        let mut request = self.options.request(name, self.share, patience, engine.clock.margin(self.options.ttl))?;
+        guarantees.limits.check(request.ttl, request.lock_delay, request.fixed, self.options.hold_at_least)?;
+        let may_stretch = guarantees.limits.stretches_hold && self.options.hold_at_least.is_some();
         if may_stretch && !engine.has_reported_hold.swap(true, Ordering::Relaxed) {
             observe::hold_may_stretch(&request.name);
         }
         self.value.as_deref().map_or(Ok(()), check_value)?;
         request.value = self.value.clone();
-        request.meter = engine.meter.class(self.terms.class);
+        request.meter = engine.meter.class(self.options.class);
         Ok(request)
     }
 }

@@ -11,7 +11,7 @@ use super::handle::EngineHandle;
 use super::lock::Lock;
 use super::multi::{MultiGuard, some};
 use super::scoped::run_methods;
-use crate::words::{Error, ErrorKind, Result};
+use crate::types::{Error, ErrorKind, Result};
 
 /// A set of locks that are acquired together, created by [`Locks::all`](crate::Locks::all). Creating it
 /// acquires nothing.

@@ -1,7 +1,7 @@
 //! [`description`]: declares the descriptions of what can be acquired.
 
 /// Declares the description of something that can be acquired, with what all of them have: an owner,
-/// a name, a share, and the methods that set the [`Terms`](super::terms::Terms).
+/// a name, a share, and the methods that set the [`LockOptions`](super::options::LockOptions).
 macro_rules! description {
     ($(#[$doc:meta])* $description:ident) => {
         $(#[$doc])*
@@ -9,7 +9,7 @@ macro_rules! description {
             owner: std::sync::Arc<crate::locks::handle::EngineHandle>,
             name: crate::Result<crate::LockName>,
             share: crate::Share,
-            terms: crate::locks::terms::Terms,
+            options: crate::locks::options::LockOptions,
             guard: std::marker::PhantomData<fn() -> G>,
         }
 
@@ -19,26 +19,26 @@ macro_rules! description {
                 name: crate::Result<crate::LockName>,
                 share: crate::Share,
             ) -> Self {
-                let terms = crate::locks::terms::Terms::new(owner.defaults());
-                $description { owner: owner.clone(), name, share, terms, guard: std::marker::PhantomData }
+                let options = crate::locks::options::LockOptions::new(owner.defaults());
+                $description { owner: owner.clone(), name, share, options, guard: std::marker::PhantomData }
             }
 
             fn acquisition(&self, share: crate::Share) -> crate::locks::acquisition::Acquisition<'_> {
                 crate::locks::acquisition::Acquisition {
                     owner: &self.owner,
                     name: &self.name,
-                    terms: &self.terms,
+                    options: &self.options,
                     share,
                     value: None,
                 }
             }
 
-            crate::locks::terms::terms_methods!();
+            crate::locks::options::option_methods!();
         }
 
-        impl<G: crate::locks::Guard> crate::locks::terms::HasTerms for $description<G> {
-            fn terms_mut(&mut self) -> &mut crate::locks::terms::Terms {
-                &mut self.terms
+        impl<G: crate::locks::Guard> crate::locks::options::HasOptions for $description<G> {
+            fn options_mut(&mut self) -> &mut crate::locks::options::LockOptions {
+                &mut self.options
             }
         }
 
@@ -48,7 +48,7 @@ macro_rules! description {
                     owner: self.owner.clone(),
                     name: self.name.clone(),
                     share: self.share,
-                    terms: self.terms.clone(),
+                    options: self.options.clone(),
                     guard: std::marker::PhantomData,
                 }
             }
@@ -59,7 +59,7 @@ macro_rules! description {
                 f.debug_struct(stringify!($description))
                     .field("name", &self.name)
                     .field("share", &self.share)
-                    .field("terms", &self.terms)
+                    .field("options", &self.options)
                     .finish_non_exhaustive()
             }
         }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::fenced::FencedGuard;
 use super::guard::{Guard, LockGuard};
 use super::locks::Locks;
-use super::terms::Terms;
+use super::options::LockOptions;
 use crate::contract::{BreakMode, Claim, ReleaseOutcome, RenewalBatch, RenewalOutcome};
 use crate::observe::Verb;
-use crate::words::{
+use crate::types::{
     Effect, Error, ErrorKind, FencingToken, Guarantees, HeldBy, Holder, LeaseNeeds, LockName, LossReason, Result, Space,
 };
 
@@ -108,7 +108,7 @@ impl<G: Guard> Locks<G> {
     pub async fn extend_holder(&self, name: impl AsRef<str>, holder: Holder, ttl: Duration) -> Result<()> {
         let (name, engine) = (LockName::new(name)?, self.engine());
         self.require(&BY_HOLDER)?;
-        Terms::check_ttl(ttl)?;
+        LockOptions::check_ttl(ttl)?;
         self.guarantees().limits.check(ttl, Duration::ZERO, true, None)?;
         let own = self.lease_of(&name, holder).await?;
         if own.remaining.is_some_and(|remaining| remaining >= ttl) {

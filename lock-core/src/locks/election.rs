@@ -20,8 +20,8 @@ use super::observer::{Observer, leader_of};
 use super::scoped::SharedGuard;
 use super::sequencer::Sequencer;
 use crate::runtime;
-use crate::words::error::WorkState;
-use crate::words::{Error, ErrorKind, FencingToken, HeldBy, LockName, Offer, Result, Share};
+use crate::types::error::WorkState;
+use crate::types::{Error, ErrorKind, FencingToken, HeldBy, LockName, Offer, Result, Share};
 
 description! {
     /// A leader election. One candidate for a name becomes the leader and publishes a value, such as its
@@ -58,7 +58,7 @@ impl<G: Guard> Election<G> {
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str) -> Election<G> {
         // Its candidates wait for as long as there is a leader: nothing is wrong with that.
         let mut election = Election::describe(owner, LockName::new(name), Share::Lock).class("election");
-        election.terms.ignore_default_wait();
+        election.options.ignore_default_wait();
         election
     }
 
@@ -98,7 +98,7 @@ impl<G: Guard> Election<G> {
     pub(crate) async fn campaign_through_outages(&self, value: &[u8]) -> Result<Leader<G>> {
         loop {
             match self.campaign(value).await {
-                Err(error) if error.is_retryable() && self.terms.wait.is_none() => {
+                Err(error) if error.is_retryable() && self.options.wait.is_none() => {
                     runtime::on_any_runtime(async { tokio::time::sleep(RETRY_DELAY).await }).await;
                 }
                 answer => return answer,

@@ -8,7 +8,7 @@ use super::guard::sealed::Held;
 use super::guard::{Guard, LockGuard, Permit, ReadGuard};
 use super::held_lease::HeldLease;
 use super::sequencer::Sequencer;
-use crate::words::{FencingToken, Guarantees, Result, Share};
+use crate::types::{FencingToken, Guarantees, Result, Share};
 
 /// A guard with a [`token`](Fenced::token) whose order the store guarantees. It dereferences to the
 /// underlying unfenced guard.

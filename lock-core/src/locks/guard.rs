@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use super::held_lease::HeldLease;
 use super::validity::Validity;
-use crate::words::{FencingToken, Guarantees, LossReason, Result, Share};
+use crate::types::{FencingToken, Guarantees, LossReason, Result, Share};
 
 /// Declares a guard, with what every guard has.
 macro_rules! guard {

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use super::settings::{Alternatives, Defaults};
 use crate::contract::refusal;
 use crate::engine::Engine;
-use crate::words::{Guarantees, Offers, Result};
+use crate::types::{Guarantees, Offers, Result};
 
 /// Keeps an engine open for acquisitions. The engine's task ends after the last handle has gone.
 pub(crate) struct EngineHandle {

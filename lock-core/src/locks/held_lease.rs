@@ -13,7 +13,7 @@ use super::validity::Validity;
 use crate::contract::{Claim, ReleaseOutcome, refusal};
 use crate::engine::{Engine, Grant, Withdrawal};
 use crate::observe::Verb;
-use crate::words::{
+use crate::types::{
     Error, ErrorKind, Expiry, FencingToken, Guarantees, Holder, LeaseNeeds, LossReason, Moment, Result, Share,
 };
 use crate::{observe, runtime};

@@ -14,8 +14,8 @@ use tracing::field::Empty;
 use super::guard::sealed::Held;
 use super::held_lease::HeldLease;
 use super::validity::run_while;
-use crate::words::error::WorkState;
-use crate::words::{Error, ErrorKind, LossReason, Result};
+use crate::types::error::WorkState;
+use crate::types::{Error, ErrorKind, LossReason, Result};
 use crate::{observe, runtime};
 
 /// A guard of one or several leases.

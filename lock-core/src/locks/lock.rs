@@ -7,9 +7,9 @@ use std::time::Duration;
 use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
+use super::options::LockOptions;
 use super::settings;
-use super::terms::Terms;
-use crate::words::{Holder, LockName, Result, Share};
+use crate::types::{Holder, LockName, Result, Share};
 
 description! {
     /// A named lock and its settings, such as the TTL and wait limit. Creating it acquires nothing, and each
@@ -33,9 +33,9 @@ impl<G: Guard> Lock<G> {
     /// The default TTL: 30 seconds, the same as Redisson's watchdog.
     pub const DEFAULT_TTL: Duration = settings::DEFAULT_TTL;
     /// The shortest TTL: 10 ms. With less, the margin and one round trip leave no validity.
-    pub const MIN_TTL: Duration = Terms::MIN_TTL;
+    pub const MIN_TTL: Duration = LockOptions::MIN_TTL;
     /// The longest TTL: 30 days. Renewal keeps a lock for longer.
-    pub const MAX_TTL: Duration = Terms::MAX_TTL;
+    pub const MAX_TTL: Duration = LockOptions::MAX_TTL;
 
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str) -> Lock<G> {
         Lock::describe(owner, LockName::new(name), Share::Lock)
@@ -57,7 +57,7 @@ impl<G: Guard> Lock<G> {
     /// release has time to write the hold. The guard still ends with the TTL.
     #[must_use]
     pub fn fixed(mut self) -> Self {
-        self.terms.fixed = true;
+        self.options.fixed = true;
         self
     }
 
@@ -72,7 +72,7 @@ impl<G: Guard> Lock<G> {
     /// Requires a store with a TTL per lease, rather than sessions.
     #[must_use]
     pub fn as_holder(mut self, holder: Holder) -> Self {
-        self.terms.holder = Some(holder);
+        self.options.holder = Some(holder);
         self
     }
 
@@ -159,19 +159,19 @@ impl<G: Guard> Lock<G> {
     /// This lock, whose hold times begin only with [`start_times`](Lock::start_times).
     pub(super) fn untimed(&self) -> Lock<G> {
         let mut lock = self.clone();
-        lock.terms.starts_times = false;
+        lock.options.starts_times = false;
         lock
     }
 
     pub(super) fn start_times(&self, guard: &G) {
-        guard.lease().start_times(self.terms.hold_at_least, self.terms.at_most);
+        guard.lease().start_times(self.options.hold_at_least, self.options.at_most);
     }
 
     pub(crate) fn ignore_default_wait(&mut self) {
-        self.terms.ignore_default_wait();
+        self.options.ignore_default_wait();
     }
 
     pub(crate) fn wait_limit(&self) -> Option<Duration> {
-        self.terms.wait
+        self.options.wait
     }
 }

@@ -9,7 +9,7 @@ use super::guard::Guard;
 use super::lock::Lock;
 use super::maybe_ran::MaybeRan;
 use super::scoped;
-use crate::words::Result;
+use crate::types::Result;
 
 impl<G: Guard> Lock<G> {
     /// Acquires the lock, runs `work` while it is held, and releases it.

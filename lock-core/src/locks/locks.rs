@@ -21,7 +21,7 @@ use super::settings::{Settings, settings_methods};
 use crate::contract::{BreakMode, Eviction, Finding, LockStore};
 use crate::engine::Engine;
 use crate::observe::Verb;
-use crate::words::{Error, ErrorKind, Guarantees, HeldBy, HolderInfo, LockName, Offer, Realm, Result, Space};
+use crate::types::{Error, ErrorKind, Guarantees, HeldBy, HolderInfo, LockName, Offer, Realm, Result, Space};
 use crate::{engine, observe, runtime};
 
 /// A handle to one store, from which locks are created. Clones are cheap and share the same state.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `locks` | [`Locks`]: the locks of one store |
 //! | `lock`, `rw_lock`, `semaphore`, `election`, `all_of`, `multi` | descriptions: what can be acquired |
-//! | `description`, `terms` | how it is acquired and held, the same for all of them |
+//! | `description`, `options` | how it is acquired and held, the same for all of them |
 //! | `acquisition` | from a description to a guard |
 //! | `guard`, `fenced`, `held_lease` | guards, and the lease that each has |
 //! | `detached` | leases without a guard |
@@ -32,13 +32,13 @@ pub(crate) mod locks;
 mod maybe_ran;
 pub(crate) mod multi;
 mod observer;
+pub(crate) mod options;
 pub(crate) mod retry;
 pub(crate) mod rw_lock;
 pub(crate) mod scoped;
 pub(crate) mod semaphore;
 pub(crate) mod sequencer;
 pub(crate) mod settings;
-pub(crate) mod terms;
 mod upkeep;
 pub(crate) mod validity;
 

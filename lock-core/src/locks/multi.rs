@@ -13,8 +13,8 @@ use super::leases::{HasLeases, Leases};
 use super::lock::Lock;
 use super::scoped::run_methods;
 use super::validity::{Validity, run_while};
-use crate::words::random::bits128;
-use crate::words::{Error, LossReason, Result};
+use crate::types::random::bits128;
+use crate::types::{Error, LossReason, Result};
 
 /// A set of interchangeable locks, such as one per machine, of which one is acquired. Created by
 /// [`Locks::any_of`](crate::Locks::any_of); creating it acquires nothing.

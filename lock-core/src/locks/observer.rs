@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::handle::EngineHandle;
 use crate::kit::has_news;
 use crate::observe::Verb;
-use crate::words::{HeldBy, LockName, Result, Space};
+use crate::types::{HeldBy, LockName, Result, Space};
 
 /// Sees who holds a name, and what it publishes.
 pub(super) struct Observer {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::validity::Validity;
 use crate::runtime;
-use crate::words::{Clock, Error, Moment, Result};
+use crate::types::{Clock, Error, Moment, Result};
 
 const FIRST_DELAY: Duration = Duration::from_millis(10);
 const MAX_DELAY: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ impl<'a> Retry<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::words::ErrorKind;
+    use crate::types::ErrorKind;
 
     #[tokio::test(start_paused = true)]
     async fn delays_double_up_to_a_second_and_the_timeout_returns_the_error() {

@@ -7,7 +7,7 @@ use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
 use super::scoped::run_methods;
-use crate::words::{LockName, Result, Share};
+use crate::types::{LockName, Result, Share};
 
 description! {
     /// A read-write lock, held by any number of readers or by one writer. Creating it acquires nothing.

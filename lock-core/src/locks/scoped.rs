@@ -14,8 +14,8 @@ use super::handle::EngineHandle;
 use super::leases::{Ended, HasLeases};
 use super::maybe_ran::MaybeRan;
 use crate::runtime;
-use crate::words::error::WorkState;
-use crate::words::{ErrorKind, Result};
+use crate::types::error::WorkState;
+use crate::types::{ErrorKind, Result};
 
 pub(super) async fn run<H: HasLeases, A: Future<Output = Result<H>>, T>(
     acquire: impl FnOnce() -> A,

@@ -8,7 +8,7 @@ use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
 use super::scoped::run_methods;
-use crate::words::{Error, LockName, Result, Share};
+use crate::types::{Error, LockName, Result, Share};
 
 description! {
     /// A semaphore, which a limited number of holders can hold at once. Creating it acquires nothing.

@@ -6,8 +6,8 @@ use std::str::FromStr;
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-use crate::words::token::BETWEEN_DOTS;
-use crate::words::{Error, FencingToken, Holder, LockName, Result};
+use crate::types::token::BETWEEN_DOTS;
+use crate::types::{Error, FencingToken, Holder, LockName, Result};
 
 /// Identifies a lease by its name, token and holder. A holder sends it with its requests. The receiver
 /// either has its [`Fence`](crate::Fence) [admit](crate::Fence::admit) it, or asks the store whether the
@@ -94,7 +94,7 @@ impl From<Sequencer> for String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::words::{Realm, Share};
+    use crate::types::{Realm, Share};
 
     #[test]
     fn a_sequencer_is_the_same_after_a_way_through_text() {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::words::{Clock, Guarantees};
+use crate::types::{Clock, Guarantees};
 
 /// 30 seconds, the value of Redisson's watchdog.
 pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(30);

@@ -12,7 +12,7 @@ use crate::contract::{RenewalBatch, RenewalOutcome};
 use crate::engine::{Engine, catch_panic};
 use crate::observe::Verb;
 use crate::runtime;
-use crate::words::{FencingToken, LossReason, Result, Share};
+use crate::types::{FencingToken, LossReason, Result, Share};
 
 /// The longest time between two checks while a call is unanswered.
 const CHECK_INTERVAL_IN_DOUBT: Duration = Duration::from_secs(1);

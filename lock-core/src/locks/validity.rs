@@ -11,7 +11,7 @@ use tracing::Span;
 use tracing::field::Empty;
 
 use crate::contract::{Claim, Session};
-use crate::words::{Effect, Error, ErrorKind, Holder, LockName, LossReason, Moment};
+use crate::types::{Effect, Error, ErrorKind, Holder, LockName, LossReason, Moment};
 use crate::{observe, runtime};
 
 /// A view of whether a lease is still valid, which can be passed to async or blocking workers.

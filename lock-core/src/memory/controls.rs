@@ -3,7 +3,7 @@
 use super::MemoryStore;
 use super::state::State;
 use crate::sync::locked;
-use crate::words::{LossReason, Realm};
+use crate::types::{LossReason, Realm};
 
 impl MemoryStore {
     /// A store that reports these guarantees, and waits and expires as they say; for tests.

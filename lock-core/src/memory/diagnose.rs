@@ -1,7 +1,7 @@
 //! The diagnosis of a [`MemoryStore`].
 
 use super::MemoryStore;
-use super::line::Line;
+use super::queue::Queue;
 use crate::contract::Finding;
 use crate::sync::locked;
 
@@ -12,9 +12,9 @@ impl MemoryStore {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let now = self.0.clock.now();
         let state = locked(&self.0.state);
-        let held = state.lines.values().flat_map(Line::holders);
+        let held = state.lines.values().flat_map(Queue::holders);
         let held = held.filter(|entry| state.until(entry.until) > now).count();
-        let queued = state.lines.values().flat_map(Line::waiters).count();
+        let queued = state.lines.values().flat_map(Queue::waiters).count();
         let retention = match state.forgot {
             None => Finding::info("retention", "no state has been lost; all state ends with the process"),
             Some(forgot) => {

@@ -10,7 +10,7 @@ use super::shared::Memory;
 use crate::contract::LockStore;
 use crate::open::{Driver, Registry, StoreKind, StoreUrl};
 use crate::sync::locked;
-use crate::words::{Clock, Error, Result};
+use crate::types::{Clock, Error, Result};
 
 /// The driver for `memory:`, which creates a separate store for each connection, and for `memory:NAME`, whose
 /// connections within one process share a store for as long as one of them is in use.

@@ -3,7 +3,7 @@
 mod controls;
 mod diagnose;
 mod driver;
-mod line;
+mod queue;
 mod request;
 mod runs;
 mod session;
@@ -19,7 +19,7 @@ use async_trait::async_trait;
 use tokio::sync::Notify;
 
 pub use self::driver::MemoryDriver;
-use self::line::{Entry, Line};
+use self::queue::{Entry, Queue};
 use self::session::ClaimState;
 use self::shared::Memory;
 use self::state::{Key, State, key};
@@ -29,7 +29,7 @@ use crate::contract::{
 };
 use crate::kit::{Sessions, has_news};
 use crate::sync::locked;
-use crate::words::{
+use crate::types::{
     Clock, ClockKind, Error, ErrorKind, Expiry, Faults, FencingToken, Guarantees, HeldBy, HolderInfo, LockName, Offer,
     Offers, Realm, Result, Share, Space, WaitStyle,
 };
@@ -94,7 +94,7 @@ impl MemoryStore {
     }
 
     /// The live part of a line, as `show` shows it; empty for a name without one.
-    fn shown(&self, space: Space, name: &LockName, show: impl FnOnce(&State, &Line) -> Vec<HeldBy>) -> Vec<HeldBy> {
+    fn shown(&self, space: Space, name: &LockName, show: impl FnOnce(&State, &Queue) -> Vec<HeldBy>) -> Vec<HeldBy> {
         let key = (space, name.clone());
         let mut state = locked(&self.0.state);
         state.change(&key, self.0.clock.now(), |_, _| ());
@@ -102,7 +102,7 @@ impl MemoryStore {
     }
 
     /// Changes the line of a name, and tells those who observe it.
-    fn change<T>(&self, key: &Key, change: impl FnOnce(&mut Line, &mut u64) -> T) -> T {
+    fn change<T>(&self, key: &Key, change: impl FnOnce(&mut Queue, &mut u64) -> T) -> T {
         let changed = locked(&self.0.state).change(key, self.0.clock.now(), change);
         self.0.changes.notify_waiters();
         changed

@@ -7,12 +7,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::MemoryStore;
-use super::line::{Ask, LeaseEnd};
+use super::queue::{Ask, LeaseEnd};
 use super::session::{ClaimState, MemorySession};
 use super::state::{State, key};
 use crate::contract::{Attempt, Claim, Contention, HandOver, Lease, ReleaseOutcome};
 use crate::sync::locked;
-use crate::words::Result;
+use crate::types::Result;
 
 #[async_trait]
 impl HandOver for MemoryStore {

@@ -8,7 +8,7 @@ use super::MemoryStore;
 use super::state::key;
 use crate::contract::{Claim, RunStore, StoredRuns};
 use crate::sync::locked;
-use crate::words::{LockName, Result};
+use crate::types::{LockName, Result};
 
 #[async_trait]
 impl RunStore for MemoryStore {

@@ -13,7 +13,7 @@ use super::state::{Key, key};
 use crate::contract::{Claim, RenewalOutcome, Session};
 use crate::kit::{Heartbeat, SessionBackend, SessionHandle};
 use crate::sync::locked;
-use crate::words::{Clock, Holder, Result};
+use crate::types::{Clock, Holder, Result};
 
 /// A session that carries leases in memory.
 pub(super) struct MemorySession {

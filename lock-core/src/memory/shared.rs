@@ -4,12 +4,12 @@ use std::sync::Mutex;
 
 use tokio::sync::Notify;
 
-use super::line::LeaseEnd;
+use super::queue::LeaseEnd;
 use super::state::{State, key};
 use crate::contract::{Claim, RenewalOutcome};
 use crate::kit::Sessions;
 use crate::sync::locked;
-use crate::words::{Clock, Guarantees, Realm};
+use crate::types::{Clock, Guarantees, Realm};
 
 /// What the clones of a store share.
 ///

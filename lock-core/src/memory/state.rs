@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
-use super::line::{Entry, LeaseEnd, Line};
+use super::queue::{Entry, LeaseEnd, Queue};
 use crate::contract::{Claim, Retention};
-use crate::words::{Holder, LockName, Moment, Space};
+use crate::types::{Holder, LockName, Moment, Space};
 
 #[derive(Default)]
 pub(super) struct State {
     /// The names that are held or waited for.
-    pub(super) lines: BTreeMap<Key, Line>,
+    pub(super) lines: BTreeMap<Key, Queue>,
     /// The line that was removed last: the next name takes its memory.
-    pub(super) spare: Line,
+    pub(super) spare: Queue,
     /// The number of lines at which those that have ended untouched are removed.
     pub(super) sweep_at: usize,
     /// End of each session, by its id.
@@ -46,7 +46,7 @@ impl State {
 
     /// Changes the line of a name, without the entries that have ended by `now`. The waiters that
     /// can be granted afterwards are woken, and a line that is empty is removed.
-    pub(super) fn change<T>(&mut self, key: &Key, now: Moment, change: impl FnOnce(&mut Line, &mut u64) -> T) -> T {
+    pub(super) fn change<T>(&mut self, key: &Key, now: Moment, change: impl FnOnce(&mut Queue, &mut u64) -> T) -> T {
         let mut line = self.lines.remove(key).unwrap_or_else(|| std::mem::take(&mut self.spare));
         line.retain(|entry| self.until(entry.until) > now);
         let changed = change(&mut line, &mut self.last_token);
@@ -96,7 +96,7 @@ impl State {
 
     /// The entries of a session: leases and places in lines, with their holders.
     pub(super) fn entries(&self, id: u64) -> HashSet<(Key, Holder)> {
-        let of_line = |(key, line): (&Key, &Line)| {
+        let of_line = |(key, line): (&Key, &Queue)| {
             let own = line.iter().filter(|entry| entry.until.is_session(id));
             own.map(|entry| (key.clone(), entry.holder)).collect::<Vec<_>>()
         };

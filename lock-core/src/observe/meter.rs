@@ -8,7 +8,7 @@ use metrics::{Counter, Gauge, Histogram, LabelSet, Unit, counter, gauge, histogr
 
 use super::Verb;
 use crate::sync::locked;
-use crate::words::{Clock, LossReason, Moment, Result};
+use crate::types::{Clock, LossReason, Moment, Result};
 
 /// Metrics of the locks of one store. Cloning gives the same.
 ///

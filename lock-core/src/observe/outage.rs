@@ -10,7 +10,7 @@ use super::Observed;
 use super::burst::REPORT_INTERVAL;
 use super::meter::{Meter, count_renewal_round};
 use crate::sync::locked;
-use crate::words::Error;
+use crate::types::Error;
 
 /// Time without a failure after which an outage is over: one answer does not end it while other
 /// calls have none.

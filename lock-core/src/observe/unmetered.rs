@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Verb;
-use crate::words::{LossReason, Moment, Result};
+use crate::types::{LossReason, Moment, Result};
 
 #[derive(Clone)]
 pub(crate) struct Meter;

@@ -17,9 +17,9 @@ use super::likely_mistake::{parse_duration, warn_of_mistake, warn_of_other_locks
 use super::redact::redact_value;
 use super::registry::Registry;
 use super::url::{StoreUrl, parse_host};
+use crate::locks::options::LockOptions;
 use crate::locks::settings::DEFAULT_TTL;
-use crate::locks::terms::Terms;
-use crate::words::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result, WaitStyle};
+use crate::types::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result, WaitStyle};
 
 /// Named store profiles, read from the `locks` section of your configuration file in any serde format. Other
 /// sections are ignored. As a field of your own settings, it needs `#[serde(flatten)]`.
@@ -304,8 +304,8 @@ impl Profile {
     /// As for [`store_url`](Profile::store_url), and if the TTL is out of range or not above the margin.
     pub fn connect(&self, registry: &Registry) -> Result<Connect> {
         let ttl = self.ttl.unwrap_or(DEFAULT_TTL);
-        Terms::check_ttl(ttl)?;
-        Terms::check_margin(self.margin.unwrap_or_default(), ttl)?;
+        LockOptions::check_ttl(ttl)?;
+        LockOptions::check_margin(self.margin.unwrap_or_default(), ttl)?;
         let mut connect = Connect::new(registry.clone(), Ok(self.store_url()?));
         if self.purpose == Purpose::Correctness {
             connect = connect.require(Guarantees::FOR_CORRECTNESS);

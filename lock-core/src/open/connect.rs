@@ -14,7 +14,7 @@ use crate::engine::check_call_timeout;
 use crate::locks::settings::{Alternatives, Settings, settings_methods};
 use crate::locks::{FencedGuard, Guard, LockGuard, Locks, settings};
 use crate::runtime;
-use crate::words::{Effect, Error, ErrorKind, Guarantees, Result};
+use crate::types::{Effect, Error, ErrorKind, Guarantees, Result};
 
 /// A builder for a store connection. Configure it, then `.await` it.
 ///

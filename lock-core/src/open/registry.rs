@@ -8,7 +8,7 @@ use async_trait::async_trait;
 
 use super::url::{StoreUrl, most_similar};
 use crate::contract::{LockStore, refusal};
-use crate::words::{Clock, Error, Guarantees, Result};
+use crate::types::{Clock, Error, Guarantees, Result};
 
 /// Opens stores for a set of URL schemes. Each store crate provides one.
 #[async_trait]
@@ -296,7 +296,7 @@ mod tests {
     use super::*;
     use crate::memory::{MemoryDriver, MemoryStore};
     use crate::open::{Credentials, CredentialsProvider};
-    use crate::words::ErrorKind;
+    use crate::types::ErrorKind;
 
     /// A store that needs a table.
     struct Tables;

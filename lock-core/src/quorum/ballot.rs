@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::call::{random_between, too_few};
 use super::rules::Rules;
 use crate::contract::{Attempt, Contention, Lease, RaiseOutcome, Retention};
-use crate::words::{Effect, Error, ErrorKind, FencingToken, HeldBy, Realm, Result};
+use crate::types::{Effect, Error, ErrorKind, FencingToken, HeldBy, Realm, Result};
 
 /// The count of one attempt.
 pub(super) struct Ballot {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Quorum;
 use crate::contract::{BreakMode, Eviction, LockStore};
-use crate::words::{Effect, HeldBy, LockName, Result};
+use crate::types::{Effect, HeldBy, LockName, Result};
 
 impl Quorum {
     /// Evicts the holder that was seen from every member that has it; `None` if no majority had it.

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use super::forming::majority;
-use crate::words::{Effect, Error, ErrorKind, Result, random};
+use crate::types::{Effect, Error, ErrorKind, Result, random};
 
 /// Makes one call to one member, within its time-out.
 pub(super) async fn bounded<T>(at: usize, limit: Duration, call: impl Future<Output = Result<T>>) -> Result<T> {

@@ -8,7 +8,7 @@ use super::Quorum;
 use super::call::bounded;
 use super::rules::Rules;
 use crate::contract::{Attempt, Claim, Finding, LockStore};
-use crate::words::{Error, ErrorKind, Fault, Faults, LockName, Result, random};
+use crate::types::{Error, ErrorKind, Fault, Faults, LockName, Result, random};
 
 /// Time limit for the diagnosis of one member. It is longer than that of a call about a lock, since
 /// no lease depends on it, and far shorter than the time for one call to the store.

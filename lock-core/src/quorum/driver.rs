@@ -8,7 +8,7 @@ use super::promises::OFFERS;
 use super::{Member, Quorum};
 use crate::contract::LockStore;
 use crate::open::{Driver, Registry, StoreKind, StoreUrl};
-use crate::words::{Clock, ClockKind, Error, Expiry, Fault, Faults, Guarantees, Result, WaitStyle};
+use crate::types::{Clock, ClockKind, Error, Expiry, Fault, Faults, Guarantees, Result, WaitStyle};
 
 /// Opens a [`Quorum`] with one member per host in the URL, using another driver of the same registry. The
 /// user, password, path and parameters apply to every member, except for the quorum's own `longest_ttl` and

@@ -2,7 +2,7 @@
 
 use super::record::{Decision, Record};
 use super::roll::Roll;
-use crate::words::Realm;
+use crate::types::Realm;
 
 /// State of a quorum, derived from the members that answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -141,7 +141,7 @@ fn accepted<'a>(members: &[Present<'a>], of: impl Fn(&'a Record) -> &'a Decision
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::words::Realm;
+    use crate::types::Realm;
 
     /// The record of a member that accepted this roll but never learned it.
     fn accepted(roll: &Roll) -> Record {

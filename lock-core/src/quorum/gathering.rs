@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::call::explained;
 use super::present::PresentMember;
 use super::roster::Roster;
-use crate::words::{Effect, Error, ErrorKind};
+use crate::types::{Effect, Error, ErrorKind};
 
 /// Time within which a majority has to answer when a quorum is opened. It is shorter than the
 /// core's time-out for connecting, whose error would not name the missing members.

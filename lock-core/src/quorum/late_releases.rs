@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::contract::Claim;
 use crate::sync::locked;
-use crate::words::{Holder, LockName};
+use crate::types::{Holder, LockName};
 
 /// Releases that are in flight or have an unknown outcome, by holder, name and member.
 ///

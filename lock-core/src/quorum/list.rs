@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Quorum;
-use crate::words::{HeldBy, LockName, Result, Space};
+use crate::types::{HeldBy, LockName, Result, Space};
 
 impl Quorum {
     pub(super) async fn read_holders(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use crate::contract::LockStore;
-use crate::words::Result;
+use crate::types::Result;
 
 type Opened = Pin<Box<dyn Future<Output = Result<Arc<dyn LockStore>>> + Send>>;
 

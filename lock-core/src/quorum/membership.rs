@@ -1,7 +1,7 @@
 //! [`Membership`]: the members whose votes count, and the realm of the tokens.
 
 use super::roll::Roll;
-use crate::words::{Error, ErrorKind, Realm};
+use crate::types::{Error, ErrorKind, Realm};
 
 /// The members whose votes count, and the realm of the tokens.
 #[derive(Debug)]

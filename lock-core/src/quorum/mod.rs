@@ -46,7 +46,7 @@ use crate::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Lease, LockStore, Publisher,
     RaiseOutcome, ReleaseOutcome, RenewalBatch, TokenRaiser,
 };
-use crate::words::{
+use crate::types::{
     Effect, Error, ErrorKind, Faults, FencingToken, Guarantees, HeldBy, LeaseLimits, LockName, Realm, Result, Space,
 };
 

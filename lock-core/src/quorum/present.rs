@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::record::Record;
 use crate::contract::{LockStore, RecordStore, StoredRecord};
-use crate::words::{Effect, Error, ErrorKind, Realm, Result};
+use crate::types::{Effect, Error, ErrorKind, Realm, Result};
 
 /// Time-out of one call about the quorum itself. It is longer than that of a call about a lock,
 /// since no lease depends on it.

@@ -1,7 +1,7 @@
 //! The guarantees of a quorum, and the realm of its tokens.
 
 use crate::contract::LockStore;
-use crate::words::{
+use crate::types::{
     ClockKind, Error, ErrorKind, Expiry, Fault, Faults, Guarantees, Offer, Offers, Realm, Result, WaitStyle,
 };
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::roll::Roll;
-use crate::words::{Error, ErrorKind, Result, random};
+use crate::types::{Error, ErrorKind, Result, random};
 
 /// Record that each member keeps of its quorum: the last roll that it learned, and its part in the
 /// next decisions. Members decide as in Paxos, with the clients as proposers.

@@ -7,7 +7,7 @@ use super::Quorum;
 use super::call::{bounded, undecided};
 use super::vote::Votes;
 use crate::contract::{Claim, LockStore, ReleaseOutcome};
-use crate::words::{Effect, Result};
+use crate::types::{Effect, Result};
 
 impl Quorum {
     /// Releases the claim's lease at all members, and answers by majority.

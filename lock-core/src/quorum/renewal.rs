@@ -11,7 +11,7 @@ use super::call::bounded;
 use super::rules::Rules;
 use super::vote::Votes;
 use crate::contract::{LockStore, Renewal, RenewalBatch, RenewalOutcome};
-use crate::words::{Clock, Effect, Error, Moment, Result};
+use crate::types::{Clock, Effect, Error, Moment, Result};
 
 /// Tally of one entry of a batch, while the members answer.
 struct Tally<'b> {

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use crate::words::Realm;
+use crate::types::Realm;
 
 /// The members that have a place in a quorum. A place belongs to a member's *data*, identified by
 /// their realm, and is never taken back or given again: a member that lost its data is a different

@@ -19,7 +19,7 @@ use super::roll::Roll;
 use crate::contract::LockStore;
 use crate::runtime;
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, Fault, Guarantees, Realm, Result, WaitStyle};
+use crate::types::{Effect, Error, ErrorKind, Fault, Guarantees, Realm, Result, WaitStyle};
 
 /// The members of a quorum, as one process knows them: which of them are open, and the roll on
 /// which the quorum stands.

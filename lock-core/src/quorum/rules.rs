@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::membership::Membership;
 use crate::contract::{Lease, Retention};
-use crate::words::{FencingToken, Realm};
+use crate::types::{FencingToken, Realm};
 
 /// The rules of one attempt, as a value: the number of members, and which of them count.
 #[derive(Clone)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::rules::Rules;
-use crate::words::{HeldBy, Holder};
+use crate::types::{HeldBy, Holder};
 
 impl Rules {
     /// The holders that at least `least` members show, the one that most of them show first.

@@ -12,7 +12,7 @@ use super::late_releases::LateReleases;
 use super::rules::Rules;
 use crate::contract::{Attempt, Claim, Lease, LockStore, RaiseOutcome, ReleaseOutcome, RenewalOutcome};
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, FencingToken, Realm, Result};
+use crate::types::{Effect, Error, ErrorKind, FencingToken, Realm, Result};
 
 /// State that a quorum keeps with a claim.
 pub(super) struct Votes {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::contract::Claim;
 use crate::contract::claim::WeakClaim;
-use crate::words::Holder;
+use crate::types::Holder;
 
 /// The claims that a store was asked with, and that still live.
 #[derive(Default)]

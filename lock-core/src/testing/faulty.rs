@@ -16,7 +16,7 @@ use crate::contract::{
     RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, RunStore, StoredRecord, StoredRuns, TokenRaiser,
 };
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, Guarantees, HeldBy, LockName, LossReason, Realm, Result, Share, Space};
+use crate::types::{Effect, Error, ErrorKind, Guarantees, HeldBy, LockName, LossReason, Realm, Result, Share, Space};
 
 /// A store wrapper that delays, duplicates or drops calls and loses replies, following a script or a seeded
 /// random schedule.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::words::random::REPLACEMENT;
+use crate::types::random::REPLACEMENT;
 
 /// A seeded random number generator (SplitMix64) for repeatable runs. It is not cryptographically secure.
 #[derive(Clone, Debug)]

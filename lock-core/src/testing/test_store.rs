@@ -9,7 +9,7 @@ use crate::block_on::block_on;
 use crate::contract::LockStore as _;
 use crate::locks::{FencedLocks, Locks, LocksBuilder};
 use crate::memory::MemoryStore;
-use crate::words::{Clock, Faults, Guarantees, LockName, LossReason};
+use crate::types::{Clock, Faults, Guarantees, LockName, LossReason};
 
 /// An in-memory store for testing your code. It issues fencing tokens and fails on demand. Clones are cheap
 /// and share the same state.

@@ -17,7 +17,7 @@ use std::task::{Context, Waker};
 use std::thread;
 
 use super::*;
-use crate::words::{Error, ErrorKind};
+use crate::types::{Error, ErrorKind};
 
 fn name(text: &str) -> LockName {
     LockName::new(text).unwrap()

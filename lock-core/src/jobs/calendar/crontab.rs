@@ -7,7 +7,7 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan as _};
 
 use super::interval::{Interval, out_of_range};
-use crate::words::Result;
+use crate::types::Result;
 
 /// A parsed cron expression.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use jiff::{Timestamp, ZonedDateTime};
 
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// One period of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]

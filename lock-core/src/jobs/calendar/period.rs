@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::interval::{Interval, out_of_range};
 use super::zone;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;

@@ -16,7 +16,7 @@ use super::interval::{Interval, out_of_range};
 use super::period::{Length, Period};
 use super::zone;
 use crate::jobs::record::RunRecord;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// How early a start may be and still belong to the coming planned time.
 const EARLY_START_TOLERANCE: Duration = Duration::from_secs(5);

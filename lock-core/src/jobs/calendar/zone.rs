@@ -2,7 +2,7 @@
 
 use jiff::tz::TimeZone;
 
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// An IANA zone, or the host's zone for `local`.
 pub(super) fn named(name: &str) -> Result<TimeZone> {

@@ -25,7 +25,7 @@ use self::state::{Limits, State};
 use crate::engine::catch_panic;
 use crate::runtime;
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, Result};
+use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// A store's side of a [`Batcher`]: what one call is.
 pub trait BatchExecutor: Send + Sync + Sized + 'static {

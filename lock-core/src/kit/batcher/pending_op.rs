@@ -7,7 +7,7 @@ use std::time::Instant;
 use tokio::runtime::Handle;
 
 use super::reply::{ReplyReceiver, ReplySender, reply_channel};
-use crate::words::Error;
+use crate::types::Error;
 
 /// An operation with its caller.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::fmt;
 
 use tokio::sync::oneshot;
 
-use crate::words::{Effect, Error, Result};
+use crate::types::{Effect, Error, Result};
 
 /// The reply; or, if there is none, what the operation may have done.
 type Delivery<T> = Result<Result<T>, Effect>;

@@ -2,7 +2,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::*;
 use crate::contract::RenewalBatch;
-use crate::words::{Holder, LockName};
+use crate::types::{Holder, LockName};
 
 /// A server in memory, and what was done to it, in order.
 struct Recorder {

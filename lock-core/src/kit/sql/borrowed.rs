@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::contract::Finding;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// One connection for lock operations and one for renewals.
 pub(super) const RESERVED_CONNECTIONS: u32 = 2;

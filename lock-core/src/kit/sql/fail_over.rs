@@ -2,7 +2,7 @@
 
 use crate::contract::Fact;
 use crate::open::StoreUrl;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// The kind of fail-over of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! [`Home`]: the table that has a lease.
 
 use crate::contract::Claim;
-use crate::words::{Share, Space};
+use crate::types::{Share, Space};
 
 /// The table that has a lease. A conversion moves the lease to the other one, in one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

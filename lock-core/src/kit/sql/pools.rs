@@ -11,7 +11,7 @@ use super::borrowed::{RESERVED_CONNECTIONS, check_pool_size, close_with_pool};
 use crate::kit::{Batcher, ConnectionPool, Connector};
 use crate::runtime::{PerRuntime, background, for_caller};
 use crate::sync::locked;
-use crate::words::{Effect, Error, ErrorKind, Result};
+use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// The connection pools of one store: one per runtime, or two borrowed connections for all runtimes.
 ///

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::words::random;
+use crate::types::random;
 
 /// Triggers the removal of rows whose names nobody locks any more, and logs its failures.
 ///

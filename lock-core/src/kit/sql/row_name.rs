@@ -1,7 +1,7 @@
 //! The names of rows: a lock and a semaphore of one name have different ones.
 
 use crate::contract::Claim;
-use crate::words::{LockName, Space};
+use crate::types::{LockName, Space};
 
 /// The first character of a semaphore's row name. No name of a lock has it.
 const SEMAPHORE_MARK: char = '\u{1}';

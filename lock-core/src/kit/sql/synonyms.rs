@@ -1,7 +1,7 @@
 //! [`with_own_keys`]: the keys of other clients, which read the same URL.
 
 use crate::open::StoreUrl;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// The URL with our keys in place of those of other clients; `synonyms` has each of theirs with ours
 /// of the same meaning.

@@ -1,7 +1,7 @@
 //! [`TlsMode`]: how far TLS is required.
 
 use crate::open::{StoreUrl, Tls};
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// The level of TLS that is required.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

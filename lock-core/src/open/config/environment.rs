@@ -4,7 +4,7 @@ use std::env::{self, VarError};
 use std::path::PathBuf;
 
 use crate::open::likely_mistake::warn_of_other_locks;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// The store that the environment names for a profile, if it does.
 pub(super) fn override_of(profile: &str) -> Result<Option<String>> {

@@ -1,6 +1,6 @@
 use super::*;
 use crate::memory::MemoryDriver;
-use crate::words::{ClockKind, ErrorKind, Fault};
+use crate::types::{ClockKind, ErrorKind, Fault};
 
 fn profile(text: &str) -> Profile {
     let config: Config = toml::from_str(&format!("[locks.p]\n{text}")).unwrap();

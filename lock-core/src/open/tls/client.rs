@@ -14,7 +14,7 @@ use rustls::{
 };
 
 use super::{PemFile, Tls, TlsFiles};
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// For the stores of this workspace. Not a stable API.
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use rustls::{InconsistentKeys, RootCertStore};
 
 use super::{PemFile, Tls, TlsFiles};
 use crate::kit::text_file;
-use crate::words::Result;
+use crate::types::Result;
 
 const CERTIFICATE: &str = "CERTIFICATE";
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use super::url::StoreUrl;
 use crate::kit::text_file;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// Five times the size of a bundle of all public CAs.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;

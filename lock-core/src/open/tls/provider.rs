@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 
 use super::Tls;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// For the stores of this workspace. Not a stable API.
 #[doc(hidden)]

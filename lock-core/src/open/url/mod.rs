@@ -12,7 +12,7 @@ use std::fmt;
 pub(crate) use self::parse::parse_host;
 use super::credentials::CredentialsProvider;
 use super::redact::{HIDDEN, is_secret, redact_value};
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 /// A store's address and settings: `scheme://user:password@host:port,host/path?key=value`, or `scheme:path`
 /// without hosts.

@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 use super::{StoreUrl, keywords, stray_text};
 use crate::open::likely_mistake::warn_of_other_locks;
 use crate::open::redact::{is_go_dsn, redact_value};
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 impl FromStr for StoreUrl {
     type Err = Error;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::words::ErrorKind;
+use crate::types::ErrorKind;
 
 fn url(text: &str) -> StoreUrl {
     text.parse().unwrap()

@@ -7,7 +7,7 @@ use super::StoreUrl;
 use crate::kit::duration::check_duration;
 use crate::open::likely_mistake::parse_duration;
 use crate::open::redact::redact_value;
-use crate::words::{Error, Result};
+use crate::types::{Error, Result};
 
 impl StoreUrl {
     /// The hosts, each with its port or else the default one.

@@ -1,11 +1,11 @@
-//! [`Line`]: the holders of one name, and those that wait for it, in the order of their coming.
+//! [`Queue`]: the holders of one name, and those that wait for it, in the order of their coming.
 
 use std::sync::Arc;
 
 use tokio::sync::Notify;
 
 use crate::contract::Claim;
-use crate::words::{Holder, HolderInfo, Moment, Share};
+use crate::types::{Holder, HolderInfo, Moment, Share};
 
 /// The holders of one name, and those that wait for it, in the order in which they came.
 ///
@@ -13,7 +13,7 @@ use crate::words::{Holder, HolderInfo, Moment, Share};
 /// and theirs. So a name never has more holders than the smallest limit among them: all that hold
 /// beside the youngest holder were before it, since those before it can only leave.
 #[derive(Default)]
-pub(super) struct Line {
+pub(super) struct Queue {
     entries: Vec<Entry>,
     /// In a store without a queue: the exclusive claim that waits for sharers to leave.
     mark: Option<Box<Mark>>,
@@ -56,7 +56,7 @@ pub(super) enum LeaseEnd {
     Session(u64),
 }
 
-impl Line {
+impl Queue {
     /// Grants the claim its share, if it has it or can have it. Returns the token.
     pub(super) fn grant(&mut self, ask: &Ask<'_>, last_token: &mut u64) -> Option<u64> {
         let at = self.position(ask.claim.holder());

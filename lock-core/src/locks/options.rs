@@ -1,17 +1,17 @@
-//! [`Terms`]: how a name is acquired and held.
+//! [`LockOptions`]: how a name is acquired and held.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::settings::Defaults;
-use crate::engine::{AcquireRequest, OnWait, Patience};
+use crate::engine::{AcquireRequest, OnWait, WaitLimit};
 use crate::observe::ClassMeter;
-use crate::words::{Error, Holder, LockName, Offer, Offers, Result, Share};
+use crate::types::{Error, Holder, LockName, Offer, Offers, Result, Share};
 
 /// How a name is acquired and held: what the methods of a [`description`](super::description) set.
 #[derive(Clone)]
 #[allow(unreachable_pub, reason = "it is in a bound of the descriptions for threads, which are a feature")]
-pub struct Terms {
+pub struct LockOptions {
     pub(crate) ttl: Duration,
     pub(crate) wait: Option<Duration>,
     /// True while `wait` is the handle's default, rather than set on this description.
@@ -27,13 +27,13 @@ pub struct Terms {
     pub(crate) class: &'static str,
 }
 
-impl Terms {
+impl LockOptions {
     /// Shortest TTL: below, the margin and one round trip leave no validity.
     pub(super) const MIN_TTL: Duration = Duration::from_millis(10);
     pub(super) const MAX_TTL: Duration = Duration::from_secs(30 * 86_400);
 
-    pub(super) fn new(defaults: Defaults) -> Terms {
-        Terms {
+    pub(super) fn new(defaults: Defaults) -> LockOptions {
+        LockOptions {
             ttl: defaults.ttl,
             wait: defaults.wait,
             wait_is_default: true,
@@ -60,8 +60,8 @@ impl Terms {
         if self.hold_at_least.is_some() { Offer::Linger.into() } else { Offers::NONE }
     }
 
-    pub(super) fn patience(&self) -> Patience {
-        self.wait.map_or(Patience::Unlimited, Patience::For)
+    pub(super) fn patience(&self) -> WaitLimit {
+        self.wait.map_or(WaitLimit::Unlimited, WaitLimit::For)
     }
 
     /// The request for this share of a name; `margin` is that of the TTL.
@@ -69,7 +69,7 @@ impl Terms {
         &self,
         name: LockName,
         share: Share,
-        patience: Patience,
+        patience: WaitLimit,
         margin: Duration,
     ) -> Result<AcquireRequest> {
         self.check(margin)?;
@@ -119,9 +119,9 @@ impl Terms {
     }
 }
 
-impl fmt::Debug for Terms {
+impl fmt::Debug for LockOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Terms")
+        f.debug_struct("LockOptions")
             .field("ttl", &self.ttl)
             .field("wait", &self.wait)
             .field("fixed", &self.fixed)
@@ -133,21 +133,21 @@ impl fmt::Debug for Terms {
     }
 }
 
-/// A description, which has [`Terms`].
+/// A description, which has [`LockOptions`].
 #[allow(unreachable_pub, reason = "it is in a bound of the descriptions for threads, which are a feature")]
-pub trait HasTerms {
-    fn terms_mut(&mut self) -> &mut Terms;
+pub trait HasOptions {
+    fn options_mut(&mut self) -> &mut LockOptions;
 }
 
-/// Declares the methods that set the [`Terms`] of a description.
-macro_rules! terms_methods {
+/// Declares the methods that set the [`LockOptions`] of a description.
+macro_rules! option_methods {
     () => {
         /// Sets how long the store keeps the lease without a renewal, from 10 ms to 30 days. Others wait up
         /// to this long if this process dies. The default comes from [`Locks`](crate::Locks), and is
         /// normally 30 seconds.
         #[must_use]
         pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
-            crate::locks::terms::HasTerms::terms_mut(&mut self).ttl = ttl;
+            crate::locks::options::HasOptions::options_mut(&mut self).ttl = ttl;
             self
         }
 
@@ -155,8 +155,8 @@ macro_rules! terms_methods {
         /// [`Locks`](crate::Locks), and is normally no limit. An [`Election`](crate::Election) ignores that default.
         #[must_use]
         pub fn wait(mut self, limit: std::time::Duration) -> Self {
-            let terms = crate::locks::terms::HasTerms::terms_mut(&mut self);
-            (terms.wait, terms.wait_is_default) = (Some(limit), false);
+            let options = crate::locks::options::HasOptions::options_mut(&mut self);
+            (options.wait, options.wait_is_default) = (Some(limit), false);
             self
         }
 
@@ -168,7 +168,7 @@ macro_rules! terms_methods {
         /// The store must support [`Linger`](crate::Offer::Linger).
         #[must_use]
         pub fn hold_at_least(mut self, time: std::time::Duration) -> Self {
-            crate::locks::terms::HasTerms::terms_mut(&mut self).hold_at_least = Some(time);
+            crate::locks::options::HasOptions::options_mut(&mut self).hold_at_least = Some(time);
             self
         }
 
@@ -176,7 +176,7 @@ macro_rules! terms_methods {
         /// it as lost. A longer minimum hold time still keeps the lock unavailable.
         #[must_use]
         pub fn at_most(mut self, limit: std::time::Duration) -> Self {
-            crate::locks::terms::HasTerms::terms_mut(&mut self).at_most = Some(limit);
+            crate::locks::options::HasOptions::options_mut(&mut self).at_most = Some(limit);
             self
         }
 
@@ -189,7 +189,7 @@ macro_rules! terms_methods {
         /// Both count towards the store's [limit](crate::LeaseLimits::longest_ttl).
         #[must_use]
         pub fn lock_delay(mut self, delay: std::time::Duration) -> Self {
-            crate::locks::terms::HasTerms::terms_mut(&mut self).lock_delay = delay;
+            crate::locks::options::HasOptions::options_mut(&mut self).lock_delay = delay;
             self
         }
 
@@ -205,7 +205,7 @@ macro_rules! terms_methods {
         /// ```
         #[must_use]
         pub fn class(mut self, class: &'static str) -> Self {
-            crate::locks::terms::HasTerms::terms_mut(&mut self).class = class;
+            crate::locks::options::HasOptions::options_mut(&mut self).class = class;
             self
         }
 
@@ -213,10 +213,10 @@ macro_rules! terms_methods {
         /// known, the number of waiters ahead. It runs on the acquiring task and must not block.
         #[must_use]
         pub fn on_wait(mut self, callback: impl Fn(&crate::HeldBy) + Send + Sync + 'static) -> Self {
-            crate::locks::terms::HasTerms::terms_mut(&mut self).on_wait = Some(std::sync::Arc::new(callback));
+            crate::locks::options::HasOptions::options_mut(&mut self).on_wait = Some(std::sync::Arc::new(callback));
             self
         }
     };
 }
 
-pub(crate) use terms_methods;
+pub(crate) use option_methods;

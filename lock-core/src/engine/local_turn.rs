@@ -1,9 +1,9 @@
-//! [`Stint`]: how long the waiters of one process keep a lock among themselves.
+//! [`LocalTurn`]: how long the waiters of one process keep a lock among themselves.
 
 use std::time::Duration;
 
 use crate::contract::PollInterval;
-use crate::words::Moment;
+use crate::types::Moment;
 
 /// How long the waiters of one process keep a lock among themselves, one after the other, before those
 /// of other processes have their turn.
@@ -12,7 +12,7 @@ use crate::words::Moment;
 /// release first. So after a stint this process holds back, for long enough that another one gets the
 /// lock. If none came, the next stint is longer: a process that is alone loses almost nothing.
 #[derive(Debug)]
-pub(super) struct Stint {
+pub(super) struct LocalTurn {
     began: Option<Moment>,
     /// Its length, as a multiple of the time for which the process holds back afterwards.
     length: u32,
@@ -30,14 +30,14 @@ const MIN_REACTION_TIME: Duration = Duration::from_millis(1);
 /// Time that others need at most: no store polls less often than every 50 ms.
 const MAX_REACTION_TIME: Duration = Duration::from_millis(75);
 
-impl Default for Stint {
-    fn default() -> Stint {
+impl Default for LocalTurn {
+    fn default() -> LocalTurn {
         let poll_interval = PollInterval::constant(Duration::ZERO);
-        Stint { began: None, length: LENGTHS.0, poll_interval, last_release: None, held_back_until: None }
+        LocalTurn { began: None, length: LENGTHS.0, poll_interval, last_release: None, held_back_until: None }
     }
 }
 
-impl Stint {
+impl LocalTurn {
     /// Notes how often others poll; zero if they are notified of a release.
     pub(super) fn expect_polls_every(&mut self, interval: PollInterval) {
         self.poll_interval = interval;
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_process_holds_back_after_a_stint_and_less_often_if_nobody_comes() {
-        let mut stint = Stint::default();
+        let mut stint = LocalTurn::default();
         assert!(stint.goes_on(at(0)) && stint.goes_on(at(3)));
         assert!(!stint.goes_on(at(4)));
         assert_eq!((stint.held_back_until(at(4)), stint.held_back_until(at(5))), (Some(at(5)), None));
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn others_that_poll_have_more_time_and_less_if_they_poll_often() {
         let millis = Duration::from_millis;
-        let mut stint = Stint::default();
+        let mut stint = LocalTurn::default();
         stint.expect_polls_every(PollInterval::constant(millis(20)));
         assert!(stint.goes_on(at(0)) && stint.goes_on(at(99)) && !stint.goes_on(at(100)));
         assert_eq!(stint.held_back_until(at(100)), Some(at(125)));

@@ -27,7 +27,7 @@ impl Realm {
 
     /// A new realm of this kind, never used before: `kind:` and 32 random hexadecimal digits.
     pub fn fresh(kind: &str) -> Realm {
-        Realm::new(format!("{kind}:{}", crate::words::random::hex128()))
+        Realm::new(format!("{kind}:{}", crate::types::random::hex128()))
     }
 
     /// The realm as text.
@@ -204,7 +204,7 @@ impl fmt::Debug for FencingToken {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::words::random::bits128;
+    use crate::types::random::bits128;
 
     #[test]
     fn tokens_of_one_realm_compare_by_number() {

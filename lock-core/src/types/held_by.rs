@@ -35,6 +35,10 @@ pub struct HeldBy {
     /// was released before its minimum hold time.
     #[serde(alias = "revoked")]
     pub vacant: bool,
+    /// True if this describes a waiter, which holds nothing: an entry of the queue, or the waiter that kept a request
+    /// from being granted. `held_for` is then the time that it has waited.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waiting: bool,
 }
 
 impl HeldBy {

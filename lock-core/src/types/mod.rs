@@ -1,5 +1,4 @@
-//! The words of the field: names, holders, tokens, guarantees, errors, the clock. They depend on no
-//! other floor.
+//! Plain values: names, holders, tokens, guarantees, errors and the clock. They import no other layer.
 
 pub(crate) mod clock;
 pub(crate) mod error;

@@ -1,0 +1,13 @@
+//! Helpers for the crates of this workspace. They are not part of the public API, and may change in any release.
+
+mod backoff;
+mod queue_poll;
+
+pub use self::backoff::Backoff;
+pub use self::queue_poll::QueuePoll;
+use crate::types::{Error, LockName};
+
+/// The error that a store returns to a waiter whose queue entry an operator has evicted. It is not retryable.
+pub fn evicted_waiter(name: &LockName) -> Error {
+    Error::contended(format!("the wait for \"{name}\" was ended by an operator, who evicted it from the queue"), None)
+}
