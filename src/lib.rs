@@ -81,6 +81,8 @@ pub use lock_core::{
 #[doc(hidden)]
 pub use self::compat::*;
 pub use self::stores::*;
+#[doc(hidden)]
+pub use lock_core::internal;
 
 /// Guards, read-write locks, semaphores and sets of locks.
 ///

@@ -178,7 +178,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.list_in(space, after, limit))
     }
 
-    /// Evicts the holder `seen` and no other, like [`crate::Locks::break_lock`].
+    /// Evicts the holder or waiter `seen` and no other, like [`crate::Locks::break_lock`].
     ///
     /// # Errors
     ///

@@ -9,5 +9,5 @@ use crate::types::{Error, LockName};
 
 /// The error that a store returns to a waiter whose queue entry an operator has evicted. It is not retryable.
 pub fn evicted_waiter(name: &LockName) -> Error {
-    Error::contended(format!("the wait for \"{name}\" was ended by an operator, who evicted it from the queue"), None)
+    Error::evicted(format!("the wait for \"{name}\" was ended by an operator, who evicted it from the queue"))
 }

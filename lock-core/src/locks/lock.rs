@@ -90,7 +90,8 @@ impl<G: Guard> Lock<G> {
     ///
     /// # Errors
     ///
-    /// - [`Contended`](crate::ErrorKind::Contended), with the holder, when the wait limit is reached.
+    /// - [`Contended`](crate::ErrorKind::Contended), with the holder or waiter in the way, when the wait limit is
+    ///   reached; also if an operator [evicts](crate::Locks::break_lock) this waiter.
     /// - [`InvalidName`](crate::ErrorKind::InvalidName) or
     ///   [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an invalid name or setting.
     /// - [`TooWeak`](crate::ErrorKind::TooWeak) for a setting that the store does not support.

@@ -225,12 +225,12 @@ impl<G: Guard> Locks<G> {
         Ok(holders.into_iter().map(HeldBy::with_token_of_share).collect())
     }
 
-    /// Returns the waiters in the store's queue for this name, in queue order. Always empty for a store
-    /// without a queue.
+    /// Returns the waiters in the store's queue for this name, in queue order, each marked as
+    /// [`waiting`](HeldBy::waiting). Always empty for a store without a queue.
     ///
     /// # Errors
     ///
-    /// As [`inspect`](Locks::inspect).
+    /// As [`inspect`](Locks::inspect); [`Denied`](ErrorKind::Denied) if this user may not read the queue.
     ///
     /// # Cancel safety
     ///
@@ -240,7 +240,8 @@ impl<G: Guard> Locks<G> {
         if !self.has(space) {
             return Ok(Vec::new());
         }
-        self.engine().bounded(Verb::Inspect, self.engine().store.waiters(&name, space)).await
+        let waiters = self.engine().bounded(Verb::Inspect, self.engine().store.waiters(&name, space)).await?;
+        Ok(waiters.into_iter().map(|by| HeldBy { waiting: true, ..by }).collect())
     }
 
     /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
@@ -289,6 +290,10 @@ impl<G: Guard> Locks<G> {
     /// guard learns of the loss at its next renewal. This is an operator action; see [`BreakMode`] for when
     /// the lock becomes free.
     ///
+    /// If `seen` is a waiter from [`waiters_in`](Locks::waiters_in), it is removed from the queue, and its acquire
+    /// fails with [`Contended`](ErrorKind::Contended). No token is consumed, and `how` is ignored. Returns `None` if
+    /// it no longer waits; a lease that it has got since is left alone.
+    ///
     /// # Errors
     ///
     /// As [`inspect`](Locks::inspect).
@@ -299,6 +304,13 @@ impl<G: Guard> Locks<G> {
     pub async fn break_lock(&self, name: impl AsRef<str>, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         let (name, engine) = (LockName::new(name)?, self.engine());
         let broken = engine.bounded(Verb::Break, engine.store.break_lock(&name, seen, how)).await?;
+        if seen.waiting {
+            return Ok(broken.map(|mut eviction| {
+                tracing::info!(%name, by = %seen, "waiter evicted");
+                eviction.evicted.waiting = true;
+                eviction
+            }));
+        }
         Ok(broken.inspect(|_| observe::broken(&engine.meter, &name, seen)))
     }
 

@@ -14,7 +14,7 @@ use super::lock::Lock;
 use super::scoped::run_methods;
 use super::validity::{Validity, run_while};
 use crate::types::random::bits128;
-use crate::types::{Error, LossReason, Result};
+use crate::types::{Error, ErrorKind, LossReason, Result};
 
 /// A set of interchangeable locks, such as one per machine, of which one is acquired. Created by
 /// [`Locks::any_of`](crate::Locks::any_of); creating it acquires nothing.
@@ -73,6 +73,8 @@ impl<G: Guard> AnyOf<G> {
             // the same time.
             let (answer, _, left) = select_all(waiting).await;
             match answer {
+                // An eviction from one queue ends the whole wait.
+                Err(error) if error.kind() == ErrorKind::Contended && !error.is_retryable() => return Err(error),
                 Err(_) if !left.is_empty() => waiting = left,
                 answer => return answer,
             }

@@ -26,6 +26,7 @@ struct Inner {
     effect: Effect,
     message: String,
     held_by: Option<HeldBy>,
+    is_eviction: bool,
     loss: Option<LossReason>,
     work: WorkState,
     source: Option<Arc<dyn std::error::Error + Send + Sync>>,
@@ -49,7 +50,8 @@ pub enum ErrorKind {
     InvalidConfig,
     /// The store lacks a guarantee that the caller requires.
     TooWeak,
-    /// Another holder kept the lock until the wait limit was reached.
+    /// The lock was not free within the wait limit, or an operator evicted the waiter from the queue. Only an
+    /// eviction is not [retryable](Error::is_retryable).
     Contended,
     /// The lease is lost, and the holder must stop relying on it.
     Lost,
@@ -101,6 +103,7 @@ impl Error {
     /// Returns true if a retry may succeed without any intervention.
     pub fn is_retryable(&self) -> bool {
         matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::TimedOut | ErrorKind::Contended)
+            && !self.0.is_eviction
     }
 
     /// Returns true if the operation may have taken effect despite the error, or may still do so. For
@@ -109,7 +112,7 @@ impl Error {
         self.0.effect == Effect::Unknown
     }
 
-    /// The holder of the lock, for [`ErrorKind::Contended`] where the store knows it.
+    /// The holder or [waiter](HeldBy::waiting) in the way, for [`ErrorKind::Contended`] where the store knows it.
     pub fn held_by(&self) -> Option<&HeldBy> {
         self.0.held_by.as_ref()
     }
@@ -129,7 +132,16 @@ impl Error {
     /// Creates an error. `message` should be one line that says what failed and why.
     pub fn new(kind: ErrorKind, effect: Effect, message: impl Into<String>) -> Error {
         let (message, work) = (message.into(), WorkState::NotStarted);
-        Error(Arc::new(Inner { kind, effect, message, held_by: None, loss: None, work, source: None }))
+        Error(Arc::new(Inner {
+            kind,
+            effect,
+            message,
+            held_by: None,
+            is_eviction: false,
+            loss: None,
+            work,
+            source: None,
+        }))
     }
 
     /// Creates an error for an operation that certainly had no effect.
@@ -164,6 +176,11 @@ impl Error {
 
     pub(crate) fn contended(message: String, held_by: Option<HeldBy>) -> Error {
         Error::refused(ErrorKind::Contended, message).change(|inner| inner.held_by = held_by)
+    }
+
+    /// Creates a [`Contended`](ErrorKind::Contended) error that retry loops must not repeat.
+    pub(crate) fn evicted(message: String) -> Error {
+        Error::refused(ErrorKind::Contended, message).change(|inner| inner.is_eviction = true)
     }
 
     /// Creates a [`Lost`](ErrorKind::Lost) error that names its lock.
