@@ -27,6 +27,12 @@ pub fn connect_error(server: &str, error: &sqlx::Error, known: Option<(ErrorKind
     Error::refused(kind, format!("{server}: {what}: {}", refusal.unwrap_or(text)))
 }
 
+/// The error of a connection attempt by a store that has logged in before. A refused login is then temporary, as
+/// while a password is rotated.
+pub fn reconnect_error(error: Error) -> Error {
+    if error.kind() == ErrorKind::Denied { Error::refused(ErrorKind::Unavailable, error.to_string()) } else { error }
+}
+
 /// sqlx reports a failed handshake as invalid data.
 fn is_tls_error(error: &sqlx::Error) -> bool {
     match error {

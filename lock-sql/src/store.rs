@@ -11,7 +11,7 @@ macro_rules! impl_store {
         const _: () = {
             use ::lock_core::*;
             use ::std::time::Duration;
-            use $crate::Dialect as _;
+            use $crate::{Dialect as _, Waits as _};
 
             #[async_trait]
             impl LockStore for $store {
@@ -56,10 +56,6 @@ macro_rules! impl_store {
                 }
 
                 fn run_store(&self) -> Option<&dyn RunStore> {
-                    Some(self)
-                }
-
-                fn hand_over(&self) -> Option<&dyn HandOver> {
                     Some(self)
                 }
 
@@ -118,12 +114,7 @@ macro_rules! impl_store {
                 }
             }
 
-            #[async_trait]
-            impl HandOver for $store {
-                async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
-                    self.context.hand_over(from, to).await
-                }
-            }
+            impl HandOver for $store {}
 
             #[async_trait]
             impl RunStore for $store {

@@ -1,6 +1,19 @@
-//! The parts of a diagnosis that do not depend on the server.
+//! The guarantees of lease rows, and the parts of a diagnosis that do not depend on the server.
 
-use lock_core::{Finding, Realm, Result, Severity};
+use lock_core::{ClockKind, Expiry, Fault, Faults, Finding, Guarantees, Offers, Realm, Result, Severity, WaitStyle};
+
+/// The guarantees on a server that syncs every commit, and that no lagging server can replace.
+///
+/// Leases expire by the server's wall clock, so a clock step, which can also follow a pause, ends or prolongs them.
+/// Tokens are not affected.
+pub const AT_BEST: Guarantees = Guarantees::NONE
+    .records_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]))
+    .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
+    .expiry(Expiry::Ttl(ClockKind::Wall))
+    .waiting(WaitStyle::Queued)
+    .offers(Offers::ALL)
+    .run_records(true)
+    .holder_times(true);
 
 /// Adds the `realm` finding, and sorts the findings by `codes`. `read` is the outcome of reading the tables; an error
 /// replaces the `table` finding.
@@ -29,16 +42,15 @@ pub fn complete_diagnosis(
     findings
 }
 
-/// Returns the `queue` finding. It is never a warning, because tables of earlier releases have no queue.
-pub fn queue_finding(is_usable: bool, page: &str) -> Finding {
+/// Returns the `queue` finding.
+pub fn queue_finding(is_usable: bool) -> Finding {
     if is_usable {
         return Finding::info("queue", "waiters are served in order of arrival");
     }
-    let text = format!(
-        "the queue table is missing or inaccessible, so waiters of different processes are served in no order; run \
-         `leasehold init URL`, and grant the privileges listed in docs/stores/{page}.md"
-    );
-    Finding::info("queue", text)
+    let text = "the queue table is missing or inaccessible, so waiters of different processes are served in no order; \
+                run `leasehold init URL`, and grant the privileges select, insert, update and delete on the table \
+                that ends in _queue";
+    Finding::warning("queue", text)
 }
 
 /// Logs the findings that are warnings or errors.

@@ -1,11 +1,11 @@
 //! Reading holders and waiters.
 
 use lock_core::kit::sql::{before_first, name_of_row, row_name};
-use lock_core::{HeldBy, Holder, LockName, Result, Space};
+use lock_core::{ErrorKind, HeldBy, Holder, LockName, Result, Share, Space};
 
 use crate::client::Response as _;
-use crate::protocol::Dialect;
-use crate::protocol::entry::{run_if_usable, standing};
+use crate::protocol::dialect::Dialect;
+use crate::protocol::queue::standing;
 use crate::protocol::standing::read_waiter;
 
 /// Returns the holders of a name.
@@ -14,15 +14,21 @@ pub async fn inspect<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> 
     reply.rows().map(|row| dialect.held_by(&reply, row).ok_or_else(|| reply.unexpected())).collect()
 }
 
-/// Returns the waiters for a name, in order.
+/// Returns the waiters for a name, in order. Reading them needs only the `select` privilege.
 pub async fn waiters<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
     let values = [row_name(name, space).into(), Holder::fresh().into(), 1_u64.into()];
-    let reply = run_if_usable(dialect, |queue| &queue.waiters, &values[..1]).await?;
-    let Some((reply, queue)) = reply.zip(dialect.queue()) else { return Ok(Vec::new()) };
+    let statements = &dialect.queue().statements;
+    let reply = match dialect.run(&statements.waiters, &values[..1]).await {
+        // Without the table, nobody is queued.
+        Err(error) if error.kind() == ErrorKind::InvalidConfig => {
+            return Ok(Vec::new());
+        }
+        reply => reply?,
+    };
     let waiters = reply.rows().map(|row| read_waiter(&reply, row)).collect::<Option<Vec<_>>>();
     let mut waiters = waiters.ok_or_else(|| reply.unexpected())?;
     if !waiters.is_empty() {
-        let holders = standing(dialect, &queue.statements.look, &values).await?.holders;
+        let holders = standing(dialect, &statements.look, &values, Share::Lock).await?.holders;
         waiters.iter_mut().zip(holders..).for_each(|(by, ahead)| by.ahead = u32::try_from(ahead).ok());
     }
     Ok(waiters)

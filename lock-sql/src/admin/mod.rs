@@ -1,7 +1,5 @@
 //! The operations for operators.
 
-pub(crate) mod break_lock;
 pub(crate) mod diagnose;
-pub(crate) mod guarantees;
 pub(crate) mod inspect;
-pub(crate) mod prune;
+pub(crate) mod maintenance;

@@ -13,6 +13,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod lender;
+pub(crate) mod usage;
 
 use lock_core::{Error, Result};
 

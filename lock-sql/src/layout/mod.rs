@@ -1,5 +1,4 @@
 //! The stored values and the statements that both databases have.
 
-pub(crate) mod queue;
 pub(crate) mod record;
 pub(crate) mod statements;

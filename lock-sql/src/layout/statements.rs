@@ -3,7 +3,40 @@
 //! Parameters are listed in order, and a statement need not use all of them. Names are row names, and times are
 //! microseconds. A write reports its outcome through [`Response::changed`](crate::Response::changed).
 
+use std::time::Duration;
+
 use lock_core::kit::sql::Home;
+
+/// How often a writer that waits for readers asks again. That extends its mark, which keeps new readers out and lasts
+/// twice as long.
+pub const MARK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How a request treats the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Turn {
+    /// It does not touch the queue table, which may be missing.
+    Unqueued,
+    /// If the name has a live entry, only a holder is granted.
+    Newcomer,
+    /// The claim is granted unless it was evicted. A grant deletes its entry, and the lapsed entries ahead of it.
+    Admitted,
+}
+
+/// One value for each [`Turn`].
+#[derive(Debug)]
+pub struct ByTurn<T>([T; 3]);
+
+impl<T> ByTurn<T> {
+    /// Creates each value with `make`.
+    pub fn new(make: impl Fn(Turn) -> T) -> ByTurn<T> {
+        ByTurn([Turn::Unqueued, Turn::Newcomer, Turn::Admitted].map(make))
+    }
+
+    /// Returns the value for `turn`.
+    pub fn get(&self, turn: Turn) -> &T {
+        &self.0[turn as usize]
+    }
+}
 
 /// The statements that this crate runs.
 #[derive(Debug)]
@@ -56,4 +89,36 @@ impl<S> CommonStatements<S> {
             Home::Share => &self.share,
         }
     }
+}
+
+/// How many entries ahead of a claim are read. A claim with that many ahead waits until there are fewer.
+pub const MAX_AHEAD: u64 = 128;
+
+/// The statements for the queue table. Entries are ordered by place, and then by holder.
+#[derive(Debug)]
+pub struct QueueStatements<S> {
+    /// `(name, holder, limit)`: returns where a claim stands. Each group of columns may be in a row of its own.
+    ///
+    /// - If the name is held, the lease that ends first, with the number of `holders`, their smallest limit
+    ///   `least_held`, whether the claim is one of them (`own`), and whether they are in the shares table (`is_share`).
+    /// - The number of live entries `ahead`, up to [`MAX_AHEAD`], their smallest limit `least_ahead`, and the time
+    ///   until one of them lapses (`lapses_in`). With notifications, also the `predecessor` whose departure matters.
+    /// - The first live entry, as in `waiters`, and whether the claim was `evicted`.
+    pub look: S,
+    /// Like `look`, but it may return only the entries ahead, and whether the name `is_taken` or `may_be_shared`.
+    pub look_ahead: S,
+    /// `(name, holder, limit, description, time)`: creates or extends an entry unless it was evicted, and returns what
+    /// `look` does.
+    pub enter: S,
+    /// `(name, holder, time, predecessor, lease holder)`: extends an entry without scanning the queue. With
+    /// notifications, it changes nothing unless the last two are still there.
+    pub extend: S,
+    /// `(name, holder)`: deletes an entry, or the marker of its eviction.
+    pub leave: S,
+    /// `(name, holder)`: replaces a live entry by a marker, which is an entry of the name prefixed with 0x04.
+    pub evict: S,
+    /// `(name)`: returns the live entries in order, as `waiter` in hexadecimal, `waiter_info` and `waited`.
+    pub waiters: S,
+    /// `(time)`: deletes entries that lapsed that long ago.
+    pub prune: S,
 }

@@ -5,17 +5,19 @@
 
 use std::time::Duration;
 
+use lock_core::internal::Backoff;
 use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, HeldBy, Result};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use crate::layout::queue::MAX_AHEAD;
-use crate::protocol::Dialect;
-use crate::protocol::claim::{Position, Turn, state};
-use crate::protocol::entry::{enter, is_unusable, look};
-use crate::protocol::queue::Queue;
-use crate::protocol::standing::Standing;
+use crate::layout::statements::{MAX_AHEAD, Turn};
+use crate::protocol::claim::{ClaimState, News, Position, state};
+use crate::protocol::dialect::{Answer, Leases, Obstacle, Request, Waits};
+use crate::protocol::queue::{enter, extend, is_unusable, look};
+use crate::protocol::standing::{Standing, unknown_waiter};
 
-const MAX_PAUSE_MS: u64 = 10;
+/// How long the entry of a waiter far from the front lasts. It bounds the delay when many waiters die at once.
+const FAR_ENTRY_TTL: Duration = Duration::from_secs(4);
+const FAR_REFRESH_INTERVAL: Duration = Duration::from_millis(2_500);
 /// The number of claims that enter the queue of one name at a time, so that a burst makes no call time out.
 const MAX_ENTERING: usize = 8;
 /// The same for distant waiters that extend their entries. On a slow connection, they would delay every handover.
@@ -23,113 +25,150 @@ const MAX_EXTENDING: usize = 4;
 /// When a claim that exceeded one of these limits tries again.
 const BURST_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The [`Contention::version`] if the leases in the way are in the shares table.
-pub const BLOCKED_BY_SHARES: u64 = 1;
-const RESERVED: u64 = u64::MAX;
-
-/// A dialect's answer to a [`Turn::Newcomer`] that was refused because the name has waiters.
-pub fn reserved() -> Attempt {
-    Attempt::Held(Contention::new(HeldBy::default(), Duration::ZERO).with_version(RESERVED))
-}
-
 /// Requests a lease, through the queue if there is one.
-pub async fn request<D: Dialect>(dialect: &D, claim: &Claim) -> Result<Attempt> {
-    state(claim).position = None;
+pub async fn request<D: Leases + Waits>(dialect: &D, claim: &Claim) -> Result<Attempt> {
+    let before = {
+        let mut state = state::<D>(claim);
+        state.usage.get_or_insert_with(|| dialect.usage().clone());
+        state.position.take()
+    };
     // A quorum's vote is ordered by marks. If the queue held it back, its mark could block the waiters ahead for ever.
     let is_vote = claim.leaves_mark() && !claim.queues();
-    let Some(queue) = dialect.queue().filter(|queue| !is_vote && !queue.is_suspended()) else {
-        return ask(dialect, claim, Turn::Unqueued).await;
-    };
+    if is_vote || !dialect.queue().is_usable() {
+        return Ok(conclude::<D>(claim, ask(dialect, claim, Turn::Unqueued).await?));
+    }
     let attempt = match claim.queues() {
-        true => request_in_order(dialect, queue, claim).await,
-        false => try_once(dialect, queue, claim).await,
+        true => request_in_order(dialect, claim, before).await,
+        false => try_once(dialect, claim).await,
     };
     match attempt {
         Err(error) if is_unusable(&error) => {
             // If this fails too, the queue was not the cause.
-            let attempt = ask(dialect, claim, Turn::Unqueued).await?;
-            queue.suspend(D::NAME, &error);
-            Ok(attempt)
+            let answer = ask(dialect, claim, Turn::Unqueued).await?;
+            dialect.queue().suspend(D::NAME, &error);
+            Ok(conclude::<D>(claim, answer))
         }
         attempt => attempt,
     }
 }
 
-async fn try_once<D: Dialect>(dialect: &D, queue: &Queue<D::Statement>, claim: &Claim) -> Result<Attempt> {
-    match ask(dialect, claim, Turn::Newcomer).await? {
-        Attempt::Held(held) if held.version == RESERVED => {}
-        attempt => return Ok(attempt),
+async fn try_once<D: Leases>(dialect: &D, claim: &Claim) -> Result<Attempt> {
+    let mut answer = ask(dialect, claim, Turn::Newcomer).await?;
+    if matches!(answer, Answer::Reserved) {
+        let standing = look(dialect, &dialect.queue().statements.look, claim).await?;
+        answer = match standing.admits(claim.share()) {
+            // A marker was meant for an earlier wait of the same holder.
+            true => ask(dialect, claim, if standing.is_evicted { Turn::Unqueued } else { Turn::Admitted }).await?,
+            false => Answer::Held(standing.obstacle(), contention(&standing)),
+        };
     }
-    let standing = look(dialect, &queue.statements.look, claim).await?;
-    match standing.admits(claim.share()) {
-        true => ask(dialect, claim, Turn::Admitted).await,
-        false => Ok(Attempt::Held(contention(&standing))),
-    }
+    Ok(conclude::<D>(claim, answer))
 }
 
-async fn request_in_order<D: Dialect>(dialect: &D, queue: &Queue<D::Statement>, claim: &Claim) -> Result<Attempt> {
-    let (has_entry, is_called) = {
-        let mut state = state(claim);
-        (state.has_entry, std::mem::take(&mut state.is_called))
+async fn request_in_order<D: Leases + Waits>(dialect: &D, claim: &Claim, before: Option<Position>) -> Result<Attempt> {
+    let (has_entry, news) = {
+        let mut state = state::<D>(claim);
+        (state.has_entry, std::mem::take(&mut state.news))
     };
     let mut refusal = None;
-    if !has_entry || is_called {
+    if !has_entry || news == News::Called {
         match ask(dialect, claim, if has_entry { Turn::Admitted } else { Turn::Newcomer }).await? {
-            Attempt::Held(held) => refusal = Some(held),
-            granted => return Ok(granted),
+            Answer::Granted(lease) => return Ok(Attempt::Granted(lease)),
+            answer => refusal = Some(answer),
         }
     }
     let (limit, known) = match &refusal {
-        Some(held) => (MAX_ENTERING, (!has_entry).then(|| held.by.clone())),
-        None => (MAX_EXTENDING, state(claim).far_behind.clone()),
+        Some(Answer::Held(_, held)) => (MAX_ENTERING, (!has_entry).then(|| held.by.clone())),
+        Some(_) => (MAX_ENTERING, (!has_entry).then(HeldBy::default)),
+        None => (MAX_EXTENDING, state::<D>(claim).far_behind.clone()),
     };
-    let entering = queue.start_entering(claim, limit);
+    let entering = dialect.queue().start_entering(claim, limit);
     if let Some(by) = known.filter(|_| entering.is_excess) {
         return Ok(Attempt::Held(Contention::new(by, BURST_RETRY_INTERVAL).with_leased_entry()));
     }
-    let standing = enter(dialect, queue, claim).await?;
+    let (standing, held) = refresh(dialect, claim, before, news).await?;
     drop(entering);
     let share = claim.share();
-    state(claim).far_behind = standing.is_distant(share).then(|| standing.by.clone());
+    state::<D>(claim).far_behind = standing.is_distant(share).then(|| standing.by.clone());
     // Only the first waiter leaves a mark, which would otherwise keep out the readers ahead of it.
     let needs_mark = standing.ahead == 0 && share.is_exclusive() && !standing.by.share.is_exclusive();
     if !standing.admits(share) && !needs_mark {
-        let held = contention(&standing).with_leased_entry();
-        state(claim).position = Some(Position::Waiting(Box::new(standing)));
+        state::<D>(claim).position = Some(Position::Queued(Box::new(standing)));
         return Ok(Attempt::Held(held));
     }
-    // A locked row or a mark is still there, and asking again could wait for it again.
-    let held = match refusal.filter(|held| held.by.holder.is_none() && held.version != RESERVED && !needs_mark) {
-        Some(held) => held,
-        None => match ask(dialect, claim, Turn::Admitted).await? {
-            Attempt::Held(held) => held,
-            granted => return Ok(granted),
-        },
+    let answer = match refusal {
+        // A locked row or a mark is still there, and asking again could wait for it again.
+        Some(answer @ Answer::Held(Obstacle::Unannounced, _)) if !needs_mark => answer,
+        _ => ask(dialect, claim, Turn::Admitted).await?,
     };
-    state(claim).position = Some(Position::Refused);
-    Ok(Attempt::Held(held.with_leased_entry()))
+    Ok(match conclude::<D>(claim, answer) {
+        Attempt::Held(held) => Attempt::Held(held.with_leased_entry()),
+        granted => granted,
+    })
+}
+
+/// Creates or extends the claim's entry. Returns where it stands, and the refusal that would say so.
+async fn refresh<D: Waits>(
+    dialect: &D,
+    claim: &Claim,
+    before: Option<Position>,
+    news: News,
+) -> Result<(Standing, Contention)> {
+    let (share, started) = (claim.share(), Instant::now());
+    let before = if let Some(Position::Queued(before)) = before { Some(*before) } else { None };
+    let was_far = news != News::Called && before.as_ref().is_some_and(|before| before.is_far(share));
+    let ttl = Contention::entry_ttl(claim.name()).max(if was_far { FAR_ENTRY_TTL } else { Duration::ZERO });
+    let standing = match before.filter(|before| news == News::Unchanged && before.is_distant(share)) {
+        Some(mut before) if extend(dialect, claim, &before, ttl).await? => {
+            // These times were not read again.
+            (before.by.held_for, before.by.remaining, before.changes_in) = (None, None, None);
+            before
+        }
+        _ => enter(dialect, claim, ttl).await?,
+    };
+    let mut held = contention(&standing).with_leased_entry();
+    held.retry_after = match was_far && standing.is_far(share) {
+        true => FAR_REFRESH_INTERVAL,
+        // On a slow link, part of the entry's time has passed already.
+        false => held.retry_after.min(Contention::ENTRY_TTL / 2 - started.elapsed().min(Contention::ENTRY_TTL / 4)),
+    };
+    Ok((standing, held))
 }
 
 fn contention(standing: &Standing) -> Contention {
     let mut by = standing.by.clone();
     by.ahead = u32::try_from(standing.holders + standing.ahead).ok().filter(|_| standing.ahead < MAX_AHEAD);
-    let version = if standing.is_share { BLOCKED_BY_SHARES } else { 0 };
-    Contention::new(by, standing.changes_in.unwrap_or(Contention::ENTRY_TTL)).with_version(version)
+    Contention::new(by, standing.changes_in.unwrap_or(Contention::ENTRY_TTL))
 }
 
-/// Sends the dialect's request, and repeats it while other transactions are changing the name.
-async fn ask<D: Dialect>(dialect: &D, claim: &Claim, turn: Turn) -> Result<Attempt> {
-    state(claim).turn = turn;
-    let limit = D::max_requests(claim);
-    for tried in 0..limit {
-        if let Some(attempt) = dialect.request(claim, tried + 1 == limit).await? {
-            if turn == Turn::Admitted && matches!(attempt, Attempt::Granted(_)) {
-                state(claim).has_entry = false;
-            }
-            return Ok(attempt);
+/// Converts a final answer, and keeps its obstacle for the wait.
+fn conclude<D: Leases>(claim: &Claim, answer: Answer) -> Attempt {
+    let (obstacle, held) = match answer {
+        Answer::Granted(lease) => return Attempt::Granted(lease),
+        Answer::Held(obstacle, held) => (obstacle, held),
+        // The claim was evicted just now, which its next request reports.
+        Answer::Reserved | Answer::Busy => {
+            (Obstacle::Unannounced, Contention::new(unknown_waiter(), BURST_RETRY_INTERVAL))
         }
-        if tried > 1 {
-            sleep(Duration::from_millis(tried.min(MAX_PAUSE_MS))).await;
+    };
+    state::<D>(claim).position = Some(Position::Refused(obstacle));
+    Attempt::Held(held)
+}
+
+/// Sends the dialect's request, and repeats it while the answer is [`Answer::Busy`].
+async fn ask<D: Leases>(dialect: &D, claim: &Claim, turn: Turn) -> Result<Answer> {
+    let (limit, has_mark) = (D::max_requests(claim), &ClaimState::<D>::of(claim).has_mark);
+    let mut backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(10));
+    for tried in 1..=limit {
+        match dialect.request(Request { claim, turn, is_last: tried == limit, has_mark }).await? {
+            Answer::Busy if tried > 2 => sleep(backoff.next_delay()).await,
+            Answer::Busy => {}
+            answer => {
+                if turn == Turn::Admitted && matches!(answer, Answer::Granted(_)) {
+                    state::<D>(claim).has_entry = false;
+                }
+                return Ok(answer);
+            }
         }
     }
     let text = format!("{}: \"{}\" changed during each of {limit} requests; try again", D::NAME, claim.name());

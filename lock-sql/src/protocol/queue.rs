@@ -1,86 +1,107 @@
-//! [`Queue`]: a store's access to the optional queue table.
+//! Creating, reading and deleting queue entries.
 
-use std::collections::HashMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
-use lock_core::kit::locked;
+use lock_core::internal::evicted_waiter;
 use lock_core::kit::sql::row_name_of;
-use lock_core::{Claim, Error};
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use lock_core::{Claim, Error, ErrorKind, Result, Share};
 
-use crate::layout::queue::QueueStatements;
+use crate::client::Response as _;
+use crate::layout::record::{Description, to_micros};
+use crate::protocol::claim::state;
+use crate::protocol::dialect::{Dialect, Waits};
+use crate::protocol::standing::Standing;
 
-/// How long the table is left alone after it turned out to be missing or forbidden.
-const SUSPENSION: Duration = Duration::from_secs(10);
-/// With calls for more names in flight, the connection is saturated, and could not keep further entries alive.
-const MAX_ENTERING_NAMES: usize = 8;
-/// The number of names that are polled quickly, each with its own statements, which delay the store's other calls.
-const MAX_FAST_POLLERS: usize = 8;
-/// The number of concurrent polls by waiters further back. Others skip theirs, so that grants do not wait behind them.
-const MAX_DISTANT_POLLS: usize = 2;
+/// One new entry in this many prunes the table.
+const PRUNE_ONE_IN: u128 = 251;
+/// How long a lapsed entry keeps its place, if nobody passes it.
+const KEEP_LAPSED: Duration = Duration::from_secs(600);
 
-/// A store's access to the queue table.
-#[derive(Debug)]
-pub struct Queue<S> {
-    pub(crate) statements: QueueStatements<S>,
-    /// The dialect reports releases and departures, so waiters need not poll.
-    pub(crate) notifies: bool,
-    pub(crate) poll_interval: Duration,
-    pub(crate) fast_pollers: Semaphore,
-    pub(crate) distant_polls: Semaphore,
-    suspended_until: Mutex<Option<Instant>>,
-    entering: Mutex<HashMap<String, usize>>,
+/// Returns true if `error` can mean that the queue table, or a privilege on it, is gone.
+pub(crate) fn is_unusable(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::InvalidConfig | ErrorKind::Denied)
 }
 
-impl<S> Queue<S> {
-    /// Creates the queue of a store whose waiters are notified, or else poll up to every `poll_interval`.
-    pub fn new(statements: QueueStatements<S>, notifies: bool, poll_interval: Duration) -> Queue<S> {
-        Queue {
-            statements,
-            notifies,
-            poll_interval,
-            fast_pollers: Semaphore::new(MAX_FAST_POLLERS),
-            distant_polls: Semaphore::new(MAX_DISTANT_POLLS),
-            suspended_until: Mutex::default(),
-            entering: Mutex::default(),
+/// Runs a statement that has nothing to do without the table.
+async fn run_if_usable<D: Dialect>(dialect: &D, statement: &D::Statement, values: &[D::Value]) -> Result<()> {
+    if !dialect.queue().is_enabled {
+        return Ok(());
+    }
+    dialect
+        .run(statement, values)
+        .await
+        .map(drop)
+        .or_else(|error| if is_unusable(&error) { Ok(()) } else { Err(error) })
+}
+
+/// Runs a statement that returns where a claim for `share` stands.
+pub(crate) async fn standing<D: Dialect>(
+    dialect: &D,
+    statement: &D::Statement,
+    values: &[D::Value],
+    share: Share,
+) -> Result<Standing> {
+    let reply = dialect.run(statement, values).await?;
+    Standing::read(&reply, share.limit().into(), |row| dialect.held_by(&reply, row)).ok_or_else(|| reply.unexpected())
+}
+
+/// Reads where the claim stands, with `look` or `look_ahead`.
+pub(crate) async fn look<D: Dialect>(dialect: &D, statement: &D::Statement, claim: &Claim) -> Result<Standing> {
+    let values = [row_name_of(claim).into(), claim.holder().into(), u64::from(claim.share().limit()).into()];
+    standing(dialect, statement, &values, claim.share()).await
+}
+
+/// Makes the claim's entry last for `ttl`, creating it if necessary, and reads where it stands.
+pub(crate) async fn enter<D: Waits>(dialect: &D, claim: &Claim, ttl: Duration) -> Result<Standing> {
+    // Noted before sending, because the reply may be lost.
+    let is_new = !std::mem::replace(&mut state::<D>(claim).has_entry, true);
+    if is_new
+        && claim.holder().as_u128().is_multiple_of(PRUNE_ONE_IN)
+        && let Err(error) = prune_entries(dialect, KEEP_LAPSED).await
+    {
+        tracing::debug!(target: "leasehold", store = D::NAME, %error, "could not prune the queue table");
+    }
+    dialect.watch_departures(claim);
+    let values = [
+        row_name_of(claim).into(),
+        claim.holder().into(),
+        u64::from(claim.share().limit()).into(),
+        Description::with(claim, claim.share(), None).into(),
+        to_micros(ttl).into(),
+    ];
+    let statements = &dialect.queue().statements;
+    let found = standing(dialect, &statements.enter, &values, claim.share()).await?;
+    match (found.is_evicted, is_new) {
+        (false, _) => Ok(found),
+        (true, false) => Err(evicted_waiter(claim.name())),
+        // The marker was meant for an earlier wait of the same holder.
+        (true, true) => {
+            dialect.run(&statements.leave, &values[..2]).await?;
+            standing(dialect, &statements.enter, &values, claim.share()).await
         }
-    }
-
-    pub(crate) fn is_suspended(&self) -> bool {
-        locked(&self.suspended_until).is_some_and(|until| Instant::now() < until)
-    }
-
-    pub(crate) fn suspend(&self, store: &'static str, error: &Error) {
-        if locked(&self.suspended_until).replace(Instant::now() + SUSPENSION).is_none() {
-            tracing::warn!(target: "leasehold", store, %error, "the queue table is unusable, so waiters are unordered");
-        }
-    }
-
-    /// Counts a claim as entering until the result is dropped.
-    pub(crate) fn start_entering(&self, claim: &Claim, limit: usize) -> Entering<'_> {
-        let (name, mut entering) = (row_name_of(claim), locked(&self.entering));
-        let is_busy = entering.len() > MAX_ENTERING_NAMES;
-        let count = entering.entry(name.clone()).or_default();
-        *count += 1;
-        Entering { counts: &self.entering, name, is_excess: is_busy || *count > limit }
     }
 }
 
-pub(crate) struct Entering<'a> {
-    counts: &'a Mutex<HashMap<String, usize>>,
-    name: String,
-    /// The limit for the name, or for the store, is exceeded.
-    pub(crate) is_excess: bool,
+/// Makes the entry of a claim that stood as `before` last for `ttl`. Returns false if the queue has to be read.
+pub(crate) async fn extend<D: Waits>(dialect: &D, claim: &Claim, before: &Standing, ttl: Duration) -> Result<bool> {
+    let Some(holder) = before.by.holder.filter(|_| !before.by.waiting) else { return Ok(false) };
+    dialect.watch_departures(claim);
+    let (name, predecessor) = (row_name_of(claim), before.predecessor.clone().unwrap_or_default());
+    let values = [name.into(), claim.holder().into(), to_micros(ttl).into(), predecessor.into(), holder.into()];
+    dialect.run(&dialect.queue().statements.extend, &values).await?.changed()
 }
 
-impl Drop for Entering<'_> {
-    fn drop(&mut self) {
-        let mut counts = locked(self.counts);
-        match counts.get_mut(&self.name) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(counts.remove(&self.name)),
-        }
+/// Deletes the claim's entry, if it may have one.
+pub(crate) async fn leave<D: Dialect>(dialect: &D, claim: &Claim) -> Result<()> {
+    if claim.queues() && state::<D>(claim).has_entry {
+        let values = [row_name_of(claim).into(), claim.holder().into()];
+        run_if_usable(dialect, &dialect.queue().statements.leave, &values).await?;
+        state::<D>(claim).has_entry = false;
     }
+    Ok(())
+}
+
+/// Deletes the entries of dead waiters that nobody has passed.
+pub(crate) async fn prune_entries<D: Dialect>(dialect: &D, idle: Duration) -> Result<()> {
+    run_if_usable(dialect, &dialect.queue().statements.prune, &[to_micros(idle.min(KEEP_LAPSED)).into()]).await
 }

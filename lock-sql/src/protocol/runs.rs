@@ -3,7 +3,7 @@
 use lock_core::{Claim, LockName, Result, StoredRuns};
 
 use crate::client::Response as _;
-use crate::protocol::Dialect;
+use crate::protocol::dialect::Dialect;
 
 /// Reads a job's run record.
 pub async fn read_runs<D: Dialect>(dialect: &D, name: &LockName) -> Result<Option<StoredRuns>> {

@@ -5,16 +5,24 @@ use std::time::Duration;
 use lock_core::{HeldBy, Share};
 
 use crate::client::Response;
-use crate::layout::queue::MAX_AHEAD;
 use crate::layout::record::Description;
+use crate::layout::statements::MAX_AHEAD;
+use crate::protocol::dialect::Obstacle;
+
+/// From this many entries ahead, a waiter refreshes its entry less often, and disconnects from a crowded server.
+const FAR_AHEAD: u64 = 4;
 
 /// The holders of a name, and the entries ahead of one claim.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Standing {
-    /// The lease that ends first, or else the first waiter.
+    /// The lease that ends first, if the holders keep the claim out. Otherwise the first waiter.
     pub(crate) by: HeldBy,
     pub(crate) holders: u64,
-    pub(crate) is_share: bool,
+    pub(crate) is_evicted: bool,
+    /// The reply left out the shares, and the name may have some.
+    pub(crate) may_be_shared: bool,
+    is_share: bool,
+    is_taken: bool,
     pub(crate) ahead: u64,
     pub(crate) predecessor: Option<String>,
     /// When a lease or an entry in the way ends, unless it is extended.
@@ -26,20 +34,32 @@ pub(crate) struct Standing {
 
 impl Standing {
     /// Decodes the reply to `look` or `enter`. `held_by` decodes a lease.
-    pub(crate) fn read<R: Response>(reply: &R, held_by: impl Fn(&R::Row) -> Option<HeldBy>) -> Option<Standing> {
+    pub(crate) fn read<R: Response>(
+        reply: &R,
+        limit: u64,
+        held_by: impl Fn(&R::Row) -> Option<HeldBy>,
+    ) -> Option<Standing> {
         let number = |column| reply.rows().find_map(|row| reply.number(row, column)).map(|n| n.max(0).unsigned_abs());
+        let (holders, ahead, least_held) = (number("holders").unwrap_or(0), number("ahead")?, number("least_held"));
+        let is_behind_waiters = ahead > 0 && holders < least_held.map_or(limit, |least| least.min(limit));
         let by = match reply.rows().find(|row| reply.number(row, "holders").is_some()) {
+            _ if is_behind_waiters => {
+                reply.rows().find_map(|row| read_waiter(reply, row)).unwrap_or_else(unknown_waiter)
+            }
             Some(row) => held_by(row)?,
-            None => reply.rows().find_map(|row| read_waiter(reply, row)).unwrap_or_default(),
+            None => HeldBy::default(),
         };
         Some(Standing {
-            holders: number("holders").unwrap_or(0),
+            holders,
+            is_evicted: number("evicted") == Some(1),
+            may_be_shared: number("may_be_shared") == Some(1),
+            is_taken: number("is_taken") == Some(1),
             is_share: number("is_share") == Some(1),
-            ahead: number("ahead")?,
+            ahead,
             predecessor: reply.rows().find_map(|row| reply.text(row, "predecessor")).map(str::to_owned),
             changes_in: number("lapses_in").map(Duration::from_micros).into_iter().chain(by.remaining).min(),
             is_holder: number("own") == Some(1),
-            least_held: number("least_held"),
+            least_held,
             least_ahead: number("least_ahead"),
             by,
         })
@@ -48,12 +68,20 @@ impl Standing {
     /// Returns true if the queue lets the claim be granted now.
     pub(crate) fn admits(&self, share: Share) -> bool {
         let limit = [self.least_held, self.least_ahead].into_iter().flatten().fold(share.limit().into(), u64::min);
-        self.is_holder || self.ahead < MAX_AHEAD && self.holders + self.ahead < limit
+        self.is_holder || !self.is_taken && self.ahead < MAX_AHEAD && self.holders + self.ahead < limit
     }
 
     /// Returns true if at least two others must be served before the claim.
     pub(crate) fn is_distant(&self, share: Share) -> bool {
         self.ahead > 1 && !self.is_at_front(share)
+    }
+
+    pub(crate) fn is_far(&self, share: Share) -> bool {
+        self.ahead >= FAR_AHEAD && !self.is_at_front(share)
+    }
+
+    pub(crate) fn obstacle(&self) -> Obstacle {
+        if self.is_share { Obstacle::Shares } else { Obstacle::Lease }
     }
 
     /// Returns true if only holders can be in the claim's way: it is first, or a reader behind readers.
@@ -63,9 +91,17 @@ impl Standing {
     }
 }
 
+/// Describes a waiter of whom nothing is known, such as the writer that left a mark.
+pub fn unknown_waiter() -> HeldBy {
+    let mut by = HeldBy::default();
+    by.waiting = true;
+    by
+}
+
 /// Decodes a queue entry.
 pub(crate) fn read_waiter<R: Response>(reply: &R, row: &R::Row) -> Option<HeldBy> {
-    let mut by = HeldBy::holder(reply.text(row, "waiter")?.parse().ok()?);
+    let mut by = unknown_waiter();
+    by.holder = Some(reply.text(row, "waiter")?.parse().ok()?);
     by.held_for = reply.number(row, "waited").map(|micros| Duration::from_micros(micros.max(0).unsigned_abs()));
     let description = reply.text(row, "waiter_info").and_then(|info| serde_json::from_str::<Description>(info).ok());
     if let Some(description) = description {

@@ -3,96 +3,96 @@
 //! A waiter at the front of the queue watches the holders, as it would without a queue, so releases need not know
 //! about the queue. The others watch their predecessor, or poll.
 
+use std::future::pending;
 use std::time::Duration;
 
+use lock_core::kit::locked;
 use lock_core::{Claim, Contention, PollInterval, Result};
 use tokio::time::{Instant, sleep};
 
-use crate::protocol::Dialect;
-use crate::protocol::claim::{Position, Progress, state};
-use crate::protocol::entry::look;
-use crate::protocol::queue::Queue;
+use crate::protocol::claim::{News, Position, state};
+use crate::protocol::dialect::{Obstacle, Waits};
+use crate::protocol::queue::look;
 use crate::protocol::standing::Standing;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
-const IMAGINED_TURNS: u32 = 4;
+/// Shorter than a distant waiter's refresh interval, so that a poll can spare the refresh from reading the queue.
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// How long a store assumes that the server still has connections to spare.
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Waits until another request may succeed, or may find the claim further ahead.
-pub async fn wait<D: Dialect>(dialect: &D, claim: &Claim, held: &Contention) -> Result<()> {
-    let position = state(claim).position.take();
-    let (Some(queue), Some(Position::Waiting(standing))) = (dialect.queue(), &position) else {
-        // Without a position, the claim has to enter the queue or extend its entry first.
-        let is_outside = position.is_none() && held.has_leased_entry;
-        return if is_outside { std::future::pending().await } else { dialect.wait(claim, held).await };
+pub async fn wait<D: Waits>(dialect: &D, claim: &Claim, held: &Contention) -> Result<()> {
+    let position = state::<D>(claim).position.clone();
+    let standing = match position {
+        Some(Position::Queued(standing)) => standing,
+        Some(Position::Refused(obstacle)) => return dialect.wait(claim, held, obstacle).await,
+        // The claim has to enter the queue or extend its entry first.
+        None if held.has_leased_entry => return pending().await,
+        None => return dialect.wait(claim, held, Obstacle::Lease).await,
     };
-    if !queue.notifies {
-        poll(dialect, queue, claim, held, standing).await?;
-    } else if standing.is_at_front(claim.share()) {
-        dialect.wait(claim, held).await?;
-    } else {
-        let has_ended = dialect.departure(claim, standing.predecessor.as_deref().unwrap_or_default()).await?;
-        state(claim).far_behind = None;
-        if !has_ended {
-            return Ok(());
-        }
+    if standing.is_far(claim.share()) && give_way(dialect).await {
+        return pending().await;
     }
-    state(claim).is_called = true;
-    Ok(())
+    let is_called = if !dialect.listen().await {
+        poll(dialect, claim, held, &standing).await.map(|()| true)
+    } else if standing.is_at_front(claim.share()) {
+        dialect.wait(claim, held, standing.obstacle()).await.map(|()| true)
+    } else {
+        // This stands if the wait is dropped, because it is time to refresh the entry.
+        state::<D>(claim).news = News::Unchanged;
+        dialect.departure(claim, standing.predecessor.as_deref().unwrap_or_default()).await
+    };
+    let mut state = state::<D>(claim);
+    (state.news, state.far_behind) = (if matches!(is_called, Ok(true)) { News::Called } else { News::Unknown }, None);
+    is_called.map(drop)
 }
 
-/// Polls until the queue admits the claim, or until the holders may have let it in at the front.
-async fn poll<D: Dialect>(
-    dialect: &D,
-    queue: &Queue<D::Statement>,
-    claim: &Claim,
-    held: &Contention,
-    standing: &Standing,
-) -> Result<()> {
-    let (mut ahead, mut is_at_front) = (standing.ahead, standing.is_at_front(claim.share()));
-    let mut permit = None;
+/// Disconnects a store whose only user is a distant waiter from a crowded server, until that refreshes its entry.
+/// This leaves connections for holders and other applications. Returns whether it did.
+async fn give_way<D: Waits>(dialect: &D) -> bool {
+    let had_room_at = &dialect.queue().had_room_at;
+    if dialect.usage().users() > 1 || locked(had_room_at).is_some_and(|at| at.elapsed() < ROOM_CHECK_INTERVAL) {
+        return false;
+    }
+    // The user may lack the privilege to count connections.
+    let is_crowded = dialect.disconnect_if_crowded().await.unwrap_or(false);
+    *locked(had_room_at) = (!is_crowded).then(Instant::now);
+    is_crowded
+}
+
+/// Polls until the queue admits the claim, or until the holders may have let it in at the front. It only reads.
+async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &Standing) -> Result<()> {
+    let (queue, share) = (dialect.queue(), claim.share());
+    let interval = PollInterval::new(SHORTEST_PAUSE, queue.poll_interval);
+    let (mut ahead, mut is_at_front, mut permit) = (first.ahead, first.is_at_front(share), None);
     loop {
-        let pause = next_pause(claim, if is_at_front { 0 } else { ahead }, queue.poll_interval);
+        let rank = if is_at_front { 0 } else { u32::try_from(ahead).unwrap_or(u32::MAX) };
+        let pause = state::<D>(claim).poll.next_pause(rank, interval);
         if is_at_front && permit.is_none() {
             permit = queue.fast_pollers.try_acquire().ok();
         }
         if is_at_front && (permit.is_none() || pause == queue.poll_interval) {
             drop(permit);
             // The dialect can serve many names with one statement.
-            return dialect.wait(claim, held).await;
+            return dialect.wait(claim, held, first.obstacle()).await;
         }
-        sleep(pause).await;
-        let slot = (!is_at_front && ahead > 1).then(|| queue.distant_polls.try_acquire());
+        sleep(pause.min(LONGEST_PAUSE)).await;
+        let slot = (rank > 1).then(|| queue.distant_polls.try_acquire());
         if matches!(slot, Some(Err(_))) {
             continue;
         }
-        // Holders can only keep a claim out, so they need not be read while the entries ahead already do.
-        let statements = &queue.statements;
-        let mut standing =
-            look(dialect, if is_at_front { &statements.look } else { &statements.look_ahead }, claim).await?;
-        if !is_at_front && standing.admits(claim.share()) {
-            standing = look(dialect, &statements.look, claim).await?;
+        // Shares can only keep a claim out, so they need not be read while something else already does.
+        let mut standing = look(dialect, &queue.statements.look_ahead, claim).await?;
+        if standing.may_be_shared && standing.admits(share) {
+            standing = look(dialect, &queue.statements.look, claim).await?;
         }
-        state(claim).far_behind.take_if(|_| !standing.is_distant(claim.share()));
-        if standing.admits(claim.share()) {
+        if standing.admits(share) {
             return Ok(());
         }
-        (ahead, is_at_front) = (standing.ahead, standing.is_at_front(claim.share()));
+        (ahead, is_at_front) = (standing.ahead, standing.is_at_front(share));
+        let mut state = state::<D>(claim);
+        state.far_behind.take_if(|_| !standing.is_distant(share));
+        state.news = if ahead == first.ahead { News::Unchanged } else { News::Unknown };
     }
-}
-
-/// At the front, the pause grows with the time spent there. Further back, it is half of the expected time until the
-/// claim gets there, at the pace of the queue so far. A few imagined turns keep one slow turn from making everybody
-/// oversleep, which would slow the queue down further.
-fn next_pause(claim: &Claim, ahead: u64, longest: Duration) -> Duration {
-    let (now, ahead) = (Instant::now(), u32::try_from(ahead).unwrap_or(u32::MAX));
-    let mut state = state(claim);
-    let start = state.progress.get_or_insert(Progress { since: now, ahead });
-    if ahead == 0 {
-        if start.ahead > 0 {
-            *start = Progress { since: now, ahead };
-        }
-        return PollInterval::new(SHORTEST_PAUSE, longest).after(now - start.since);
-    }
-    let pace = (now - start.since) / (start.ahead.saturating_sub(ahead) + IMAGINED_TURNS);
-    (pace / 2).max(SHORTEST_PAUSE).min(longest) * ahead
 }

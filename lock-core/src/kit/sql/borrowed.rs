@@ -56,9 +56,9 @@ pub async fn close_with_pool<T>(store: Weak<T>, closed: impl Future<Output = ()>
 }
 
 /// The finding `connections`: whose they are, and what depends on that.
-pub fn connections_finding(max_per_runtime: usize, is_borrowed: bool) -> Finding {
+pub fn connections_finding(max_connections: usize, is_borrowed: bool) -> Finding {
     let text = match is_borrowed {
-        false => format!("up to {max_per_runtime} per runtime, opened by the store"),
+        false => format!("up to {max_connections} and one for renewals, opened by the store"),
         true => format!(
             "{RESERVED_CONNECTIONS} taken from the application's pool: leases are renewed only while the pool is open"
         ),

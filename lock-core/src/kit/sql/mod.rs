@@ -6,7 +6,7 @@ mod client;
 mod fail_over;
 mod home;
 mod parameters;
-mod pools;
+pub(crate) mod pools;
 mod prune_trigger;
 mod row_name;
 mod synonyms;

@@ -13,15 +13,22 @@ use crate::runtime::{PerRuntime, background, for_caller};
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Result};
 
-/// The connection pools of one store: one per runtime, or two borrowed connections for all runtimes.
+/// The connection pools of one store: one per runtime, or one for all runtimes.
 ///
-/// Borrowed connections must be used only by tasks on [`runtime`](Pools::runtime). A task on a caller's
+/// The connections of a pool for all runtimes must be used only by tasks on [`runtime`](Pools::runtime). A task on a caller's
 /// runtime would keep its connection from everybody else while that runtime is idle.
 pub struct Pools<C: Connector>(Kind<C>);
 
 enum Kind<C: Connector> {
     Dedicated(PerRuntime<Arc<ConnectionPool<C>>>),
+    Shared(Arc<ConnectionPool<C>>),
     Borrowed(Arc<ConnectionPool<C>>),
+}
+
+/// Creates one pool on the background runtime: up to `size` connections, and one more for an urgent caller that finds
+/// them all in use. A renewal can then use any connection of the process, even if the server accepts no further one.
+pub fn shared_pools<C: Connector>(connector: C, size: usize) -> Pools<C> {
+    Pools(Kind::Shared(ConnectionPool::with_urgent_reserve(connector, size, 1, ConnectionPool::<C>::IDLE_TIMEOUT)))
 }
 
 /// Describes the application's pool for [`Pools::borrowed`].
@@ -91,7 +98,7 @@ impl<C: Connector> Pools<C> {
     pub fn get(&self) -> Result<Arc<ConnectionPool<C>>> {
         match &self.0 {
             Kind::Dedicated(pools) => Ok(Arc::clone(&*pools.get()?)),
-            Kind::Borrowed(pool) => Ok(pool.clone()),
+            Kind::Shared(pool) | Kind::Borrowed(pool) => Ok(pool.clone()),
         }
     }
 
@@ -101,7 +108,7 @@ impl<C: Connector> Pools<C> {
     ///
     /// As for [`background`].
     pub fn runtime(&self) -> Result<Handle> {
-        if self.is_borrowed() { background() } else { for_caller() }
+        if matches!(self.0, Kind::Dedicated(_)) { for_caller() } else { background() }
     }
 
     /// Runs `work` in a task on [`runtime`](Pools::runtime).
@@ -123,14 +130,14 @@ impl<C: Connector> Pools<C> {
         &self,
         batcher: Batcher<Op, Reply>,
     ) -> Batcher<Op, Reply> {
-        if self.is_borrowed() { batcher.in_background() } else { batcher }
+        if matches!(self.0, Kind::Dedicated(_)) { batcher } else { batcher.in_background() }
     }
 
     /// Closes the idle connections of every runtime.
     pub fn close_idle(&self) {
         match &self.0 {
             Kind::Dedicated(pools) => pools.all().iter().for_each(|pool| pool.close_idle()),
-            Kind::Borrowed(pool) => pool.close_idle(),
+            Kind::Shared(pool) | Kind::Borrowed(pool) => pool.close_idle(),
         }
     }
 }
@@ -166,6 +173,7 @@ impl<C: Connector> fmt::Debug for Pools<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Kind::Dedicated(pools) => f.debug_tuple("Dedicated").field(pools).finish(),
+            Kind::Shared(pool) => f.debug_tuple("Shared").field(pool).finish(),
             Kind::Borrowed(pool) => f.debug_tuple("Borrowed").field(pool).finish(),
         }
     }
