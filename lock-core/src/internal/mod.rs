@@ -6,6 +6,7 @@ mod queue_poll;
 pub use self::backoff::Backoff;
 pub use self::queue_poll::QueuePoll;
 pub use crate::kit::sql::pools::shared_pools;
+pub use crate::open::login::{CredentialHelper, Login, Renewal};
 use crate::types::{Error, LockName};
 
 /// The error that a store returns to a waiter whose queue entry an operator has evicted. It is not retryable.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::credentials::CredentialsProvider;
+use super::login::timeout_except_login;
 use super::registry::Registry;
 use super::url::StoreUrl;
 use crate::engine::check_call_timeout;
@@ -96,8 +97,8 @@ impl<G: Guard> Connect<G> {
                 false => registry.open(&url, &settings.clock).await,
             }
         };
-        let late = |_| Err(Error::no_answer(&url, limit, Effect::None));
-        let store = tokio::time::timeout(limit, opening).await.unwrap_or_else(late);
+        let late = || Err(Error::no_answer(&url, limit, Effect::None));
+        let store = timeout_except_login(limit, opening).await.unwrap_or_else(late);
         let store = store.map_err(|error| ask_for_kind(error, url.scheme()))?;
         for least in std::iter::once(&G::LEAST).chain(&least) {
             registry.require(url.scheme(), &*store, least)?;
@@ -127,7 +128,8 @@ fn ask_for_kind(error: Error, scheme: &str) -> Error {
             let text = format!("{error}; tokio's clock is paused, which works only with in-memory stores");
             Error::refused(ErrorKind::TimedOut, text)
         }
-        ErrorKind::TimedOut if scheme != "sqlite" => {
+        // The URLs of these stores have no host and port.
+        ErrorKind::TimedOut if !["az", "kubernetes", "s3", "sqlite"].contains(&scheme) => {
             let text = format!("{error}; check that a {scheme}: server is listening at this host and port");
             Error::refused(ErrorKind::TimedOut, text)
         }

@@ -4,6 +4,7 @@ pub(crate) mod config;
 pub(crate) mod connect;
 pub(crate) mod credentials;
 pub(crate) mod likely_mistake;
+pub(crate) mod login;
 #[cfg(test)]
 #[cfg(feature = "test-util")]
 mod properties;

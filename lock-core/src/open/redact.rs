@@ -7,7 +7,8 @@ use percent_encoding::percent_decode_str;
 pub(crate) const HIDDEN: &str = "***";
 
 /// Schemes of the stores and of their other clients, without suffixes such as `s` and `+unix`.
-const STORES: [&str; 17] = [
+const STORES: [&str; 18] = [
+    "az",
     "consul",
     "etcd",
     "jdbc",
@@ -81,7 +82,7 @@ pub fn resembles_store_url(text: &str) -> bool {
         Some("jdbc") => rest.contains(':'),
         Some("sqlite") if rest.ends_with(".db") || rest.contains(".sqlite") => true,
         // An object's address is a natural lock name.
-        Some("s3") => rest.starts_with('/') && rest.contains(['@', '?']),
+        Some("az" | "s3") => rest.starts_with('/') && rest.contains(['@', '?']),
         Some(_) => rest.starts_with('/') || rest.starts_with("%2f"),
         None => false,
     });
@@ -107,7 +108,7 @@ pub(crate) fn is_secret(key: &str, value: &str) -> bool {
 fn is_secret_key(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     let is_secret = ["pass", "pwd", "psw", "secret", "token", "credential"].iter().any(|word| key.contains(word))
-        || ["pw", "auth", "apikey", "api_key"].contains(&key.as_str())
+        || ["pw", "auth", "apikey", "api_key", "accountkey", "sharedaccesssignature", "sig"].contains(&key.as_str())
         || key.len() <= 10 && strsim::osa_distance(&key, "password") <= 2;
     is_secret && !key.ends_with("file")
 }
@@ -242,6 +243,9 @@ mod tests {
             "redis://{}@h",
             "redis://app:{}",
             "s3://key:{}",
+            "az://account:{}@locks",
+            "AccountName=a;AccountKey={};EndpointSuffix=b",
+            "az://locks?sv=1&sig={}",
             "rdis://app:{}@h",
             "postgres:{}@h",
             "jdbc:mysql://app:{}@h/db",

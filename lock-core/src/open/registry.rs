@@ -272,7 +272,8 @@ fn check_credentials(url: &StoreUrl, driver: &dyn Driver) -> Result<()> {
 }
 
 /// Schemes of other programs, each with the one that is meant.
-const OTHER_SCHEMES: [(&str, &str); 7] = [
+const OTHER_SCHEMES: [(&str, &str); 8] = [
+    ("azure", "az"),
     ("file", "sqlite"),
     ("http", "etcd: or consul"),
     ("https", "etcds: or consuls"),

@@ -28,6 +28,12 @@ impl FromStr for StoreUrl {
                 .map_err(|why| Error::invalid_config(format!("invalid PostgreSQL connection string: {why}")))?;
             return Ok(pairs.into_iter().fold(StoreUrl::new("postgres"), |url, (key, value)| url.with_key(key, value)));
         }
+        if ["DefaultEndpointsProtocol=", "BlobEndpoint=", "AccountName="].iter().any(|key| text.starts_with(key)) {
+            return Err(Error::invalid_config(
+                "an Azure connection string is not a store URL; put it in AZURE_STORAGE_CONNECTION_STRING, and use \
+                 az://CONTAINER/PREFIX",
+            ));
+        }
         if is_go_dsn(text) {
             return Err(Error::invalid_config(
                 "a Go MySQL DSN is not a store URL; write USER:PASSWORD@tcp(HOST:PORT)/DATABASE as \
