@@ -15,6 +15,10 @@ from_conda() {
   micromamba create --quiet --yes --prefix "$directory" --override-channels --channel conda-forge "$@"
 }
 
+from_npm() {
+  npm install --global --prefix "$directory" --ignore-scripts --no-audit --no-fund "$1"
+}
+
 # conda-forge has only etcd 3.4.
 build_etcd() {
   mkdir -p "$directory/source"
@@ -71,6 +75,7 @@ install() {
 install kubernetes-1.34 from_conda kubernetes-server=1.34
 install minio-2025 from_conda minio-server=2025
 [ "${1:-}" != --cloud ] || exit 0
+install azurite-3.35 from_npm azurite@3.35.0
 install valkey-9 from_conda valkey-server=9
 install redis-8 from_conda redis-server=8
 install postgres-18 from_conda postgresql=18

@@ -56,6 +56,8 @@ needed_by_full=(
   strace:strace
   cron:cron
   git:git
+  node:nodejs
+  npm:npm
   pkg-config:pkg-config
   /usr/include/sqlite3.h:libsqlite3-dev
   /usr/include/openssl/ssl.h:libssl-dev

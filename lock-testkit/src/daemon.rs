@@ -51,6 +51,15 @@ impl Daemon {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Asks it to shut down, and waits until it has.
+    pub(crate) fn stop(&mut self) {
+        if let Some((process, _)) = &mut self.running {
+            process.terminate();
+            process.wait();
+        }
+        self.running = None;
+    }
+
     pub(crate) fn kill(&mut self) {
         if let Some((process, kill_on_exit)) = self.running.take() {
             kill_on_exit.kill_now(process);

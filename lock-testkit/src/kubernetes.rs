@@ -10,7 +10,7 @@ use crate::curl::curl;
 use crate::daemon::Daemon;
 use crate::kill_on_exit::KillOnExit;
 use crate::postgres::run;
-use crate::{Etcd, Release, Server, free_port, until};
+use crate::{Authority, Etcd, Release, Server, free_port, until};
 
 const ADMIN_TOKEN: &str = "admin-token";
 const CA: &str = "certs/apiserver.crt";
@@ -21,6 +21,7 @@ pub struct Kubernetes {
     daemon: Daemon,
     etcd: Etcd,
     port: u16,
+    client_authority: Authority,
     folder: TempDir,
     _removal: KillOnExit,
 }
@@ -47,7 +48,9 @@ impl Kubernetes {
         let (folder, port, etcd) = (tempfile::tempdir().expect("a folder"), free_port(), Etcd::start(1));
         create_keys(folder.path());
         fs::write(folder.path().join("tokens"), format!("{ADMIN_TOKEN},admin,1,system:masters\n")).expect("a file");
+        let client_authority = Authority::new();
         command.current_dir(&folder).args([
+            &format!("--client-ca-file={}", client_authority.file("ca.pem")),
             &format!("--etcd-servers=http://{}", etcd.endpoints()[0]),
             &format!("--secure-port={port}"),
             &format!("--service-account-issuer=https://127.0.0.1:{port}"),
@@ -63,7 +66,7 @@ impl Kubernetes {
             "--service-cluster-ip-range=10.0.0.0/24",
         ]);
         let (daemon, _removal) = (Daemon::new(command, folder.path().join("log")), KillOnExit::remove(folder.path()));
-        let mut cluster = Kubernetes { daemon, etcd, port, folder, _removal };
+        let mut cluster = Kubernetes { daemon, etcd, port, client_authority, folder, _removal };
         cluster.recover();
         cluster.write_kubeconfig(ADMIN_TOKEN, ADMIN_TOKEN);
         cluster
@@ -72,6 +75,11 @@ impl Kubernetes {
     /// The file of the CA that signed its certificate.
     pub fn ca(&self) -> PathBuf {
         self.folder.path().join(CA)
+    }
+
+    /// The CA whose client certificates it accepts. A certificate's common name is the user.
+    pub fn client_authority(&self) -> &Authority {
+        &self.client_authority
     }
 
     /// The URL of a store in this namespace, as the administrator. The namespace need not exist.

@@ -18,10 +18,11 @@
 //! | `server.rs` | operations that all servers share |
 //! | `release.rs` | current server releases |
 //! | `maintenance/` | the scenario that runs during routine operations |
-//! | `redis/`, `etcd/`, `consul/`, `mariadb/`, `postgres/`, `zookeeper/`, `kubernetes.rs`, `minio.rs` | the servers |
+//! | `redis/`, `etcd/`, `consul/`, `mariadb/`, `postgres/`, `zookeeper/`, `kubernetes.rs`, `minio.rs`, `azurite.rs` | the servers |
 //! | `daemon.rs`, `curl.rs` | a server process that can be restarted; requests to it |
 
 mod authority;
+mod azurite;
 mod clock;
 mod cluster;
 mod compat;
@@ -50,6 +51,7 @@ mod until;
 mod zookeeper;
 
 pub use self::authority::Authority;
+pub use self::azurite::Azurite;
 pub use self::clock::WallClock;
 pub use self::cluster::Cluster;
 #[doc(hidden)]

@@ -119,6 +119,7 @@ fn install_advice(program: &str) -> String {
         "go" => "golang-go",
         "kube-apiserver" | "kube-scheduler" => return from_conda("kubernetes-server"),
         "minio" => return from_conda("minio-server"),
+        "azurite-blob" => return "run: npm install --global azurite@3.35.0".to_owned(),
         _ => return "install it and add its directory to PATH".to_owned(),
     };
     format!("on Debian and Ubuntu, run: apt-get install {packages}")

@@ -29,9 +29,11 @@ pub enum Release {
     Kubernetes134,
     /// MinIO of 2025, which Debian does not have.
     Minio2025,
+    /// Azurite 3.35, which Debian does not have.
+    Azurite335,
 }
 
-const NAMES: [(Release, &str); 9] = [
+const NAMES: [(Release, &str); 10] = [
     (Release::Etcd37, "etcd-3.7"),
     (Release::MySql84, "mysql-8.4"),
     (Release::MySql9, "mysql-9"),
@@ -41,6 +43,7 @@ const NAMES: [(Release, &str); 9] = [
     (Release::ZooKeeper39, "zk-3.9"),
     (Release::Kubernetes134, "kubernetes-1.34"),
     (Release::Minio2025, "minio-2025"),
+    (Release::Azurite335, "azurite-3.35"),
 ];
 
 thread_local! {
