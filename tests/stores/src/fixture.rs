@@ -152,9 +152,9 @@ enum Store {
 }
 
 impl Fixture {
-    /// The usual deployment of a store, such as `redlock`.
-    pub fn of(store: &str) -> &'static Fixture {
-        FIXTURES.iter().find(|fixture| !fixture.is_variant && fixture.name.starts_with(store)).expect("a known store")
+    /// The first deployment whose name starts with this text. For a store, such as `redlock`, that is the usual one.
+    pub fn of(name: &str) -> &'static Fixture {
+        FIXTURES.iter().find(|fixture| fixture.name.starts_with(name)).expect("a known store")
     }
 
     pub fn make(&self, needs: Needs) -> Deployment {
@@ -209,6 +209,26 @@ impl Deployment {
             Store::File(folder) => Some(format!("sqlite:{}/locks.db", folder.path().display())),
             Store::Served { url, .. } => Some(url.clone()),
         }
+    }
+
+    /// Removes the raised timeouts from its URL, so that clients get those that users have.
+    #[must_use]
+    pub fn with_default_timeouts(mut self) -> Deployment {
+        if let Store::Served { url, .. } = &mut self.store
+            && let Some((address, query)) = url.split_once('?')
+        {
+            let kept: Vec<_> = query.split('&').filter(|parameter| !parameter.contains("_timeout=")).collect();
+            *url = format!("{address}?{}", kept.join("&")).trim_end_matches('?').to_owned();
+        }
+        self
+    }
+
+    /// Adds a parameter, such as `mode=advisory`, to its URL.
+    #[must_use]
+    pub fn with_parameter(mut self, parameter: &str) -> Deployment {
+        let Store::Served { url, .. } = &mut self.store else { panic!("it has no server") };
+        *url = format!("{url}{}{parameter}", if url.contains('?') { '&' } else { '?' });
+        self
     }
 
     /// The URL of the store behind proxies, and the proxies.

@@ -1,8 +1,10 @@
 //! [`Case`]: one scenario on one store, with its figures and complaints.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::fixture::{Deployment, Fixture};
+use libtest_mimic::Failed;
+use store_tests::fixture::Deployment;
+
 use crate::order::{Answer, Order};
 use crate::worker::Worker;
 
@@ -15,30 +17,35 @@ const MAX_LATENESS: Duration = Duration::from_secs(15);
 /// One scenario on one store.
 pub(crate) struct Case {
     pub(crate) deployment: Deployment,
-    is_served: bool,
     workers: Vec<Worker>,
     figures: Vec<String>,
     complaints: Vec<String>,
 }
 
 impl Case {
-    pub(crate) fn new(fixture: &Fixture) -> Case {
-        let (figures, complaints) = (Vec::new(), Vec::new());
-        Case { deployment: fixture.make(), is_served: fixture.is_served, workers: Vec::new(), figures, complaints }
+    /// Runs a scenario and prints its figures. It fails if there is a complaint.
+    pub(crate) fn run(deployment: Deployment, scenario: impl FnOnce(&mut Case)) -> Result<(), Failed> {
+        let started = Instant::now();
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(deployment.init());
+        let mut case = Case { deployment, workers: Vec::new(), figures: Vec::new(), complaints: Vec::new() };
+        scenario(&mut case);
+        let (figures, complaints) = case.end();
+        println!("\n  {figures}; all of it in {:.0} s", started.elapsed().as_secs_f64());
+        if complaints.is_empty() { Ok(()) } else { Err(format!("{}\n{figures}", complaints.join("\n")).into()) }
     }
 
-    /// Starts another process with locks of this store, or returns the only one where all is in one
-    /// process. Returns its index.
+    /// Starts another process and returns its index. The in-memory store has only one.
     pub(crate) fn worker(&mut self) -> usize {
-        let url = self.deployment.url.clone();
-        self.worker_at(&url)
+        match self.deployment.url() {
+            Some(url) => self.worker_at(&url),
+            None if self.workers.is_empty() => self.worker_at("memory:"),
+            None => 0,
+        }
     }
 
     /// Starts another process, which opens the store at this URL.
     pub(crate) fn worker_at(&mut self, url: &str) -> usize {
-        if self.is_served || self.workers.is_empty() {
-            self.workers.push(Worker::start(url));
-        }
+        self.workers.push(Worker::start(url));
         self.workers.len() - 1
     }
 
@@ -46,15 +53,25 @@ impl Case {
         self.workers[worker].send(order);
     }
 
-    /// The answer to the oldest unanswered order of this worker. Failures and losses become
-    /// complaints.
-    pub(crate) fn answer(&mut self, worker: usize, what: &str) -> Answer {
+    /// Like [`answer`](Case::answer), but adds no figures.
+    pub(crate) fn quiet_answer(&mut self, worker: usize, what: &str) -> Answer {
         let answer = self.workers[worker].answer();
-        self.figures.push(format!("{what}: {} in {:.1} s", answer.done, answer.took.as_secs_f64()));
         let said = answer.most_frequent();
         for (count, how) in [(answer.lost, "lost"), (answer.failed, "failed"), (answer.starved, "never answered")] {
             self.expect(count == 0, || format!("{what}: {count} {how}\n    {said}"));
         }
+        answer
+    }
+
+    pub(crate) fn note(&mut self, figure: String) {
+        self.figures.push(figure);
+    }
+
+    /// The answer to the oldest unanswered order of this worker. Failures and losses become
+    /// complaints.
+    pub(crate) fn answer(&mut self, worker: usize, what: &str) -> Answer {
+        let answer = self.quiet_answer(worker, what);
+        self.figures.push(format!("{what}: {} in {:.1} s", answer.done, answer.took.as_secs_f64()));
         if answer.turned_away > 0 {
             self.figures.push(format!("told \"not now\": {}", answer.turned_away));
         }
@@ -95,7 +112,7 @@ impl Case {
     }
 
     /// Counts the log lines; returns the figures and the complaints.
-    pub(crate) fn end(mut self) -> (String, Vec<String>) {
+    fn end(mut self) -> (String, Vec<String>) {
         let answers: Vec<_> = self.workers.iter_mut().map(|worker| worker.ask(&Order::Lines)).collect();
         let lines: usize = answers.iter().map(|answer| answer.lines).sum();
         self.figures.push(format!("lines: {lines}"));

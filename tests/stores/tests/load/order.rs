@@ -1,6 +1,7 @@
 //! [`Order`] and [`Answer`]: the protocol of a worker, one line of JSON each.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,13 @@ pub(crate) enum Order {
     /// Runs tasks, each of which tries to acquire its own lock and releases it, repeatedly for this
     /// time.
     Try { group: String, tasks: usize, time: Duration },
+    /// Starts to acquire and release the first lock of a group, until `counter` shows that all processes together
+    /// had this many grants. Answers when it waits for the first time.
+    Contend { group: String, counter: PathBuf, grants: u64 },
+    /// Answers when the contention has ended.
+    Contended,
+    /// Counts 1 if the store reports a queue.
+    HasQueue,
     /// Closes the locks of this process.
     Close,
     /// Counts the held locks of a group.
@@ -71,6 +79,10 @@ pub(crate) struct Answer {
     pub(crate) in_doubt: usize,
     /// Tasks without any answer.
     pub(crate) starved: usize,
+    /// The most grants to others between a request and its grant.
+    pub(crate) passed: u64,
+    /// The same, counted from the store's first refusal.
+    pub(crate) passed_in_queue: u64,
     /// Log lines.
     pub(crate) lines: usize,
     /// Messages of errors or log lines, with their counts.

@@ -64,7 +64,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 /// enough to be renewed meanwhile.
 const TTL: Duration = Duration::from_secs(15);
 /// The TTL of locks that are released: none is free because it has expired.
-const LONG_TTL: Duration = Duration::from_secs(120);
+pub(crate) const LONG_TTL: Duration = Duration::from_secs(120);
 /// Locks that must stay held beside a load.
 const KEPT: usize = 50;
 /// Delay of a distant server, each way.
@@ -74,11 +74,11 @@ const DELAY: Duration = Duration::from_millis(20);
 /// processor.
 const LIMIT: Duration = Duration::from_secs(300);
 
-fn hold(group: &str, count: usize, ttl: Duration) -> Order {
+pub(crate) fn hold(group: &str, count: usize, ttl: Duration) -> Order {
     Order::Hold { group: group.to_owned(), count, ttl }
 }
 
-fn release(group: &str) -> Order {
+pub(crate) fn release(group: &str) -> Order {
     Order::Release { group: group.to_owned() }
 }
 
@@ -134,7 +134,7 @@ fn hand_over(case: &mut Case) {
 }
 
 fn restart(case: &mut Case) {
-    hand_over_during(case, Some(|case| case.deployment.server_mut().restart()));
+    hand_over_during(case, Some(|case| case.deployment.server().restart()));
 }
 
 /// Releases names that others wait for, while something may happen to the store.

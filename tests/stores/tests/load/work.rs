@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use leasehold::{Error, ErrorKind, LockGuard, Locks, LossReason};
-use tokio::task::JoinSet;
+use leasehold::{Error, ErrorKind, LockGuard, Locks, LossReason, WaitStyle};
+use tokio::task::{JoinHandle, JoinSet};
 
+use crate::contender;
 use crate::log_lines::{LogLines, without_numbers};
 use crate::order::{Answer, Crowd, Order};
 use crate::worker::URL;
@@ -24,7 +25,14 @@ pub(crate) fn child() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let url = std::env::var(URL).unwrap();
     let locks = runtime.block_on(async { leasehold::connect(url).await }).unwrap();
-    let mut work = Work { locks, lines, guards: HashMap::new(), waiters: HashMap::new(), renewals: HashMap::new() };
+    let mut work = Work {
+        locks,
+        lines,
+        guards: HashMap::new(),
+        waiters: HashMap::new(),
+        renewals: HashMap::new(),
+        contender: None,
+    };
     for line in std::io::stdin().lines() {
         let order = serde_json::from_str(&line.unwrap()).unwrap();
         let started = Instant::now();
@@ -41,6 +49,7 @@ struct Work {
     guards: HashMap<String, Vec<LockGuard>>,
     waiters: HashMap<String, Waiters>,
     renewals: HashMap<String, JoinSet<Result<(), LossReason>>>,
+    contender: Option<JoinHandle<Result<Answer, Error>>>,
 }
 
 struct Waiters {
@@ -69,6 +78,18 @@ impl Work {
             Order::Watch { group } => self.watch(group),
             Order::Renewed { group } => self.renewed(&group).await,
             Order::Try { group, tasks, time } => self.try_for(&group, tasks, time).await,
+            Order::Contend { group, counter, grants } => {
+                self.contender = Some(contender::start(self.locks.lock(name(&group, 0)), counter, grants).await);
+                Answer::default()
+            }
+            Order::Contended => self.contender.take().unwrap().await.unwrap().unwrap_or_else(|error| {
+                let mut answer = Answer::default();
+                answer.fail(&error);
+                answer
+            }),
+            Order::HasQueue => {
+                Answer { done: usize::from(self.locks.guarantees().waiting == WaitStyle::Queued), ..Answer::default() }
+            }
             Order::Close => self.close().await,
             Order::List { group } => self.list(&group).await,
             Order::Lines => self.lines.count(),

@@ -12,9 +12,9 @@ const SHORTEST_TIMEOUT: Duration = Duration::from_millis(500);
 per_store!(lock_is_handed_over_with_default_settings: consul, etcd, mysql, postgres, redis, redlock, sqlite, zk);
 
 async fn lock_is_handed_over_with_default_settings(store: &str) {
-    let deployment = Fixture::of(store).make(Needs::Nothing);
+    let deployment = Fixture::of(store).make(Needs::Nothing).with_default_timeouts();
     deployment.init().await;
-    let url = without_timeouts(&deployment.url().unwrap());
+    let url = deployment.url().unwrap();
     let mut attempt = 0;
     conclude_async(async || {
         attempt += 1;
@@ -30,12 +30,6 @@ async fn lock_is_handed_over_with_default_settings(store: &str) {
         }
     })
     .await;
-}
-
-fn without_timeouts(url: &str) -> String {
-    let (address, query) = url.split_once('?').unwrap_or((url, ""));
-    let kept: Vec<_> = query.split('&').filter(|parameter| !parameter.contains("_timeout=")).collect();
-    format!("{address}?{}", kept.join("&")).trim_end_matches('?').to_owned()
 }
 
 async fn hand_over(url: &str, name: &str) -> Result<()> {
