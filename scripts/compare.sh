@@ -1,21 +1,28 @@
 #!/usr/bin/env bash
 # Benchmarks every store beside its bare client and other locks, and generates docs/reference/performance.md.
 #
-#   scripts/compare.sh                      everything; under 20 minutes on a quiet machine, after the build
+#   scripts/compare.sh                      everything; under 12 minutes on a quiet machine, after the build
 #   scripts/compare.sh --minutes 30         allow more time; what has not started by the limit is left out
 #   scripts/compare.sh --page               only regenerate the page from docs/performance/figures.json
 #   scripts/compare.sh --store redis,etcd   only these stores
-#   scripts/compare.sh --only serial,fleet  only these workloads, of serial, names, fleet, crash and held
-#   scripts/compare.sh --trial              one turn with little warm-up, to check that everything works
+#   scripts/compare.sh --only serial,fleet  only these workloads, of serial, names, fleet, held and crash
+#   scripts/compare.sh --trial              one short turn with little warm-up, to check that everything works
 #
 # The published page comes from one whole run, so the last three write to target/performance instead.
 #
-# To compare with an earlier build, set LEASEHOLD_BENCH_BASELINE to its benchmark executable, whose path
-# `cargo bench -p store-benches --all-features --no-run` prints. Its results are printed and saved, but are not shown on the page.
+# `cargo bench -p store-benches --all-features --no-run` prints the path of a benchmark executable.
+#
+#   LEASEHOLD_BENCH_BASELINE  an earlier build's executable, measured as one more client but not shown on the page
+#   LEASEHOLD_BENCH_PROGRAM   the executable to run; nothing is then installed or built
+#   LEASEHOLD_BENCH_PEERS     the directory of the built peers, if not target/peers
+#   TMPDIR                    where the servers keep their data, by default /var/tmp; it should be on a disk
 set -euo pipefail
-if [ -n "${LEASEHOLD_BENCH_BASELINE:-}" ]; then
-  LEASEHOLD_BENCH_BASELINE=$(realpath -e "$LEASEHOLD_BENCH_BASELINE")
-fi
+for variable in LEASEHOLD_BENCH_BASELINE LEASEHOLD_BENCH_PROGRAM LEASEHOLD_BENCH_PEERS; do
+  if [ -n "${!variable:-}" ]; then
+    path=$(realpath -e "${!variable}")
+    export "$variable=$path"
+  fi
+done
 cd "$(dirname "$0")/.."
 
 out=docs
@@ -23,7 +30,7 @@ measures=1
 options=()
 for option in "$@"; do
   case $option in
-    -h | --help) sed -n '2,14s/^# \?//p' scripts/compare.sh && exit ;;
+    -h | --help) sed -n '2,18s/^# \?//p' scripts/compare.sh && exit ;;
     --page) measures=0 && continue ;;
     --minutes | [0-9]*) ;;
     *) out=target/performance ;;
@@ -33,26 +40,27 @@ done
 mkdir -p "$out/performance" "$out/reference"
 data=$PWD/$out/performance/figures.json
 
-measure() {
-  ./test.sh --install
-  scripts/install-test-tools.sh --consul
-  scripts/install-test-tools.sh --cloud
-  { type -P mvn && type -P javac; } >/dev/null ||
-    echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
-  benches/peers/build
-  cargo bench --locked --package store-benches --all-features --bench stores --no-run
+status=0
+if [ "$measures" = 1 ]; then
+  benchmark=("${LEASEHOLD_BENCH_PROGRAM:-}" --bench)
+  if [ -z "${LEASEHOLD_BENCH_PROGRAM:-}" ]; then
+    ./test.sh --install
+    scripts/install-test-tools.sh --consul
+    scripts/install-test-tools.sh --cloud
+    { type -P mvn && type -P javac; } >/dev/null ||
+      echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
+    [ -n "${LEASEHOLD_BENCH_PEERS:-}" ] || benches/peers/build
+    cargo bench --locked --package store-benches --all-features --bench stores --no-run
+    benchmark=(cargo bench --quiet --locked --package store-benches --all-features --bench stores --)
+  fi
   # A fleet behind the proxy needs more than the usual 1,024 file descriptors.
   ulimit -n "$(ulimit -Hn)"
-  # On a disk, a store that syncs would measure the disk and little else.
-  if [ -w /dev/shm ]; then
-    directory=$(mktemp -d /dev/shm/leasehold.XXXXXX)
-    trap 'rm -rf "$directory"' EXIT
-    # Some servers run as other users.
-    chmod 755 "$directory"
-    export TMPDIR=$directory
-  fi
-  cargo bench --quiet --locked --package store-benches --all-features --bench stores -- --peers --data "$data" "${options[@]}"
-}
-
-[ "$measures" = 0 ] || measure
+  started=$(mktemp)
+  trap 'rm -f "$started"' EXIT
+  # /tmp is often in memory, where a sync costs nothing.
+  TMPDIR=${TMPDIR:-/var/tmp} "${benchmark[@]}" --peers --data "$data" "${options[@]}" || status=$?
+  # A run that failed halfway still gets its page, but an earlier run's figures do not.
+  [ "$data" -nt "$started" ] || exit "$status"
+fi
 python3 -B scripts/performance/page.py "$data" "$out/reference/performance.md"
+exit "$status"

@@ -16,7 +16,7 @@ pub(crate) fn run(field: &mut Field) -> Outcome {
 
 /// Runs one takeover per entry of `KILLED_AT`, concurrently on separate names.
 fn take_over(field: &mut Field) -> Result<Vec<Turn>, Reason> {
-    let ttl = field.deployment.crash_ttl;
+    let ttl = field.deployment.ttl;
     let mut pairs = Vec::new();
     for (number, killed_at) in KILLED_AT.into_iter().enumerate() {
         let command = format!("hold 1 crash-{number}");

@@ -7,12 +7,15 @@ use crate::field::Field;
 use crate::store::Client;
 use crate::turns::{Outcome, Turn, WARM_UP_STEP};
 
-const TURN: Duration = Duration::from_millis(250);
+/// The number of tasks of [`Part::Names`](crate::store::Part::Names).
+pub(crate) const MANY_TASKS: usize = 64;
+const TURN: Duration = Duration::from_millis(300);
+const TURNS: usize = 3;
 
 pub(crate) fn run(field: &mut Field, tasks: usize) -> Vec<Outcome> {
     let clients = field.clients.clone().into_iter().filter(|client| client.cycles);
     let mut entrants: Vec<_> = clients.map(|client| (client, warm(field, client, tasks))).collect();
-    let outcomes = field.schedule.take_turns(&mut entrants, |(client, contender)| {
+    let outcomes = field.schedule.take_turns(TURNS, &mut entrants, |(client, contender)| {
         Ok(Turn::from([("rate", rate(*client, contender, tasks, TURN)?)]))
     });
     for (client, contender) in entrants.into_iter().flat_map(|(_, state)| state) {
@@ -22,8 +25,13 @@ pub(crate) fn run(field: &mut Field, tasks: usize) -> Vec<Outcome> {
 }
 
 fn warm(field: &mut Field, client: Client, tasks: usize) -> Result<(Client, Contender), Reason> {
+    field.schedule.check_time()?;
     let (mut contender, least) = field.take(client)?;
-    field.schedule.warm_up(least, || rate(client, &mut contender, tasks, WARM_UP_STEP))?;
+    if !least.is_zero() {
+        // One task would spend the time waiting for replies, and leave a JVM's code uncompiled.
+        field.schedule.warm_up(least, || rate(client, &mut contender, MANY_TASKS, WARM_UP_STEP))?;
+    }
+    field.schedule.warm_up(Duration::ZERO, || rate(client, &mut contender, tasks, WARM_UP_STEP))?;
     Ok((client, contender))
 }
 

@@ -5,9 +5,31 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use lock_testkit::{Consul, Etcd, Kubernetes, MariaDb, Minio, PostgresServer, RedisServer, ZooKeeper};
+use lock_testkit::{Consul, Etcd, Kubernetes, MariaDb, Minio, PostgresServer, RedisServer, Server as _, ZooKeeper};
 use sqlx::{MySqlPool, PgPool};
 use tokio::runtime::Runtime;
+
+/// For Consul, whose sessions cannot be shorter by default, and for stores that take seconds to serve a whole fleet.
+const LONG_TTL: Duration = Duration::from_secs(10);
+
+// The SQL stores keep a row for each recently used name, and query plans depend on their number. These add 20,000
+// free rows, to leasehold's table and to the bare client's.
+const POSTGRES_ROWS: &str = "
+    insert into {table} (name, token, since, expires_at)
+        select md5(n::text), 1, now(), now() from generate_series(1, 20000) n;
+    create table bare (name text collate \"C\" primary key, holder text, token bigint not null,
+        expires_at timestamptz not null) with (fillfactor = 70);
+    insert into bare select name, null, token, expires_at from {table};
+    analyze {table}, bare";
+const MYSQL_ROWS: &str = "
+    insert into leasehold (name, holder, state, token, since, expires_at)
+        with recursive numbers (n) as (select 1 union all select n + 1 from numbers where n < 200)
+        select concat('used-', a.n, '-', b.n), repeat('0', 16), 'free', 1, utc_timestamp(6), utc_timestamp(6)
+        from numbers a, numbers b where b.n <= 100;
+    create table bare (name varbinary(200) primary key, holder varbinary(32), token bigint not null,
+        expires_at datetime(6) not null, unique (name, token));
+    insert into bare select name, null, token, expires_at from leasehold;
+    analyze table leasehold, bare";
 
 /// A running store.
 pub(crate) struct Deployment {
@@ -15,8 +37,8 @@ pub(crate) struct Deployment {
     /// The server's port on 127.0.0.1, if a proxy can go in front of it.
     pub(crate) port: Option<u16>,
     pub(crate) counter: Option<Counter>,
-    /// The TTL of a holder that is killed.
-    pub(crate) crash_ttl: Duration,
+    /// Short, so that a fleet's turn includes renewals and a takeover is quick to measure.
+    pub(crate) ttl: Duration,
     _server: Box<dyn Any>,
 }
 
@@ -37,8 +59,8 @@ pub(crate) struct Counter {
 
 impl Deployment {
     fn new(url: String, address: String, port: Option<u16>, server: impl Any) -> Deployment {
-        let (endpoint, crash_ttl) = (Endpoint { url, address }, Duration::from_secs(4));
-        Deployment { endpoint, port, counter: None, crash_ttl, _server: Box::new(server) }
+        let (endpoint, ttl) = (Endpoint { url, address }, Duration::from_secs(5));
+        Deployment { endpoint, port, counter: None, ttl, _server: Box::new(server) }
     }
 
     fn counting(self, source: &'static str, read: impl Fn() -> Option<f64> + 'static) -> Deployment {
@@ -60,12 +82,11 @@ impl Deployment {
                 .reduce(|sum, count| sum + count)
         })
     }
+}
 
-    fn with_tables(self) -> Deployment {
-        let init = async { leasehold::registry().init(&self.endpoint.url.parse().expect("a URL")).await };
-        runtime().block_on(init).expect("the tables are created");
-        self
-    }
+fn create_tables(url: &str) {
+    let init = async { leasehold::registry().init(&url.parse().expect("a URL")).await };
+    runtime().block_on(init).expect("the tables are created");
 }
 
 pub(crate) fn runtime() -> Runtime {
@@ -89,16 +110,17 @@ pub(crate) fn sqlite() -> Deployment {
 pub(crate) fn kubernetes() -> Deployment {
     let cluster = Kubernetes::start();
     let (url, _) = cluster.deploy("locks", include_str!("../../docs/deploy/kubernetes-role.yaml"));
-    Deployment::new(url.clone(), url, None, cluster)
+    Deployment { ttl: LONG_TTL, ..Deployment::new(url.clone(), url, cluster.ports().pop(), cluster) }
 }
 
 pub(crate) fn s3() -> Deployment {
     let server = Minio::start();
-    Deployment::new(server.url("bench"), server.url("bench"), None, server)
+    let url = server.url("bench");
+    Deployment { ttl: LONG_TTL, ..Deployment::new(url.clone(), url, server.ports().pop(), server) }
 }
 
 pub(crate) fn redis() -> Deployment {
-    let server = RedisServer::start(&[]);
+    let server = RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]);
     // The command counters would include every command that a script runs.
     Deployment::new(server.url(), format!("127.0.0.1:{}", server.port()), Some(server.port()), server).counting_lines(
         "`total_reads_processed`, so a script or a pipeline counts once",
@@ -130,33 +152,51 @@ pub(crate) fn zk() -> Deployment {
 }
 
 pub(crate) fn postgres() -> Deployment {
-    postgres_with("")
+    postgres_with("", "leasehold")
 }
 
 pub(crate) fn advisory() -> Deployment {
-    postgres_with("?mode=advisory&key_form=sqlx")
+    postgres_with("?mode=advisory&key_form=sqlx", "leasehold_advisory")
 }
 
-fn postgres_with(parameters: &str) -> Deployment {
+fn postgres_with(parameters: &str, table: &str) -> Deployment {
     // `pg_stat_database` lags by up to ten seconds, which is longer than a turn.
     const COUNT: &str = "select sum(calls)::float8 from pg_stat_statements(false)";
-    let server = PostgresServer::start(&["max_connections=500", "shared_preload_libraries=pg_stat_statements"]);
+    // The last two restore defaults that the test kit lowers.
+    let server = PostgresServer::start(&[
+        "max_connections=500",
+        "shared_preload_libraries=pg_stat_statements",
+        "shared_buffers=128MB",
+        "autovacuum_naptime=1min",
+    ]);
+    let (address, runtime) = (server.url(), runtime());
+    let url = format!("{address}{parameters}");
+    create_tables(&url);
     server.psql("create extension pg_stat_statements");
-    let (url, runtime) = (server.url(), runtime());
-    let pool = runtime.block_on(PgPool::connect(&url)).expect("a connection");
-    Deployment::new(format!("{url}{parameters}"), url, Some(server.port()), server)
-        .with_tables()
-        .counting("calls in `pg_stat_statements`", move || {
-            runtime.block_on(sqlx::query_scalar(COUNT).fetch_one(&pool)).ok()
-        })
+    server.psql(&POSTGRES_ROWS.replace("{table}", table));
+    let pool = runtime.block_on(PgPool::connect(&address)).expect("a connection");
+    Deployment::new(url, address, Some(server.port()), server).counting("calls in `pg_stat_statements`", move || {
+        runtime.block_on(sqlx::query_scalar(COUNT).fetch_one(&pool)).ok()
+    })
 }
 
 pub(crate) fn mysql() -> Deployment {
+    mysql_with("")
+}
+
+pub(crate) fn mysql_advisory() -> Deployment {
+    mysql_with("?mode=advisory")
+}
+
+fn mysql_with(parameters: &str) -> Deployment {
     const COUNT: &str = "show global status like 'Questions'";
     let server = MariaDb::start(&[]);
-    let (url, runtime) = (server.url(), runtime());
-    let pool = runtime.block_on(MySqlPool::connect(&url)).expect("a connection");
-    Deployment::new(url.clone(), url, Some(server.port()), server).with_tables().counting("`Questions`", move || {
+    let (address, runtime) = (server.url(), runtime());
+    let url = format!("{address}{parameters}");
+    create_tables(&url);
+    server.sql(MYSQL_ROWS);
+    let pool = runtime.block_on(MySqlPool::connect(&address)).expect("a connection");
+    Deployment::new(url, address, Some(server.port()), server).counting("`Questions`", move || {
         let (_, count): (String, String) = runtime.block_on(sqlx::query_as(COUNT).fetch_one(&pool)).ok()?;
         count.parse().ok()
     })
@@ -169,8 +209,7 @@ pub(crate) fn consul() -> Deployment {
     let server = Consul::start_with(1, SETTINGS);
     let address = server.endpoints()[0].clone();
     let deployment = Deployment::new(format!("consul://{address}/bench"), address.clone(), port_of(&address), server);
-    // Ten seconds is Consul's default minimum for a session.
-    Deployment { crash_ttl: Duration::from_secs(10), ..deployment }.counting_lines(
+    Deployment { ttl: LONG_TTL, ..deployment }.counting_lines(
         "HTTP requests",
         "GET /v1/agent/metrics?format=prometheus HTTP/1.0\r\n\r\n",
         "consul_api_http_count",

@@ -6,13 +6,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::contender::{Contender, Reason};
+use crate::cpu::ServerCpu;
+use crate::delay::DelayProxy;
 use crate::deployment::{Deployment, Endpoint};
 use crate::options::Options;
 use crate::store::{BASELINE, Client, LEASEHOLD, Program, Store};
 use crate::turns::Schedule;
 
-/// The TTL of locks that must not expire.
-pub(crate) const TTL: Duration = Duration::from_secs(60);
+const ROUND_TRIP: Duration = Duration::from_millis(1);
 
 pub(crate) struct Field {
     pub(crate) store: &'static Store,
@@ -22,12 +23,18 @@ pub(crate) struct Field {
     /// One worker per client that is kept between workloads, so that a JVM has to warm up only once.
     warm: BTreeMap<&'static str, Contender>,
     baseline: Option<PathBuf>,
+    /// The way to the server through the delay proxy, if the store has a server.
+    pub(crate) endpoint: Endpoint,
+    /// The delay that the proxy was measured to add.
+    pub(crate) round_trip: Option<Duration>,
+    pub(crate) cpu: ServerCpu,
     pub(crate) deployment: Deployment,
 }
 
 impl Field {
     pub(crate) fn new(store: &'static Store, options: &Options, schedule: Schedule) -> Field {
         let clients = store.clients.iter().copied().filter(|client| options.peers || client.program == Program::This);
+        let deployment = (store.start)();
         Field {
             store,
             clients: clients.chain(options.baseline.as_ref().map(|_| BASELINE)).collect(),
@@ -35,8 +42,27 @@ impl Field {
             versions: BTreeMap::new(),
             warm: BTreeMap::new(),
             baseline: options.baseline.clone(),
-            deployment: (store.start)(),
+            endpoint: deployment.endpoint.clone(),
+            round_trip: None,
+            cpu: ServerCpu::of_children(),
+            deployment,
         }
+    }
+
+    /// Puts the delay proxy in front of the server.
+    pub(crate) fn delay(&mut self) -> std::io::Result<()> {
+        let Some(port) = self.deployment.port else { return Ok(()) };
+        let proxy = DelayProxy::start(port, ROUND_TRIP)?;
+        for text in [&mut self.endpoint.url, &mut self.endpoint.address] {
+            *text = text.replace(&format!(":{port}"), &format!(":{}", proxy.port));
+        }
+        self.round_trip = Some(proxy.measured);
+        Ok(())
+    }
+
+    /// The TTL of cycles and fleets. A trial must also work on a busy machine.
+    pub(crate) fn ttl(&self) -> Duration {
+        if self.schedule.is_trial { Duration::from_secs(30) } else { self.deployment.ttl }
     }
 
     /// Starts `count` workers concurrently, and waits until they are connected to `endpoint`.
@@ -74,11 +100,12 @@ impl Field {
     pub(crate) fn take(&mut self, client: Client) -> Result<(Contender, Duration), Reason> {
         let warm = self.warm.remove(client.name);
         let warm_up = match (client.program, &warm) {
-            (Program::Jvm, None) => Duration::from_secs(25),
-            (Program::Jvm, Some(_)) => Duration::from_secs(3),
+            (Program::Jvm, None) => Duration::from_secs(20),
+            (Program::Jvm, Some(_)) => Duration::from_secs(2),
             _ => Duration::ZERO,
         };
-        Ok((warm.map_or_else(|| self.start(client, TTL), Ok)?, warm_up))
+        let start = || Ok(self.start_many(client, 1, &self.endpoint.clone(), self.ttl())?.remove(0));
+        warm.map_or_else(start, Ok).map(|contender| (contender, warm_up))
     }
 
     /// Keeps a worker for the next [`take`](Field::take).

@@ -8,6 +8,7 @@
 
 mod clients;
 mod contender;
+mod cpu;
 mod crash;
 mod cycle;
 mod delay;
@@ -24,6 +25,7 @@ mod worker;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
+use std::sync::{Barrier, Mutex, PoisonError};
 
 use self::field::Field;
 use self::options::Options;
@@ -53,32 +55,70 @@ fn measure(options: &Options) -> Result<()> {
     let schedule = Schedule::start(options.is_trial, options.time_limit);
     let mut results = Results::new(options.data.clone(), schedule);
     for store in &options.stores {
-        // The test kit panics if a server does not start. That must not cost the other stores their figures.
-        let measured = catch_unwind(AssertUnwindSafe(|| measure_store(store, options, schedule, &mut results)));
-        if let Err(error) = measured.unwrap_or_else(|_| Err("its server or the benchmark panicked".into())) {
-            results.add_failure(store, &error.to_string())?;
+        if let Err(reason) = isolated(|| measure_store(store, options, schedule, &mut results)) {
+            results.add_failure(store, None, &reason)?;
         }
+    }
+    if options.parts.contains(&Part::Crash) {
+        measure_takeovers(options, schedule, &mut results);
     }
     Ok(results.finish()?)
 }
 
+/// Turns a panic into an error. The test kit panics if a server fails, and that must not cost the other figures.
+fn isolated(step: impl FnOnce() -> Result<()>) -> std::result::Result<(), String> {
+    let ended = catch_unwind(AssertUnwindSafe(step));
+    ended.unwrap_or_else(|_| Err("its server or the benchmark panicked".into())).map_err(|error| error.to_string())
+}
+
 fn measure_store(store: &'static Store, options: &Options, schedule: Schedule, results: &mut Results) -> Result<()> {
+    let parts: Vec<_> =
+        store.parts.iter().filter(|part| **part != Part::Crash && options.parts.contains(part)).collect();
+    if parts.is_empty() {
+        return Ok(());
+    }
     schedule.check_time()?;
     let mut field = Field::new(store, options, schedule);
-    for &part in store.parts.iter().filter(|part| options.parts.contains(part)) {
-        schedule.check_time()?;
-        let mut report = |field: &Field, setting, outcomes| results.add(field, part, setting, outcomes);
-        let outcomes = match part {
-            Part::Fleet => {
-                fleet::run(&mut field, report)?;
-                continue;
-            }
-            Part::Serial => cycle::run(&mut field, 1),
-            Part::Names => cycle::run(&mut field, 64),
-            Part::Crash => vec![crash::run(&mut field)],
-            Part::Held => vec![held::run(&mut field)],
-        };
-        report(&field, None, outcomes)?;
+    field.delay()?;
+    for &part in parts {
+        if let Err(reason) = isolated(|| measure_part(&mut field, part, results)) {
+            results.add_failure(store, Some(part), &reason)?;
+        }
     }
     Ok(())
+}
+
+fn measure_part(field: &mut Field, part: Part, results: &mut Results) -> Result<()> {
+    let mut report = |field: &Field, processes, outcomes| results.add(field, part, processes, outcomes);
+    let outcomes = match part {
+        Part::Fleet => return Ok(fleet::run(field, report)?),
+        Part::Serial => cycle::run(field, 1),
+        Part::Names => cycle::run(field, cycle::MANY_TASKS),
+        Part::Held => vec![held::run(field)],
+        Part::Crash => unreachable!("takeovers are measured last"),
+    };
+    Ok(report(field, None, outcomes)?)
+}
+
+/// A takeover only waits for a lease to expire, so all stores are measured at once, on new servers.
+fn measure_takeovers(options: &Options, schedule: Schedule, results: &mut Results) {
+    let stores: Vec<_> = options.stores.iter().filter(|store| store.parts.contains(&Part::Crash)).collect();
+    // A server that is still starting would take CPU from the others' takeovers.
+    let started = Barrier::new(stores.len());
+    let results = Mutex::new(results);
+    let results = || results.lock().unwrap_or_else(PoisonError::into_inner);
+    let measure = |store: &'static Store| {
+        let field = catch_unwind(AssertUnwindSafe(|| Field::new(store, options, schedule)));
+        started.wait();
+        let measured = isolated(|| {
+            let mut field = field.map_err(|_| "its server did not start")?;
+            let outcome = crash::run(&mut field);
+            Ok(results().add(&field, Part::Crash, None, vec![outcome])?)
+        });
+        if let Err(reason) = measured {
+            // `finish` saves again, and reports a file that cannot be written.
+            drop(results().add_failure(store, Some(Part::Crash), &reason));
+        }
+    };
+    std::thread::scope(|scope| stores.iter().for_each(|store| drop(scope.spawn(|| measure(store)))));
 }

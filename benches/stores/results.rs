@@ -2,21 +2,12 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::field::Field;
 use crate::store::{LEASEHOLD, Part, Store};
 use crate::turns::{Outcome, Schedule, Turn};
-
-/// The conditions of a fleet.
-#[derive(Clone, Copy)]
-pub(crate) struct Setting {
-    pub(crate) processes: usize,
-    /// The measured delay of the proxy; `None` on loopback.
-    pub(crate) round_trip: Option<Duration>,
-}
 
 /// The figures of one run. The file is rewritten after every workload, so an interruption loses little.
 pub(crate) struct Results {
@@ -33,7 +24,8 @@ impl Results {
         let run = json!({
             "cpu": model.unwrap_or("unknown CPU").trim(),
             "cores": std::thread::available_parallelism().map_or(1, usize::from),
-            "files_in_memory": std::env::temp_dir().starts_with("/dev/shm"),
+            "format": 2,
+            "file_system": file_system(),
             "started": crate::worker::now() as u64,
             "trial": schedule.is_trial || cfg!(debug_assertions),
             "finished": false,
@@ -45,12 +37,10 @@ impl Results {
         &mut self,
         field: &Field,
         part: Part,
-        setting: Option<Setting>,
+        processes: Option<usize>,
         outcomes: Vec<Outcome>,
     ) -> io::Result<()> {
-        let round_trip_ms =
-            setting.and_then(|setting| setting.round_trip).map(|delay| rounded(delay.as_secs_f64() * 1e3));
-        let processes = setting.map(|setting| setting.processes);
+        let round_trip_ms = field.round_trip.map(|delay| rounded(delay.as_secs_f64() * 1e3));
         println!(
             "[{:4} s] {} {}{}{}",
             self.schedule.started.elapsed().as_secs(),
@@ -71,10 +61,10 @@ impl Results {
                 "client": client.name,
                 "client_title": client.title,
                 "version": field.versions.get(client.name),
+                "round_trip_ms": round_trip_ms,
             });
-            if setting.is_some() {
+            if processes.is_some() {
                 row["processes"] = json!(processes);
-                row["round_trip_ms"] = json!(round_trip_ms);
                 row["counter"] = json!(field.deployment.counter.as_ref().map(|counter| counter.source));
             }
             match turns {
@@ -99,8 +89,9 @@ impl Results {
         self.save()
     }
 
-    /// Records that a store's remaining workloads were not measured.
-    pub(crate) fn add_failure(&mut self, store: &Store, reason: &str) -> io::Result<()> {
+    /// Records that a workload, or all of a store, was not measured.
+    pub(crate) fn add_failure(&mut self, store: &Store, part: Option<Part>, reason: &str) -> io::Result<()> {
+        let reason = part.map_or_else(|| reason.to_owned(), |part| format!("{}: {reason}", part.name()));
         println!("{}: NOT MEASURED: {reason}", store.name);
         self.rows.push(json!({ "store": store.name, "store_title": store.title, "error": reason }));
         self.save()
@@ -118,6 +109,15 @@ impl Results {
         let rows: Vec<_> = self.rows.iter().map(Value::to_string).collect();
         std::fs::write(file, format!("{{\"run\":{},\"rows\":[\n{}\n]}}\n", self.run, rows.join(",\n")))
     }
+}
+
+/// The type of the file system that has the servers' data.
+fn file_system() -> Option<String> {
+    let directory = std::env::temp_dir().canonicalize().ok()?;
+    let mounts = std::fs::read_to_string("/proc/mounts").ok()?;
+    let mounts = mounts.lines().filter_map(|line| line.split(' ').nth(1).zip(line.split(' ').nth(2)));
+    let (_, kind) = mounts.filter(|(path, _)| directory.starts_with(path)).max_by_key(|(path, _)| path.len())?;
+    Some(kind.to_owned())
 }
 
 /// Rounds to four significant digits.

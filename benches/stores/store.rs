@@ -23,8 +23,8 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// `Held` is last, because it leaves its locks on the server.
-    pub(crate) const ALL: &[Part] = &[Part::Serial, Part::Names, Part::Fleet, Part::Crash, Part::Held];
+    /// `Held` is the last on its server, because it leaves its locks there. `Crash` gets a new server.
+    pub(crate) const ALL: &[Part] = &[Part::Serial, Part::Names, Part::Fleet, Part::Held, Part::Crash];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -64,8 +64,8 @@ pub(crate) enum Program {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fleets {
     None,
-    /// Only 16 processes on loopback.
-    One,
+    /// Only 16 processes.
+    Small,
     All,
 }
 
@@ -90,9 +90,53 @@ const fn builtin(name: &'static str, title: &'static str) -> Client {
 pub(crate) const LEASEHOLD: Client = builtin("leasehold", "leasehold").fleets(Fleets::All);
 pub(crate) const BASELINE: Client = Client::new(Program::Baseline, "baseline", "baseline");
 const ADVISORY_LOCK: Client = builtin("pg-advisory-lock", "`pg_advisory_lock`");
+const GET_LOCK: Client = builtin("get-lock", "`GET_LOCK`").only_in_fleets();
 
-/// Consul is last, because it takes longest per figure and the time limit cuts off the end of a run.
+/// The stores that `scripts/performance/summary.py` has aims for come first, because the time limit cuts off the
+/// end of a run.
 pub(crate) const STORES: &[Store] = &[
+    Store {
+        name: "postgres",
+        title: "PostgreSQL",
+        start: deployment::postgres,
+        parts: Part::ALL,
+        clients: &[LEASEHOLD, builtin("bare-postgres", "bare upsert, update"), ADVISORY_LOCK.only_in_fleets()],
+    },
+    Store {
+        name: "mysql",
+        title: "MariaDB",
+        start: deployment::mysql,
+        parts: Part::ALL,
+        clients: &[LEASEHOLD, builtin("bare-mysql", "two bare updates"), GET_LOCK],
+    },
+    Store {
+        name: "mysql-advisory",
+        title: "MariaDB, advisory mode",
+        start: deployment::mysql_advisory,
+        parts: &[Part::Fleet],
+        clients: &[LEASEHOLD, GET_LOCK.fleets(Fleets::Small)],
+    },
+    Store {
+        name: "consul",
+        title: "Consul",
+        start: deployment::consul,
+        parts: Part::ALL,
+        clients: &[LEASEHOLD, builtin("bare-consul", "bare acquire, delete")],
+    },
+    Store {
+        name: "kubernetes",
+        title: "Kubernetes",
+        start: deployment::kubernetes,
+        parts: &[Part::Serial, Part::Fleet],
+        clients: &[LEASEHOLD, builtin("bare-kubernetes", "one GET and two PUTs, through the store's client")],
+    },
+    Store {
+        name: "s3",
+        title: "S3 (MinIO)",
+        start: deployment::s3,
+        parts: &[Part::Serial, Part::Fleet],
+        clients: &[LEASEHOLD, builtin("bare-s3", "one GET and two PUTs, through the store's client")],
+    },
     Store {
         name: "redis",
         title: "Redis",
@@ -102,63 +146,10 @@ pub(crate) const STORES: &[Store] = &[
             LEASEHOLD,
             builtin("bare-redis", "bare `SET NX PX`, compare-and-delete"),
             Client::new(Program::Jvm, "redisson-fair", "Redisson's fair lock").only_in_fleets(),
-            Client::new(Program::Jvm, "redisson", "Redisson's default lock").fleets(Fleets::One),
-            Client::new(Program::Peer, "rslock", "rslock").fleets(Fleets::One),
-            Client::new(Program::Peer, "redsync", "redsync").fleets(Fleets::One),
+            Client::new(Program::Jvm, "redisson", "Redisson's default lock").fleets(Fleets::Small),
+            Client::new(Program::Peer, "rslock", "rslock").fleets(Fleets::Small),
+            Client::new(Program::Peer, "redsync", "redsync").fleets(Fleets::Small),
         ],
-    },
-    Store {
-        name: "postgres",
-        title: "PostgreSQL",
-        start: deployment::postgres,
-        parts: Part::ALL,
-        clients: &[LEASEHOLD, builtin("bare-postgres", "bare upsert, update"), ADVISORY_LOCK.only_in_fleets()],
-    },
-    Store {
-        name: "advisory",
-        title: "PostgreSQL, advisory mode",
-        start: deployment::advisory,
-        parts: Part::ALL,
-        clients: &[LEASEHOLD.fleets(Fleets::One), ADVISORY_LOCK.fleets(Fleets::One)],
-    },
-    Store {
-        name: "mysql",
-        title: "MariaDB",
-        start: deployment::mysql,
-        parts: Part::ALL,
-        clients: &[
-            LEASEHOLD,
-            builtin("bare-mysql", "two bare updates"),
-            builtin("get-lock", "`GET_LOCK`").only_in_fleets(),
-        ],
-    },
-    Store {
-        name: "sqlite",
-        title: "SQLite",
-        start: deployment::sqlite,
-        parts: Part::ALL,
-        clients: &[LEASEHOLD, builtin("bare-sqlite", "two bare transactions")],
-    },
-    Store {
-        name: "memory",
-        title: "In memory",
-        start: deployment::memory,
-        parts: &[Part::Serial, Part::Names, Part::Held],
-        clients: &[LEASEHOLD],
-    },
-    Store {
-        name: "kubernetes",
-        title: "Kubernetes",
-        start: deployment::kubernetes,
-        parts: &[Part::Serial],
-        clients: &[LEASEHOLD, builtin("bare-kubernetes", "one GET and two PUTs, through the store's client")],
-    },
-    Store {
-        name: "s3",
-        title: "S3 (MinIO)",
-        start: deployment::s3,
-        parts: &[Part::Serial],
-        clients: &[LEASEHOLD, builtin("bare-s3", "one GET and two PUTs, through the store's client")],
     },
     Store {
         name: "etcd",
@@ -173,6 +164,27 @@ pub(crate) const STORES: &[Store] = &[
         ],
     },
     Store {
+        name: "sqlite",
+        title: "SQLite",
+        start: deployment::sqlite,
+        parts: Part::ALL,
+        clients: &[LEASEHOLD, builtin("bare-sqlite", "two bare transactions")],
+    },
+    Store {
+        name: "advisory",
+        title: "PostgreSQL, advisory mode",
+        start: deployment::advisory,
+        parts: Part::ALL,
+        clients: &[LEASEHOLD.fleets(Fleets::Small), ADVISORY_LOCK.fleets(Fleets::Small)],
+    },
+    Store {
+        name: "memory",
+        title: "In memory",
+        start: deployment::memory,
+        parts: &[Part::Serial, Part::Names, Part::Held],
+        clients: &[LEASEHOLD],
+    },
+    Store {
         name: "zk",
         title: "ZooKeeper",
         start: deployment::zk,
@@ -180,15 +192,8 @@ pub(crate) const STORES: &[Store] = &[
         clients: &[
             LEASEHOLD,
             builtin("bare-zk", "bare create, delete"),
-            builtin("zookeeper-client", "zookeeper-client's lock").fleets(Fleets::All),
+            builtin("zookeeper-client", "zookeeper-client's lock"),
             Client::new(Program::Jvm, "curator", "Curator").fleets(Fleets::All),
         ],
-    },
-    Store {
-        name: "consul",
-        title: "Consul",
-        start: deployment::consul,
-        parts: Part::ALL,
-        clients: &[LEASEHOLD, builtin("bare-consul", "bare acquire, delete")],
     },
 ];

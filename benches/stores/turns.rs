@@ -18,6 +18,9 @@ pub(crate) type Entrant<T> = (Client, Result<T, Reason>);
 /// The length of one step of a warm-up.
 pub(crate) const WARM_UP_STEP: Duration = Duration::from_millis(250);
 
+/// A workload gets no further turn once its turns have taken this long per client.
+const TIME_PER_CLIENT: Duration = Duration::from_secs(12);
+
 #[derive(Clone, Copy)]
 pub(crate) struct Schedule {
     pub(crate) started: Instant,
@@ -52,22 +55,28 @@ impl Schedule {
         }
     }
 
-    /// Gives each entrant five turns. The order alternates, so that drift in the machine's speed affects all alike.
+    /// Gives each entrant up to `count` turns. The order alternates, so that drift in the machine's speed affects all
+    /// alike.
     pub(crate) fn take_turns<T>(
         self,
+        count: usize,
         entrants: &mut [Entrant<T>],
         mut turn: impl FnMut(&mut T) -> Result<Turn, Reason>,
     ) -> Vec<Outcome> {
         let mut turns = vec![Vec::new(); entrants.len()];
         let mut order: Vec<_> = (0..entrants.len()).collect();
-        for _ in 0..if self.is_trial { 1 } else { 5 } {
+        let enough = Instant::now() + TIME_PER_CLIENT * entrants.len() as u32;
+        for _ in 0..count {
             for &index in &order {
                 let (_, entrant) = &mut entrants[index];
                 let Ok(state) = entrant else { continue };
-                match self.check_time().and_then(|()| turn(state)) {
+                match turn(state) {
                     Ok(figures) => turns[index].push(figures),
                     Err(reason) => *entrant = Err(reason),
                 }
+            }
+            if self.is_trial || Instant::now() >= enough || self.check_time().is_err() {
+                break;
             }
             order.reverse();
         }

@@ -43,6 +43,7 @@ pub(crate) async fn serve<L: Lock>(version: &str, lock: impl Fn(String) -> L) ->
                 let locks = (0..count.parse()?).map(|number| lock(format!("{prefix}-{number}"))).collect();
                 hold(locks, &mut held).await
             }
+            ["release"] => Ok(release(std::mem::take(&mut held)).await),
             _ => Err(format!("unknown command {line:?}").into()),
         };
         println!("{}", answer.unwrap_or_else(|error| format!("failed {}", error.to_string().replace('\n', " "))));
@@ -54,6 +55,7 @@ pub(crate) async fn serve<L: Lock>(version: &str, lock: impl Fn(String) -> L) ->
 async fn cycle<L: Lock>(locks: Vec<L>, names: usize, duration: Duration) -> Result<String> {
     let start = Instant::now();
     let holders: Arc<[AtomicUsize]> = (0..names).map(|_| AtomicUsize::new(usize::MAX)).collect();
+    let is_shared = locks.len() > names;
     let mut tasks = JoinSet::new();
     for (task, lock) in locks.into_iter().enumerate() {
         let holders = holders.clone();
@@ -64,8 +66,10 @@ async fn cycle<L: Lock>(locks: Vec<L>, names: usize, duration: Duration) -> Resu
                 let held = lock.acquire().await?;
                 waits.push(asked.elapsed().as_nanos());
                 changes += u64::from(holders[task % names].swap(task, Ordering::Relaxed) != task);
-                // Others begin to wait meanwhile, also where nothing takes time.
-                tokio::task::yield_now().await;
+                // Lets the name's other tasks start to wait. Without any, it would only wake another thread.
+                if is_shared {
+                    tokio::task::yield_now().await;
+                }
                 lock.release(held).await?;
             }
             Result::Ok((waits, changes))
@@ -119,6 +123,14 @@ async fn hold<L: Lock>(locks: Vec<L>, all: &mut Vec<(L, L::Held)>) -> Result<Str
         all.extend(acquired?);
     }
     Ok("held".to_owned())
+}
+
+async fn release<L: Lock>(all: Vec<(L, L::Held)>) -> String {
+    let mut failures = 0;
+    for (lock, held) in all {
+        failures += usize::from(lock.release(held).await.is_err());
+    }
+    format!("released {failures}")
 }
 
 /// The version of a package that this lock file has.

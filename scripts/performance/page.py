@@ -1,139 +1,118 @@
-"""Generates the performance page from the figures of one benchmark run.
+"""Generates the performance page and its chart from the figures of one benchmark run, and prints a summary.
 
 usage: page.py FIGURES PAGE
 """
 
 import datetime
 import json
-import statistics
 import string
 import sys
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-# The turns of one client in one workload, as benches/stores/results.rs writes them.
-Row = dict[str, Any]
+import chart
+import summary
+from figures import (
+    FEW_ROUNDS,
+    MISSING,
+    SIZES,
+    Row,
+    count,
+    find,
+    grouped,
+    hundredths,
+    longest_wait,
+    median,
+    select,
+    tenths,
+    values,
+    with_range,
+)
 
-MISSING = "–"
-# A window with fewer rounds cannot show that a lock is unfair.
-FEW_ROUNDS = 3
-
-
-def values(row: Row | None, figure: str) -> list[float]:
-    return [turn[figure] for turn in (row or {}).get("turns", []) if turn.get(figure) is not None]
-
-
-def median(row: Row | None, figure: str, show: Callable[[float], str]) -> str:
-    found = values(row, figure)
-    return show(statistics.median(found)) if found else MISSING
-
-
-def count(value: float) -> str:
-    return f"{float(f'{value:.3g}'):,.0f}"
-
-
-def tenths(value: float) -> str:
-    return f"{value:.1f}" if value < 10 else count(value)
-
-
-def hundredths(value: float) -> str:
-    return f"{value:.2f}" if value < 10 else count(value)
-
-
-def percent(value: float) -> str:
-    return f"{value * 100:.0f}"
-
-
-def rate(row: Row | None) -> str:
-    speedup = f" ({median(row, 'speedup', hundredths)}×)" if values(row, "speedup") else ""
-    return median(row, "rate", count) + speedup
+FORMAT = 2
 
 
 def table(header: list[str], lines: Iterable[list[str]]) -> str:
     return "\n".join("| " + " | ".join(cells) + " |" for cells in [header, ["---"] * len(header), *lines])
 
 
-def grouped(rows: Iterable[Row], *keys: str) -> dict[tuple[str, ...], list[Row]]:
-    groups: dict[tuple[str, ...], list[Row]] = {}
-    for row in rows:
-        groups.setdefault(tuple(row[key] for key in keys), []).append(row)
-    return groups
-
-
 def by_client(rows: list[Row]) -> Iterable[tuple[list[str], list[Row]]]:
     """Each client's rows with the first two cells of its line; a store is named only on its first line."""
-    for (store,), of_store in grouped(rows, "store_title").items():
-        for index, ((client,), own) in enumerate(grouped(of_store, "client_title").items()):
+    for store, of_store in grouped(rows, "store_title").items():
+        for index, (client, own) in enumerate(grouped(of_store, "client_title").items()):
             yield [store if index == 0 else "", "**leasehold**" if client == "leasehold" else client], own
 
 
-def find(rows: list[Row], part: str) -> Row | None:
-    return next((row for row in rows if row["part"] == part), None)
+def speedup(row: Row | None) -> str:
+    return with_range(row, "speedup", hundredths)
 
 
 def fleet_table(rows: list[Row]) -> str:
-    def share(row: Row) -> str:
-        if not values(row, "least_share"):
-            return MISSING
-        return f"{median(row, 'least_share', percent)}–{median(row, 'greatest_share', percent)}"
-
-    def size(row: Row) -> str:
-        rounds = values(row, "rounds")
-        return f"{row['processes']}{'†' if rounds and statistics.median(rounds) < FEW_ROUNDS else ''}"
-
     columns: dict[str, Callable[[Row], str]] = {
-        "Processes": size,
-        "Grants/s": rate,
-        "Longest wait": lambda row: median(row, "longest", tenths),
-        "Share, %": share,
+        "Speed-up": speedup,
         "Calls per grant": lambda row: median(row, "calls", tenths),
+        "Server CPU per grant, ms": lambda row: with_range(row, "server_cpu_ms", tenths),
+        "Longest wait": longest_wait,
     }
-    lines = (names + [" / ".join(map(cell, own)) for cell in columns.values()] for names, own in by_client(rows))
+
+    def cell(show: Callable[[Row], str], own: list[Row]) -> str:
+        shown = [show(row) for size in SIZES for row in select(own, processes=size)]
+        return MISSING if set(shown) == {MISSING} else " / ".join(shown)
+
+    lines = (names + [cell(show, own) for show in columns.values()] for names, own in by_client(rows))
     text = table(["Store", "Client", *columns], lines)
     if "†" in text:
-        text += f"\n\n† A turn had fewer than {FEW_ROUNDS} rounds, so waits are understated and shares are coarse."
+        text += f"\n\n† No turn had {FEW_ROUNDS} rounds, so the wait may be understated."
+    if lost := [row for row in rows if any(values(row, "lost"))]:
+        where = "; ".join(f"{row['store_title']} with {row['processes']} processes" for row in lost)
+        text += f"\n\n**Some second locks were lost, or their release failed:** {where}."
     return text
 
 
 def cycle_table(rows: list[Row]) -> str:
-    lines = ([*names, rate(find(own, "serial")), rate(find(own, "names"))] for names, own in by_client(rows))
-    return table(["Store", "Client", "1 task", "64 tasks on 64 names"], lines)
+    def cells(row: Row | None) -> list[str]:
+        return [median(row, "rate", count), speedup(row)]
+
+    lines = (names + cells(find(own, part="serial")) + cells(find(own, part="names")) for names, own in by_client(rows))
+    return table(["Store", "Client", "1 task", "Speed-up", "64 tasks on 64 names", "Speed-up"], lines)
 
 
 def cost_table(rows: list[Row]) -> str:
-    def line(store: str, own: list[Row]) -> list[str]:
-        ttls = values(find(own, "crash"), "ttls")
-        takeover = f"{statistics.median(ttls):.2f} ({min(ttls):.2f} to {max(ttls):.2f})" if ttls else MISSING
-        return [store, median(find(own, "held"), "bytes", count), takeover]
-
-    lines = (line(store, own) for (store,), own in grouped(rows, "store_title").items())
+    lines = (
+        [store, median(find(own, part="held"), "bytes", count), with_range(find(own, part="crash"), "ttls", hundredths)]
+        for store, own in grouped(rows, "store_title").items()
+    )
     return table(["Store", "Bytes per held lock", "Takeover, in TTLs"], lines)
 
 
 def warnings(run: dict[str, Any]) -> str:
-    trial = "**This is a trial run. Its figures are meaningless.**\n\n" if run["trial"] else ""
-    return trial + ("" if run["finished"] else "**This run was interrupted.**\n\n")
+    found = {
+        "This is a trial run. Its figures are meaningless.": run["trial"],
+        "This run was interrupted.": not run["finished"],
+        "The servers' data was in memory, so syncs cost nothing.": run["file_system"] in ("tmpfs", "ramfs"),
+    }
+    return "".join(f"**{warning}**\n\n" for warning, applies in found.items() if applies)
 
 
 def failures(rows: list[Row]) -> str:
+    def workload(row: Row) -> str:
+        return f"{row['client_title']} ({row['part']}{' of ' + str(row['processes']) if 'processes' in row else ''})"
+
     lines = []
-    for (store, error), own in grouped((row for row in rows if "error" in row), "store_title", "error").items():
-        what = dict.fromkeys(f"{row['client_title']} ({row['part']})" for row in own if "part" in row)
-        reason = error.replace("`", "'")
-        lines.append(f"- {', '.join([store, *what])}: `{reason}`\n")
+    for store, of_store in grouped((row for row in rows if "error" in row), "store_title").items():
+        for error, own in grouped(of_store, "error").items():
+            reason = error.replace("`", "'")
+            lines.append(f"- {', '.join([store, *(workload(row) for row in own if 'part' in row)])}: `{reason}`\n")
     return "\nNot measured:\n\n" + "".join(lines) if lines else ""
 
 
+def span(found: list[float], show: Callable[[float], str], unit: str) -> str:
+    return f"{show(min(found))} to {show(max(found))} {unit}" if found else MISSING
+
+
 def render(run: dict[str, Any], rows: list[Row]) -> str:
-    rows = [row for row in rows if row.get("client") != "baseline"]
-
-    def of(*parts: str) -> list[Row]:
-        return [row for row in rows if row.get("part") in parts]
-
-    fleets = of("fleet")
-    delayed = [row for row in fleets if row["round_trip_ms"] is not None]
-    delays = [row["round_trip_ms"] for row in delayed]
+    fleets = select(rows, part="fleet")
     counters = {row["counter"]: row["store_title"] for row in reversed(fleets) if row["counter"]}
     peers = (row for row in rows if row.get("version") and not row["client"].startswith("bare-"))
     versions = {row["client_title"]: row["version"] for row in peers}
@@ -142,12 +121,12 @@ def render(run: dict[str, Any], rows: list[Row]) -> str:
         warnings=warnings(run),
         date=datetime.datetime.fromtimestamp(run["started"], datetime.timezone.utc).date(),
         machine=f"{run['cores']} cores ({run['cpu']})",
-        files="in memory" if run["files_in_memory"] else "on a disk",
-        loopback=fleet_table([row for row in fleets if row["round_trip_ms"] is None]),
-        delayed=fleet_table(delayed),
-        delay=f"{min(delays):.2f} to {max(delays):.2f} ms" if delays else MISSING,
-        cycles=cycle_table(of("serial", "names")),
-        costs=cost_table(of("held", "crash")),
+        file_system=run["file_system"] or "an unknown file system",
+        fleets=fleet_table(fleets),
+        windows=span([seconds for row in fleets for seconds in values(row, "seconds")], count, "s"),
+        delay=span([row["round_trip_ms"] for row in rows if row.get("round_trip_ms")], hundredths, "ms"),
+        cycles=cycle_table([row for row in rows if row.get("part") in ("serial", "names")]),
+        costs=cost_table([row for row in rows if row.get("part") in ("held", "crash")]),
         counters="; ".join(f"{store}: {counter}" for counter, store in reversed(counters.items())) or MISSING,
         versions=", ".join(f"{client} {version}" for client, version in versions.items()),
         failures=failures(rows),
@@ -157,10 +136,13 @@ def render(run: dict[str, Any], rows: list[Row]) -> str:
 def main() -> None:
     figures, page = map(Path, sys.argv[1:])
     data = json.loads(figures.read_text(encoding="utf-8")) if figures.exists() else {}
-    if "run" not in data:
-        sys.exit(f"{figures} has no benchmark run; run scripts/compare.sh without --page")
-    page.write_text(render(data["run"], data["rows"]), encoding="utf-8")
-    print(f"wrote {page}")
+    if data.get("run", {}).get("format") != FORMAT:
+        sys.exit(f"{figures} has no run of this benchmark; run scripts/compare.sh without --page")
+    rows = [row for row in data["rows"] if row.get("client") != "baseline"]
+    picture = figures.with_name("fleets.svg")
+    page.write_text(render(data["run"], rows), encoding="utf-8")
+    picture.write_text(chart.render(select(rows, part="fleet")), encoding="utf-8")
+    print(f"\n{summary.render(rows)}\n\nwrote {page} and {picture}")
 
 
 if __name__ == "__main__":

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::bare::{Bare, Requests};
+use super::consul_http::ConsulHttp;
 use crate::worker::{Result, serve};
-use store_tests::consul_http::ConsulHttp;
 
 /// The requests of one lock. A session that has a key is given it again, so that each lock has a
 /// session of its own.

@@ -3,6 +3,7 @@
 mod bare;
 mod cas;
 mod consul;
+mod consul_http;
 mod etcd;
 mod leasehold;
 mod mysql;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sqlx::{Executor, MySqlConnection};
+use sqlx::MySqlConnection;
 
 use super::bare::{Bare, Requests};
 use super::pool::{Borrowed, Pool};
@@ -10,8 +10,6 @@ use super::version;
 use crate::worker::{Lock, Result, serve};
 
 const HOLDER: &str = "0123456789abcdef0123456789abcdef";
-const TABLE: &str = "create table if not exists bare (name varbinary(200) primary key, holder varbinary(32),
-    token bigint not null, expires_at datetime(6) not null, unique (name, token))";
 const ADD: &str = "insert ignore into bare values (?, null, 0, utc_timestamp(6))";
 const ACQUIRE: &str = "update bare set holder = ?, token = last_insert_id(token + 1),
         expires_at = utc_timestamp(6) + interval 60 second
@@ -26,7 +24,6 @@ struct Rows {
 
 pub(super) async fn work_bare(url: &str) -> Result<()> {
     let pool = Pool::<MySqlConnection>::new(url);
-    pool.borrow().await?.connection().execute(TABLE).await?;
     let rows = || Rows { pool: pool.clone(), added: Default::default() };
     serve(version("sqlx"), |name| Bare { requests: rows(), name }).await
 }

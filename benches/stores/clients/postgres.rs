@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sqlx::{Executor, PgConnection};
+use sqlx::PgConnection;
 
 use super::bare::{Bare, Requests};
 use super::pool::{Borrowed, Pool};
@@ -10,8 +10,6 @@ use super::version;
 use crate::worker::{Lock, Result, serve};
 
 const HOLDER: &str = "0123456789abcdef0123456789abcdef";
-const TABLE: &str = "create table if not exists bare (name text collate \"C\" primary key, holder text,
-    token bigint not null, expires_at timestamptz not null, unique (name, token)) with (fillfactor = 70)";
 const UPSERT: &str = "insert into bare (name, holder, token, expires_at)
     values ($1, $2, 1, clock_timestamp() + interval '60 s')
     on conflict (name) do update set holder = excluded.holder, token = bare.token + 1, expires_at = excluded.expires_at
@@ -22,7 +20,6 @@ const UNLOCK: &str = "select pg_advisory_unlock(hashtextextended($1, 0))";
 
 pub(super) async fn work_bare(url: &str) -> Result<()> {
     let pool = Pool::<PgConnection>::new(url);
-    pool.borrow().await?.connection().execute(TABLE).await?;
     serve(version("sqlx"), |name| Bare { requests: pool.clone(), name }).await
 }
 

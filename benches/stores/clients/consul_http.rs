@@ -6,22 +6,20 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-/// Bare requests to one agent, over connections that stay open, and not more than the agent takes
-/// from two processes.
-#[derive(Debug)]
-pub struct ConsulHttp {
+/// A pool of connections to one agent.
+pub(super) struct ConsulHttp {
     address: String,
     permits: Semaphore,
     idle: Mutex<Vec<BufReader<TcpStream>>>,
 }
 
 impl ConsulHttp {
-    pub fn new(address: &str) -> ConsulHttp {
+    pub(super) fn new(address: &str) -> ConsulHttp {
         ConsulHttp { address: address.to_owned(), permits: Semaphore::new(90), idle: Mutex::default() }
     }
 
     /// Sends a request; the body of the answer.
-    pub async fn call(&self, method: &str, path: &str, body: &str) -> std::io::Result<String> {
+    pub(super) async fn call(&self, method: &str, path: &str, body: &str) -> std::io::Result<String> {
         let _permit = self.permits.acquire().await.map_err(std::io::Error::other)?;
         let idle = self.idle.lock().expect("nobody panics while it has this").pop();
         let mut connection = match idle {
@@ -52,7 +50,7 @@ impl ConsulHttp {
     }
 
     /// Opens a session with this TTL in seconds; its id.
-    pub async fn open_session(&self, ttl: u64) -> std::io::Result<String> {
+    pub(super) async fn open_session(&self, ttl: u64) -> std::io::Result<String> {
         let session = format!(r#"{{"TTL":"{ttl}s","LockDelay":"0s","Behavior":"delete"}}"#);
         let opened = self.call("PUT", "/v1/session/create", &session).await?;
         opened.split('"').nth(3).map(str::to_owned).ok_or_else(|| std::io::Error::other(opened.clone()))
