@@ -1,6 +1,7 @@
 //! [`ConsulDriver`]: opens `consul:` and `consuls:`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
@@ -32,20 +33,33 @@ impl Driver for ConsulDriver {
     }
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        let config = ConsulConfig::from_url(url)?;
-        let mut environment = Environment::new(|name: &str| std::env::var(name).ok());
-        let connected = async { ConsulStore::connect(environment.apply(config.clone())?, clock).await };
-        let error = match connected.await {
-            Ok(store) => return Ok(Arc::new(store)),
-            Err(error) => error,
-        };
-        // The variables may be meant for another cluster, and earlier versions did not read them.
-        if environment.may_have_caused(&error)
-            && let Ok(store) = ConsulStore::connect(config, clock).await
-        {
-            environment.warn_unused(&error);
-            return Ok(Arc::new(store));
-        }
-        Err(environment.explain(error))
+        Ok(Arc::new(connect(url, clock).await?))
     }
+
+    /// Deletes the queue keys of dead waiters, whose age does not depend on `idle`.
+    async fn prune(&self, url: &StoreUrl, _idle: Option<Duration>) -> Result<Option<u64>> {
+        // Pruning never failed or counted anything on Consul in earlier versions, and scripts may rely on that.
+        let pruned = async { connect(url, &Clock::system()).await?.prune().await };
+        let deleted =
+            pruned.await.inspect_err(|error| tracing::warn!("the keys of dead waiters were not pruned: {error}"));
+        Ok(deleted.ok().filter(|deleted| *deleted > 0))
+    }
+}
+
+async fn connect(url: &StoreUrl, clock: &Clock) -> Result<ConsulStore> {
+    let config = ConsulConfig::from_url(url)?;
+    let mut environment = Environment::new(|name: &str| std::env::var(name).ok());
+    let connected = async { ConsulStore::connect(environment.apply(config.clone())?, clock).await };
+    let error = match connected.await {
+        Ok(store) => return Ok(store),
+        Err(error) => error,
+    };
+    // The variables may be meant for another cluster, and earlier versions did not read them.
+    if environment.may_have_caused(&error)
+        && let Ok(store) = ConsulStore::connect(config, clock).await
+    {
+        environment.warn_unused(&error);
+        return Ok(store);
+    }
+    Err(environment.explain(error))
 }

@@ -35,7 +35,7 @@
 //! - After a holder crashes, Consul ends its session in one to two TTLs, then keeps its locks blocked for
 //!   another TTL (at most 60 seconds).
 //! - Read locks are not supported, because a Consul transaction cannot check that a set of keys is empty.
-//! - Waiters are notified. Those for permits are served in order, and those for locks are not.
+//! - Waiters are served in order, but Consul's own clients can overtake them.
 //! - Consul 1.14 or later is required.
 
 mod admin;

@@ -12,7 +12,7 @@ use lock_core::{
 };
 
 use crate::admin::guarantees::Facts;
-use crate::admin::{break_lock, diagnose, init, inspect, list};
+use crate::admin::{break_lock, diagnose, init, inspect, list, waiters};
 use crate::config::ConsulConfig;
 use crate::fence::FenceCondition;
 use crate::protocol::{Context, acquire, publish, release, renew, runs, wait};
@@ -64,6 +64,10 @@ impl ConsulStore {
     pub async fn fence_condition(&self, name: &LockName, holder: Holder) -> Result<Option<FenceCondition>> {
         inspect::fence_condition(&self.cx, name, holder).await
     }
+
+    pub(crate) async fn prune(&self) -> Result<u64> {
+        waiters::prune(&self.cx).await
+    }
 }
 
 #[async_trait]
@@ -112,11 +116,18 @@ impl LockStore for ConsulStore {
         inspect::inspect(&self.cx, name, space).await
     }
 
+    async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        waiters::list(&self.cx, name, space).await
+    }
+
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         list::list(&self.cx, space, after, limit).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
+        if seen.waiting {
+            return waiters::evict(&self.cx, name, seen).await;
+        }
         break_lock::evict(&self.cx, name, seen, mode).await
     }
 

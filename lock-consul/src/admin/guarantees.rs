@@ -23,7 +23,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The guarantees of this many voters if every fact holds.
 pub(crate) fn at_best(voters: usize) -> Guarantees {
     let offers = Offers::of(&[Offer::Permits, Offer::Publish, Offer::Linger]);
-    Guarantees::of_consensus(voters).waiting(WaitStyle::Notified).offers(offers).run_records(true).limits(HOLD_LIMITS)
+    Guarantees::of_consensus(voters).waiting(WaitStyle::Queued).offers(offers).run_records(true).limits(HOLD_LIMITS)
 }
 
 /// The results of the probes.

@@ -29,6 +29,8 @@ pub(crate) async fn connect(config: &ConsulConfig, clock: &Clock) -> Result<(Con
     let ttl_range = match ttl_range {
         // A client agent opens no sessions in another datacenter, but locks can be inspected through it.
         Err(error) if error.kind() == ErrorKind::InvalidConfig => TtlRange::DEFAULT,
+        // A read-only token opens no sessions either.
+        Err(error) if error.kind() == ErrorKind::Denied && !may_withdraw => TtlRange::DEFAULT,
         range => range?,
     };
     Ok((Context::new(client, clock, mark, ttl_range, facts.leaving.holds(), may_withdraw), facts))

@@ -15,8 +15,8 @@ use super::{CallKind, Client};
 use crate::error::is_rejection;
 use crate::layout::kv::{KvOp, MAX_TXN_BYTES, MAX_TXN_OPS, Pair, TxnError, TxnOutcome};
 
-/// A request for a free lock has four operations.
-const MAX_BATCH_ENTRIES: usize = MAX_TXN_OPS / 4;
+/// A request for a free lock has five operations.
+const MAX_BATCH_ENTRIES: usize = MAX_TXN_OPS / 5;
 /// Transactions are batched once this many calls are in flight.
 const TARGET_IN_FLIGHT: usize = 8;
 const MAX_IN_FLIGHT: usize = 16;

@@ -56,9 +56,9 @@ impl Client {
     }
 
     /// Reads a key, and in the same transaction the keys with this prefix that the token may read.
-    pub(crate) async fn read_with_tree(&self, key: &str, prefix: &str) -> Result<(Pair, Vec<Pair>)> {
+    pub(crate) async fn read_with_tree(&self, kind: CallKind, key: &str, prefix: &str) -> Result<(Pair, Vec<Pair>)> {
         let ops = [KvOp::get(key), KvOp::get_tree(prefix)];
-        let mut pairs = self.read_ops(CallKind::Request, "reading keys", &ops).await?.into_iter();
+        let mut pairs = self.read_ops(kind, "reading keys", &ops).await?.into_iter();
         let first = pairs.next().filter(|pair| pair.key == key).ok_or_else(|| self.explain_denial(unreadable()))?;
         Ok((first, pairs.collect()))
     }

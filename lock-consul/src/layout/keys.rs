@@ -11,6 +11,7 @@ use lock_core::{LockName, Space};
 
 /// As in Consul's own client.
 const SEMAPHORE_SUFFIX: &str = "/.lock";
+const QUEUE_FOLDER: &str = "/%waiting/";
 
 pub(crate) struct Keys {
     pub(crate) prefix: String,
@@ -34,8 +35,12 @@ impl Keys {
     }
 
     /// It is below the name, so that a token that may take the permits may also wait for them.
-    pub(crate) fn queue_prefix(&self, name: &LockName) -> String {
-        self.lock_key(name) + "/%waiting/"
+    pub(crate) fn queue_prefix(&self, name: &LockName, space: Space) -> String {
+        self.lock_key(name) + QUEUE_FOLDER + if space == Space::Permits { "permits/" } else { "lock/" }
+    }
+
+    pub(crate) fn is_in_queue(&self, key: &str) -> bool {
+        key.split_once(QUEUE_FOLDER).is_some_and(|(lock_key, _)| self.name_of_lock(lock_key).is_some())
     }
 
     /// The key that changes whenever the name is acquired or released.

@@ -94,6 +94,11 @@ impl KvOp {
         KvOp::new("delete", key)
     }
 
+    /// Deletes the key. Fails if it exists and was last changed at another index.
+    pub(crate) fn delete_if(key: &str, index: u64) -> KvOp {
+        KvOp { index: Some(index), ..KvOp::new("delete-cas", key) }
+    }
+
     /// Upper bound of its size in a transaction, in bytes.
     pub(crate) fn max_bytes(&self) -> usize {
         // The names of its fields and its numbers; a byte of the key has up to six in JSON.

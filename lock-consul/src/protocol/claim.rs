@@ -1,15 +1,16 @@
 //! The store's state for one claim.
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
+use lock_core::Claim;
+use lock_core::internal::QueuePoll;
 use lock_core::kit::locked;
-use lock_core::{Claim, runtime};
-use tokio::sync::RwLock;
+use tokio::time::Instant;
 
-use super::Context;
 use super::session::SharedSession;
-use crate::client::{CallKind, Client};
-use crate::layout::kv::{KvOp, Pair};
+use crate::layout::kv::Pair;
+use crate::layout::queue::Position;
 use crate::layout::record::holder_in;
 
 #[derive(Default)]
@@ -27,44 +28,34 @@ pub(super) struct ClaimState {
     pub(super) withdrawal: Option<u64>,
     /// The claim is being released, so a missing key is not a loss.
     pub(super) is_released: bool,
-    pub(super) place: Option<Box<Place>>,
-    /// The key of the queue entry that it waits for.
-    pub(super) predecessor: Option<String>,
+    /// The ACL token may not write the queue, so the claim competes like one of Consul's own clients.
+    pub(super) ignores_queue: bool,
+    pub(super) may_have_ticket: bool,
+    pub(super) position: Option<Position>,
+    pub(super) follows: Option<Follows>,
+    pub(super) poll: QueuePoll,
+    pub(super) stall: Option<Stall>,
+    /// When it was granted, if it had to wait.
+    pub(super) served_at: Option<Instant>,
+    /// Its release has seen a queue.
+    pub(super) has_waiters: bool,
 }
 
-/// A claim's queue entry, which is removed on drop: the core does not release a waiter that an exclusive holder
-/// refused.
-pub(super) struct Place {
-    /// As the claim last wrote it.
-    pub(super) entry: Option<Pair>,
-    client: Arc<Client>,
-    leaving: Arc<RwLock<()>>,
+/// The ticket that a waiter watches.
+#[derive(Clone)]
+pub(super) struct Follows {
+    pub(super) key: String,
+    /// How long it sleeps instead if too many others are watching.
+    pub(super) pause: Duration,
 }
 
-impl Place {
-    pub(super) fn new(cx: &Context) -> Box<Place> {
-        Box::new(Place { entry: None, client: cx.client.clone(), leaving: cx.leaving.clone() })
-    }
-
-    /// Removes the entry, unless another claim of this handle has written it since. If that fails, it lapses.
-    pub(super) fn leave(&mut self) -> Option<impl Future<Output = ()> + use<>> {
-        let (entry, client, leaving) = (self.entry.take()?, self.client.clone(), self.leaving.clone().try_read_owned());
-        Some(async move {
-            let ops = [KvOp::check_index(&entry.key, entry.modify_index), KvOp::delete(&entry.key)];
-            drop(client.transact(CallKind::Release, "leaving a queue", &ops, true).await);
-            drop(leaving);
-        })
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        if let Some(leave) = self.leave()
-            && let Ok(background) = runtime::background()
-        {
-            background.spawn(leave);
-        }
-    }
+/// A first waiter that could take its turn, and has not.
+pub(super) struct Stall {
+    /// The modify index of its ticket.
+    pub(super) index: u64,
+    pub(super) seen: Instant,
+    /// How long the ticket had been called by then.
+    pub(super) before: Duration,
 }
 
 /// The session that carries a claim.

@@ -66,6 +66,14 @@ impl<'a> Holders<'a> {
         }
     }
 
+    /// True if there is room for new holders with these limits.
+    pub(super) fn admit(&self, limits: &[u32]) -> bool {
+        match self.space {
+            Space::Locks => !self.main.is_held() && limits.len() == 1,
+            Space::Permits => self.semaphore.admits(limits),
+        }
+    }
+
     /// Like [`keys`](Holders::keys), but a permit's key is not mistaken for a lock.
     pub(crate) fn listed(&self) -> Vec<&Pair> {
         if self.space == Space::Locks && self.main.flags == SEMAPHORE_FLAGS { Vec::new() } else { self.keys() }

@@ -18,8 +18,8 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use lock_core::kit::{Sessions, locked};
-use lock_core::{Clock, Effect, Error, ErrorKind, FencingToken, LossReason, Realm, Result, random};
-use tokio::sync::RwLock;
+use lock_core::{Clock, Effect, Error, ErrorKind, FencingToken, LossReason, Realm, Result};
+use tokio::sync::Semaphore;
 
 use self::realm::RealmMark;
 use self::session::SharedSession;
@@ -43,10 +43,8 @@ pub(crate) struct Context {
     pub(crate) sessions: Sessions<Context>,
     /// The shared sessions, for closing.
     opened: Mutex<Vec<Weak<SharedSession>>>,
-    /// Names this handle's queue entries.
-    id: String,
-    /// Each background removal of a queue entry holds a read lock, so that closing can wait for them.
-    leaving: Arc<RwLock<()>>,
+    /// Limits the waiters that watch a ticket, so that blocking queries are left for those that watch a lock.
+    followers: Semaphore,
     clock: Clock,
     /// These are repeatable: a late copy fails because it was withdrawn, or its dedicated session has ended.
     takes: Batches,
@@ -86,8 +84,7 @@ impl Context {
             ttl_range: if has_node { ttl_range } else { TtlRange { longest: MAX_LOCK_DELAY, ..ttl_range } },
             sessions: Sessions::new(),
             opened: Mutex::default(),
-            id: random::hex128(),
-            leaving: Arc::default(),
+            followers: Semaphore::new(queue::MAX_FOLLOWERS),
             clock: clock.clone(),
             takes: Batches::new(client.clone(), CallKind::Request, ACQUIRING, true),
             releases: Batches::new(client.clone(), CallKind::Release, "releasing", false),

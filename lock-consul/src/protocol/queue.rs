@@ -1,45 +1,214 @@
-//! Reading and joining the queue for permits.
+//! Joining and leaving a queue, and getting past waiters that are gone.
 //!
-//! A handle has one entry per semaphore, because the core orders its waiters and lets only the first one ask again.
+//! Waiters prove that they are alive only when the queue stalls. Whoever finds that the first waiter does not take
+//! its turn *calls* its ticket. Live waiters *answer* by rewriting theirs, and two seconds after the call the others
+//! are *swept*, all at once. A slow waiter whose ticket was swept restores it at its old place.
 
 use std::time::Duration;
 
-use lock_core::{Claim, Contention, Result, Space};
+use lock_core::internal::{QueuePoll, evicted_waiter};
+use lock_core::{Claim, Contention, ErrorKind, PollInterval, Result, Space};
+use tokio::time::Instant;
 
 use super::Context;
-use super::claim::{Place, state};
+use super::claim::{Follows, Stall, state};
 use super::holders::Holders;
 use crate::client::CallKind;
-use crate::layout::queue::{Entry, Queue};
+use crate::layout::kv::{KvOp, TxnOutcome};
+use crate::layout::queue::{Position, Queue, Ticket, flag_key, ticket_key};
 
-/// A waiter asks at least this often, to refresh its entry and to notice the end of a holder's session.
+/// A waiter with up to this many others ahead watches its predecessor. Those further back poll.
+pub(super) const MAX_FOLLOWERS: usize = 4;
+/// The bounds of the pause between polls, for each waiter ahead.
+const POLL_INTERVAL: PollInterval = PollInterval::new(Duration::from_millis(10), Duration::from_millis(200));
+/// A waiter reads at least this often, so that it answers a call in time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// With this many ahead it reads half as often, and may have to restore its ticket after a sweep.
+const FAR_BACK: usize = 20;
+/// The first waiter of a lock has to read only to notice an eviction.
+const FIRST_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// A shorter stall is an ordinary handover, and is neither called nor answered.
+const HANDOVER_TIME: Duration = Duration::from_millis(400);
+/// A holder that waited and releases within this time leaves the call to the waiters, which saves a busy lock a write.
+const BUSY_HOLD_TIME: Duration = Duration::from_secs(1);
 
-/// Reads a semaphore's queue in the same transaction as its document.
-pub(super) async fn read<'a>(cx: &'a Context, claim: &'a Claim) -> Result<(Holders<'a>, Queue)> {
-    let (name, prefix) = (claim.name(), cx.keys.queue_prefix(claim.name()));
-    let (document, entries) = cx.client.read_with_tree(&cx.keys.semaphore_key(name), &prefix).await?;
-    let queue = Queue::parse(entries, claim.queues().then(|| prefix + &cx.id));
-    let holders = Holders::of(cx, CallKind::Request, name, Space::Permits, document).await?;
-    Ok((holders.without_ended_holds().await?, queue))
+fn prefix(cx: &Context, claim: &Claim) -> String {
+    cx.keys.queue_prefix(claim.name(), claim.share().space())
 }
 
-/// Creates or refreshes the entry of a refused claim, if it waits, and tells it what to wait for.
-pub(super) async fn join(cx: &Context, claim: &Claim, queue: &Queue, mut held: Contention) -> Contention {
-    // Nobody can go before its predecessor, so a release needs to wake only the first waiter.
-    let predecessor = queue.ahead().last().map(|(pair, _)| pair);
-    state(claim).predecessor = predecessor.map(|pair| pair.key.clone());
-    held.version = predecessor.map_or(held.version, |pair| pair.modify_index);
-    held.retry_after = held.retry_after.min(RETRY_INTERVAL).min(queue.next_lapse().unwrap_or(Duration::MAX));
-    let is_fresh = queue.is_own_fresh() && state(claim).place.is_some();
-    let Some(key) = queue.own.as_ref().filter(|_| !is_fresh) else { return held };
-    let ops = [Entry::write(key, claim.share().limit())];
-    match cx.client.transact(CallKind::Request, "joining a queue", &ops, true).await {
-        Ok(outcome) => {
-            let entry = outcome.ok().and_then(|mut pairs| pairs.pop());
-            state(claim).place.get_or_insert_with(|| Place::new(cx)).entry = entry;
-        }
-        Err(error) => tracing::debug!(%error, "waiting for a permit without a place in the queue"),
+/// The key that exists while the claim's lock has waiters; `None` if the claim ignores them.
+pub(super) fn flag(cx: &Context, claim: &Claim) -> Option<String> {
+    (!state(claim).ignores_queue).then(|| flag_key(&prefix(cx, claim)))
+}
+
+/// Reads a name's queue in the same transaction as its main key.
+pub(super) async fn read<'a>(cx: &'a Context, kind: CallKind, claim: &'a Claim) -> Result<(Holders<'a>, Queue)> {
+    let (name, space, prefix) = (claim.name(), claim.share().space(), prefix(cx, claim));
+    let (main, pairs) = cx.client.read_with_tree(kind, &cx.keys.main_key(name, space), &prefix).await?;
+    let queue = if state(claim).ignores_queue { Queue::default() } else { Queue::parse(prefix, pairs) };
+    Ok((Holders::of(cx, kind, name, space, main).await?, queue))
+}
+
+/// True if the claim may be granted. The waiters ahead count as holders, so it never takes what one of them needs.
+///
+/// Fails if the claim was evicted.
+pub(super) fn admits(claim: &Claim, holders: &Holders<'_>, queue: &Queue) -> Result<bool> {
+    if queue.ticket_of(claim.holder()).is_some_and(Ticket::is_evicted) {
+        return Err(evicted_waiter(claim.name()));
     }
-    held
+    let ahead = queue.ahead_of(position(claim, queue));
+    let limits: Vec<_> = ahead.into_iter().map(Ticket::limit).chain([claim.share().limit()]).collect();
+    Ok(holders.admit(&limits))
+}
+
+fn position(claim: &Claim, queue: &Queue) -> Option<Position> {
+    let mut state = state(claim);
+    state.position = queue.ticket_of(claim.holder()).map(|own| own.position).or(state.position);
+    state.position
+}
+
+/// Completes the answer to a refused claim, and gives it a ticket if it waits. Returns `None` after a sweep, when the
+/// caller should read again.
+pub(super) async fn refuse(
+    cx: &Context,
+    claim: &Claim,
+    holders: &Holders<'_>,
+    queue: &Queue,
+    mut held: Contention,
+) -> Result<Option<Contention>> {
+    let position = position(claim, queue);
+    let (ahead, own) = (queue.ahead_of(position), queue.ticket_of(claim.holder()));
+    if holders.admit(&[claim.share().limit()])
+        && let Some(obstacle) = ahead.iter().min_by_key(|ticket| ticket.limit())
+    {
+        held.by = obstacle.describe();
+    }
+    let mut must_write = own.is_none_or(Ticket::needs_rewrite);
+    let stalled = ahead.first().copied().filter(|first| holders.admit(&[first.limit()]));
+    if let Some((first, time)) = stalled.zip(note_stall(claim, stalled)) {
+        let (is_called, grace) = (first.called_for().is_some(), Contention::entry_ttl(claim.name()));
+        if is_called && time >= grace {
+            _ = write(cx, "passing waiters", &queue.sweep(first, claim.holder())).await?;
+            return Ok(None);
+        }
+        if is_called {
+            must_write |= time >= HANDOVER_TIME && own.is_some_and(|own| own.index < first.index);
+        } else if time >= HANDOVER_TIME || !claim.queues() {
+            _ = write(cx, "calling a waiter", &[first.call()]).await?;
+        }
+        // Those who poll see many ordinary handovers, and must not hurry for each.
+        if is_called || time >= HANDOVER_TIME || ahead.len() <= MAX_FOLLOWERS {
+            let next_step = if is_called && time >= HANDOVER_TIME { grace } else { HANDOVER_TIME };
+            held.retry_after = held.retry_after.min(next_step.saturating_sub(time));
+        }
+    }
+    if !claim.queues() {
+        return Ok(Some(held));
+    }
+    plan_wait(claim, &ahead, &mut held);
+    if !state(claim).ignores_queue {
+        held.by.ahead = u32::try_from(holders.keys().len() + ahead.len()).ok();
+        if must_write && !write_ticket(cx, claim, queue, position).await? {
+            held.retry_after = held.retry_after.min(RETRY_INTERVAL);
+        }
+    }
+    Ok(Some(held))
+}
+
+/// Returns for how long the `stalled` ticket has not taken its turn, or since when it is called.
+fn note_stall(claim: &Claim, stalled: Option<&Ticket>) -> Option<Duration> {
+    let mut state = state(claim);
+    state.stall.take_if(|stall| stalled.is_none_or(|first| first.index != stall.index));
+    let first = stalled?;
+    // A newcomer has only the wall clock. A waiter sees every stall, so a wrong clock must not make it sweep at once.
+    let trusted = if state.position.is_some() { RETRY_INTERVAL } else { Duration::MAX };
+    let before = first.called_for().unwrap_or_default().min(trusted);
+    let stall = state.stall.get_or_insert(Stall { index: first.index, seen: Instant::now(), before });
+    Some(stall.before.saturating_add(stall.seen.elapsed()))
+}
+
+/// Chooses what the waiter watches, and when it reads again.
+fn plan_wait(claim: &Claim, ahead: &[&Ticket], held: &mut Contention) {
+    let mut state = state(claim);
+    let count = u32::try_from(ahead.len()).unwrap_or(u32::MAX);
+    let pause = state.poll.next_pause(count, POLL_INTERVAL);
+    state.follows = None;
+    let retry_after = match ahead.last() {
+        None if claim.share().space() == Space::Locks => FIRST_RETRY_INTERVAL,
+        // The end of a permit's session does not change the semaphore's document.
+        None => RETRY_INTERVAL,
+        Some(predecessor) if ahead.len() <= MAX_FOLLOWERS => {
+            held.version = predecessor.index;
+            state.follows = Some(Follows { key: predecessor.key.clone(), pause });
+            RETRY_INTERVAL
+        }
+        Some(_) => {
+            held.version = 0;
+            pause.min(if ahead.len() < FAR_BACK { RETRY_INTERVAL } else { RETRY_INTERVAL * 2 })
+        }
+    };
+    (held.retry_after, held.has_leased_entry) = (held.retry_after.min(retry_after), true);
+}
+
+/// Returns false if the ticket may not have been written. The claim then waits without it until its next request.
+async fn write_ticket(cx: &Context, claim: &Claim, queue: &Queue, position: Option<Position>) -> Result<bool> {
+    let had_ticket = std::mem::replace(&mut state(claim).may_have_ticket, true);
+    match write(cx, "joining a queue", &queue.write(claim, position)).await {
+        Ok(Ok(pairs)) => {
+            state(claim).position = position.or_else(|| pairs.first().map(Position::of_new));
+            Ok(true)
+        }
+        Ok(Err(_)) => Ok(false),
+        Err(error) if error.kind() == ErrorKind::Denied => {
+            state(claim).may_have_ticket = had_ticket;
+            Err(error)
+        }
+        Err(error) => {
+            tracing::debug!(%error, "waiting without a place in the queue");
+            Ok(false)
+        }
+    }
+}
+
+/// Every write is conditional on the snapshot, so a late copy changes nothing or leaves a ticket that is swept.
+async fn write(cx: &Context, action: &'static str, ops: &[KvOp]) -> Result<TxnOutcome> {
+    cx.client.transact(CallKind::Request, action, ops, true).await
+}
+
+/// Forgets the ticket of a claim that was granted, which has removed it.
+pub(super) fn note_grant(claim: &Claim) {
+    let mut state = state(claim);
+    if std::mem::take(&mut state.may_have_ticket) {
+        state.served_at = Some(Instant::now());
+    }
+    (state.position, state.stall, state.follows, state.poll) = (None, None, None, QueuePoll::default());
+}
+
+/// Removes the claim's ticket. If that fails, the ticket is swept when its turn comes.
+pub(super) async fn leave(cx: &Context, claim: &Claim) {
+    let (prefix, stall) = (prefix(cx, claim), state(claim).stall.take());
+    let transact = async |ops: &[KvOp]| cx.client.transact(CallKind::Release, "leaving a queue", ops, true).await;
+    let ops = [KvOp::delete(&ticket_key(&prefix, claim.holder())), KvOp::get_tree(&prefix)];
+    let Ok(Ok(pairs)) = transact(&ops).await else { return };
+    let queue = Queue::parse(prefix, pairs);
+    let mut ops = queue.removals(claim.holder());
+    // Otherwise, callers with short waits would never get past a dead waiter.
+    let is_stalled = |first: &&Ticket| stall.as_ref().is_some_and(|stall| stall.index == first.index);
+    ops.extend(queue.waiting().next().filter(is_stalled).filter(|it| it.called_for().is_none()).map(Ticket::call));
+    if !ops.is_empty() {
+        drop(transact(&ops).await);
+    }
+    let mut state = state(claim);
+    (state.may_have_ticket, state.position) = (false, None);
+}
+
+/// Calls the first waiter after a release, so that a later try can tell at once that it is dead.
+pub(super) async fn call_first(cx: &Context, claim: &Claim) {
+    if state(claim).served_at.is_some_and(|served| served.elapsed() < BUSY_HOLD_TIME) {
+        return;
+    }
+    let Ok((holders, queue)) = read(cx, CallKind::Release, claim).await else { return };
+    let is_due = |first: &&Ticket| first.called_for().is_none() && holders.admit(&[first.limit()]);
+    let Some(call) = queue.waiting().next().filter(is_due).map(Ticket::call) else { return };
+    drop(cx.client.transact(CallKind::Release, "calling a waiter", &[call], true).await);
 }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use lock_core::{Claim, Error, ErrorKind, ReleaseOutcome, Result, Space};
 
-use super::Context;
 use super::acquire::carrier::withdraw;
 use super::acquire::permit::Races;
 use super::claim::{Carrier, carrier_of, state};
 use super::hold::{end_later, open_hold};
 use super::holders::Holders;
+use super::{Context, queue};
 use crate::client::CallKind;
 use crate::layout::kv::KvOp;
 use crate::layout::record::Blocker;
@@ -21,9 +21,9 @@ const MAX_PERMIT_ATTEMPTS: usize = 8;
 
 pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
     state(claim).is_released = true;
-    let leave = state(claim).place.take().and_then(|mut place| place.leave());
-    if let Some(leave) = leave {
-        Box::pin(leave).await;
+    let may_have_ticket = state(claim).may_have_ticket;
+    if may_have_ticket {
+        Box::pin(queue::leave(cx, claim)).await;
     }
     let Some(carrier) = carrier_of(claim) else { return Ok(ReleaseOutcome::NotHeld) };
     if state(claim).is_in_flight {
@@ -51,6 +51,10 @@ pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Re
     if let Carrier::Dedicated(id) = &carrier {
         cx.client.destroy_session(id).await;
     }
+    let has_waiters = std::mem::take(&mut state(claim).has_waiters);
+    if was_held && has_waiters && !has_hold {
+        Box::pin(queue::call_first(cx, claim)).await;
+    }
     Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
 }
 
@@ -64,7 +68,7 @@ async fn release_lock<'a>(
     let (key, held) = (cx.keys.lock_key(claim.name()), state(claim).held);
     match held {
         None if !state(claim).may_be_written && !claim.is_in_doubt() => return Ok(false),
-        Some(index) if blocker().is_none() && cx.delete(&key, index).await? => return Ok(true),
+        Some(index) if blocker().is_none() && delete_lock(cx, claim, &key, index).await? => return Ok(true),
         _ => {}
     }
     // The index is unknown, or a value was published since.
@@ -72,7 +76,7 @@ async fn release_lock<'a>(
         let holders = Holders::read(cx, CallKind::Release, claim.name(), Space::Locks).await?;
         let is_released = match blocker() {
             _ if !carrier.holds(claim, &holders.main) => return Ok(false),
-            None => cx.delete(&key, holders.main.modify_index).await?,
+            None => delete_lock(cx, claim, &key, holders.main.modify_index).await?,
             blocker => holders.replace(&holders.main, blocker).await?.is_some(),
         };
         if is_released {
@@ -81,6 +85,16 @@ async fn release_lock<'a>(
     }
     let text = format!("releasing \"{}\" failed: its key keeps changing; try again", claim.name());
     Err(Error::refused(ErrorKind::Unavailable, text))
+}
+
+/// Deletes the key if it was last changed at this index, and notes whether anyone waits for it.
+async fn delete_lock(cx: &Context, claim: &Claim, key: &str, index: u64) -> Result<bool> {
+    let flag = queue::flag(cx, claim);
+    let mut ops = vec![KvOp::check_index(key, index), KvOp::delete(key)];
+    ops.extend(flag.as_deref().map(KvOp::get));
+    let Ok(pairs) = cx.releases.transact(&ops).await? else { return Ok(false) };
+    state(claim).has_waiters = pairs.iter().any(|pair| Some(&pair.key) == flag.as_ref() && pair.exists());
+    Ok(true)
 }
 
 /// Returns false if the claim has no permit.
@@ -94,7 +108,8 @@ async fn release_permit<'a>(
     // A blocker counts only if the document lists it.
     while attempts < MAX_PERMIT_ATTEMPTS || blocker().is_some() {
         attempts += 1;
-        let holders = Holders::read(cx, CallKind::Release, claim.name(), Space::Permits).await?;
+        let (holders, waiters) = queue::read(cx, CallKind::Release, claim).await?;
+        state(claim).has_waiters = waiters.waiting().next().is_some();
         let Some(own) = holders.keys().into_iter().find(|pair| carrier.holds(claim, pair)) else { return Ok(false) };
         if holders.replace(own, blocker()).await?.is_some() {
             return Ok(true);

@@ -47,10 +47,8 @@ async fn read_locks(cx: &Context, session: &str, keys: &[String]) -> Result<Hash
     Ok(pairs.filter_map(|pair| holder_in(&pair).map(|holder| ((pair.key, holder), pair.modify_index))).collect())
 }
 
-/// Waits until abandoned queue entries are removed, and destroys the shared sessions that have no claims and no
-/// locks. Consul would keep them for two TTLs.
+/// Destroys the shared sessions that have no claims and no locks. Consul would keep them for two TTLs.
 pub(crate) async fn close(cx: &Context) {
-    drop(cx.leaving.write().await);
     let opened: Vec<_> = locked(&cx.opened).iter().filter_map(Weak::upgrade).collect();
     let destroy = |shared: Arc<SharedSession>| async move {
         if shared.end_if_unused() && read_locks(cx, &shared.id, &shared.keys()).await.is_ok_and(|l| l.is_empty()) {

@@ -10,7 +10,7 @@ use super::holders::Holders;
 use crate::client::SeenKey;
 use crate::layout::record::{Hold, hold_in};
 
-/// The agent that runs a blocking query may hang. Waiters for permits ask more often.
+/// The agent that runs a blocking query may hang. Queued waiters ask more often.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The end of a lock-delay notifies nobody.
 const DELAY_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,10 +35,20 @@ pub(super) fn delayed() -> Contention {
 
 pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Result<()> {
     if held.version == 0 {
-        // There is no key to watch, such as during a lock-delay.
+        // There is no key to watch, such as during a lock-delay or far back in the queue.
         return std::future::pending().await;
     }
-    let key = state(claim).predecessor.clone().unwrap_or_else(|| cx.keys.main_key(claim.name(), claim.share().space()));
+    let follows = state(claim).follows.clone();
+    let (key, _permit) = match follows {
+        None => (cx.keys.main_key(claim.name(), claim.share().space()), None),
+        Some(follows) => {
+            let Ok(permit) = cx.followers.try_acquire() else {
+                tokio::time::sleep(follows.pause).await;
+                return Ok(());
+            };
+            (follows.key, Some(permit))
+        }
+    };
     let seen = SeenKey { key, modify_index: held.version, query_index: held.version };
     cx.client.wait_for_change(seen, held.retry_after).await
 }

@@ -23,3 +23,4 @@ mod privileges;
 mod refusals;
 mod relay;
 mod stale_leader;
+mod waiters;

@@ -7,8 +7,8 @@ use lock_core::{Attempt, Claim, Error, Lease, Result, Retention, Space};
 
 use crate::layout::kv::{KvOp, Pair};
 use crate::layout::record::encode_claim;
-use crate::protocol::Context;
 use crate::protocol::claim::{Carrier, carrier_of, state};
+use crate::protocol::{Context, queue};
 
 /// A published value leaves no room in the key for the record that tells claims apart.
 pub(super) fn needs_dedicated(cx: &Context, claim: &Claim) -> bool {
@@ -77,12 +77,9 @@ pub(super) fn created<'a>(pairs: &'a [Pair], key: &str) -> Result<&'a Pair> {
 /// Records that the claim holds this key, and returns its lease.
 pub(super) fn granted(cx: &Context, claim: &Claim, carrier: &Carrier, pair: &Pair) -> Attempt {
     let kept_alive = (!claim.is_fixed()).then(|| cx.client.keep_alive());
+    queue::note_grant(claim);
     let mut state = state(claim);
     (state.held, state.kept_alive) = (Some(pair.modify_index), kept_alive);
-    if let Some(mut place) = state.place.take() {
-        // The grant has removed it.
-        place.entry = None;
-    }
     // Consul answers once a majority has the write on disk.
     let (token, retention) = (cx.token(pair.create_index), Retention::Complete);
     Attempt::Granted(match carrier {

@@ -4,65 +4,93 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Contention, Error, HeldBy, Result, Space};
+use lock_core::{Attempt, Claim, Contention, Error, HeldBy, Result};
 
 use super::carrier::{self, created, granted};
+use crate::client::CallKind;
 use crate::error::not_a_lock;
 use crate::layout::kv::{KvOp, LOCK_FLAGS, Pair};
 use crate::layout::record::{encode_claim, holder_in};
 use crate::protocol::claim::{Carrier, carrier_of, state};
-use crate::protocol::holders::Holders;
 use crate::protocol::wait::{delayed, held};
-use crate::protocol::{Context, Refusal};
+use crate::protocol::{Context, Refusal, queue};
 
-/// The retry interval after two lost races.
+/// The most reads of one request. Each follows a lost race or a sweep.
+const MAX_READS: usize = 4;
+/// The retry interval after that.
 const RACE_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns `None` if the claim's session has ended.
 pub(super) async fn request(cx: &Arc<Context>, claim: &Claim) -> Result<Option<Attempt>> {
-    let read = || Box::pin(Holders::current(cx, claim.name(), Space::Locks));
-    let mut seen = Pair::default();
-    if carrier::needs_dedicated(cx, claim) && carrier_of(claim).is_none() {
-        // Reads before opening a session, so that a request for a held lock writes nothing.
-        let holders = read().await?;
-        if holders.main.is_held() {
-            return Ok(Some(Attempt::Held(held(&holders).await?)));
-        }
-        seen = holders.main;
-    }
-    let Some(carrier) = carrier::open(cx, claim).await? else { return Ok(None) };
-    for _ in 0..2 {
-        match take(cx, claim, &carrier, &seen).await? {
+    // A waiter's polls only read, and so does a request that would have to open a session for a held lock.
+    let is_waiting = state(claim).may_have_ticket;
+    let reads_first = is_waiting || (carrier::needs_dedicated(cx, claim) && carrier_of(claim).is_none());
+    let (mut opened, mut refusal) = (None, Refusal::Changed);
+    if !reads_first {
+        let Some(carrier) = carrier::open(cx, claim).await? else { return Ok(None) };
+        let no_waiters = queue::flag(cx, claim).map(|flag| KvOp::check_absent(&flag));
+        match take(cx, claim, &carrier, &Pair::default(), Vec::from_iter(no_waiters)).await? {
             Ok(attempt) => return Ok(Some(attempt)),
-            Err(Refusal::SessionGone) => return Ok(None),
-            Err(Refusal::Delayed) => {
-                carrier::discard(cx, claim).await;
-                // A hold that outlived its agent lasts longer than the delay.
-                let holders = read().await?;
-                return Ok(Some(Attempt::Held(if holders.main.is_held() { held(&holders).await? } else { delayed() })));
-            }
-            Err(Refusal::Changed) => {}
+            Err(refused) => (opened, refusal) = (Some(carrier), refused),
         }
-        let holders = read().await?;
-        if carrier.holds(claim, &holders.main) {
-            return Ok(Some(granted(cx, claim, &carrier, &holders.main)));
+    }
+    Box::pin(read_and_take(cx, claim, opened, refusal)).await
+}
+
+/// Continues after a `refusal`. `opened` is the session, if this request has opened or renewed it.
+async fn read_and_take(
+    cx: &Arc<Context>,
+    claim: &Claim,
+    mut opened: Option<Carrier>,
+    mut refusal: Refusal,
+) -> Result<Option<Attempt>> {
+    for _ in 0..MAX_READS {
+        if refusal == Refusal::SessionGone {
+            return Ok(None);
         }
-        // An earlier session of this claim does not count: its lease is over, although Consul still has it.
-        if holders.main.is_held() && holder_in(&holders.main) != Some(claim.holder()) {
+        let (holders, waiters) = queue::read(cx, CallKind::Request, claim).await?;
+        let holders = holders.without_ended_holds().await?;
+        let main = &holders.main;
+        let is_own =
+            holder_in(main) == Some(claim.holder()) || carrier_of(claim).is_some_and(|it| it.holds(claim, main));
+        if !is_own && (!queue::admits(claim, &holders, &waiters)? || refusal == Refusal::Delayed) {
             carrier::discard(cx, claim).await;
-            return Ok(Some(Attempt::Held(held(&holders).await?)));
+            opened = None;
+            // A hold that outlived its agent lasts longer than the delay.
+            let held = if refusal == Refusal::Delayed && !main.is_held() { delayed() } else { held(&holders).await? };
+            match queue::refuse(cx, claim, &holders, &waiters, held).await? {
+                Some(held) => return Ok(Some(Attempt::Held(held))),
+                None => continue,
+            }
         }
-        seen = holders.main;
+        if opened.is_none() {
+            opened = carrier::open(cx, claim).await?;
+        }
+        let Some(carrier) = &opened else { return Ok(None) };
+        // An earlier session of this claim does not count: its lease is over, although Consul still has it.
+        if carrier.holds(claim, main) {
+            return Ok(Some(granted(cx, claim, carrier, main)));
+        }
+        match take(cx, claim, carrier, main, waiters.removals(claim.holder())).await? {
+            Ok(attempt) => return Ok(Some(attempt)),
+            Err(refused) => refusal = refused,
+        }
     }
     carrier::discard(cx, claim).await;
     Ok(Some(Attempt::Held(Contention::new(HeldBy::default(), RACE_RETRY_INTERVAL))))
 }
 
-/// Takes the key if it is still as it was `seen`.
+/// Takes the key if it is still as it was `seen`, together with `queue_ops`.
 ///
 /// `lock` alone would succeed for every claim on the session that has the key. A key that an earlier holder left is
 /// deleted first, so that its create index is that of this grant.
-async fn take(cx: &Context, claim: &Claim, carrier: &Carrier, seen: &Pair) -> Result<Result<Attempt, Refusal>> {
+async fn take(
+    cx: &Context,
+    claim: &Claim,
+    carrier: &Carrier,
+    seen: &Pair,
+    queue_ops: Vec<KvOp>,
+) -> Result<Result<Attempt, Refusal>> {
     let key = cx.keys.lock_key(claim.name());
     let value = claim.value().map_or_else(|| encode_claim(claim, carrier.id()), |value| value.to_vec());
     let mut ops = match seen.exists() {
@@ -71,6 +99,7 @@ async fn take(cx: &Context, claim: &Claim, carrier: &Carrier, seen: &Pair) -> Re
         true => return Err(not_a_lock(&key)),
     };
     ops.push(KvOp::lock(&key, carrier.id(), &value, LOCK_FLAGS));
+    ops.extend(queue_ops);
     let checks = cx.neighbour_checks.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
     let neighbour = checks.is_ok().then(|| cx.keys.semaphore_key(claim.name()));
     ops.extend(neighbour.as_deref().map(KvOp::get));

@@ -14,6 +14,18 @@ use crate::protocol::claim::{Carrier, state};
 
 pub(crate) async fn request(cx: &Arc<Context>, claim: &Claim) -> Result<Attempt> {
     state(claim).is_released = false;
+    let is_denied = |attempt: &Result<Attempt>| attempt.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied);
+    let attempt = try_sessions(cx, claim).await;
+    if !is_denied(&attempt) || std::mem::replace(&mut state(claim).ignores_queue, true) {
+        return attempt;
+    }
+    // A token for single keys may lock them, but not write their queues.
+    let attempt = Box::pin(try_sessions(cx, claim)).await;
+    state(claim).ignores_queue = !is_denied(&attempt);
+    attempt
+}
+
+async fn try_sessions(cx: &Arc<Context>, claim: &Claim) -> Result<Attempt> {
     for _ in 0..2 {
         let attempt = match claim.share() {
             Share::Permit(permits) => Box::pin(permit::request(cx, claim, permits.get())).await,

@@ -7,6 +7,7 @@ use lock_core::{Attempt, Claim, Error, ErrorKind, LockName, Result, random};
 use tokio::time::Instant;
 
 use super::carrier::{self, created, granted};
+use crate::client::CallKind;
 use crate::layout::kv::{KvOp, SEMAPHORE_FLAGS};
 use crate::layout::record::encode_claim;
 use crate::layout::semaphore::Addition;
@@ -22,17 +23,21 @@ pub(super) async fn request(cx: &Arc<Context>, claim: &Claim, permits: u32) -> R
     }
     let mut races = Races::new();
     loop {
-        let (holders, waiters) = queue::read(cx, claim).await?;
+        let (holders, waiters) = queue::read(cx, CallKind::Request, claim).await?;
+        let holders = holders.without_ended_holds().await?;
         if let Some(own) = &own
             && let Some(pair) = holders.keys().into_iter().find(|pair| own.holds(claim, pair))
         {
             return Ok(Some(granted(cx, claim, own, pair)));
         }
-        // The waiters ahead count as holders, so it never takes a permit that one of them needs.
-        let limits: Vec<_> = waiters.ahead().map(|(_, entry)| entry.permits).chain([permits]).collect();
-        if !holders.semaphore.admits(&limits) {
+        if !queue::admits(claim, &holders, &waiters)? {
             carrier::discard(cx, claim).await;
-            return Ok(Some(Attempt::Held(queue::join(cx, claim, &waiters, held(&holders).await?).await)));
+            own = None;
+            if let Some(held) = queue::refuse(cx, claim, &holders, &waiters, held(&holders).await?).await? {
+                return Ok(Some(Attempt::Held(held)));
+            }
+            races.lost(claim.name()).await?;
+            continue;
         }
         if own.is_none() {
             own = carrier::open(cx, claim).await?;
@@ -42,12 +47,15 @@ pub(super) async fn request(cx: &Arc<Context>, claim: &Claim, permits: u32) -> R
         let Addition { mut ops, is_complete } = holders.semaphore.add(own.id(), permits);
         if is_complete {
             ops.push(KvOp::lock(&key, own.id(), &encode_claim(claim, own.id()), SEMAPHORE_FLAGS));
-            ops.extend(waiters.removals());
+            ops.extend(waiters.removals(claim.holder()));
         }
         let refused = match cx.take(ops).await? {
             Ok(pairs) if is_complete => return Ok(Some(granted(cx, claim, own, created(&pairs, &key)?))),
             Err(Refusal::SessionGone) => return Ok(None),
-            Err(Refusal::Delayed) => Ok(Some(Attempt::Held(queue::join(cx, claim, &waiters, delayed()).await))),
+            Err(Refusal::Delayed) => {
+                let held = queue::refuse(cx, claim, &holders, &waiters, delayed()).await;
+                held.map(|held| Some(Attempt::Held(held.unwrap_or_else(delayed))))
+            }
             Ok(_) | Err(Refusal::Changed) => match races.lost(claim.name()).await {
                 Ok(()) => continue,
                 Err(error) => Err(error),

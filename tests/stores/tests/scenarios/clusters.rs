@@ -36,8 +36,7 @@ per_store!(a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares: 
 
 async fn a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares(scheme: &str) {
     let cluster = Servers::start(scheme, 1);
-    let waiting = if scheme == "consul" { WaitStyle::Notified } else { WaitStyle::Queued };
-    let least = Guarantees::NONE.waiting(waiting);
+    let least = Guarantees::NONE.waiting(WaitStyle::Queued);
     let locks = leasehold::connect(url(scheme, &*cluster)).require(least).for_correctness().await.unwrap();
     let fence = Fence::in_memory();
 
