@@ -13,7 +13,7 @@ use lock_core::{
 };
 
 use crate::admin::guarantees::{self, ClusterFacts};
-use crate::admin::{break_lock, diagnose, inspect, list};
+use crate::admin::{break_lock, diagnose, evict, inspect, list};
 use crate::client::Client;
 use crate::config::EtcdConfig;
 use crate::fence::FenceCondition;
@@ -184,6 +184,9 @@ impl LockStore for EtcdStore {
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
+        if seen.waiting {
+            return evict::evict_waiter(&self.cx, name, seen).await;
+        }
         break_lock::break_lock(&self.cx, name, seen, mode).await
     }
 

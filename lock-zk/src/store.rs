@@ -11,7 +11,7 @@ use lock_core::{
 };
 
 use crate::admin::guarantees::Ensemble;
-use crate::admin::{break_lock, diagnose, init, inspect, list};
+use crate::admin::{break_lock, diagnose, evict, init, inspect, list};
 use crate::config::ZkConfig;
 use crate::fence::FenceCondition;
 use crate::protocol::{Context, acquire, convert, publish, release, runs, wait};
@@ -140,6 +140,9 @@ impl LockStore for ZkStore {
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
+        if seen.waiting {
+            return evict::evict_waiter(&self.cx, name, seen).await;
+        }
         break_lock::break_lock(&self.cx, name, seen, how).await
     }
 

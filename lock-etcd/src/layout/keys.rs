@@ -122,6 +122,12 @@ impl Keys {
         format!("{}%gone/", self.prefix)
     }
 
+    /// The key that tells this holder that an operator has evicted it from a queue. It is in no lock's range, since
+    /// no name is encoded with `%e`.
+    pub(crate) fn eviction_marker(&self, holder: Holder) -> Vec<u8> {
+        format!("{}%evicted/{holder}", self.prefix).into_bytes()
+    }
+
     /// The key of the record of a leader. It is in no lock's range, since no name is encoded with
     /// `%l`, and is no prefix of another.
     pub(crate) fn leader_key(&self, name: &LockName) -> Vec<u8> {

@@ -31,6 +31,22 @@ impl Queue {
         }
         queue
     }
+
+    /// The fewest keys that together keep this waiting one out. Late ones are preferred, because they stay longest.
+    pub(crate) fn blockers(&self, range: &[u8], waiter: &LockKey) -> Vec<&LockKey> {
+        let keys = self.admitted.iter().chain(self.waiting.iter().map(|(_, key)| key));
+        let mut ahead: Vec<_> = keys.filter(|key| key.create_revision < waiter.create_revision).rev().collect();
+        ahead.sort_by_cached_key(|key| limit_of(range, key));
+        let limit = ahead.first().map_or(0, |key| limit_of(range, key)).min(limit_of(range, waiter));
+        ahead.truncate(limit as usize);
+        ahead
+    }
+
+    /// The first waiter, if the holders alone would admit a share with this limit.
+    pub(crate) fn waiter_in_the_way(&self, range: &[u8], limit: u32) -> Option<&LockKey> {
+        let limit = self.admitted.iter().map(|key| limit_of(range, key)).fold(limit, u32::min);
+        self.waiting.first().map(|(_, key)| key).filter(|_| self.admitted.len() < limit as usize)
+    }
 }
 
 /// The number of holders that this key admits, itself counted.

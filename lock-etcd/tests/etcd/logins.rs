@@ -5,11 +5,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use lock_conformance::{Rotation, survive_rotation};
-use lock_core::{Clock, Locks, Registry};
+use lock_core::{Clock, Locks, Registry, Space};
 use lock_etcd::EtcdDriver;
 use lock_testkit::{Etcd, bounded, eventually};
 
-use crate::fixture::{ctl, secs};
+use crate::fixture::{ctl, secs, start_waiting};
 
 fn enable(etcd: &Etcd) {
     etcd.require_login("app", "s3cret", "app/");
@@ -26,6 +26,24 @@ async fn open(etcd: &Etcd, ttl: Duration) -> Locks {
     let url = format!("etcd://app:s3cret@{}/app", etcd.endpoints()[0]);
     let store = Registry::new().with(EtcdDriver).open(&url.parse().unwrap(), &Clock::system()).await.unwrap();
     Locks::builder_of(store).ttl(ttl).build()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_only_user_sees_the_waiters() {
+    let etcd = Etcd::start(1);
+    enable(&etcd);
+    let ours = open(&etcd, secs(60)).await;
+    let _guard = ours.lock("job").acquire().await.unwrap();
+    let _waiter = start_waiting(&ours, "job").await;
+    for line in
+        ["role add eye", "role grant-permission eye read --prefix app/", "user add eye:x", "user grant-role eye eye"]
+    {
+        ctl(&etcd, &format!("--user root:r00t {line}"));
+    }
+    let url = format!("etcd://eye:x@{}/app?response_timeout=10s", etcd.endpoints()[0]);
+    let store = Registry::new().with(EtcdDriver).open(&url.parse().unwrap(), &Clock::system()).await.unwrap();
+    let waiters = Locks::builder_of(store).build().waiters_in(Space::Locks, "job").await.unwrap();
+    assert!(matches!(&waiters[..], [by] if by.waiting), "{waiters:?}");
 }
 
 async fn survive(mut etcd: Etcd, restart: bool) {

@@ -10,6 +10,7 @@ mod cost;
 mod crowd;
 mod diagnosis;
 mod election;
+mod eviction;
 mod facts;
 mod fence_condition;
 mod fixture;

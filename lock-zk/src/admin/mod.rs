@@ -2,6 +2,7 @@
 
 pub(crate) mod break_lock;
 pub(crate) mod diagnose;
+pub(crate) mod evict;
 pub(crate) mod guarantees;
 pub(crate) mod init;
 pub(crate) mod inspect;

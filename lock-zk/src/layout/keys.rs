@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use lock_core::kit::{decode_name, encode_name};
-use lock_core::{Error, LockName, Result, Space};
+use lock_core::{Error, Holder, LockName, Result, Space};
 
 use super::entry_name::{EntryName, Form};
 
@@ -70,6 +70,11 @@ impl Layout {
     /// The path below which each session has a node of its own. No lock's node has this name.
     pub(crate) fn sessions_path(&self) -> String {
         format!("{}/%sessions", self.base)
+    }
+
+    /// The node that tells this holder that an operator has evicted it from a queue.
+    pub(crate) fn eviction_marker(&self, holder: Holder) -> String {
+        format!("{}/evicted-{holder}", self.sessions_path())
     }
 
     /// The path below which run records are. No lock's node has this name.

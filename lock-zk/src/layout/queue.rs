@@ -73,6 +73,28 @@ impl Queue {
         &self.entries[..held]
     }
 
+    /// The entry to name when this share is refused, and whether it is a waiter. That is the first waiter if the
+    /// holders alone would admit the share, and otherwise the first holder.
+    pub(crate) fn obstacle(&self, share: Share) -> Option<(&EntryName, bool)> {
+        let held = self.holders().len();
+        let waiter = self.entries.get(held).filter(|_| self.admits(held, share));
+        waiter.map(|waiter| (waiter, true)).or_else(|| Some((self.entries.first()?, false)))
+    }
+
+    /// The fewest entries whose existence proves that the one at this position was never admitted; `None` if there
+    /// are none. Late ones are preferred, because they stay longest.
+    ///
+    /// A vacancy proves nothing: a waiter that finds it ended is admitted by its earlier listing. An upgrade counts
+    /// as a reader, because the readers behind it may hold the name until it is reverted.
+    pub(crate) fn blockers(&self, position: usize) -> Option<Vec<&EntryName>> {
+        let limit_of =
+            |entry: &EntryName| if matches!(entry.form, Form::Upgrade(_)) { u32::MAX } else { entry.share.limit() };
+        let mut ahead: Vec<_> = self.entries[..position].iter().rev().filter(|it| it.form != Form::Vacancy).collect();
+        ahead.sort_by_key(|entry| limit_of(entry));
+        let limit = limit_of(ahead.first()?).min(self.entries[position].share.limit());
+        ahead.get(..limit as usize).map(<[_]>::to_vec)
+    }
+
     /// The entry whose end may admit the one at this position: for a reader the last one before it
     /// that does not read; for a permit a vacancy, since any other end is seen at the folder; else
     /// the one before it.
@@ -105,6 +127,20 @@ mod tests {
     fn sorted(children: &[&str]) -> Vec<String> {
         let queue = Queue::of(children.iter().map(|child| (*child).to_owned()).collect(), Space::Locks);
         queue.entries.into_iter().map(|entry| entry.node).collect()
+    }
+
+    #[test]
+    fn vacancy_or_upgrade_does_not_prove_that_an_entry_waits() {
+        let blockers = |first: String, share| {
+            let waiter = format!("{}0000000002", entry_prefix(Holder::fresh(), share, Form::Record));
+            Queue::of(vec![first, waiter], Space::Locks).blockers(1).map(|blockers| blockers.len())
+        };
+        let writer = |form| format!("{}0000000001", entry_prefix(Holder::fresh(), Share::Write, form));
+        assert_eq!(blockers(writer(Form::Record), Share::Read), Some(1));
+        assert_eq!(blockers(writer(Form::Upgrade(1)), Share::Read), None);
+        assert_eq!(blockers(writer(Form::Upgrade(1)), Share::Write), Some(1));
+        let vacancy = EntryName::parse(writer(Form::Record), Space::Locks).unwrap().vacancy(Holder::fresh());
+        assert_eq!(blockers(vacancy, Share::Lock), None);
     }
 
     fn permit(permits: u32) -> Share {

@@ -80,11 +80,12 @@ impl Context {
         by
     }
 
-    /// Describes the first entry of a queue to a claim that it keeps out. The entry may have just gone.
-    fn obstacle(&self, first: Option<ListedEntry>) -> Result<HeldBy> {
-        let Some(first) = first else { return Ok(HeldBy::default()) };
-        first.refuse_data()?;
-        Ok(self.held_by(&first))
+    /// Describes an entry to a claim that it keeps out. The entry may have just gone.
+    fn obstacle(&self, entry: Option<ListedEntry>, is_waiter: bool) -> Result<HeldBy> {
+        entry.as_ref().map(ListedEntry::refuse_data).transpose()?;
+        let mut by = entry.map(|entry| self.held_by(&entry)).unwrap_or_default();
+        (by.waiting, by.token) = (is_waiter, by.token.take().filter(|_| !is_waiter));
+        Ok(by)
     }
 
     fn lease(&self, session: &ZkSession, token: i64) -> Lease {

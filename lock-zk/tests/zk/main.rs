@@ -10,6 +10,7 @@ mod crowd;
 mod curator;
 mod curator_shares;
 mod diagnosis;
+mod eviction;
 mod fence_condition;
 mod fixture;
 mod kazoo;

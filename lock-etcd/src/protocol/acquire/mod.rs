@@ -10,14 +10,18 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join;
+use lock_core::internal::evicted_waiter;
 use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, LossReason, Result};
 
 use self::promotion::{QUEUE_TTL, queues_on_short_lease};
 use self::view::View;
 use super::claim::{ClaimState, Entry, Placement};
+use super::holders::read_queue;
 use super::release::{abandon_promotion, discard, withdraw};
 use super::{Context, leader};
+use crate::client::Permit;
 use crate::client::connect::CallKind;
+use crate::client::txn::get;
 use crate::error::Failure;
 use crate::layout::queue::check_entries;
 use crate::layout::record::held_by;
@@ -139,6 +143,9 @@ async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: b
         if view.own.as_ref().is_some_and(|own| own.create_revision == entry.create_revision) {
             return Ok(view);
         }
+        if entry.token.is_none() {
+            Box::pin(check_not_evicted(cx, &permit, claim)).await?;
+        }
         entry.reset();
         state.update(&entry.key, Entry::reset);
     }
@@ -148,9 +155,28 @@ async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: b
     }
 }
 
+/// Fails if a waiter's key is gone because an operator has evicted it.
+async fn check_not_evicted(cx: &Context, permit: &Permit, claim: &Claim) -> Result<(), Failure> {
+    let marker = cx.keys.eviction_marker(claim.holder());
+    match cx.read_queue(permit, || vec![get(&marker)]).await {
+        Ok(reply) if reply.key(0).is_some() => Err(evicted_waiter(claim.name()).into()),
+        // A user whose role covers only single names queues again.
+        Err(failed) if failed.error.kind() != ErrorKind::Denied => Err(failed),
+        _ => Ok(()),
+    }
+}
+
 /// Answers a request, unless a key that is not a lock is in its way.
-async fn answer(cx: &Context, claim: &Claim, entry: &Entry, view: View) -> Result<Attempt> {
+async fn answer(cx: &Context, claim: &Claim, entry: &Entry, mut view: View) -> Result<Attempt> {
     let is_granted = entry.token.is_some() || view.admitted(entry).is_some();
+    // This read is only for display, and only semaphores with mixed limits need it.
+    if !is_granted
+        && view.has_smaller_limit
+        && let Ok((_, queue)) = Box::pin(read_queue(&cx.client, &entry.range)).await
+    {
+        let waiter = queue.waiter_in_the_way(&entry.range, claim.share().limit());
+        view.waiter_in_the_way = waiter.filter(|waiter| waiter.key != entry.key).cloned();
+    }
     let checked = check_entries(&entry.range, view.head.iter().chain(&view.predecessor).filter(|_| !is_granted));
     let attempt = to_attempt(cx, claim, entry, &view);
     // The core withdraws neither of these, and a dedicated lease would stay for its whole TTL.
@@ -183,7 +209,9 @@ fn to_attempt(cx: &Context, claim: &Claim, entry: &Entry, view: &View) -> Attemp
     }
     let session = entry.lease.shared.as_ref().map(|lease| lease.session.clone());
     // A read of the neighbours does not contain the head.
-    let mut by = view.head.as_ref().map_or_else(|| entry.known_holder.clone(), |head| held_by(head, &cx.realm()));
+    let obstacle = view.waiter_in_the_way.as_ref().or(view.head.as_ref());
+    let mut by = obstacle.map_or_else(|| entry.known_holder.clone(), |key| held_by(key, &cx.realm()));
+    by.waiting = view.waiter_in_the_way.is_some();
     by.ahead = view.ahead.or(entry.known_holder.ahead);
     state.update(&entry.key, |noted| noted.known_holder = by.clone());
     // An entry without a session is renewed by the next request.

@@ -128,13 +128,20 @@ fn parse(entry: &Entry, reply: &TxnReply) -> Result<View> {
             // A key of an unknown kind admits nobody beside it.
             let limits = head.kvs().iter().chain(keys.kvs()).map(|kv| limit_of_folder(&entry.range, kv.key()));
             let limit = limits.map(|limit| limit.unwrap_or(1)).fold(permits.get(), u32::min);
+            let of_head = view.head.as_ref().and_then(|head| limit_of_folder(&entry.range, &head.key));
+            view.has_smaller_limit = limit < permits.get().min(of_head.unwrap_or(1));
             let in_the_way = u32::try_from(keys.kvs().len()).unwrap_or(u32::MAX).max(view.ahead.unwrap_or(0));
             (view.ahead.is_some_and(|ahead| ahead < limit), in_the_way.saturating_sub(permits.get() - 1))
         }
         (_, [Get(before), Get(after), ..]) => {
             // A writer that has become a reader keeps its key.
-            let writers = before.kvs().iter().chain(after.kvs()).filter(|kv| !is_reader(&LockKey::of(kv))).count();
-            (writers == 0, u32::try_from(writers).unwrap_or(u32::MAX))
+            let keys = before.kvs().iter().chain(after.kvs()).map(LockKey::of);
+            let writers: Vec<_> = keys.filter(|key| !is_reader(key)).collect();
+            let count = u32::try_from(writers.len()).unwrap_or(u32::MAX);
+            // Only a writer at the head holds the name.
+            let first = writers.into_iter().min_by_key(|key| key.create_revision);
+            view.waiter_in_the_way = first.filter(|first| view.head.as_ref().is_some_and(|head| head.key != first.key));
+            (count == 0, count)
         }
         _ => return Err(unexpected_results()),
     };

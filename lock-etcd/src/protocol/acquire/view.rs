@@ -24,6 +24,10 @@ pub(super) struct View {
     pub(super) is_admitted: Option<bool>,
     /// The number of changes that must happen before a sharer can be admitted.
     pub(super) awaited_changes: u32,
+    /// The waiter that keeps out a sharer whom the holders would admit.
+    pub(super) waiter_in_the_way: Option<LockKey>,
+    /// A permit behind the head has a smaller limit than the head and the claim, so it may be such a waiter.
+    pub(super) has_smaller_limit: bool,
 }
 
 impl View {

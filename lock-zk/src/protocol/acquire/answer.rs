@@ -34,8 +34,11 @@ pub(super) async fn answer(
     let (session, folder, predecessor) = (&entry.session, &entry.folder, queue.predecessor(position));
     let awaited = predecessor.map(|name| Predecessor { path: folder.entry_path(name), end: None, is_adjacent: false });
     entry.update(claim, |entry| entry.predecessor = awaited);
-    let mut by = cx.obstacle(entry.read_node(&queue.entries[0]).await?)?;
-    session.last_entries.set_holder(&folder.path, by.clone());
+    let (obstacle, is_waiter) = queue.obstacle(claim.share()).expect("BUG: the queue has this entry");
+    let mut by = cx.obstacle(entry.read_node(obstacle).await?, is_waiter)?;
+    if !is_waiter {
+        session.last_entries.set_holder(&folder.path, by.clone());
+    }
     by.ahead = claim.queues().then(|| u32::try_from(position).unwrap_or(u32::MAX));
     let mut held = contention(claim, session, by).with_version(queue.entries_before(position) as u64);
     if predecessor.is_some_and(|name| name.form == Form::Vacancy) {

@@ -9,6 +9,7 @@ mod placeholder;
 
 use std::sync::Arc;
 
+use lock_core::internal::evicted_waiter;
 use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, Moment, Result};
 use zookeeper_client::Client as ZkClient;
 
@@ -116,8 +117,8 @@ async fn read_availability(cx: &Context, claim: &Claim) -> CallResult<Availabili
     let own = folder.clone();
     let read = move |client: ZkClient| async move {
         let Some(queue) = read_existing_queue(&client, &own, true).await? else { return Ok(None) };
-        let first = match queue.entries.first().filter(|_| !queue.has_room(share)) {
-            Some(first) => read_entry(&client, &own, first).await?,
+        let first = match queue.obstacle(share).filter(|_| !queue.has_room(share)) {
+            Some((first, _)) => read_entry(&client, &own, first).await?,
             None => None,
         };
         Ok(Some((queue, first)))
@@ -129,8 +130,9 @@ async fn read_availability(cx: &Context, claim: &Claim) -> CallResult<Availabili
     if queue.has_room(share) {
         return Ok(Availability::Free { lacks_folder: false });
     }
-    let first = first.filter(|first| queue.entries.first() == Some(&first.entry_name));
-    Ok(Availability::Held(Box::new(Contention::new(cx.obstacle(first)?, RETRY_INTERVAL.min(claim.ttl())))))
+    let (obstacle, is_waiter) = queue.obstacle(share).unzip();
+    let by = cx.obstacle(first.filter(|first| obstacle == Some(&first.entry_name)), is_waiter == Some(true))?;
+    Ok(Availability::Held(Box::new(Contention::new(by, RETRY_INTERVAL.min(claim.ttl())))))
 }
 
 /// Answers a claim that has, or may have, a node. Returns `None` if it has none.
@@ -158,6 +160,12 @@ async fn resume(cx: &Arc<Context>, claim: &Claim, mut entry: QueueEntry) -> Call
         found.map(|(position, node)| (queue, position, node))
     };
     let Some((queue, position, node)) = found else {
+        // The marker was created with the deletion, so this session's server has it.
+        let marker = cx.layout.eviction_marker(claim.holder());
+        let is_evicted = |client| node_exists(client, marker, "inspecting a lock");
+        if known.is_some() && !entry.granted && session.client.call(is_evicted).await? {
+            return Err(evicted_waiter(claim.name()).into());
+        }
         // A session's requests are served in order, so an earlier one can no longer create a node.
         entry.update(claim, QueueEntry::lost);
         return Ok(None);

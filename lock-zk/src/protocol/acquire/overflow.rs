@@ -36,7 +36,7 @@ pub(super) async fn leave(
     let queue = client.call(|client| async move { read_queue(&client, &folder, false).await }).await?;
     match vacancy::without_ended(cx, &entry.folder, queue).await?.entries.first() {
         Some(first) => {
-            let by = cx.obstacle(entry.read_node(first).await?)?;
+            let by = cx.obstacle(entry.read_node(first).await?, false)?;
             Ok(Some(Attempt::Held(Contention::new(by, DRAIN_INTERVAL))))
         }
         None => client.call(|client| delete_unused(client, path)).await.map(|()| None),
