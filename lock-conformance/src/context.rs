@@ -14,6 +14,7 @@ use lock_core::{
 use crate::ensure::{CaseResult, check, ensure};
 use crate::factory::{Deployment, Failure};
 use crate::precondition::{Missed, QueueOrder};
+use crate::queue_traits::QueueTraits;
 use crate::requirement::Capabilities;
 
 /// A deployment that only this case uses, and the steps that many cases share.
@@ -25,7 +26,7 @@ pub(crate) struct Context {
     pub(crate) ttl: Duration,
     /// The documented codes of findings; empty if they are not to be compared.
     pub(crate) finding_codes: &'static [&'static str],
-    has_leased_entries: bool,
+    pub(crate) queue: QueueTraits,
     /// When the lease of each claim that the case requested itself stops being valid.
     leases: Mutex<HashMap<Holder, Moment>>,
 }
@@ -45,9 +46,9 @@ impl Context {
         ttl: Duration,
         finding_codes: &'static [&'static str],
     ) -> Context {
-        let Capabilities { guarantees, has_leased_entries, .. } = *capabilities;
+        let Capabilities { guarantees, queue, .. } = *capabilities;
         let (clock, leases) = (Clock::system(), Mutex::default());
-        Context { deployment, guarantees, clock, ttl, finding_codes, has_leased_entries, leases }
+        Context { deployment, guarantees, clock, ttl, finding_codes, queue, leases }
     }
 
     /// When the claim's lease stops being valid, after its last grant or renewal.
@@ -69,7 +70,7 @@ impl Context {
     /// Call this before the first waiter joins the queue.
     pub(crate) fn queue_order(&self) -> QueueOrder {
         let first_lapse = self.clock.valid_until(self.clock.now(), Contention::ENTRY_TTL);
-        QueueOrder { clock: self.clock.clone(), first_lapse: self.has_leased_entries.then_some(first_lapse) }
+        QueueOrder { clock: self.clock.clone(), first_lapse: self.queue.has_leased_entries.then_some(first_lapse) }
     }
 
     pub(crate) fn deployment(&self) -> &dyn Deployment {

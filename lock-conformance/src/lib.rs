@@ -60,6 +60,7 @@ mod harness;
 pub mod history;
 mod killable_servers;
 mod precondition;
+mod queue_traits;
 mod report;
 mod requirement;
 mod rotation;

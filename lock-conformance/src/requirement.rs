@@ -2,6 +2,8 @@
 
 use lock_core::{Expiry, Fault, Faults, Guarantees, Offer, WaitStyle};
 
+use crate::queue_traits::QueueTraits;
+
 /// A precondition of a case: a promise of the store, or an ability of its deployments.
 #[derive(Clone, Copy)]
 pub(crate) enum Requirement {
@@ -15,8 +17,10 @@ pub(crate) enum Requirement {
     Sessions,
     /// The store has a queue.
     Queue,
-    /// Entries in its queue have short leases of their own.
+    /// No session owns the entries of its queue: they have short leases, or are tickets.
     LeasedEntries,
+    /// Its refusals say when a waiter is the obstacle. Such a store must also evict waiters.
+    DescribesWaiters,
     /// The store has no queue.
     NoQueue,
     /// The order of tokens survives this fault, and the deployment can inflict it.
@@ -29,8 +33,6 @@ pub(crate) enum Requirement {
     TokenRaiser,
     /// The store keeps a record for a quorum.
     RecordStore,
-    /// The store hands locks over in one step.
-    HandOver,
     /// The store keeps run records.
     RunStore,
     /// The store has this offer.
@@ -45,9 +47,8 @@ pub(crate) struct Capabilities {
     pub(crate) ends_sessions: bool,
     pub(crate) has_token_raiser: bool,
     pub(crate) has_record_store: bool,
-    pub(crate) has_hand_over: bool,
     pub(crate) has_run_store: bool,
-    pub(crate) has_leased_entries: bool,
+    pub(crate) queue: QueueTraits,
 }
 
 impl Requirement {
@@ -68,7 +69,8 @@ impl Requirement {
             Requirement::TtlPerLease => lacks(matches!(promised.expiry, Some(Expiry::Ttl(_))), "no TTL per lease"),
             Requirement::Sessions => lacks(matches!(promised.expiry, Some(Expiry::Session(_))), "no sessions"),
             Requirement::Queue => lacks(promised.waiting == WaitStyle::Queued, "no queue"),
-            Requirement::LeasedEntries => lacks(capabilities.has_leased_entries, "no leased queue entries"),
+            Requirement::LeasedEntries => lacks(capabilities.queue.has_leased_entries, "no leased queue entries"),
+            Requirement::DescribesWaiters => lacks(capabilities.queue.describes_waiters, "refusals name no waiter"),
             Requirement::NoQueue => lacks(promised.waiting != WaitStyle::Queued, "has a queue"),
             Requirement::TokensSurvive(fault) => match promised.tokens_survive {
                 None => Some("no tokens".to_owned()),
@@ -76,7 +78,6 @@ impl Requirement {
             },
             Requirement::RecordsSurvive(fault) => survives("records", promised.records_survive, fault),
             Requirement::TokenRaiser => lacks(capabilities.has_token_raiser, "no raising of tokens"),
-            Requirement::HandOver => lacks(capabilities.has_hand_over, "hands nothing over in one step"),
             Requirement::RecordStore => lacks(capabilities.has_record_store, "keeps nothing for a quorum"),
             Requirement::RunStore => lacks(capabilities.has_run_store, "keeps no run records"),
             Requirement::Offers(offer) => {

@@ -10,11 +10,11 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::case::Case;
 use crate::cases;
-use crate::cases::queue::has_leased_entries;
 use crate::context::Context;
 use crate::ensure::CaseResult;
 use crate::factory::{Factory, Failure};
 use crate::precondition::Missed;
+use crate::queue_traits::QueueTraits;
 use crate::report::{Outcome, Report, Verdict};
 use crate::requirement::Capabilities;
 use crate::stall_monitor::StallMonitor;
@@ -119,9 +119,8 @@ impl Suite {
                 ends_sessions: self.factory.ends_sessions(),
                 has_token_raiser: store.token_raiser().is_some(),
                 has_record_store: store.token_raiser().and_then(TokenRaiser::record_store).is_some(),
-                has_hand_over: store.hand_over().is_some(),
                 has_run_store: store.run_store().is_some(),
-                has_leased_entries: has_leased_entries(&*store, self.deadline).await,
+                queue: QueueTraits::probe(&*store, self.deadline).await,
             })
         });
         runtime.shutdown_background();

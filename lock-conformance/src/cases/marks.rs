@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Claim, HeldBy, LockGuard, Locks, Offer, Share};
+use lock_core::{Claim, Contention, HeldBy, LockGuard, Locks, Offer, Share};
 use tokio::sync::{Barrier, mpsc};
 use tokio::task::JoinHandle;
 
@@ -93,6 +93,8 @@ async fn a_waiting_writer_keeps_new_readers_out_also_when_nobody_holds(cx: Conte
     cx.expect_granted(&a, &reader).await?;
     let asked = cx.clock.now();
     let retry_after = cx.expect_held(&b, &writer).await?.retry_after;
+    // The holder of a ticket must take a free lock sooner than it would otherwise ask.
+    let retry_after = if cx.queue.has_tickets { retry_after.min(Contention::ENTRY_TTL) } else { retry_after };
     let beside = cx.request(&a, &late).await?;
     cx.release_held(&a, &reader).await?;
     let alone = cx.request(&a, &late).await?;
@@ -170,6 +172,12 @@ async fn end_when_the_writer_dies(cx: Context) -> CaseResult {
     let dead = Claim::queueing(job.clone(), cx.ttl).with_share(Share::Write);
     cx.expect_granted(&a, &reader).await?;
     cx.expect_held(&b, &dead).await?;
+    if cx.queue.has_tickets {
+        // Without a heartbeat, its death shows only when it does not take its turn.
+        cx.release_held(&a, &reader).await?;
+        cx.acquire_within(&a, &next, Contention::ENTRY_TTL + cx.expiry_timeout()).await?;
+        return cx.release_held(&a, &next).await;
+    }
     cx.acquire_within(&a, &next, cx.ttl + cx.expiry_timeout()).await?;
     cx.release_held(&a, &next).await?;
     cx.release_held(&a, &reader).await

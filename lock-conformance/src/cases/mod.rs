@@ -6,7 +6,6 @@ mod diagnosis;
 mod exclusion;
 mod expiry;
 mod guarantees;
-mod hand_over;
 mod inspection;
 mod keeping;
 mod linger;
@@ -15,7 +14,7 @@ mod marks;
 mod names;
 mod permits;
 mod publish;
-pub(crate) mod queue;
+mod queue;
 mod raising;
 mod release;
 mod renewal;
@@ -25,6 +24,7 @@ mod share_tokens;
 mod shares;
 mod tokens;
 mod unknown;
+mod waiters;
 mod waiting;
 
 use crate::case::Case;
@@ -49,11 +49,11 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         linger::CASES,
         publish::CASES,
         runs::CASES,
-        hand_over::CASES,
         renewal::CASES,
         expiry::CASES,
         waiting::CASES,
         queue::CASES,
+        waiters::CASES,
         unknown::CASES,
         cancellation::CASES,
         loss::CASES,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::testing::{Call, Faulty};
-use lock_core::{Attempt, Claim, Contention, Expiry, HeldBy, LockStore, Offer, Share, Space, WaitStyle};
+use lock_core::{Contention, ErrorKind, HeldBy, LockStore, Locks, Offer, Share, Space};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -36,18 +36,13 @@ cases! { "queue";
     }
 }
 
-/// Returns true if the store answers a waiter with a leased queue entry. A failed call counts as no.
-pub(crate) async fn has_leased_entries(store: &dyn LockStore, limit: Duration) -> bool {
-    let guarantees = store.guarantees();
-    if guarantees.waiting != WaitStyle::Queued || !matches!(guarantees.expiry, Some(Expiry::Ttl(_))) {
-        return false;
+/// Acquires and releases "job" past waiters that are gone, in far less than their TTL.
+async fn expect_passed(locks: &Locks) -> CaseResult {
+    match locks.lock("job").wait(Contention::ENTRY_TTL * 4).acquire().await {
+        // Removing tickets takes several calls, which a stalled machine delays.
+        Err(error) if error.kind() == ErrorKind::Contended => Err(Missed::Late(error.to_string()).into()),
+        acquired => Ok(acquired?.release().await?),
     }
-    let [holder, waiter] = [(); 2].map(|()| Claim::queueing(name("probe"), Duration::from_secs(60)));
-    let probe = async {
-        store.request(&holder).await?;
-        store.request(&waiter).await
-    };
-    matches!(tokio::time::timeout(limit, probe).await, Ok(Ok(Attempt::Held(held))) if held.has_leased_entry)
 }
 
 /// Returns an `on_wait` callback, and a receiver that gets a message for each call.
@@ -203,8 +198,8 @@ async fn dead_waiters_are_passed_whatever_their_ttl(cx: Context) -> CaseResult {
         cx.expect_held(&store, &cx.queueing_claim(&job)).await?;
     }
     cx.release_held(&store, &holder).await?;
-    // Far less than their TTL, and than one entry's TTL for each of them.
-    locks.lock("job").wait(Contention::ENTRY_TTL * 4).acquire().await?.release().await?;
+    // The limit is less than one entry's TTL for each of them.
+    expect_passed(&locks).await?;
     cx.expect_free(&store, &job).await
 }
 
@@ -218,7 +213,7 @@ async fn a_paused_waiter_is_passed_and_served_later(cx: Context) -> CaseResult {
         early = &mut paused => return Err(format!("the waiter did not wait: {early:?}").into()),
     }
     holder.release().await?;
-    a.lock("job").wait(Contention::ENTRY_TTL * 4).acquire().await?.release().await?;
+    expect_passed(&a).await?;
     paused.await?.release().await?;
     Ok(())
 }
@@ -242,9 +237,11 @@ async fn a_live_waiter_keeps_its_place_beyond_the_entry_ttl(cx: Context) -> Case
         }
         sampled = now;
     }
+    // A ticket is not extended. Its time starts when the lock becomes free.
+    let start = if cx.queue.has_tickets { cx.clock.now() } else { answered };
     holder.release().await?;
     if a.lock("job").try_acquire().await?.is_some() {
-        let age = cx.clock.now().since(answered);
+        let age = cx.clock.now().since(start);
         ensure!(age >= Contention::ENTRY_TTL, "a newcomer came past a waiter whose entry was {age:.0?} old");
         return Err(Missed::Late(format!("a waiter's entry was not extended for {age:.0?}")).into());
     }

@@ -173,10 +173,11 @@ async fn by_a_stranger_takes_no_place_from_a_waiter(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let (holder, waiter) = (cx.claim(&job), cx.queueing_claim(&job));
     cx.expect_granted(&a, &holder).await?;
+    let order = cx.queue_order();
     cx.expect_held(&b, &waiter).await?;
     b.release(&cx.claim(&job), Duration::ZERO).await?;
     cx.release_held(&a, &holder).await?;
-    cx.expect_held(&a, &cx.claim(&job)).await?;
+    order.check(cx.expect_held(&a, &cx.claim(&job)).await)?;
     cx.acquire_within(&b, &waiter, cx.prompt_timeout()).await?;
     cx.release_held(&b, &waiter).await
 }

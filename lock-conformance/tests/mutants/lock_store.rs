@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use lock_conformance::async_trait;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, Guarantees, HandOver, HeldBy, LockName,
-    LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, RenewalOutcome, Result, Severity, Space, TokenRaiser,
-    WaitStyle,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, Guarantees, HeldBy, LockName, LockStore,
+    Publisher, Realm, ReleaseOutcome, RenewalBatch, RenewalOutcome, Result, Severity, Space, TokenRaiser, WaitStyle,
 };
 
 use super::flaw::Flaw;
@@ -77,10 +76,6 @@ impl LockStore for Mutant {
         Some(self)
     }
 
-    fn hand_over(&self) -> Option<&dyn HandOver> {
-        self.inner.hand_over().map(|_| self as _)
-    }
-
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
         if self.flaw == Flaw::ShowsNobody {
             return Ok(Vec::new());
@@ -127,6 +122,13 @@ impl LockStore for Mutant {
             }
             Flaw::BreakDoesNothing => {
                 return Ok(Some(Eviction::new(seen.clone(), seen.token.clone(), Duration::ZERO)));
+            }
+            Flaw::EvictionOfAWaiterBlocksTheName if seen.waiting => {
+                return Ok(Some(Eviction::new(seen.clone(), None, Duration::from_secs(1))));
+            }
+            Flaw::EvictionOfAWaiterBreaksItsLease => {
+                let holders = self.inner.inspect(&name, Space::Locks).await?;
+                hidden = holders.into_iter().find(|by| by.holder == hidden.holder).unwrap_or(hidden);
             }
             Flaw::RevokeFreesAtOnce => how = BreakMode::Now,
             Flaw::NowBlocks => how = BreakMode::Revoke,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `flaw.rs`, `session_flaw.rs` | the flaws, each with its promise and the case that must find it |
 //! | `mutant.rs` | the memory store with one flaw, and the translation of names, claims and holders |
-//! | `request.rs`, `renewal.rs`, `release.rs`, `lock_store.rs`, `token_raiser.rs`, `converter.rs`, `publisher.rs`, `hand_over.rs` | its operations |
+//! | `request.rs`, `renewal.rs`, `release.rs`, `lock_store.rs`, `token_raiser.rs`, `converter.rs`, `publisher.rs` | its operations |
 //! | `sharing.rs` | the limit rule and the marks, broken |
 //! | `factory.rs` | its deployment |
 //! | `sessions.rs`, `session_mutants.rs` | a store with sessions and one flaw |
@@ -16,7 +16,6 @@
 mod converter;
 mod factory;
 mod flaw;
-mod hand_over;
 mod lock_store;
 mod mutant;
 mod publisher;

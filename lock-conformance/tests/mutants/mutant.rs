@@ -53,9 +53,7 @@ pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Mutant {
     pub(crate) fn new(flaw: Flaw) -> Mutant {
         let inner = match flaw {
-            Flaw::HandsOverForWhoeverAsks
-            | Flaw::HandOverKeepsTheToken
-            | Flaw::ReadersIgnoreAWaitingWriter
+            Flaw::ReadersIgnoreAWaitingWriter
             | Flaw::MarkEndsWithTheLastReader
             | Flaw::MarkKeepsTheRetryOfAReaderOut
             | Flaw::TriesLeaveMarks
