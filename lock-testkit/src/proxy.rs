@@ -26,6 +26,8 @@ struct State {
     target: SocketAddr,
     mode: Mode,
     delay: Duration,
+    /// The text of the request at which the proxy starts to hold.
+    hold_at: Option<&'static str>,
     connections: Vec<Connection>,
     /// Ids of the processes whose connections are refused.
     blocked: HashSet<u32>,
@@ -64,6 +66,7 @@ impl Proxy {
             target: SocketAddr::from(([127, 0, 0, 1], port)),
             mode: Mode::Forward,
             delay: Duration::ZERO,
+            hold_at: None,
             connections: Vec::new(),
             blocked: HashSet::new(),
             closed: false,
@@ -96,6 +99,16 @@ impl Proxy {
     /// Holds all traffic, both ways: connections stay open, and nothing arrives.
     pub fn hold(&self) {
         self.set(Mode::Hold);
+    }
+
+    /// Starts to [hold](Proxy::hold) at the first request that contains this text, which must be sent in one write.
+    pub fn hold_at(&self, text: &'static str) {
+        self.shared.locked().hold_at = Some(text);
+    }
+
+    /// Returns true while traffic is held.
+    pub fn is_holding(&self) -> bool {
+        self.shared.locked().mode == Mode::Hold
     }
 
     /// Changes the target to another port of 127.0.0.1: all connections are closed, and new ones go
@@ -251,6 +264,9 @@ impl Shared {
     /// Delivers a piece, waiting while the proxy holds; returns whether the connection can go on.
     fn deliver(&self, piece: &[u8], to: &mut TcpStream, port: u16, replies: bool) -> bool {
         let mut state = self.locked();
+        if !replies && state.hold_at.take_if(|text| String::from_utf8_lossy(piece).contains(*text)).is_some() {
+            state.mode = Mode::Hold;
+        }
         while state.mode == Mode::Hold {
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
