@@ -111,10 +111,9 @@ impl<G: Guard> Locks<G> {
         LockOptions::check_ttl(ttl)?;
         self.guarantees().limits.check(ttl, Duration::ZERO, true, None)?;
         let own = self.lease_of(&name, holder).await?;
-        if own.remaining.is_some_and(|remaining| remaining >= ttl) {
-            return Ok(());
-        }
-        let batch = RenewalBatch::new(&engine.clock, [claim_of(&name, holder, &own, ttl)]);
+        // The remaining time may be an estimate, so only a renewal proves that the lease lasts long enough.
+        let longest = ttl.max(own.remaining.unwrap_or_default());
+        let batch = RenewalBatch::new(&engine.clock, [claim_of(&name, holder, &own, longest)]);
         let renewed = engine.bounded(Verb::Renew, engine.store.renew(&batch)).await;
         match batch.iter().find_map(|entry| entry.outcome()) {
             Some(RenewalOutcome::NotHeld) => Err(LossReason::NotHeld.into()),
