@@ -12,7 +12,18 @@ pub const MAX_TOKENS_PER_WRITE: u64 = 256;
 ///
 /// A key is a DNS subdomain: at most 253 lowercase letters, digits, `-` and `.`. A record has at most 256 KiB.
 ///
-/// All methods run on leasehold's background runtime, with a timeout. They must not block, and should not retry.
+/// All methods run on leasehold's background runtime, with a timeout. They must not block, and must be safe to call
+/// from several threads at once.
+///
+/// They should not retry, because the store does so according to the error's kind:
+///
+/// | kind | use it for | retried |
+/// |---|---|---|
+/// | `Unavailable` | A failed connection, a server error, or throttling; see [`with_retry_after`](crate::with_retry_after) | always |
+/// | `Denied`, `InvalidConfig` | A refusal of access, or a missing bucket or route | once the store is open |
+/// | any other | Anything else | never |
+///
+/// A call that stays unanswered for a fifth of the timeout is sent again while it is still running.
 #[async_trait]
 pub trait Backend: Debug + Send + Sync + 'static {
     /// Identifies one state of a record. It may be a hash of the body, because no body is written twice.
@@ -22,7 +33,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Any failure. A missing record is not an error.
+    /// Any failure. A missing record is not an error, but a front end's "not found" is.
     async fn read(&self, key: &str) -> Result<Read<Self::Version>>;
 
     /// Replaces the record if it still has the version `before`, or creates it if `before` is `None` and it does
@@ -61,10 +72,14 @@ pub trait Backend: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Any failure. The waiter then reads again after a delay.
+    /// Any failure. Waiters then poll for ten seconds.
     async fn changed(&self, _key: &str, _version: &Self::Version) -> Result<()> {
         std::future::pending().await
     }
+
+    /// Makes later calls use new connections, because a call has had no reply for some time. Calls in progress must
+    /// continue. Without it, each dead connection in a pool delays a call once.
+    fn reset_connections(&self) {}
 
     /// Returns the backend's own findings for `leasehold doctor`.
     async fn diagnose(&self) -> Vec<Finding> {

@@ -13,14 +13,16 @@ pub struct CasConfig {
     /// What is known about the server's durability. The store survives exactly the faults that these facts
     /// [protect](Fact::protects), unless one of them does not hold. By default there are none.
     pub facts: Vec<Fact>,
-    /// Whether [`open`](crate::CasStore::open) tests that the server honours conditional writes. It is true by
-    /// default. Turn it off only if the vendor documents them.
+    /// Whether [`open`](crate::CasStore::open) and the diagnosis test that the server honours conditional writes.
+    /// It is true by default. Turn it off only if the vendor documents them.
     pub probes_writes: bool,
-    /// Whether waiters use [`Backend::changed`](crate::Backend::changed) instead of polling. It is false by default.
+    /// Whether observers and the first two waiters use [`Backend::changed`](crate::Backend::changed) instead of
+    /// polling. It is false by default.
     pub is_notified: bool,
-    /// How often waiters poll. The default is from 250 ms to 5 s.
+    /// How often observers poll. The default is from 250 ms to 5 s. The first waiter starts at a fifth of the lower
+    /// bound, and polls at least once a second to keep its turn.
     pub poll_interval: PollInterval,
-    /// The time limit of one call. The default is 5 s.
+    /// The time limit of one call, including its retries. The default is 5 s.
     pub response_timeout: Duration,
     /// The resolution of [`Stamp::date`](crate::Stamp::date). The default is 1 s, as in HTTP.
     pub clock_resolution: Duration,

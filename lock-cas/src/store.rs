@@ -1,22 +1,23 @@
 //! [`CasStore`].
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lock_core::kit::locked;
 use lock_core::{
-    Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Faults, Finding, Guarantees, HandOver,
-    HeldBy, Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Share, Space,
-    StoredRuns, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Clock, Contention, Converter, Error, ErrorKind, Eviction, Evidence, Fact, Faults,
+    Finding, Guarantees, HeldBy, Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result,
+    RunStore, Share, Space, StoredRuns, TokenRaiser, async_trait,
 };
+use tokio::sync::OnceCell;
 
-use crate::admin::{break_lock, diagnose, guarantees, inspect, list, new_realm, prune};
+use crate::admin::{break_lock, diagnose, guarantees, inspect, list, new_realm, probe, prune};
 use crate::backend::Backend;
-use crate::client::Client;
+use crate::client::{Client, Policy};
 use crate::config::CasConfig;
-use crate::protocol::transaction::Records;
-use crate::protocol::{acquire, convert, hand_over, publish, realm, release, renew, runs, wait};
+use crate::protocol::records::Records;
+use crate::protocol::{acquire, convert, publish, realm, release, renew, runs, wait};
 
 /// A lock store on a [`Backend`].
 ///
@@ -24,33 +25,84 @@ use crate::protocol::{acquire, convert, hand_over, publish, realm, release, rene
 /// [`Backend::diagnose`].
 pub struct CasStore<B: Backend> {
     records: Arc<Records<B>>,
+    /// The guarantees if conditional writes work.
     guarantees: Guarantees,
+    /// What the tests of conditional writes have found.
+    conditional_writes: Mutex<Option<Fact>>,
+    /// Set once the store may grant locks.
+    prepared: OnceCell<()>,
 }
 
 impl<B: Backend> CasStore<B> {
     /// Returns the guarantees on a backend with a clock whose records survive these faults, for
-    /// [`StoreKind::at_best`](lock_core::StoreKind::at_best).
-    pub const fn at_best(survives: Faults, is_notified: bool) -> Guarantees {
-        guarantees::at_best(survives, is_notified)
+    /// [`StoreKind::at_best`](lock_core::StoreKind::at_best). Waiters are queued with or without notifications.
+    pub const fn at_best(survives: Faults, _is_notified: bool) -> Guarantees {
+        guarantees::at_best(survives)
     }
 
     /// Opens the store, and creates its realm if it has none.
     ///
+    /// If [`CasConfig::probes_writes`] is set, it tests the server. If the facts also promise that records survive a
+    /// fault, several writers race, and a server that accepts two of them loses that promise.
+    ///
     /// # Errors
     ///
-    /// The backend's error, or [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if the server ignores
-    /// conditional writes.
+    /// The backend's error, or [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if the server ignores or
+    /// always refuses conditional writes.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future leaves at most the records `lh-probe` and `lh-realm`.
-    pub async fn open(backend: B, mut config: CasConfig, clock: &Clock) -> Result<CasStore<B>> {
-        let client = Client { backend: Arc::new(backend), timeout: config.response_timeout };
-        let conditional_writes = guarantees::conditional_writes(&client, &config).await?;
-        config.facts.push(conditional_writes);
-        let (realm, stamp) = realm::load(&client, config.kind).await?;
-        let guarantees = guarantees::guarantees(&config, stamp.date.is_some());
-        Ok(CasStore { records: Arc::new(Records::new(client, config, clock.clone(), realm)), guarantees })
+    pub async fn open(backend: B, config: CasConfig, clock: &Clock) -> Result<CasStore<B>> {
+        let client = Client::new(backend, config.response_timeout);
+        let fact = probe::at_connect(&client, &config).await?;
+        let (realm, stamp) = realm::load(&client, config.kind, &Policy::SETUP).await?;
+        Ok(CasStore::new(Records::new(client, config, clock.clone(), realm), stamp.date.is_some(), Some(fact)))
+    }
+
+    /// Opens the store without writing to it, for [`Driver::open_existing`](lock_core::Driver::open_existing).
+    ///
+    /// The first request for a lock does the rest of [`open`](CasStore::open). It fails with
+    /// [`TooWeak`](ErrorKind::TooWeak) if the server then loses a promise. Until a store has been used, its realm is
+    /// `KIND:unused`.
+    ///
+    /// # Errors
+    ///
+    /// The backend's error.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn open_lazy(backend: B, config: CasConfig, clock: &Clock) -> Result<CasStore<B>> {
+        let client = Client::new(backend, config.response_timeout);
+        let (realm, stamp) = realm::find(&client, &Policy::SETUP).await?;
+        let realm = realm.unwrap_or_else(|| realm::unused(config.kind));
+        Ok(CasStore::new(Records::new(client, config, clock.clone(), realm), stamp.date.is_some(), None))
+    }
+
+    fn new(records: Records<B>, has_clock: bool, conditional_writes: Option<Fact>) -> CasStore<B> {
+        CasStore {
+            guarantees: guarantees::guarantees(&records.config, has_clock),
+            records: Arc::new(records),
+            prepared: OnceCell::new_with(conditional_writes.is_some().then_some(())),
+            conditional_writes: Mutex::new(conditional_writes),
+        }
+    }
+
+    async fn prepare(&self) -> Result<()> {
+        let fact = self.note(probe::at_connect(&self.records.client, &self.records.config).await?);
+        // The caller may have checked the guarantees already.
+        match self.guarantees.given([&fact]) == self.guarantees {
+            true => Ok(()),
+            false => Err(Error::refused(ErrorKind::TooWeak, fact.finding().text)),
+        }
+    }
+
+    /// Keeps the result of a test, and returns the one that counts: a race that was lost once stays lost.
+    fn note(&self, fact: Fact) -> Fact {
+        let mut known = locked(&self.conditional_writes);
+        known.take_if(|known| known.evidence != Evidence::Refuted);
+        known.get_or_insert(fact).clone()
     }
 
     /// Returns the backend. Writing a lock's record through it breaks that lock.
@@ -76,11 +128,11 @@ impl<B: Backend> CasStore<B> {
 #[async_trait]
 impl<B: Backend> LockStore for CasStore<B> {
     fn guarantees(&self) -> Guarantees {
-        self.guarantees
+        self.guarantees.given(locked(&self.conditional_writes).as_ref())
     }
 
     fn facts(&self) -> Vec<Fact> {
-        self.records.config.facts.clone()
+        self.records.config.facts.iter().cloned().chain(locked(&self.conditional_writes).clone()).collect()
     }
 
     fn realm(&self) -> Realm {
@@ -88,11 +140,13 @@ impl<B: Backend> LockStore for CasStore<B> {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
+        self.prepared.get_or_try_init(|| self.prepare()).await?;
         acquire::request(&self.records, claim).await
     }
 
     async fn wait(&self, claim: &Claim, _held: &Contention) -> Result<()> {
-        wait::wait(&self.records, claim).await
+        wait::wait(&self.records, claim).await;
+        Ok(())
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
@@ -119,12 +173,12 @@ impl<B: Backend> LockStore for CasStore<B> {
         Some(self)
     }
 
-    fn hand_over(&self) -> Option<&dyn HandOver> {
-        Some(self)
-    }
-
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
         inspect::inspect(&self.records, name, space).await
+    }
+
+    async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        inspect::waiters(&self.records, name, space).await
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
@@ -144,7 +198,9 @@ impl<B: Backend> LockStore for CasStore<B> {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
-        diagnose::diagnose(&self.records).await
+        let (records, may_create) = (&self.records, self.prepared.initialized());
+        let fact = probe::in_diagnosis(&records.client, &records.config, may_create).await?;
+        diagnose::diagnose(records, &self.note(fact)).await
     }
 }
 
@@ -163,13 +219,6 @@ impl<B: Backend> Publisher for CasStore<B> {
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
         inspect::changed(&self.records, name, seen).await
-    }
-}
-
-#[async_trait]
-impl<B: Backend> HandOver for CasStore<B> {
-    async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
-        hand_over::pass(&self.records, from, to).await
     }
 }
 

@@ -37,7 +37,10 @@ pub(crate) fn of_status(place: &str, status: StatusCode, code: &str, effect: Eff
         (501, _) => (InvalidConfig, Effect::None, "use a server that supports conditional writes"),
         (429, _) => (Unavailable, Effect::None, "retry later"),
         (408 | 500.., _) | (_, "RequestTimeout") => (Unavailable, effect, "retry later"),
-        _ => (Protocol, effect, "check that the endpoint is an S3 server"),
+        // It comes from a front end without a route, or from another kind of server.
+        (404, _) => (InvalidConfig, Effect::None, "check the endpoint"),
+        (_, "") => (Protocol, effect, "check the endpoint"),
+        _ => (Protocol, effect, "look up that code in the server's documentation"),
     };
     let answer = if code.is_empty() { status.to_string() } else { code.to_owned() };
     Error::new(kind, effect, format!("{place} answered {answer}; {remedy}"))

@@ -1,4 +1,4 @@
-//! Ends another holder's lease.
+//! Ends another holder's lease, or evicts a waiter.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,9 @@ use lock_core::{BreakMode, Error, Eviction, HeldBy, LockName, Result};
 use crate::backend::Backend;
 use crate::layout::record::Kind;
 use crate::protocol::draft::{Draft, vacate};
-use crate::protocol::transaction::{Access, Records};
+use crate::protocol::queue;
+use crate::protocol::records::Records;
+use crate::protocol::slot::Access;
 
 pub(crate) async fn break_lock<B: Backend>(
     records: &Arc<Records<B>>,
@@ -17,7 +19,12 @@ pub(crate) async fn break_lock<B: Backend>(
     how: BreakMode,
 ) -> Result<Option<Eviction>> {
     let (holder, token) = (seen.holder, seen.token.as_ref().map(|token| token.number()));
+    let is_waiter = seen.waiting;
     let step = move |draft: &mut Draft<'_>| {
+        if is_waiter {
+            let evicted = holder.and_then(|holder| queue::evict(draft, holder));
+            return Ok(evicted.map(|evicted| Eviction::new(evicted, None, Duration::ZERO)));
+        }
         let Some(holder) = holder else {
             return match draft.holders().any(|entry| entry.kind == Kind::Rival) {
                 true => Err(Error::invalid_config(format!(

@@ -1,4 +1,4 @@
-//! Shows the holders of a name.
+//! Shows the holders and waiters of a name.
 
 use std::sync::Arc;
 
@@ -7,8 +7,9 @@ use lock_core::{HeldBy, LockName, Result, Space};
 
 use crate::backend::Backend;
 use crate::protocol::draft::Draft;
-use crate::protocol::transaction::{Access, Records};
-use crate::protocol::wait;
+use crate::protocol::records::Records;
+use crate::protocol::slot::Access;
+use crate::protocol::{queue, wait};
 
 pub(super) fn holders(draft: &Draft<'_>) -> Vec<HeldBy> {
     draft.holders().map(|entry| draft.held_by(entry)).collect()
@@ -22,6 +23,17 @@ pub(crate) async fn inspect<B: Backend>(
     Ok(records.run(name, space, Access::Fresh, |draft| Ok(holders(draft))).await?.0)
 }
 
+pub(crate) async fn waiters<B: Backend>(
+    records: &Arc<Records<B>>,
+    name: &LockName,
+    space: Space,
+) -> Result<Vec<HeldBy>> {
+    let step = |draft: &mut Draft<'_>| {
+        Ok((0..draft.record.queue.tickets.len()).map(|at| queue::describe(draft, at)).collect())
+    };
+    Ok(records.run(name, space, Access::Fresh, step).await?.0)
+}
+
 /// Waits for a hint that the holders of a lock differ from `known`.
 pub(crate) async fn changed<B: Backend>(records: &Arc<Records<B>>, name: &LockName, known: &[HeldBy]) -> Result<()> {
     loop {
@@ -29,6 +41,7 @@ pub(crate) async fn changed<B: Backend>(records: &Arc<Records<B>>, name: &LockNa
         if has_news(&now, known) {
             return Ok(());
         }
-        wait::changed(records, name, Space::Locks, seen).await?;
+        let pause = records.config.poll_interval.after(seen.quiet_for);
+        wait::changed(records, name, Space::Locks, seen.version, pause).await;
     }
 }

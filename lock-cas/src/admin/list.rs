@@ -7,11 +7,13 @@ use lock_core::{HeldBy, LockName, Result, Space};
 
 use super::inspect::holders;
 use crate::backend::Backend;
+use crate::client::Policy;
 use crate::layout::keys;
 use crate::layout::record::{Record, decode};
 use crate::protocol::claim::Seen;
 use crate::protocol::draft::Draft;
-use crate::protocol::transaction::{Access, Records};
+use crate::protocol::records::Records;
+use crate::protocol::slot::Access;
 
 const CONCURRENT_READS: usize = 16;
 
@@ -73,6 +75,6 @@ async fn name_of<B: Backend>(records: &Records<B>, space: Space, key: String) ->
     if !key.starts_with(keys::hashed_prefix(space)) {
         return Ok(LockName::new(&key).ok().filter(|_| space == Space::Locks && keys::is_plain(&key)));
     }
-    let body = records.client.read(&key).await?.stored.and_then(|stored| stored.body);
+    let body = records.client.read(&key, &Policy::SCAN).await?.stored.and_then(|stored| stored.body);
     body.map(|body| Ok(decode::<Record>(&key, &body)?.name)).transpose()
 }

@@ -10,15 +10,15 @@ use crate::backend::Backend;
 use crate::layout::keys::key;
 use crate::layout::record::millis;
 use crate::protocol::draft::Draft;
-use crate::protocol::transaction::Records;
+use crate::protocol::records::Records;
 
 pub(crate) async fn prune<B: Backend>(records: &Arc<Records<B>>, idle: Duration) -> Result<u64> {
     let is_unused = move |draft: &mut Draft<'_>| {
         let record = &draft.record;
         let age = record.written_at.zip(draft.times.date).map_or(0, |(at, now)| now.saturating_sub(at));
+        let is_empty = record.entries.is_empty() && record.queue.is_empty() && record.runs.is_none();
         // A record without writes belongs to another lock client.
-        (!record.writes.is_empty() && record.entries.is_empty() && record.runs.is_none() && age >= millis(idle))
-            .then_some(())
+        (!record.writes.is_empty() && is_empty && age >= millis(idle)).then_some(())
     };
     let mut deleted = 0;
     for range in Range::ALL {

@@ -1,12 +1,21 @@
-//! [`Client`]: calls to the backend, with timeouts, on the background runtime.
+//! [`Client`]: calls to the backend, with timeouts and retries, on the background runtime.
 
-use std::sync::Arc;
-use std::time::Duration;
+mod retry;
 
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use lock_core::kit::locked;
 use lock_core::{Effect, Error, ErrorKind, Finding, Result, runtime};
 use tokio::task::JoinSet;
 
+pub use self::retry::with_retry_after;
+use self::retry::{Call, Health};
+pub(crate) use self::retry::{Policy, in_doubt};
 use crate::backend::{Backend, Read, Stamp, Update};
+
+/// How long waiters poll after a watch has failed.
+const WATCH_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Runs a future on leasehold's background runtime, where a [`CasStore`](crate::CasStore) calls its backend.
 ///
@@ -32,61 +41,82 @@ pub(crate) fn interrupted() -> Error {
 #[derive(Debug)]
 pub(crate) struct Client<B> {
     pub(crate) backend: Arc<B>,
-    pub(crate) timeout: Duration,
+    timeout: Duration,
+    health: Arc<Mutex<Health>>,
+    watch_failed: Mutex<Option<Instant>>,
 }
 
 impl<B: Backend> Client<B> {
+    pub(crate) fn new(backend: B, timeout: Duration) -> Client<B> {
+        Client { backend: Arc::new(backend), timeout, health: Arc::default(), watch_failed: Mutex::default() }
+    }
+
     async fn call<T, F>(
         &self,
         action: &str,
         key: &str,
         effect: Effect,
-        call: impl FnOnce(Arc<B>, String) -> F,
+        policy: &Policy,
+        attempt: impl Fn(Arc<B>, String) -> F + Send + 'static,
     ) -> Result<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        let (call, limit) = (call(self.backend.clone(), key.to_owned()), self.timeout);
-        let answer = on_background(async move { Ok(tokio::time::timeout(limit, call).await) }).await?;
-        answer.unwrap_or_else(|_| Err(Error::no_answer(format_args!("{action} {key}"), limit, effect)))
+        let (backend, health, policy) = (self.backend.clone(), self.health.clone(), policy.clone());
+        let call = Call { backend, health, policy, timeout: self.timeout, action: format!("{action} {key}"), effect };
+        let key = key.to_owned();
+        on_background(call.run(move |backend| attempt(backend, key.clone()))).await
     }
 
-    /// Reads a record. It retries once, because some servers close the connection after a failed condition.
-    pub(crate) async fn read(&self, key: &str) -> Result<Read<B::Version>> {
-        let read = || self.call("reading", key, Effect::None, |backend, key| async move { backend.read(&key).await });
-        match read().await {
-            Err(error) if error.kind() == ErrorKind::Unavailable => read().await,
-            read => read,
-        }
+    pub(crate) async fn read(&self, key: &str, policy: &Policy) -> Result<Read<B::Version>> {
+        self.call("reading", key, Effect::None, policy, |backend, key| async move { backend.read(&key).await }).await
     }
 
+    /// A write that returns `None` may still have been applied, by an earlier attempt.
     pub(crate) async fn write(
         &self,
         key: &str,
         before: Option<B::Version>,
         update: Update,
+        policy: &Policy,
     ) -> Result<Option<(B::Version, Stamp)>> {
-        let write = |backend: Arc<B>, key: String| async move { backend.write(&key, before.as_ref(), &update).await };
-        self.call("writing", key, Effect::Unknown, write).await
+        let update = Arc::new(update);
+        let write = move |backend: Arc<B>, key: String| {
+            let (before, update) = (before.clone(), update.clone());
+            async move { backend.write(&key, before.as_ref(), &update).await }
+        };
+        self.call("writing", key, Effect::Unknown, policy, write).await
     }
 
     pub(crate) async fn keys(&self) -> Result<Vec<String>> {
-        self.call("listing", "the records", Effect::None, |backend, _| async move { backend.keys().await }).await
+        let list = |backend: Arc<B>, _| async move { backend.keys().await };
+        self.call("listing", "the records", Effect::None, &Policy::SCAN, list).await
     }
 
     pub(crate) async fn delete(&self, key: &str, version: B::Version) -> Result<bool> {
-        let delete = |backend: Arc<B>, key: String| async move { backend.delete(&key, &version).await };
-        self.call("deleting", key, Effect::Unknown, delete).await
+        let delete = move |backend: Arc<B>, key: String| {
+            let version = version.clone();
+            async move { backend.delete(&key, &version).await }
+        };
+        self.call("deleting", key, Effect::Unknown, &Policy::SCAN, delete).await
     }
 
-    pub(crate) async fn changed(&self, key: String, version: B::Version) -> Result<()> {
+    /// Waits until the record may have changed. Returns false at once if the caller has to poll.
+    pub(crate) async fn watch(&self, key: String, version: B::Version) -> bool {
+        if locked(&self.watch_failed).is_some_and(|failed| failed.elapsed() < WATCH_RETRY_DELAY) {
+            return false;
+        }
         let backend = self.backend.clone();
-        on_background(async move { backend.changed(&key, &version).await }).await
+        let has_changed = on_background(async move { backend.changed(&key, &version).await }).await.is_ok();
+        if !has_changed {
+            *locked(&self.watch_failed) = Some(Instant::now());
+        }
+        has_changed
     }
 
     pub(crate) async fn diagnose(&self) -> Result<Vec<Finding>> {
-        self.call("checking", "the server", Effect::None, |backend, _| async move { Ok(backend.diagnose().await) })
-            .await
+        let check = |backend: Arc<B>, _| async move { Ok(backend.diagnose().await) };
+        self.call("checking", "the server", Effect::None, &Policy::SETUP, check).await
     }
 }

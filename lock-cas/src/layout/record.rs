@@ -23,6 +23,58 @@ pub(crate) struct Record {
     pub(crate) entries: Vec<Entry>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) runs: Option<String>,
+    /// Versions without a queue ignore this field, and drop it when they write.
+    #[serde(default, skip_serializing_if = "Queue::is_empty")]
+    pub(crate) queue: Queue,
+}
+
+impl Record {
+    /// The terms of everything in the record that can end.
+    pub(crate) fn terms(&self) -> impl Iterator<Item = &Term> {
+        let tickets = self.queue.tickets.iter().filter_map(|ticket| ticket.term.as_ref());
+        let evicted = self.queue.evicted.iter().map(|evicted| &evicted.term);
+        self.entries.iter().map(|entry| &entry.term).chain(tickets).chain(evicted)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Queue {
+    /// Sorted by `since`.
+    pub(crate) tickets: Vec<Ticket>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) evicted: Vec<Evicted>,
+}
+
+impl Queue {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tickets.is_empty() && self.evicted.is_empty()
+    }
+}
+
+/// A waiter's place in the queue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Ticket {
+    pub(crate) holder: Holder,
+    pub(crate) info: HolderInfo,
+    pub(crate) share: Share,
+    /// When the waiter arrived, raised to follow the tickets that were there.
+    pub(crate) since: u64,
+    /// The TTL of its claim.
+    pub(crate) ttl_ms: u64,
+    /// The ticket lapses at the end of this term. It has none while it keeps nobody out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) term: Option<Term>,
+    /// The term is that of a roll call, which the waiter answers by removing it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_called: bool,
+}
+
+/// Tells the owner of a ticket that an operator has removed it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Evicted {
+    pub(crate) holder: Holder,
+    pub(crate) since: u64,
+    pub(crate) term: Term,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -46,7 +98,7 @@ pub(crate) enum Kind {
     Lease,
     /// Keeps the name blocked after a revocation or during a minimum hold.
     Vacant,
-    /// A waiter that keeps out claims with a greater limit.
+    /// A waiter of a version without a queue. It keeps out claims with a greater limit.
     Mark,
     /// The lease of another lock client. It is never stored in the record.
     #[serde(skip)]

@@ -1,87 +1,125 @@
-//! Grants a claim, or reports who is in the way.
+//! Grants a claim, or queues it and reports who is in the way.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use lock_core::internal::evicted_waiter;
 use lock_core::kit::locked;
-use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, Lease, Result};
+use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, HeldBy, Lease, Result};
 
-use super::claim::ClaimState;
+use super::claim::{ClaimState, Plan, Waiter};
 use super::draft::{Draft, encode_value};
-use super::transaction::{Access, Records};
+use super::records::Records;
+use super::slot::Access;
+use super::{queue, wait};
 use crate::backend::Backend;
 use crate::layout::record::{Entry, Kind};
 
+/// The longest time for which a waiter relies on a watch, whose connection may be dead.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(10);
+
+enum Outcome {
+    Granted(Lease),
+    /// The claim has this many tickets before it.
+    Refused(Contention, usize),
+    /// The record is congested, so the claim has changed nothing and stays away for `retry_after`.
+    Yielded(Contention),
+}
+
 pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim) -> Result<Attempt> {
-    let step = |draft: &mut Draft<'_>, claim: &Claim| {
-        check_wanted::<B>(claim)?;
-        Ok(match grant(draft, claim)? {
-            Some(lease) => Attempt::Granted(lease),
-            None => Attempt::Held(refuse(draft, claim)),
-        })
-    };
-    let (attempt, seen) = records.run_for(claim, Access::Fresh, step).await?;
-    let Attempt::Held(held) = attempt else { return Ok(attempt) };
-    *locked(&ClaimState::of(claim).seen) = Some(seen);
-    let config = &records.config;
-    Ok(Attempt::Held(if config.is_notified { held } else { held.polled_every(config.poll_interval) }))
-}
-
-pub(crate) fn check_wanted<B: Backend>(claim: &Claim) -> Result<()> {
-    if !ClaimState::<B::Version>::of(claim).is_withdrawn.load(Ordering::Acquire) {
-        return Ok(());
-    }
-    claim.retire();
-    Err(Error::refused(ErrorKind::Unavailable, format!("the request for \"{}\" was withdrawn", claim.name())))
-}
-
-/// Grants the claim if it has its share already or can have it. An error changes nothing.
-pub(crate) fn grant(draft: &mut Draft<'_>, claim: &Claim) -> Result<Option<Lease>> {
-    let (term, limit) = (draft.times.term(claim.ttl()), claim.share().limit());
-    if let Some(own) = draft.lease_of(claim.holder()) {
-        if limit == 1 && !own.share.is_exclusive() {
-            return Ok(None);
+    let (outcome, seen) = records.run_for(claim, Access::Request, step::<B>).await?;
+    let mut waiter = locked(&ClaimState::<B::Version>::of(claim).waiter);
+    let (mut held, plan) = match outcome {
+        Outcome::Granted(lease) => {
+            *waiter = Waiter::default();
+            return Ok(Attempt::Granted(lease));
         }
+        Outcome::Refused(held, position) => {
+            (held, wait::plan(&records.config, &mut waiter.poll, position, seen.version))
+        }
+        Outcome::Yielded(held) => {
+            let pause = held.retry_after;
+            (held, Plan::Yield(pause))
+        }
+    };
+    (waiter.plan, held.has_leased_entry) = (Some(plan), claim.queues());
+    Ok(Attempt::Held(held))
+}
+
+fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim) -> Result<Outcome> {
+    let state = ClaimState::<B::Version>::of(claim);
+    if state.is_withdrawn.load(Ordering::Acquire) {
+        claim.retire();
+        return Err(Error::refused(
+            ErrorKind::Unavailable,
+            format!("the request for \"{}\" was withdrawn", claim.name()),
+        ));
+    }
+    let (holder, limit, term) = (claim.holder(), claim.share().limit(), draft.times.term(claim.ttl()));
+    if let Some(own) = draft.lease_of(holder).filter(|own| limit > 1 || own.share.is_exclusive()) {
         own.term = term;
         let token = own.token;
-        return Ok(Some(draft.lease(claim, token)));
+        return Ok(Outcome::Granted(draft.lease(claim, token)));
     }
-    let smallest = draft.holders().map(|entry| entry.share.limit()).fold(limit, u32::min);
-    let is_reserved = |entry: &Entry| entry.kind == Kind::Mark && entry.share.limit() < limit;
-    if draft.holders().count() >= smallest as usize || draft.record.entries.iter().any(is_reserved) {
-        return Ok(None);
+    let ticket = queue::find(draft, holder);
+    let since = claim.queues().then(|| {
+        let since = &mut locked(&state.waiter).since;
+        *since = ticket.map(|at| draft.record.queue.tickets[at].since).or(*since);
+        *since.get_or_insert_with(|| queue::next_since(draft))
+    });
+    if since.is_some_and(|since| queue::is_evicted(draft, holder, since)) {
+        return Err(evicted_waiter(claim.name()));
     }
+    let position = ticket.or(since.map(|since| queue::position_of(draft, since)));
+    let position = position.unwrap_or(draft.record.queue.tickets.len());
+    draft.is_urgent |= ticket == Some(0);
+    if let Some(pause) = draft.yield_for.filter(|_| claim.queues() && ticket != Some(0)) {
+        return Ok(Outcome::Yielded(Contention::new(obstacle(draft, limit, position), pause)));
+    }
+    if queue::admits(draft, limit, position) {
+        return grant(draft, claim).map(Outcome::Granted);
+    }
+    let mut by = obstacle(draft, limit, position);
+    // The terms of dead waiters start only when they are stored, and tries alone must get past them too.
+    draft.must_write |= draft.is_queue_stale && (claim.queues() || by.waiting);
+    if let Some(since) = since {
+        queue::enter(draft, claim, since);
+        by.ahead = Some((draft.holders().count() + position) as u32);
+    }
+    Ok(Outcome::Refused(Contention::new(by, retry_after(draft, claim, position)), position))
+}
+
+/// An error changes nothing.
+fn grant(draft: &mut Draft<'_>, claim: &Claim) -> Result<Lease> {
     let value = claim.value().map(|value| encode_value(&value));
     draft.check_room(value.as_deref())?;
     let token = Some(draft.next_token()?);
-    draft.remove(Kind::Mark, claim.holder());
-    draft.record.entries.push(Entry { token, value, ..draft.entry(Kind::Lease, claim, claim.ttl()) });
-    Ok(Some(draft.lease(claim, token)))
+    queue::leave(draft, claim.holder());
+    draft.record.entries.push(Entry { token, value, ..draft.new_lease(claim) });
+    Ok(draft.lease(claim, token))
 }
 
-fn refuse(draft: &mut Draft<'_>, claim: &Claim) -> Contention {
-    let interval = claim.ttl() / 3;
-    if claim.leaves_mark() {
-        mark(draft, claim, interval);
-    }
-    let others = || draft.record.entries.iter().filter(|entry| entry.holder != claim.holder());
-    let by = draft.holders().next().or_else(|| others().next()).map(|entry| draft.held_by(entry));
-    let retry_after = others().map(|entry| draft.times.until_proof(&entry.term)).fold(interval, Duration::min);
-    Contention::new(by.unwrap_or_default(), retry_after)
-}
-
-/// Keeps claims with a greater limit from starving this one, which retries within `interval`.
-fn mark(draft: &mut Draft<'_>, claim: &Claim, interval: Duration) {
-    let (holder, limit) = (claim.holder(), claim.share().limit());
-    let marks = || draft.record.entries.iter().filter(|entry| entry.kind == Kind::Mark);
-    let is_due = match marks().find(|mark| mark.holder == holder) {
-        // Rewriting it at every poll would wake the other waiters, and cost a write.
-        Some(own) => draft.times.remaining(&own.term) < interval * 2,
-        None => marks().all(|mark| mark.share.limit() > limit) && draft.holders().any(|by| by.share.limit() > limit),
+/// Describes a holder if the holders alone keep the claim out, and otherwise a waiter.
+fn obstacle(draft: &Draft<'_>, limit: u32, position: usize) -> HeldBy {
+    let is_held = !queue::fits(limit, draft.holders().map(|entry| entry.share.limit()));
+    let is_in_way = |entry: &&Entry| match entry.kind {
+        Kind::Mark => !is_held && entry.share.limit() < limit,
+        _ => is_held,
     };
-    if is_due {
-        draft.remove(Kind::Mark, holder);
-        draft.record.entries.push(draft.entry(Kind::Mark, claim, interval * 3));
+    if let Some(entry) = draft.record.entries.iter().find(is_in_way) {
+        return draft.held_by(entry);
     }
+    let strictest = (0..position).min_by_key(|at| draft.record.queue.tickets[*at].share.limit());
+    let mut by = strictest.map(|at| queue::describe(draft, at)).unwrap_or_default();
+    (by.waiting, by.ahead) = (true, None);
+    by
+}
+
+/// The time until an obstacle may have ended without a write, or the claim's ticket needs a renewal.
+fn retry_after(draft: &Draft<'_>, claim: &Claim, position: usize) -> Duration {
+    let renewal = (position == 0).then(|| claim.ttl().max(Contention::ENTRY_TTL) / 3);
+    let others = draft.record.entries.iter().filter(|entry| entry.holder != claim.holder());
+    let ends = others.map(|entry| draft.times.until_proof(&entry.term));
+    ends.chain(queue::until_lapse(draft, position)).chain(renewal).fold(MAX_RETRY_AFTER, Duration::min)
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use lock_core::{Claim, Lease, Result, Share};
 
 use super::draft::Draft;
-use super::transaction::{Access, Records};
+use super::records::Records;
+use super::slot::Access;
 use crate::backend::Backend;
 
 pub(crate) async fn convert<B: Backend>(

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use lock_core::{Claim, Error, ErrorKind, Fault, FencingToken, HeldBy, Holder, Lease, Result, Retention};
+use lock_core::{Claim, Error, ErrorKind, Fault, FencingToken, HeldBy, Holder, HolderInfo, Lease, Result, Retention};
 
 use super::expiry::Times;
 use crate::backend::Occupancy;
 use crate::layout::record::{Entry, Kind, Record};
 
-/// The room for entries. With escaped run records, a record then stays below 256 KiB.
-const MAX_ENTRY_BYTES: usize = 120 * 1024;
-/// The size of an entry's fixed fields in JSON, rounded up.
+/// The room for entries and tickets. With escaped run records, a record then stays below 256 KiB.
+pub(super) const MAX_ENTRY_BYTES: usize = 120 * 1024;
+/// The size of the fixed fields of an entry or a ticket in JSON, rounded up.
 const ENTRY_OVERHEAD: usize = 320;
 
 /// A record without the entries that have ended.
@@ -22,6 +22,12 @@ pub(crate) struct Draft<'a> {
     pub(crate) token_floor: u64,
     /// Makes the transaction write an existing record even if nothing has changed.
     pub(crate) must_write: bool,
+    /// The write is a holder's or the first waiter's, so it is retried sooner than others after a conflict.
+    pub(crate) is_urgent: bool,
+    /// After repeated conflicts: a waiter should change nothing, and return after this pause.
+    pub(crate) yield_for: Option<Duration>,
+    /// The stored tickets lack changes that the passing of time has caused.
+    pub(crate) is_queue_stale: bool,
 }
 
 impl Draft<'_> {
@@ -30,8 +36,11 @@ impl Draft<'_> {
         self.record.entries.iter().filter(|entry| entry.kind != Kind::Mark)
     }
 
+    /// Returns the holder's lease. If it has one, the write becomes urgent.
     pub(crate) fn lease_of(&mut self, holder: Holder) -> Option<&mut Entry> {
-        self.record.entries.iter_mut().find(|entry| entry.kind == Kind::Lease && entry.holder == holder)
+        let lease = self.record.entries.iter_mut().find(|entry| entry.kind == Kind::Lease && entry.holder == holder);
+        self.is_urgent |= lease.is_some();
+        lease
     }
 
     /// Returns the claim's lease, unless its holder has acquired the name again since.
@@ -39,23 +48,11 @@ impl Draft<'_> {
         self.lease_of(claim.holder()).filter(|entry| claim.token().is_none() || entry.token <= claim.token())
     }
 
-    /// Returns a new entry for the claim, without a token.
-    pub(crate) fn entry(&self, kind: Kind, claim: &Claim, ttl: Duration) -> Entry {
+    /// Returns a new lease for the claim, without a token.
+    pub(crate) fn new_lease(&self, claim: &Claim) -> Entry {
         let (holder, info, share) = (claim.holder(), claim.info().clone(), claim.share());
-        Entry {
-            kind,
-            holder,
-            info,
-            share,
-            token: None,
-            granted_at: self.times.date,
-            term: self.times.term(ttl),
-            value: None,
-        }
-    }
-
-    pub(crate) fn remove(&mut self, kind: Kind, holder: Holder) {
-        self.record.entries.retain(|entry| (entry.kind, entry.holder) != (kind, holder));
+        let (granted_at, term) = (self.times.date, self.times.term(claim.ttl()));
+        Entry { kind: Kind::Lease, holder, info, share, token: None, granted_at, term, value: None }
     }
 
     pub(crate) fn next_token(&mut self) -> Result<u64> {
@@ -64,12 +61,14 @@ impl Draft<'_> {
         Ok(self.record.counter)
     }
 
-    /// Checks that the record has room for one more entry with this encoded value.
+    pub(super) fn entry_bytes(&self) -> usize {
+        let size = |entry: &Entry| bytes_with(&entry.info) + entry.value.as_ref().map_or(0, String::len);
+        self.record.entries.iter().map(size).sum()
+    }
+
+    /// Checks that the record has room for one more entry with this encoded value. Tickets make way for entries.
     pub(crate) fn check_room(&self, value: Option<&str>) -> Result<()> {
-        let size = |entry: &Entry| {
-            ENTRY_OVERHEAD + entry.info.host.len() + entry.info.text.len() + entry.value.as_ref().map_or(0, String::len)
-        };
-        if self.record.entries.iter().map(size).sum::<usize>() + value.map_or(0, str::len) <= MAX_ENTRY_BYTES {
+        if self.entry_bytes() + value.map_or(0, str::len) <= MAX_ENTRY_BYTES {
             return Ok(());
         }
         Err(Error::invalid_config(format!(
@@ -98,7 +97,7 @@ impl Draft<'_> {
         by.held_for =
             entry.granted_at.zip(self.times.date).map(|(at, now)| Duration::from_millis(now.saturating_sub(at)));
         by.remaining = entry.term.ends_at.map(|_| self.times.remaining(&entry.term));
-        by.vacant = entry.kind == Kind::Vacant;
+        (by.vacant, by.waiting) = (entry.kind == Kind::Vacant, entry.kind == Kind::Mark);
         by
     }
 
@@ -110,6 +109,11 @@ impl Draft<'_> {
             Some(entry) => Occupancy::Held { holder: entry.holder, remaining },
         }
     }
+}
+
+/// The size of an entry or a ticket with this description.
+pub(super) fn bytes_with(info: &HolderInfo) -> usize {
+    ENTRY_OVERHEAD + info.host.len() + info.text.len()
 }
 
 pub(crate) fn encode_value(value: &[u8]) -> String {

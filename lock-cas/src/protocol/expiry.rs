@@ -26,11 +26,22 @@ pub(crate) struct Times<'a> {
 }
 
 impl Times<'_> {
+    /// An upper bound on the server's clock now.
+    pub(crate) fn latest_date(&self) -> Option<u64> {
+        self.date.map(|date| date.saturating_add(millis(self.config.clock_resolution + self.date_age)))
+    }
+
     /// Returns a term that starts now.
     pub(crate) fn term(&self, ttl: Duration) -> Term {
-        let lag = self.config.clock_resolution + self.date_age;
-        let ends_at = self.date.map(|date| date.saturating_add(millis(lag.saturating_add(ttl))));
+        let ends_at = self.latest_date().map(|date| date.saturating_add(millis(ttl)));
         Term { beat: random_id(), ttl_ms: millis(ttl), ends_at }
+    }
+
+    /// Returns a term that starts now, and ends no earlier than `old`.
+    pub(crate) fn extended(&self, old: &Term, ttl: Duration) -> Term {
+        let new = self.term(ttl);
+        let ends_at = new.ends_at.map(|ends| ends.max(old.ends_at.unwrap_or(0)));
+        Term { beat: new.beat, ttl_ms: new.ttl_ms.max(millis(self.until_proof(old))), ends_at }
     }
 
     /// Returns the time until the term is proven to have ended. It is zero if it has.

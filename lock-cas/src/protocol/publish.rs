@@ -5,7 +5,8 @@ use std::sync::Arc;
 use lock_core::{Claim, Result};
 
 use super::draft::{Draft, encode_value};
-use super::transaction::{Access, Records};
+use super::records::Records;
+use super::slot::Access;
 use crate::backend::Backend;
 
 pub(crate) async fn publish<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, value: &[u8]) -> Result<bool> {

@@ -2,26 +2,42 @@
 
 use lock_core::{Error, ErrorKind, Realm, Result};
 
-use crate::backend::{Backend, Stamp, Update};
-use crate::client::Client;
+use crate::backend::{Backend, Stamp, Stored, Update};
+use crate::client::{Client, Policy};
 use crate::layout::keys;
-use crate::layout::record::{RealmRecord, decode, encode, foreign};
+use crate::layout::record::{RealmRecord, decode, encode};
 
 /// Returns a record with a new realm. No other body equals it.
 pub(crate) fn fresh_record(kind: &str) -> Update {
     Update::new(encode(&RealmRecord { realm: Realm::fresh(kind) }))
 }
 
+/// Stands for the realm of a store that has not been used. No token belongs to it.
+pub(crate) fn unused(kind: &str) -> Realm {
+    Realm::new(format!("{kind}:unused"))
+}
+
+/// A record without a body has no realm. A deployment creates one if its clients may not create records.
+fn realm_of<V>(stored: Option<&Stored<V>>) -> Result<Option<Realm>> {
+    let Some(Stored { body: Some(body), id, .. }) = stored else { return Ok(None) };
+    let RealmRecord { realm } = decode(keys::REALM, body)?;
+    Ok(Some(id.as_ref().map_or(realm.clone(), |id| Realm::new(format!("{realm}-{id}")))))
+}
+
+/// Reads the realm, if there is one.
+pub(crate) async fn find<B: Backend>(client: &Client<B>, policy: &Policy) -> Result<(Option<Realm>, Stamp)> {
+    let read = client.read(keys::REALM, policy).await?;
+    Ok((realm_of(read.stored.as_ref())?, read.stamp))
+}
+
 /// Reads the realm, and creates it if there is none.
-pub(crate) async fn load<B: Backend>(client: &Client<B>, kind: &str) -> Result<(Realm, Stamp)> {
+pub(crate) async fn load<B: Backend>(client: &Client<B>, kind: &str, policy: &Policy) -> Result<(Realm, Stamp)> {
     for _ in 0..3 {
-        let read = client.read(keys::REALM).await?;
-        let Some(stored) = read.stored else {
-            client.write(keys::REALM, None, fresh_record(kind)).await?;
-            continue;
-        };
-        let RealmRecord { realm } = decode(keys::REALM, &stored.body.ok_or_else(|| foreign(keys::REALM))?)?;
-        return Ok((stored.id.map_or(realm.clone(), |id| Realm::new(format!("{realm}-{id}"))), read.stamp));
+        let read = client.read(keys::REALM, policy).await?;
+        if let Some(realm) = realm_of(read.stored.as_ref())? {
+            return Ok((realm, read.stamp));
+        }
+        client.write(keys::REALM, read.stored.map(|stored| stored.version), fresh_record(kind), policy).await?;
     }
     let text = "the server does not return a record that was just written; use an endpoint without a cache or replica";
     Err(Error::refused(ErrorKind::Unavailable, text))
@@ -29,6 +45,6 @@ pub(crate) async fn load<B: Backend>(client: &Client<B>, kind: &str) -> Result<(
 
 /// Replaces the realm. A conflict means that another call has just done so.
 pub(crate) async fn replace<B: Backend>(client: &Client<B>, kind: &str) -> Result<()> {
-    let before = client.read(keys::REALM).await?.stored.map(|stored| stored.version);
-    client.write(keys::REALM, before, fresh_record(kind)).await.map(drop)
+    let before = client.read(keys::REALM, &Policy::SETUP).await?.stored.map(|stored| stored.version);
+    client.write(keys::REALM, before, fresh_record(kind), &Policy::SETUP).await.map(drop)
 }

@@ -1,14 +1,17 @@
-//! Ends a claim's lease, and removes its mark.
+//! Ends a claim's lease, and removes its ticket.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use lock_core::kit::locked;
 use lock_core::{Claim, ReleaseOutcome, Result};
 
-use super::claim::ClaimState;
+use super::claim::{ClaimState, Waiter};
 use super::draft::{Draft, vacate};
-use super::transaction::{Access, Records};
+use super::queue;
+use super::records::Records;
+use super::slot::Access;
 use crate::backend::Backend;
 use crate::layout::record::Kind;
 
@@ -24,11 +27,11 @@ pub(crate) async fn release<B: Backend>(
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
         // A new version makes a grant that is still on its way fail.
         draft.must_write |= is_in_doubt;
-        draft.remove(Kind::Mark, claim.holder());
+        queue::leave(draft, claim.holder());
         let term = draft.times.term(linger);
         let Some(lease) = draft.own_lease(claim) else { return Ok(ReleaseOutcome::NotHeld) };
         if linger.is_zero() {
-            draft.remove(Kind::Lease, claim.holder());
+            draft.record.entries.retain(|entry| (entry.kind, entry.holder) != (Kind::Lease, claim.holder()));
         } else {
             lease.term = term;
             vacate(lease);
@@ -36,6 +39,7 @@ pub(crate) async fn release<B: Backend>(
         Ok(ReleaseOutcome::Held)
     };
     let (outcome, _) = records.run_for(claim, Access::Holder, step).await?;
+    *locked(&ClaimState::<B::Version>::of(claim).waiter) = Waiter::default();
     if is_in_doubt {
         claim.clear_doubt();
     }

@@ -6,7 +6,8 @@ use futures_util::future::join_all;
 use lock_core::{Claim, RenewalBatch, RenewalOutcome, Result};
 
 use super::draft::Draft;
-use super::transaction::{Access, Records};
+use super::records::Records;
+use super::slot::Access;
 use crate::backend::Backend;
 
 pub(crate) async fn renew<B: Backend>(records: &Arc<Records<B>>, batch: &RenewalBatch) -> Result<()> {
@@ -17,8 +18,11 @@ pub(crate) async fn renew<B: Backend>(records: &Arc<Records<B>>, batch: &Renewal
 }
 
 fn extend(draft: &mut Draft<'_>, claim: &Claim) -> Result<RenewalOutcome> {
-    let term = draft.times.term(claim.ttl());
-    let Some(lease) = draft.lease_of(claim.holder()) else { return Ok(RenewalOutcome::NotHeld) };
-    lease.term = term;
+    let Some(old) = draft.lease_of(claim.holder()).map(|lease| lease.term) else { return Ok(RenewalOutcome::NotHeld) };
+    // A caller that extends a detached lease knows its remaining time only roughly, and must not shorten it.
+    let term = draft.times.extended(&old, claim.ttl());
+    if let Some(lease) = draft.lease_of(claim.holder()) {
+        lease.term = term;
+    }
     Ok(RenewalOutcome::HeldFor(claim.ttl()))
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use lock_core::{Claim, LockName, Result, Space, StoredRuns};
 
 use super::draft::Draft;
-use super::transaction::{Access, Records};
+use super::records::Records;
+use super::slot::Access;
 use crate::backend::Backend;
 
 pub(crate) async fn read<B: Backend>(records: &Arc<Records<B>>, name: &LockName) -> Result<Option<StoredRuns>> {

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use lock_core::internal::Backoff;
 use lock_core::{Holder, HolderInfo, LockName, Moment, Realm, Result, Share, Space};
 
 use super::claim::Seen;
 use crate::backend::{Read, Rival, Stamp};
-use crate::layout::record::{Entry, Kind, Record, Term, decode, foreign, millis, unix_millis};
+use crate::layout::record::{Entry, Kind, Queue, Record, Term, decode, foreign, millis, unix_millis};
 
 /// How long observations of an unused name are kept. Forgetting them only delays a takeover.
 const MAX_IDLE: Duration = Duration::from_secs(3600);
@@ -42,6 +43,7 @@ impl<V> Snapshot<V> {
                 written_at: None,
                 entries: Vec::new(),
                 runs: None,
+                queue: Queue::default(),
             },
         };
         if (&record.name, record.space) != (name, space) {
@@ -75,18 +77,20 @@ pub(super) struct Memory<V> {
     pub(super) last: Option<Snapshot<V>>,
     /// When each current beat was first seen.
     pub(super) first_seen: HashMap<u64, Moment>,
+    /// The pauses of steps that yield to holders. It lasts until such a step gets through.
+    pub(super) backoff: Option<Backoff>,
     /// The last token, and when it was first seen.
     counter: (u64, Moment),
 }
 
 impl<V: Clone> Memory<V> {
     pub(super) fn new(now: Moment) -> Memory<V> {
-        Memory { last: None, first_seen: HashMap::new(), counter: (0, now) }
+        Memory { last: None, first_seen: HashMap::new(), backoff: None, counter: (0, now) }
     }
 
     /// Notes the beats of a record whose reply arrived before `now`.
     pub(super) fn observe(&mut self, record: &Record, now: Moment) {
-        let beats = record.entries.iter().map(|entry| entry.term.beat);
+        let beats = record.terms().map(|term| term.beat);
         self.first_seen = beats.map(|beat| (beat, self.first_seen.get(&beat).copied().unwrap_or(now))).collect();
         if self.counter.0 != record.counter {
             self.counter = (record.counter, now);
@@ -101,6 +105,6 @@ impl<V: Clone> Memory<V> {
     }
 
     pub(super) fn is_useful(&self, now: Moment) -> bool {
-        self.last.as_ref().is_some_and(|last| !last.record.entries.is_empty() && now.since(last.sent) < MAX_IDLE)
+        self.last.as_ref().is_some_and(|last| last.record.terms().next().is_some() && now.since(last.sent) < MAX_IDLE)
     }
 }

@@ -1,280 +1,290 @@
-//! [`Records`]: applies steps to a name's record with compare-and-swap.
+//! [`Transaction`]: applies a slot's pending steps to its record with compare-and-swap.
 //!
-//! The steps that one handle has pending for a name share one write, so its tasks never conflict with each other.
-//! A background task runs them, because a caller's future may stop being polled.
+//! All processes that use a name compete for one record. After a conflict, holders retry soon and all others back off
+//! exponentially, so that a crowd of arrivals cannot starve renewals and releases.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use lock_core::internal::Backoff;
 use lock_core::kit::locked;
-use lock_core::{Claim, Clock, Effect, Error, ErrorKind, LockName, Moment, Realm, Result, Space, runtime};
-use tokio::sync::{Semaphore, oneshot};
+use lock_core::{Clock, Effect, Error, ErrorKind, Moment, Realm, Result};
 
-use super::claim::Seen;
 use super::draft::Draft;
 use super::expiry::Times;
-use super::realm;
+use super::slot::{Access, Slot, Step};
 use super::snapshot::{Memory, Snapshot};
+use super::{queue, realm};
 use crate::backend::{Backend, MAX_TOKENS_PER_WRITE, Occupancy, Update};
-use crate::client::{Client, interrupted};
+use crate::client::{Client, Policy, in_doubt};
 use crate::config::CasConfig;
-use crate::layout::keys::key;
-use crate::layout::record::{Kind, Record, encode, random_id, unix_millis};
+use crate::layout::record::{Kind, Record, encode, millis, random_id, unix_millis};
 
 const MAX_ROUNDS: u32 = 32;
-/// The number of concurrent transactions. Renewals have as many again, so that a burst cannot delay them.
-const MAX_TRANSACTIONS: usize = 32;
-const REMEMBERED_WRITES: usize = 8;
+/// Each step issues one token at most.
+const MAX_STEPS: usize = MAX_TOKENS_PER_WRITE as usize;
+const REMEMBERED_WRITES: usize = 32;
 /// How long a reply's date is extrapolated with this machine's clock.
 const MAX_CACHE_AGE: Duration = Duration::from_secs(60);
+/// The bounds of the time for a read and a write, which is the unit of the pauses after conflicts.
+const MIN_CYCLE: Duration = Duration::from_millis(1);
+const MAX_CYCLE: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// How a step reaches the record.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Access {
-    /// It reads first.
-    Fresh,
-    /// It probably finds the record as this handle left it, so it tries to write without reading.
-    Holder,
-    /// As `Holder`, and urgent.
-    Renewal,
+pub(super) struct Transaction<'a, B: Backend> {
+    pub(super) client: &'a Client<B>,
+    pub(super) config: &'a CasConfig,
+    pub(super) clock: &'a Clock,
+    pub(super) realm: &'a Mutex<Realm>,
+    pub(super) slot: &'a Slot<B::Version>,
 }
 
-pub(crate) struct Records<B: Backend> {
-    pub(crate) client: Client<B>,
-    pub(crate) config: CasConfig,
-    pub(crate) clock: Clock,
-    pub(crate) realm: Mutex<Realm>,
-    slots: Mutex<Slots<B::Version>>,
-    transactions: Semaphore,
-    renewals: Semaphore,
+type Steps<V> = Vec<Box<dyn Step<V>>>;
+
+/// A write that was sent.
+struct Write {
+    id: u64,
+    /// The beats of the entries whose terms it starts.
+    beats: Vec<u64>,
+    /// Those terms assume that the server's clock was at most this at `drafted`.
+    latest_date: Option<u64>,
+    drafted: Moment,
 }
 
-struct Slots<V> {
-    by_name: HashMap<(Space, LockName), Arc<Slot<V>>>,
-    sweep_at: usize,
-}
-
-struct Slot<V> {
-    name: LockName,
-    space: Space,
-    key: String,
-    pending: Mutex<Vec<Box<dyn Step<V>>>>,
-    /// Locked for the whole of a transaction.
-    memory: tokio::sync::Mutex<Memory<V>>,
-}
-
-/// A step and its caller.
-trait Step<V>: Send + Sync {
-    fn access(&self) -> Access;
-    fn is_abandoned(&self) -> bool;
-    /// Runs once per round. Only the result of the last round counts.
-    fn apply(&mut self, draft: &mut Draft<'_>);
-    fn finish(self: Box<Self>, committed: Result<Seen<V>>);
-}
-
-struct Call<F, T, V> {
-    access: Access,
-    step: F,
-    result: Result<T>,
-    reply: oneshot::Sender<Result<(T, Seen<V>)>>,
-}
-
-impl<F: Fn(&mut Draft<'_>) -> Result<T> + Send + Sync, T: Send + Sync, V: Send> Step<V> for Call<F, T, V> {
-    fn access(&self) -> Access {
-        self.access
-    }
-
-    fn is_abandoned(&self) -> bool {
-        self.reply.is_closed()
-    }
-
-    fn apply(&mut self, draft: &mut Draft<'_>) {
-        self.result = (self.step)(draft);
-    }
-
-    fn finish(self: Box<Self>, committed: Result<Seen<V>>) {
-        let Call { result, reply, .. } = *self;
-        let _ = reply.send(committed.and_then(|seen| Ok((result?, seen))));
-    }
-}
-
-impl<B: Backend> Records<B> {
-    pub(crate) fn new(client: Client<B>, config: CasConfig, clock: Clock, realm: Realm) -> Records<B> {
-        let slots = Mutex::new(Slots { by_name: HashMap::new(), sweep_at: 0 });
-        let (transactions, renewals) = (Semaphore::new(MAX_TRANSACTIONS), Semaphore::new(MAX_TRANSACTIONS));
-        Records { client, config, clock, realm: Mutex::new(realm), slots, transactions, renewals }
-    }
-
-    /// Applies a step to the record of a name. A step that fails must leave the draft unchanged.
-    pub(crate) async fn run<T: Send + Sync + 'static>(
-        self: &Arc<Self>,
-        name: &LockName,
-        space: Space,
-        access: Access,
-        step: impl Fn(&mut Draft<'_>) -> Result<T> + Send + Sync + 'static,
-    ) -> Result<(T, Seen<B::Version>)> {
-        let (runtime, slot, (reply, answer)) = (runtime::background()?, self.slot(name, space), oneshot::channel());
-        locked(&slot.pending).push(Box::new(Call { access, step, result: Err(interrupted()), reply }));
-        runtime.spawn(self.clone().run_pending(slot));
-        answer.await.unwrap_or_else(|_| Err(interrupted()))
-    }
-
-    /// As [`run`](Records::run), for the name of a claim.
-    pub(crate) async fn run_for<T: Send + Sync + 'static>(
-        self: &Arc<Self>,
-        claim: &Claim,
-        access: Access,
-        step: impl Fn(&mut Draft<'_>, &Claim) -> Result<T> + Send + Sync + 'static,
-    ) -> Result<(T, Seen<B::Version>)> {
-        let owned = claim.clone();
-        self.run(claim.name(), claim.share().space(), access, move |draft| step(draft, &owned)).await
-    }
-
-    pub(crate) async fn reload_realm(&self) -> Result<Realm> {
-        let (realm, _) = realm::load(&self.client, self.config.kind).await?;
-        locked(&self.realm).clone_from(&realm);
-        Ok(realm)
-    }
-
-    fn slot(&self, name: &LockName, space: Space) -> Arc<Slot<B::Version>> {
-        let (mut slots, now) = (locked(&self.slots), self.clock.now());
-        if slots.by_name.len() > slots.sweep_at {
-            let is_useful = |slot: &Slot<_>| slot.memory.try_lock().map_or(true, |memory| memory.is_useful(now));
-            slots.by_name.retain(|_, slot| Arc::strong_count(slot) > 1 || is_useful(slot));
-            slots.sweep_at = (2 * slots.by_name.len()).max(256);
-        }
-        let new = || {
-            let (name, key, memory) = (name.clone(), key(name, space), Memory::new(now).into());
-            Arc::new(Slot { name, space, key, pending: Mutex::default(), memory })
-        };
-        slots.by_name.entry((space, name.clone())).or_insert_with(new).clone()
-    }
-
-    async fn run_pending(self: Arc<Self>, slot: Arc<Slot<B::Version>>) {
-        let mut memory = slot.memory.lock().await;
-        let is_urgent = match &locked(&slot.pending)[..] {
-            [] => return,
-            steps => steps.iter().any(|step| step.access() == Access::Renewal),
-        };
-        let _permit = if is_urgent { &self.renewals } else { &self.transactions }.acquire().await;
-        let mut steps: Vec<_> = {
-            let mut pending = locked(&slot.pending);
-            pending.retain(|step| !step.is_abandoned());
-            // Each step issues one token at most.
-            let count = pending.len().min(MAX_TOKENS_PER_WRITE as usize);
-            pending.drain(..count).collect()
-        };
+impl<'a, B: Backend> Transaction<'a, B> {
+    pub(super) async fn run(self, memory: &mut Memory<B::Version>) {
+        let mut steps = Steps::new();
+        locked(&self.slot.pending).retain(|step| !step.is_abandoned());
+        self.take_pending(&mut steps, usize::MAX);
         if steps.is_empty() {
             return;
         }
-        let mut conflicted = None;
-        let committed = self.commit(&slot, &mut memory, &mut steps, &mut conflicted).await;
-        let committed =
-            committed.map(|snapshot| memory.keep(snapshot, self.clock.now())).map_err(|error| match conflicted {
-                Some(_) => Error::new(error.kind(), Effect::Unknown, error.to_string()),
-                None => error,
-            });
+        let mut write = None;
+        let committed = match self.commit(memory, &mut steps, &mut write).await {
+            Ok(snapshot) => {
+                let now = self.clock.now();
+                let draft = self.draft(&snapshot, memory, snapshot.sent, now);
+                self.slot.turns.send_replace(queue::turns(&draft).iter().map(|ticket| ticket.holder).collect());
+                Ok(memory.keep(snapshot, now))
+            }
+            Err(error) if write.is_some() => Err(in_doubt(error)),
+            Err(error) => Err(error),
+        };
         steps.into_iter().for_each(|step| step.finish(committed.clone()));
+    }
+
+    fn take_pending(&self, steps: &mut Steps<B::Version>, limit: usize) {
+        let mut pending = locked(&self.slot.pending);
+        let count = pending.len().min(limit).min(MAX_STEPS - steps.len());
+        steps.extend(pending.drain(..count));
+        steps.retain(|step| !step.is_abandoned());
     }
 
     /// Applies the steps until a write succeeds or none is needed, and returns the resulting record.
     ///
-    /// `conflicted` is the ID of the last write that was refused. A proxy may have sent it twice, so it may have
-    /// been applied all the same.
+    /// `last_write` is the last write that has had a reply. Even if that was a refusal, a retry or a proxy may have
+    /// sent it twice, so it may have been applied.
     async fn commit(
         &self,
-        slot: &Slot<B::Version>,
         memory: &mut Memory<B::Version>,
-        steps: &mut [Box<dyn Step<B::Version>>],
-        conflicted: &mut Option<u64>,
+        steps: &mut Steps<B::Version>,
+        last_write: &mut Option<Write>,
     ) -> Result<Snapshot<B::Version>> {
-        let may_skip_read = steps.iter().all(|step| step.access() != Access::Fresh);
-        let mut cached =
-            memory.last.take().filter(|last| may_skip_read && self.clock.now().since(last.sent) < MAX_CACHE_AGE);
+        let (started, mut yield_for) = (self.clock.now(), None);
+        let may_skip_read = steps.iter().all(|step| step.access().is_for_holder());
+        // Waiters have probably changed the record since.
+        let is_likely_current =
+            |last: &Snapshot<_>| last.record.queue.is_empty() && started.since(last.sent) < MAX_CACHE_AGE;
+        let mut cached = memory.last.take().filter(|last| may_skip_read && is_likely_current(last));
         for round in 0..MAX_ROUNDS {
             // A write that succeeds proves that a cached record is still current.
             let is_cached = cached.is_some();
+            // Steps that were added before a read can join, so a holder never waits for the rounds of a waiter.
+            let joining = if is_cached { 0 } else { locked(&self.slot.pending).len() };
             let snapshot = match cached.take() {
                 Some(snapshot) => snapshot,
-                None => self.read(slot).await?,
+                None => self.read(steps).await?,
             };
-            if conflicted.is_some_and(|id| snapshot.record.writes.contains(&id)) {
-                return Ok(snapshot);
+            if let Some(write) = last_write.as_ref().filter(|write| snapshot.record.writes.contains(&write.id)) {
+                memory.backoff = None;
+                return self.check_clock(snapshot, write, memory, &self.policy(steps)).await;
             }
+            self.take_pending(steps, joining);
             let now = self.clock.now();
             memory.observe(&snapshot.record, now);
             let mut draft = self.draft(&snapshot, memory, if is_cached { now } else { snapshot.sent }, now);
             let before = draft.record.clone();
+            draft.yield_for = yield_for;
             steps.iter_mut().for_each(|step| step.apply(&mut draft));
             if draft.record == before && !(draft.must_write && snapshot.version.is_some()) {
-                match is_cached {
-                    true => continue,
-                    false => return Ok(snapshot),
+                if is_cached {
+                    continue;
                 }
+                memory.backoff.take_if(|_| yield_for.is_none());
+                return Ok(snapshot);
             }
+            queue::settle(&mut draft);
+            let is_new = |beat: &u64| !memory.first_seen.contains_key(beat);
+            let beats = draft.record.entries.iter().map(|entry| entry.term.beat).filter(is_new).collect();
+            let write = Write { id: random_id(), beats, latest_date: draft.times.latest_date(), drafted: now };
+            let (is_urgent, has_late_renewal) = (draft.is_urgent, has_late_renewal(&draft));
             // A new record starts empty, so that a late create can never grant anything.
-            let is_new = snapshot.version.is_none();
+            let (is_create, read_at, policy) = (snapshot.version.is_none(), snapshot.sent, self.policy(steps));
             let (occupancy, record) =
-                if is_new { (Occupancy::Free, before) } else { (draft.occupancy(), draft.record) };
-            let id = random_id();
-            match self.write(slot, snapshot, record, occupancy, id).await? {
-                Some(created) if is_new => cached = Some(created),
-                Some(written) => return Ok(written),
-                None => {
-                    *conflicted = Some(id).filter(|_| !is_new).or(*conflicted);
-                    let longest = self.clock.now().since(now).min(Duration::from_millis(50)) * round.min(8);
-                    tokio::time::sleep(longest * u32::from(id as u8) / 256).await;
-                }
+                if is_create { (Occupancy::Free, before) } else { (draft.occupancy(), draft.record) };
+            let written = self.write(snapshot, record, occupancy, write.id, &policy).await?;
+            if is_create {
+                cached = written;
+                continue;
             }
+            let write = last_write.insert(write);
+            if let Some(written) = written {
+                memory.backoff.take_if(|_| yield_for.is_none());
+                return self.check_clock(written, write, memory, &policy).await;
+            }
+            if is_cached {
+                continue;
+            }
+            let cycle = self.clock.now().since(read_at).clamp(MIN_CYCLE, MAX_CYCLE);
+            let longest = match is_urgent {
+                true => cycle * round.min(16),
+                false => {
+                    let longest = memory.backoff.get_or_insert(Backoff::new(cycle * 2, MAX_BACKOFF)).next_delay();
+                    if has_late_renewal { (longest * 4).min(MAX_BACKOFF) } else { longest }
+                }
+            };
+            // A longer pause would use up the caller's time limit, so a waiter takes it between two requests.
+            let (pause, limit) = (longest * u32::from(write.id as u8) / 256, self.config.response_timeout / 5);
+            yield_for = (!is_urgent && self.clock.now().since(started) + pause > limit).then_some(pause);
+            self.pause(pause.min(limit)).await;
         }
         let text = format!(
             "too many processes are changing \"{}\" at once; retry, or spread the work over more names",
-            slot.name
+            self.slot.name
         );
         Err(Error::refused(ErrorKind::Unavailable, text))
     }
 
-    fn draft<'a>(
-        &'a self,
-        snapshot: &Snapshot<B::Version>,
-        memory: &'a Memory<B::Version>,
-        as_of: Moment,
-        now: Moment,
-    ) -> Draft<'a> {
-        let (date, date_age) = (snapshot.stamp.date.map(unix_millis), now.since(snapshot.sent));
-        let times = Times { config: &self.config, first_seen: &memory.first_seen, as_of, date, date_age };
-        let mut record = snapshot.record.clone();
-        record.entries.retain(|entry| !times.until_proof(&entry.term).is_zero());
-        Draft { record, times, token_floor: snapshot.stamp.token_floor, must_write: false }
+    /// Sleeps, unless a holder's step is or becomes pending.
+    async fn pause(&self, pause: Duration) {
+        let hurry = self.slot.hurry.notified();
+        if !pause.is_zero() && !self.slot.has_pending(Access::is_for_holder) {
+            let _ = tokio::time::timeout(pause, hurry).await;
+        }
     }
 
-    async fn read(&self, slot: &Slot<B::Version>) -> Result<Snapshot<B::Version>> {
-        let (sent, realm) = (self.clock.now(), locked(&self.realm).clone());
-        let read = self.client.read(&slot.key).await?;
-        let mut snapshot = Snapshot::decode(&slot.key, &slot.name, slot.space, &realm, read, sent)?;
+    /// Compares the server's clock after a write with the time that the write's terms assume. If the clock has stepped
+    /// forward, others would see those terms end early, so they are corrected before the steps succeed.
+    async fn check_clock(
+        &self,
+        mut snapshot: Snapshot<B::Version>,
+        write: &Write,
+        memory: &mut Memory<B::Version>,
+        policy: &Policy,
+    ) -> Result<Snapshot<B::Version>> {
+        let Some(mut assumed) = write.latest_date.filter(|_| !write.beats.is_empty()) else { return Ok(snapshot) };
+        for _ in 0..3 {
+            let now = self.clock.now();
+            let expected = assumed.saturating_add(millis(now.since(write.drafted)));
+            let Some(date) = snapshot.stamp.date.map(unix_millis).filter(|date| *date > expected) else {
+                return Ok(snapshot);
+            };
+            let step = date - expected + millis(self.config.clock_resolution + now.since(snapshot.sent));
+            assumed = assumed.saturating_add(step);
+            for entry in snapshot.record.entries.iter_mut().filter(|entry| write.beats.contains(&entry.term.beat)) {
+                entry.term.ends_at = entry.term.ends_at.map(|ends| ends.saturating_add(step));
+            }
+            memory.observe(&snapshot.record, now);
+            let draft = self.draft(&snapshot, memory, snapshot.sent, now);
+            // A read may show that another process has dropped an entry already.
+            if !write.beats.iter().all(|beat| draft.holders().any(|entry| entry.term.beat == *beat)) {
+                break;
+            }
+            let (occupancy, record) = (draft.occupancy(), draft.record);
+            let Some(written) = self.write(snapshot, record, occupancy, random_id(), policy).await? else { break };
+            snapshot = written;
+        }
+        let text = format!("the server's clock stepped forward during a write of \"{}\"; retry", self.slot.name);
+        Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+    }
+
+    fn draft<'m>(
+        &self,
+        snapshot: &Snapshot<B::Version>,
+        memory: &'m Memory<B::Version>,
+        as_of: Moment,
+        now: Moment,
+    ) -> Draft<'m>
+    where
+        'a: 'm,
+    {
+        let (date, date_age) = (snapshot.stamp.date.map(unix_millis), now.since(snapshot.sent));
+        let mut draft = Draft {
+            record: snapshot.record.clone(),
+            times: Times { config: self.config, first_seen: &memory.first_seen, as_of, date, date_age },
+            token_floor: snapshot.stamp.token_floor,
+            must_write: false,
+            is_urgent: false,
+            yield_for: None,
+            is_queue_stale: false,
+        };
+        queue::expire(&mut draft);
+        draft
+    }
+
+    fn has_step(&self, steps: &Steps<B::Version>, is_wanted: impl Fn(Access) -> bool) -> bool {
+        steps.iter().any(|step| is_wanted(step.access())) || self.slot.has_pending(is_wanted)
+    }
+
+    fn policy(&self, steps: &Steps<B::Version>) -> Policy {
+        let is_for_holder = self.has_step(steps, Access::is_for_holder);
+        Policy { retries_refusals: true, is_for_holder, hurry: Some(self.slot.hurry.clone()) }
+    }
+
+    async fn read(&self, steps: &Steps<B::Version>) -> Result<Snapshot<B::Version>> {
+        let (slot, policy) = (self.slot, self.policy(steps));
+        let (sent, known) = (self.clock.now(), locked(self.realm).clone());
+        let read = self.client.read(&slot.key, &policy).await?;
+        let mut snapshot = Snapshot::decode(&slot.key, &slot.name, slot.space, &known, read, sent)?;
         // The realm may have been replaced, or lost together with the records.
-        if snapshot.record.writes.is_empty() || snapshot.record.realm != realm {
-            snapshot.record.realm = self.reload_realm().await?;
+        if snapshot.record.writes.is_empty()
+            || snapshot.record.realm != known
+            || known == realm::unused(self.config.kind)
+        {
+            let found = match self.has_step(steps, |access| access == Access::Request) {
+                true => Some(realm::load(self.client, self.config.kind, &policy).await?.0),
+                false => realm::find(self.client, &policy).await?.0,
+            };
+            if let Some(found) = found {
+                locked(self.realm).clone_from(&found);
+                snapshot.record.realm = found;
+            }
         }
         Ok(snapshot)
     }
 
     async fn write(
         &self,
-        slot: &Slot<B::Version>,
         before: Snapshot<B::Version>,
         mut record: Record,
         occupancy: Occupancy,
         id: u64,
+        policy: &Policy,
     ) -> Result<Option<Snapshot<B::Version>>> {
+        let sent = self.clock.now();
         record.writes.truncate(REMEMBERED_WRITES - 1);
         record.writes.insert(0, id);
-        record.written_at = before.stamp.date.map(unix_millis);
+        record.written_at = before.stamp.date.map(|date| unix_millis(date + sent.since(before.sent)));
         let mut stored = record.clone();
         stored.entries.retain(|entry| entry.kind != Kind::Rival);
-        let sent = self.clock.now();
-        let written = self.client.write(&slot.key, before.version, Update { body: encode(&stored), occupancy }).await?;
+        let update = Update { body: encode(&stored), occupancy };
+        let written = self.client.write(&self.slot.key, before.version, update, policy).await?;
         Ok(written.map(|(version, stamp)| Snapshot { version: Some(version), record, stamp, sent }))
     }
+}
+
+/// Returns true if a lease is past the time at which its holder starts to renew it.
+fn has_late_renewal(draft: &Draft<'_>) -> bool {
+    let mut leases = draft.holders().filter(|entry| entry.kind == Kind::Lease);
+    leases.any(|lease| millis(draft.times.remaining(&lease.term)) < lease.term.ttl_ms / 2)
 }

@@ -40,8 +40,13 @@ pub(crate) fn of_status(status: StatusCode, message: &str, verb: &str, namespace
     let (kind, effect, text) = match status.as_u16() {
         401 => (ErrorKind::Denied, Effect::None, "the credentials were rejected; renew them".to_owned()),
         403 => {
-            let remedy = "check that the namespace exists, and bind the Role in docs/deploy/kubernetes-role.yaml";
+            let remedy =
+                "check that the namespace exists, and allow get, create and update on leases.coordination.k8s.io";
             (ErrorKind::Denied, Effect::None, format!("{message}; {remedy}"))
+        }
+        // The API server always gives a message.
+        404 if message.is_empty() => {
+            (ErrorKind::InvalidConfig, Effect::None, format!("{status}; check the server's address"))
         }
         404 => (ErrorKind::InvalidConfig, Effect::None, "it does not exist; create it first".to_owned()),
         429 => (ErrorKind::Unavailable, Effect::None, "the server is limiting requests; retry later".to_owned()),

@@ -1,0 +1,112 @@
+//! [`Slot`]: the steps that one handle has pending for a name.
+
+use std::sync::{Arc, Mutex};
+
+use lock_core::kit::locked;
+use lock_core::{Holder, LockName, Moment, Result, Space};
+use tokio::sync::{Notify, oneshot, watch};
+
+use super::claim::Seen;
+use super::draft::Draft;
+use super::snapshot::Memory;
+use crate::client::interrupted;
+use crate::layout::keys::key;
+
+/// How a step reaches the record.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Access {
+    /// It reads first.
+    Fresh,
+    /// As `Fresh`, and it creates the realm if there is none.
+    Request,
+    /// It probably finds the record as this handle left it, so it tries to write without reading. It does not wait
+    /// for the pauses of other steps.
+    Holder,
+    /// As `Holder`, and it does not wait for the steps of other names.
+    Renewal,
+}
+
+impl Access {
+    pub(super) fn is_for_holder(self) -> bool {
+        matches!(self, Access::Holder | Access::Renewal)
+    }
+}
+
+pub(super) struct Slot<V> {
+    pub(super) name: LockName,
+    pub(super) space: Space,
+    pub(super) key: String,
+    /// Only the task that has locked `memory` removes steps.
+    pub(super) pending: Mutex<Vec<Box<dyn Step<V>>>>,
+    /// Locked for the whole of a transaction.
+    pub(super) memory: tokio::sync::Mutex<Memory<V>>,
+    /// Notified when a holder's step is added.
+    pub(super) hurry: Arc<Notify>,
+    /// The waiters whose turn has come, as of the last transaction. Those of this handle need not poll to learn it.
+    pub(super) turns: watch::Sender<Vec<Holder>>,
+}
+
+impl<V: Clone + Send + 'static> Slot<V> {
+    pub(super) fn new(name: LockName, space: Space, now: Moment) -> Slot<V> {
+        let (key, memory, turns) = (key(&name, space), Memory::new(now).into(), watch::Sender::new(Vec::new()));
+        Slot { name, space, key, pending: Mutex::default(), memory, hurry: Arc::default(), turns }
+    }
+
+    /// Adds a step, and returns the receiver of its result. Dropping that abandons the step.
+    pub(super) fn add<T: Send + Sync + 'static>(
+        &self,
+        access: Access,
+        step: impl Fn(&mut Draft<'_>) -> Result<T> + Send + Sync + 'static,
+    ) -> oneshot::Receiver<Result<(T, Seen<V>)>> {
+        let (reply, answer) = oneshot::channel();
+        locked(&self.pending).push(Box::new(Call { access, step, result: Err(interrupted()), reply }));
+        if access.is_for_holder() {
+            self.hurry.notify_waiters();
+        }
+        answer
+    }
+
+    pub(super) fn has_pending(&self, is_wanted: impl Fn(Access) -> bool) -> bool {
+        locked(&self.pending).iter().any(|step| is_wanted(step.access()))
+    }
+
+    pub(super) async fn turn_of(&self, holder: Holder) {
+        // The sender lives as long as `self`.
+        let _ = self.turns.subscribe().wait_for(|turns| turns.contains(&holder)).await;
+    }
+}
+
+/// A step and its caller.
+pub(super) trait Step<V>: Send + Sync {
+    fn access(&self) -> Access;
+    fn is_abandoned(&self) -> bool;
+    /// Runs once per round. Only the result of the last round counts.
+    fn apply(&mut self, draft: &mut Draft<'_>);
+    fn finish(self: Box<Self>, committed: Result<Seen<V>>);
+}
+
+struct Call<F, T, V> {
+    access: Access,
+    step: F,
+    result: Result<T>,
+    reply: oneshot::Sender<Result<(T, Seen<V>)>>,
+}
+
+impl<F: Fn(&mut Draft<'_>) -> Result<T> + Send + Sync, T: Send + Sync, V: Send> Step<V> for Call<F, T, V> {
+    fn access(&self) -> Access {
+        self.access
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.reply.is_closed()
+    }
+
+    fn apply(&mut self, draft: &mut Draft<'_>) {
+        self.result = (self.step)(draft);
+    }
+
+    fn finish(self: Box<Self>, committed: Result<Seen<V>>) {
+        let Call { result, reply, .. } = *self;
+        let _ = reply.send(committed.and_then(|seen| Ok((result?, seen))));
+    }
+}
