@@ -76,7 +76,7 @@ pub enum Retention {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Contention {
-    /// The current holder.
+    /// The current holder, or the [waiter](HeldBy::waiting) that goes first if the holders leave room for the claim.
     pub by: HeldBy,
     /// When to retry if no notification arrives, because the current lease may have ended by then.
     pub retry_after: Duration,
@@ -87,7 +87,7 @@ pub struct Contention {
     /// The bounds of the [`PollInterval`], if the store's [`wait`](crate::LockStore::wait) polls. A process
     /// that has held the lock for a while yields it to others for this long instead of `retry_after`.
     pub poll_interval: Option<PollInterval>,
-    /// True if the claim has a queue entry that only its requests keep alive. See
+    /// True if the claim has a queue entry that no session owns. See
     /// [`with_leased_entry`](Contention::with_leased_entry).
     pub has_leased_entry: bool,
 }
@@ -122,6 +122,8 @@ impl Contention {
     /// The core repeats the request after half that time at the latest, which must extend the entry and keep
     /// its position. To bound these requests, a [`Locks`](crate::Locks) keeps at most 64 entries per name in the
     /// store. Its other waiters queue behind them in the process.
+    ///
+    /// A store whose entry lasts longer sets [`retry_after`](Contention::retry_after) afterwards.
     #[must_use]
     pub fn with_leased_entry(mut self) -> Contention {
         self.retry_after = self.retry_after.min(Contention::ENTRY_TTL / 2);

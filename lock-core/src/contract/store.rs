@@ -71,7 +71,7 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Any error makes the core retry after a delay.
+    /// After any error, the core retries the request and backs off from this method, for up to a few seconds.
     async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()>;
 
     /// Renews leases and sessions that are still held. It must never acquire a lock.
@@ -125,8 +125,7 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Returns the atomic handover operation, if the store has one. With `None`, the core uses a release and
-    /// a request, which is correct but slower. A store with a queue does not need it.
+    /// **Deprecated.** The core never calls this, so a store need not implement it.
     fn hand_over(&self) -> Option<&dyn HandOver> {
         None
     }

@@ -7,10 +7,11 @@ use std::time::Duration;
 use super::call::catch_panic;
 use super::pending::{Grant, Pending, RequestOutcome, too_late};
 use super::shared::{Engine, closed};
-use super::wait_queue::{Ticket, held_by};
-use crate::contract::{Claim, Contention, PollInterval, Session};
+use super::wait_queue::{Ticket, WaitMode};
+use crate::contract::{Claim, Contention, Session};
+use crate::internal::{Backoff, is_server_full};
 use crate::observe::{self, ClassMeter, Waiter};
-use crate::types::{Error, HeldBy, Holder, LockName, Moment, Result, Share, WaitStyle};
+use crate::types::{Error, HeldBy, Holder, LockName, Moment, Result, Share};
 
 /// An acquisition as the caller requests it.
 pub(crate) struct AcquireRequest {
@@ -42,7 +43,7 @@ impl AcquireRequest {
         let (ttl, waits) = (self.ttl + self.lock_delay, self.patience != WaitLimit::None);
         let (info, meter) = (engine.info.clone(), self.meter.clone());
         let mut claim = Claim::of(Holder::fresh(), self.name.clone(), ttl, self.fixed, waits, info, meter);
-        // What a plain lock does not need is not set, since most are plain.
+        // Skip the optional fields on the common path.
         if self.share != Share::Lock {
             claim = claim.with_share(self.share);
         }
@@ -74,8 +75,7 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
     }
     let started = engine.clock.now();
     let waits = wanted.patience != WaitLimit::None;
-    let ticket =
-        if waits { engine.queues.join_existing(&wanted.name, wanted.share, wanted.value.is_some()) } else { None };
+    let ticket = if waits { engine.queues.join_existing(&wanted.name, wanted.share) } else { None };
     let until = match wanted.patience {
         WaitLimit::None => Some(started),
         WaitLimit::For(limit) => Some(started.after(limit)),
@@ -104,8 +104,7 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
             Err(error) => return Err(error),
         }
     }
-    let queued = engine.store.guarantees().waiting == WaitStyle::Queued;
-    let waiter = WaitingAcquire { _counted: wanted.meter.waiter(), engine, wanted, started, until, queued };
+    let waiter = WaitingAcquire { _counted: wanted.meter.waiter(), engine, wanted, started, until };
     // Boxed, so that the future of a lock that is free stays small.
     Box::pin(waiter.acquire(pending, ticket, first)).await.map(Some)
 }
@@ -116,20 +115,21 @@ struct WaitingAcquire<'e> {
     wanted: AcquireRequest,
     started: Moment,
     until: Option<Moment>,
-    queued: bool,
     _counted: Waiter,
 }
 
-/// Backoff while the store fails to answer: since when, and the next delay.
-struct Backoff {
-    since: Moment,
-    delay: Duration,
+/// The delays of one waiter after failures.
+struct Retries {
+    /// Since when requests have failed, and their delays.
+    outage: Option<(Moment, Backoff)>,
+    /// For a failed `wait` and a full server, where each attempt may take a connection that a holder needs.
+    slow: Backoff,
+    /// The store's `wait` is not called before this moment.
+    waits_from: Moment,
 }
 
-impl Backoff {
-    fn since(since: Moment) -> Backoff {
-        Backoff { since, delay: Duration::from_millis(10) }
-    }
+fn slow_backoff() -> Backoff {
+    Backoff::new(Duration::from_millis(250), Duration::from_secs(4))
 }
 
 impl<'e> WaitingAcquire<'e> {
@@ -140,7 +140,8 @@ impl<'e> WaitingAcquire<'e> {
         mut ticket: Option<Ticket>,
         mut first: Option<Result<RequestOutcome>>,
     ) -> Result<Grant> {
-        let mut backoff = None;
+        let mut retries = Retries { outage: None, slow: slow_backoff(), waits_from: self.started };
+        let mut is_placed = ticket.is_some();
         loop {
             let answer = match first.take() {
                 Some(answer) => answer,
@@ -154,11 +155,7 @@ impl<'e> WaitingAcquire<'e> {
                     if !pending.is_ready() {
                         pending.get_ready(self.until).await?;
                     }
-                    let now = self.engine.clock.now();
-                    match ticket.as_ref().and_then(Ticket::take_baton) {
-                        Some(baton) => pending.take_over(baton, now).await,
-                        None => pending.request(now).await,
-                    }
+                    pending.request(self.engine.clock.now()).await
                 }
             };
             match answer {
@@ -170,14 +167,27 @@ impl<'e> WaitingAcquire<'e> {
                     return Ok(grant);
                 }
                 Ok(RequestOutcome::TooLate) => {
-                    self.back_off(&mut backoff, &pending.claim, too_late(&pending.claim)).await?;
+                    self.back_off(&mut retries, &pending.claim, too_late(&pending.claim)).await?;
                     pending = self.fresh_request();
                 }
                 Ok(RequestOutcome::Closed) => return Err(closed()),
                 Ok(RequestOutcome::Held(held)) => {
-                    backoff = None;
+                    retries.outage = None;
                     pending.register_waiter();
-                    if !self.wait(&pending.claim, &held, &mut ticket).await? {
+                    let style = self.engine.store.guarantees().waiting;
+                    let mode = (!std::mem::replace(&mut is_placed, true)).then(|| WaitMode::choose(style, &held));
+                    // The ticket is taken first: a waiter that starts after this one was reported is behind it.
+                    if let Some(mode) = mode {
+                        ticket = self.engine.queues.join(&self.wanted.name, self.wanted.share, mode);
+                    }
+                    ticket.iter().for_each(|ticket| ticket.note_refusal(&pending.claim, &held, style));
+                    self.note_refusal(&pending.claim, &held)?;
+                    let keeps_claim = match &ticket {
+                        // Only a head may keep a leased entry.
+                        Some(ticket) if !ticket.is_head() => mode != Some(WaitMode::LeasedEntry),
+                        _ => self.wait(&pending.claim, &held, ticket.as_ref(), &mut retries).await?,
+                    };
+                    if !keeps_claim {
                         // Dropping the old claim withdraws its queue entry.
                         pending = self.fresh_request();
                     }
@@ -186,9 +196,9 @@ impl<'e> WaitingAcquire<'e> {
                     if let Some(ticket) = &ticket {
                         // The outage counts from when an earlier head of the queue met it.
                         let since = ticket.note_failure(self.engine.clock.now(), &error).max(self.started);
-                        backoff.get_or_insert(Backoff::since(since));
+                        retries.outage.get_or_insert((since, Backoff::default()));
                     }
-                    self.back_off(&mut backoff, &pending.claim, error).await?;
+                    self.back_off(&mut retries, &pending.claim, error).await?;
                 }
             }
         }
@@ -224,15 +234,7 @@ impl<'e> WaitingAcquire<'e> {
                 return Ok(());
             }
             // Counts those ahead, which is only done where somebody wants to know.
-            let by = || {
-                ticket.ahead(
-                    holder
-                        .as_ref()
-                        .map(|(holder, _)| held_by(holder))
-                        .or_else(|| ticket.last_seen())
-                        .unwrap_or_default(),
-                )
-            };
+            let by = || ticket.obstacle(claim, holder.as_ref().map(|(holder, _)| holder));
             if !std::mem::replace(&mut reported, true) {
                 self.report_wait(by);
             }
@@ -245,31 +247,15 @@ impl<'e> WaitingAcquire<'e> {
                     return Err(failure.unwrap_or_else(|| self.contended(claim, by())));
                 }
                 () = ticket.woken() => {}
-                () = holder_lost(holder.as_ref()) => {}
+                () = session_lost(holder.as_ref().map(|(_, session)| session)) => {}
                 () = self.sleep_until(held_back) => {}
             }
         }
     }
 
-    /// Waits for a hint, or until the current lease can have ended. Returns false if the waiter needs a new
-    /// claim, because its session has ended or its entry exceeds this process's part of the store's queue.
-    async fn wait(&self, claim: &Claim, held: &Contention, ticket: &mut Option<Ticket>) -> Result<bool> {
+    /// Reports a refusal, and fails if the wait is over.
+    fn note_refusal(&self, claim: &Claim, held: &Contention) -> Result<()> {
         observe::waiting(claim.observed(), &held.by);
-        // The ticket is taken first: a waiter that starts after this one was reported is behind it.
-        let joins = ticket.is_none() && (!self.queued || held.has_leased_entry);
-        if joins {
-            let AcquireRequest { name, share, value, .. } = &self.wanted;
-            *ticket = Some(self.engine.queues.join(name, *share, value.is_some(), self.queued));
-        }
-        if let Some(ticket) = ticket {
-            ticket.note_refusal(
-                &held.by,
-                match self.engine.store.guarantees().waiting {
-                    WaitStyle::Polled => held.poll_interval.unwrap_or(PollInterval::constant(held.retry_after)),
-                    _ => PollInterval::constant(Duration::ZERO),
-                },
-            );
-        }
         self.report_wait(|| held.by.clone());
         if self.is_wait_over() {
             return Err(self.contended(claim, held.by.clone()));
@@ -277,23 +263,36 @@ impl<'e> WaitingAcquire<'e> {
         if let Some(session) = &held.session {
             self.engine.track(session);
         }
-        if joins && ticket.as_ref().is_some_and(|ticket| !ticket.is_head()) {
-            return Ok(!self.queued);
-        }
-        // A store that always answers "retry at once" must not keep a processor busy.
-        let retry_after = held.retry_after.max(Duration::from_millis(1));
+        Ok(())
+    }
+
+    /// Waits for a hint, or until the current lease can have ended. Returns false if the claim's session has ended.
+    async fn wait(
+        &self,
+        claim: &Claim,
+        held: &Contention,
+        ticket: Option<&Ticket>,
+        retries: &mut Retries,
+    ) -> Result<bool> {
+        let clock = &self.engine.clock;
         let hint = async {
-            if catch_panic("a wait", self.engine.store.wait(claim, held)).await.is_err() {
-                tokio::time::sleep(retry_after.min(Duration::from_millis(250))).await;
+            if clock.now() >= retries.waits_from {
+                if catch_panic("a wait", self.engine.store.wait(claim, held)).await.is_ok() {
+                    retries.slow = slow_backoff();
+                    return;
+                }
+                retries.waits_from = clock.now().after(retries.slow.next_jittered());
             }
+            clock.sleep_until(retries.waits_from).await;
         };
-        let retry_at = self.engine.clock.now().after(retry_after);
+        // A store that always answers "retry at once" must not keep a CPU busy.
+        let retry_at = clock.now().after(held.retry_after.max(Duration::from_millis(1)));
         tokio::select! {
             biased;
             () = self.engine.closing() => return Err(closed()),
             () = self.wait_over() => return Err(self.contended(claim, held.by.clone())),
             () = hint => {}
-            () = woken(ticket.as_ref()) => {}
+            () = woken(ticket) => {}
             () = self.engine.clock.sleep_until(retry_at) => {}
             () = session_lost(held.session.as_ref()) => {}
         }
@@ -302,22 +301,25 @@ impl<'e> WaitingAcquire<'e> {
 
     /// Pauses after a failure that is retryable. Returns the error if it is not, or if it has
     /// lasted too long.
-    async fn back_off(&self, backoff: &mut Option<Backoff>, claim: &Claim, error: Error) -> Result<()> {
+    async fn back_off(&self, retries: &mut Retries, claim: &Claim, error: Error) -> Result<()> {
         let now = self.engine.clock.now();
-        let backoff = backoff.get_or_insert(Backoff::since(now));
-        // A caller that waits without a limit still needs an error if there is no store.
-        let patience = self.until.unwrap_or_else(|| backoff.since.after(claim.ttl()));
-        if !error.is_retryable() || now >= patience {
+        // A caller that waits without a limit still needs an error if there is no store. A full server is there.
+        let (pause, patience) = if is_server_full(&error) {
+            retries.outage = None;
+            (retries.slow.next_jittered(), self.until)
+        } else {
+            let (since, backoff) = retries.outage.get_or_insert((now, Backoff::default()));
+            (backoff.next_jittered(), self.until.or(Some(since.after(claim.ttl()))))
+        };
+        if !error.is_retryable() || patience.is_some_and(|patience| now >= patience) {
             return Err(error);
         }
         self.engine.outage.retrying(claim.observed(), &error);
-        let jitter = u64::from(claim.holder().as_u128() as u8);
-        let pause = backoff.delay + backoff.delay * jitter as u32 / 512;
-        backoff.delay = (backoff.delay * 2).min(Duration::from_secs(1));
+        let retry_at = now.after(pause);
         tokio::select! {
             biased;
             () = self.engine.closing() => Err(closed()),
-            () = self.engine.clock.sleep_until(now.after(pause).min(patience)) => Ok(()),
+            () = self.engine.clock.sleep_until(patience.map_or(retry_at, |end| end.min(retry_at))) => Ok(()),
         }
     }
 
@@ -334,8 +336,7 @@ impl<'e> WaitingAcquire<'e> {
             true => "no wait was requested".to_owned(),
             false => format!("was not free within {waited:?}"),
         };
-        let is = if by.vacant { "was" } else { "is" };
-        Error::contended(format!("\"{}\" {is} held by {by}, and {waited}", claim.name()), Some(by))
+        Error::contended(format!("\"{}\" {}, and {waited}", claim.name(), by.obstacle()), Some(by))
     }
 }
 
@@ -349,13 +350,6 @@ async fn woken(ticket: Option<&Ticket>) {
 async fn session_lost(session: Option<&Session>) {
     match session {
         Some(session) => drop(session.lost().await),
-        None => std::future::pending().await,
-    }
-}
-
-async fn holder_lost(holder: Option<&(Claim, Session)>) {
-    match holder {
-        Some((_, session)) => drop(session.lost().await),
         None => std::future::pending().await,
     }
 }

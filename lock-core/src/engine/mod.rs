@@ -7,8 +7,8 @@
 //! | `shared` | [`Engine`]: state that all locks of one `Locks` share |
 //! | `acquire` | the loop of requests and waits |
 //! | `pending` | one claim while it is requested |
-//! | `wait_queue` | waiters of this process that are not in the store's queue |
-//! | `baton`, `stint` | a lock goes from one of them to the next, and then to other processes |
+//! | `wait_queue` | the waiting modes, and this process's own queue |
+//! | `local_turn` | how long they keep a lock among themselves, on a store without a queue |
 //! | `task` | the background task: renewals, losses, withdrawals |
 //! | `timers` | the order in which sessions are due |
 //! | `limits` | leases that are given back at a moment of their own |
@@ -20,7 +20,6 @@
 //! | `progress` | the time limit of a call that waits behind others |
 
 mod acquire;
-mod baton;
 mod call;
 mod dropped;
 mod limits;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::baton::Baton;
 use super::call::answer_within;
 use super::shared::{Engine, closed};
 use crate::contract::{Attempt, Claim, Contention, Lease, Session, StoreCall};
@@ -91,17 +90,7 @@ impl<'e> Pending<'e> {
     /// Sends one request. `sent` was read from the clock before, so that the request cannot be sent
     /// earlier.
     pub(super) async fn request(&mut self, sent: Moment) -> Result<RequestOutcome> {
-        self.answer(self.engine.store.clone().request_owned(self.claim.clone()), sent).await
-    }
-
-    /// Takes over the lease that a holder of this process gives up; otherwise as
-    /// [`request`](Pending::request).
-    pub(super) async fn take_over(&mut self, baton: Baton, sent: Moment) -> Result<RequestOutcome> {
-        self.answer(baton.take_over(self.engine.store.clone(), self.claim.clone()), sent).await
-    }
-
-    async fn answer(&mut self, request: StoreCall<Attempt>, sent: Moment) -> Result<RequestOutcome> {
-        let request = self.request.insert(request);
+        let request = self.request.insert(self.engine.store.clone().request_owned(self.claim.clone()));
         let call = self.claim.meter().call(Verb::Request);
         let answer = answer_within(self.engine.call_timeout, "a request", request).await;
         call.ended(answer.as_ref());

@@ -8,6 +8,7 @@ use super::call::answer_within;
 use super::shared::Engine;
 use super::withdrawal_state::{Calls, WithdrawalState};
 use crate::contract::{Claim, ReleaseOutcome};
+use crate::internal::Backoff;
 use crate::observe::{self, Verb};
 use crate::types::{Error, Moment, Result};
 
@@ -26,7 +27,6 @@ pub(crate) struct Withdrawal {
     done: bool,
 }
 
-/// First delay before a retry; it doubles each time.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 impl Withdrawal {
@@ -43,7 +43,7 @@ impl Withdrawal {
     /// Makes one attempt for the release of a guard, and more until `retry_until`. If none succeeds or the
     /// claim stays in doubt, the withdrawal continues in the background.
     pub(crate) async fn try_until(mut self, retry_until: Option<Moment>) -> Result<ReleaseOutcome> {
-        let (mut pause, mut may_be_applied) = (MIN_RETRY_DELAY, false);
+        let (mut backoff, mut may_be_applied) = (Backoff::new(MIN_RETRY_DELAY, Duration::from_secs(1)), false);
         let mut failure = None;
         let released = loop {
             match self.attempt().await {
@@ -52,8 +52,7 @@ impl Withdrawal {
                 {
                     may_be_applied |= error.may_have_taken_effect();
                     failure = Some(error);
-                    self.engine.clock.sleep_until(self.engine.clock.now().after(pause)).await;
-                    pause = (pause * 2).min(Duration::from_secs(1));
+                    self.engine.clock.sleep_until(self.engine.clock.now().after(backoff.next_delay())).await;
                 }
                 // An earlier attempt may be the reason why nothing is held.
                 Ok(_) if may_be_applied => break Ok(ReleaseOutcome::Held),
@@ -80,7 +79,7 @@ impl Withdrawal {
     /// against late requests, and nobody waits for these repeats.
     pub(crate) async fn finish(mut self) {
         self.finish_request().await;
-        let mut pause = MIN_RETRY_DELAY;
+        let mut backoff = Backoff::new(MIN_RETRY_DELAY, (self.state.claim.ttl() / 4).max(MIN_RETRY_DELAY));
         loop {
             let result = self.attempt_in_turn().await;
             self.state.first_attempt = None;
@@ -99,8 +98,7 @@ impl Withdrawal {
                 }
                 break;
             }
-            self.engine.clock.sleep_until(self.engine.clock.now().after(pause).min(until)).await;
-            pause = (pause * 2).min(self.state.claim.ttl() / 4).max(MIN_RETRY_DELAY);
+            self.engine.clock.sleep_until(self.engine.clock.now().after(backoff.next_delay()).min(until)).await;
         }
         if let Some(quiet_at) = self.state.quiet_at {
             self.settle();
@@ -158,14 +156,13 @@ impl Withdrawal {
     }
 
     async fn release(&mut self) -> Result<ReleaseOutcome> {
-        let claim = &self.state.claim;
-        let (engine, is_passed_on) = (&self.engine, &mut self.state.calls.is_passed_on);
+        let (engine, claim) = (&self.engine, &self.state.claim);
         let release = self.state.calls.release.get_or_insert_with(|| {
             let linger = claim.linger(&engine.clock);
-            let pass_on = || engine.queues.pass_on(claim, &engine.store, &engine.clock);
-            let passed_on = (linger.is_zero() && !claim.is_in_doubt()).then(pass_on).flatten();
-            *is_passed_on = passed_on.is_some();
-            passed_on.unwrap_or_else(|| engine.store.clone().release_owned(claim.clone(), linger))
+            if linger.is_zero() && !claim.is_in_doubt() {
+                engine.queues.note_release(claim, &engine.clock);
+            }
+            engine.store.clone().release_owned(claim.clone(), linger)
         });
         let call = claim.meter().call(Verb::Release);
         let (limit, began) = (self.engine.call_timeout, self.state.began);
@@ -179,9 +176,7 @@ impl Withdrawal {
                 self.engine.outage.store_answered();
                 // The waiter of a retired claim goes on with another one: woken by this, it would send requests
                 // without a pause.
-                let makes_room = *outcome == ReleaseOutcome::Held || !claim.is_retired();
-                // The next waiter has the lock already, or knows.
-                if makes_room && !self.state.calls.is_passed_on {
+                if *outcome == ReleaseOutcome::Held || !claim.is_retired() {
                     self.engine.queues.wake_head(claim.name(), claim.share().space());
                 }
                 self.settle();

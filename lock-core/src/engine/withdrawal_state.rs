@@ -27,8 +27,6 @@ pub(super) struct Calls {
     /// release that is sent at once could overtake it.
     pub(super) request: Option<StoreCall<Attempt>>,
     pub(super) release: Option<StoreCall<ReleaseOutcome>>,
-    /// True if a waiter of this process takes the lock over instead.
-    pub(super) is_passed_on: bool,
 }
 
 impl WithdrawalState {

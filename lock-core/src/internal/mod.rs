@@ -2,9 +2,12 @@
 
 mod backoff;
 mod queue_poll;
+mod server_full;
 
 pub use self::backoff::Backoff;
 pub use self::queue_poll::QueuePoll;
+pub use self::server_full::SERVER_FULL;
+pub(crate) use self::server_full::is_server_full;
 pub use crate::kit::sql::pools::shared_pools;
 pub use crate::open::login::{CredentialHelper, Login, Renewal};
 use crate::types::{Error, LockName};

@@ -223,7 +223,7 @@ impl<'a, G: Guard> Starter<'a, G> {
             self.sleep(ERROR_DELAY).await;
         }
         let why = match cause.held_by() {
-            Some(by) => format!("the lock is held by {by}"),
+            Some(by) => format!("the lock {}", by.obstacle()),
             None => cause.to_string(),
         };
         let mut missed = self.new_record(Holder::fresh(), RunOutcome::Missed);

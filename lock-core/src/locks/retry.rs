@@ -3,24 +3,22 @@
 use std::time::Duration;
 
 use super::validity::Validity;
+use crate::internal::Backoff;
 use crate::runtime;
 use crate::types::{Clock, Error, Moment, Result};
-
-const FIRST_DELAY: Duration = Duration::from_millis(10);
-const MAX_DELAY: Duration = Duration::from_secs(1);
 
 /// Decides whether a call is tried again, and when.
 pub(crate) struct Retry<'a> {
     clock: &'a Clock,
     lease: Option<&'a Validity>,
     deadline: Option<Moment>,
-    delay: Duration,
+    backoff: Backoff,
 }
 
 impl<'a> Retry<'a> {
     /// Retries until `lease`, if there is one, is lost.
     pub(crate) fn new(clock: &'a Clock, lease: Option<&'a Validity>) -> Retry<'a> {
-        Retry { clock, lease, deadline: None, delay: FIRST_DELAY }
+        Retry { clock, lease, deadline: None, backoff: Backoff::default() }
     }
 
     /// Also stops once `timeout` has passed.
@@ -35,8 +33,7 @@ impl<'a> Retry<'a> {
         if self.deadline.is_some_and(|deadline| now >= deadline) {
             return Err(error);
         }
-        runtime::on_any_runtime(self.clock.sleep_until(now.after(self.delay))).await;
-        self.delay = (self.delay * 2).min(MAX_DELAY);
+        runtime::on_any_runtime(self.clock.sleep_until(now.after(self.backoff.next_delay()))).await;
         Ok(())
     }
 }

@@ -24,8 +24,8 @@ use self::session::ClaimState;
 use self::shared::Memory;
 use self::state::{Key, State, key};
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, HandOver, Lease, LockStore, Publisher,
-    RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, Retention, RunStore, StoreCall, StoredRecord, TokenRaiser,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, Lease, LockStore, Publisher, RaiseOutcome,
+    RecordStore, ReleaseOutcome, RenewalBatch, Retention, RunStore, StoreCall, StoredRecord, TokenRaiser,
 };
 use crate::kit::{Sessions, has_news};
 use crate::sync::locked;
@@ -89,6 +89,7 @@ impl MemoryStore {
             held_for: Some(now.since(entry.since)),
             remaining: Some(state.until(entry.until).since(now)),
             vacant: entry.vacant,
+            waiting: entry.token.is_none(),
             ..HeldBy::default()
         }
     }
@@ -146,7 +147,7 @@ impl LockStore for MemoryStore {
         if !self.0.queues {
             return std::future::pending().await;
         }
-        claim.store_state(ClaimState::default).wakeup.notified().await;
+        claim.store_state(ClaimState::default).wakeup.notify.notified().await;
         Ok(())
     }
 
@@ -187,12 +188,6 @@ impl LockStore for MemoryStore {
         self.guarantees().run_records.then_some(self)
     }
 
-    fn hand_over(&self) -> Option<&dyn HandOver> {
-        // Its queue hands a lock over by itself.
-        let hands_over = !self.0.queues && self.0.sessions.is_none();
-        hands_over.then_some(self)
-    }
-
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
         Ok(self.shown(space, name, |state, line| line.holders().map(|entry| self.held_by(state, entry)).collect()))
     }
@@ -222,6 +217,10 @@ impl LockStore for MemoryStore {
         let key = (seen.share.space(), name.clone());
         let now = self.0.clock.now();
         let mut state = locked(&self.0.state);
+        if seen.waiting {
+            let left = state.change(&key, now, |line, _| line.evict(holder));
+            return Ok(left.map(|left| Eviction::new(self.held_by(&state, &left), None, Duration::ZERO)));
+        }
         let Some(until) = state.lines.get(&key).and_then(|line| {
             let entry = line.holders().find(|entry| entry.holder == holder)?;
             Some(state.until(entry.until)).filter(|until| *until > now)

@@ -1,11 +1,12 @@
 //! [`Queue`]: the holders of one name, and those that wait for it, in the order of their coming.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
 
 use crate::contract::Claim;
-use crate::types::{Holder, HolderInfo, Moment, Share};
+use crate::types::{HeldBy, Holder, HolderInfo, Moment, Share};
 
 /// The holders of one name, and those that wait for it, in the order in which they came.
 ///
@@ -24,7 +25,16 @@ pub(super) struct Queue {
 /// back sharers also when nobody holds the name, since they would else always be first.
 struct Mark {
     holder: Holder,
+    info: Arc<HolderInfo>,
+    share: Share,
     until: Moment,
+}
+
+/// What the store tells a waiting claim.
+#[derive(Default)]
+pub(super) struct Wakeup {
+    pub(super) notify: Notify,
+    pub(super) is_evicted: AtomicBool,
 }
 
 pub(super) struct Entry {
@@ -40,7 +50,7 @@ pub(super) struct Entry {
     /// It only keeps the name blocked.
     pub(super) vacant: bool,
     /// Wakes an entry that waits.
-    wakeup: Option<Arc<Notify>>,
+    wakeup: Option<Arc<Wakeup>>,
 }
 
 /// A claim that asks for its place, and until when its entry lasts.
@@ -92,13 +102,14 @@ impl Queue {
         let is_shared = self.entries.iter().any(|entry| !entry.share.is_exclusive());
         let is_own = self.mark.as_ref().is_some_and(|mark| mark.holder == claim.holder());
         if claim.leaves_mark() && claim.share().is_exclusive() && (is_own || is_free && is_shared) {
-            self.mark = Some(Box::new(Mark { holder: claim.holder(), until }));
+            self.mark =
+                Some(Box::new(Mark { holder: claim.holder(), info: claim.shared_info(), share: claim.share(), until }));
         }
     }
 
     /// Extends the claim's place in the line, or adds one if the claim queues; `wakeup` tells it that
     /// it can be granted. Returns the number of entries ahead.
-    pub(super) fn enqueue(&mut self, ask: &Ask<'_>, wakeup: &Arc<Notify>) -> Option<usize> {
+    pub(super) fn enqueue(&mut self, ask: &Ask<'_>, wakeup: &Arc<Wakeup>) -> Option<usize> {
         // A refused request must not extend a shared lease of its holder.
         let entry = self.position(ask.claim.holder()).map(|at| &self.entries[at]);
         if entry.map_or(!ask.claim.queues(), |entry| entry.token.is_some()) {
@@ -181,6 +192,34 @@ impl Queue {
         Some(left)
     }
 
+    /// Removes the entry of this holder if it still waits, and makes its next request fail.
+    pub(super) fn evict(&mut self, holder: Holder) -> Option<Entry> {
+        let at = self.position(holder).filter(|at| self.entries[*at].token.is_none())?;
+        let left = self.entries.remove(at);
+        if let Some(wakeup) = &left.wakeup {
+            wakeup.is_evicted.store(true, Ordering::Release);
+            wakeup.notify.notify_one();
+        }
+        Some(left)
+    }
+
+    /// What refused the claim: a holder if the holders leave no room, or else the waiter ahead with the smallest limit.
+    pub(super) fn obstacle(&self, claim: &Claim) -> Option<&Entry> {
+        let limit = self.holders().map(|entry| entry.share.limit()).fold(claim.share().limit(), u32::min);
+        if self.holders().count() >= limit as usize {
+            return self.holders().next();
+        }
+        let ahead = self.entries.iter().take_while(|entry| entry.holder != claim.holder());
+        ahead.filter(|entry| entry.token.is_none()).min_by_key(|entry| entry.share.limit())
+    }
+
+    /// The waiter that has left a mark.
+    pub(super) fn marked_by(&self, now: Moment) -> Option<HeldBy> {
+        let mark = self.mark.as_deref()?;
+        let (info, remaining) = (Some(HolderInfo::clone(&mark.info)), Some(mark.until.since(now)));
+        Some(HeldBy { info, remaining, share: mark.share, waiting: true, ..HeldBy::holder(mark.holder) })
+    }
+
     /// The holders, and the entries that only keep the name blocked.
     pub(super) fn holders(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(|entry| entry.token.is_some())
@@ -200,7 +239,7 @@ impl Queue {
             *ahead < limit as usize
         });
         let waiting = admitted.filter(|(_, entry)| entry.token.is_none());
-        waiting.filter_map(|(_, entry)| entry.wakeup.as_ref()).for_each(|wakeup| wakeup.notify_one());
+        waiting.filter_map(|(_, entry)| entry.wakeup.as_ref()).for_each(|wakeup| wakeup.notify.notify_one());
     }
 
     pub(super) fn iter(&self) -> std::slice::Iter<'_, Entry> {

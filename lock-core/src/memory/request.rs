@@ -4,33 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use async_trait::async_trait;
-
 use super::MemoryStore;
 use super::queue::{Ask, LeaseEnd};
 use super::session::{ClaimState, MemorySession};
 use super::state::{State, key};
 use crate::contract::{Attempt, Claim, Contention, HandOver, Lease, ReleaseOutcome};
+use crate::internal::evicted_waiter;
 use crate::sync::locked;
 use crate::types::Result;
 
-#[async_trait]
-impl HandOver for MemoryStore {
-    async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
-        let now = self.0.clock.now();
-        let retention = locked(&self.0.state).retention(now);
-        let ask = Ask { claim: to, now, until: LeaseEnd::Moment(now.after(to.ttl())) };
-        let number = self.change(&key(to), |line, last_token| {
-            line.held_mut(from)?;
-            if line.has_newer_lease(from) {
-                return None;
-            }
-            line.leave(from.holder(), None);
-            line.grant(&ask, last_token)
-        });
-        Ok(number.map(|number| Lease::new(to.ttl(), Some(self.token(number)), retention)))
-    }
-}
+impl HandOver for MemoryStore {}
 
 impl MemoryStore {
     /// Grants the claim its share; if others are in the way, it gets a place in the line.
@@ -43,6 +26,9 @@ impl MemoryStore {
         };
 
         let mut state = locked(&self.0.state);
+        if claim.store_state_if_any::<ClaimState>().is_some_and(|own| own.wakeup.is_evicted.load(Ordering::Acquire)) {
+            return Err(evicted_waiter(claim.name()));
+        }
         let retention = state.retention(now);
         let ask = Ask { claim, now, until };
         let (granted, ahead) = state.change(&key(claim), now, |line, last_token| match line.grant(&ask, last_token) {
@@ -102,8 +88,8 @@ impl MemoryStore {
 
     fn contention(&self, state: &State, claim: &Claim, ahead: Option<usize>) -> Contention {
         let line = state.lines.get(&key(claim));
-        let in_the_way = line.and_then(|line| line.holders().next().or(line.iter().next()));
-        let mut by = in_the_way.map(|entry| self.held_by(state, entry)).unwrap_or_default();
+        let in_the_way = line.and_then(|line| line.obstacle(claim)).map(|entry| self.held_by(state, entry));
+        let mut by = in_the_way.or_else(|| line?.marked_by(self.0.clock.now())).unwrap_or_default();
         by.ahead = ahead.map(|ahead| ahead as u32);
         // An entry without a session lasts one TTL; each retry extends it.
         let retry_after = by.remaining.unwrap_or(claim.ttl()).min(retry_interval(claim));

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::sync::Notify;
 
+use super::queue::Wakeup;
 use super::shared::Memory;
 use super::state::{Key, key};
 use crate::contract::{Claim, RenewalOutcome, Session};
@@ -26,7 +26,7 @@ pub(super) struct MemorySession {
 pub(super) struct ClaimState {
     /// The session that carries it.
     pub(super) session: Mutex<Option<Arc<MemorySession>>>,
-    pub(super) wakeup: Arc<Notify>,
+    pub(super) wakeup: Arc<Wakeup>,
     pub(super) granted: AtomicBool,
 }
 

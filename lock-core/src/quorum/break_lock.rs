@@ -9,6 +9,10 @@ use crate::types::{Effect, HeldBy, LockName, Result};
 impl Quorum {
     /// Evicts the holder that was seen from every member that has it; `None` if no majority had it.
     pub(super) async fn evict(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
+        // A quorum has no queue. A member that cannot evict waiters would end a lease that this one has got since.
+        if seen.waiting {
+            return Ok(None);
+        }
         let answers = self.all(|store| {
             let (name, seen) = (name.clone(), seen.clone());
             async move { evict_from(&*store, &name, seen, how).await }

@@ -17,6 +17,7 @@ use super::present::{self, PresentMember};
 use super::promises;
 use super::roll::Roll;
 use crate::contract::LockStore;
+use crate::internal::Backoff;
 use crate::runtime;
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Fault, Guarantees, Realm, Result, WaitStyle};
@@ -49,11 +50,15 @@ pub(super) struct Slot {
 struct Retry {
     now: bool,
     next: Option<Instant>,
-    pause: Duration,
+    backoff: Backoff,
 }
 
-/// Shortest and longest delay between two attempts.
-const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+fn retry_backoff() -> Backoff {
+    Backoff::new(MIN_RETRY_DELAY, Duration::from_secs(30))
+}
+
 impl Roster {
     /// Opens at least a majority of these members.
     pub(super) async fn open(members: Vec<Member>) -> Result<Arc<Roster>> {
@@ -70,7 +75,7 @@ impl Roster {
             guarantees: OnceLock::new(),
             membership: Mutex::new(Arc::new(Membership::none(String::new()))),
             is_whole: AtomicBool::new(false),
-            trying: Mutex::new(Retry { now: false, next: None, pause: RETRY_DELAYS.0 }),
+            trying: Mutex::new(Retry { now: false, next: None, backoff: retry_backoff() }),
         });
         roster.convene(false).await?;
         roster.retry_ended();
@@ -127,8 +132,8 @@ impl Roster {
         }
         self.is_whole.store(false, Ordering::Release);
         let mut trying = locked(&self.trying);
-        trying.pause = RETRY_DELAYS.0;
-        trying.next = trying.next.map(|next| next.min(Instant::now() + RETRY_DELAYS.0));
+        trying.backoff = retry_backoff();
+        trying.next = trying.next.map(|next| next.min(Instant::now() + MIN_RETRY_DELAY));
         drop(trying);
         self.maintain();
     }
@@ -160,10 +165,10 @@ impl Roster {
         let mut trying = locked(&self.trying);
         trying.now = false;
         if self.is_whole.load(Ordering::Acquire) {
-            (trying.next, trying.pause) = (None, RETRY_DELAYS.0);
+            (trying.next, trying.backoff) = (None, retry_backoff());
         } else {
-            trying.next = Some(Instant::now() + random_between(trying.pause / 2, trying.pause));
-            trying.pause = (trying.pause * 2).min(RETRY_DELAYS.1);
+            let pause = trying.backoff.next_delay();
+            trying.next = Some(Instant::now() + random_between(pause / 2, pause));
         }
     }
 

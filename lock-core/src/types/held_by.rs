@@ -47,6 +47,16 @@ impl HeldBy {
         HeldBy { holder: Some(holder), ..HeldBy::default() }
     }
 
+    /// Describes why a request was refused, to follow the lock's name: `is held by …`, `was held by …` if the name is
+    /// vacant, or `is reserved for …` if a waiter goes first.
+    pub fn obstacle(&self) -> String {
+        match self {
+            HeldBy { waiting: true, .. } => format!("is reserved for {self}"),
+            HeldBy { vacant: true, .. } => format!("was held by {self}"),
+            _ => format!("is held by {self}"),
+        }
+    }
+
     /// This holder with a token that says if its share excludes others.
     pub(crate) fn with_token_of_share(mut self) -> HeldBy {
         self.token = self.token.map(|token| token.of_share(self.share));
@@ -55,13 +65,16 @@ impl HeldBy {
 }
 
 impl fmt::Display for HeldBy {
-    /// Formats one line, such as `build-7 pid 4711 (nightly) for 2m 5s`, to follow "is held by" (or "was held
-    /// by" if the name is vacant).
+    /// Formats one line, such as `build-7 pid 4711 (nightly) for 2m 5s`, or `build-7 pid 4711, waiting for 3s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.info, self.holder) {
             (Some(info), _) => write!(f, "{info}")?,
             (None, Some(holder)) => write!(f, "holder {holder}")?,
+            (None, None) if self.waiting => f.write_str("an unknown waiter")?,
             (None, None) => f.write_str("an unknown holder")?,
+        }
+        if self.waiting && (self.info.is_some() || self.holder.is_some() || self.held_for.is_some()) {
+            f.write_str(", waiting")?;
         }
         // How long a holder that is gone has held it is not known.
         if let Some(time) = self.held_for.filter(|_| !self.vacant) {
@@ -105,5 +118,13 @@ mod tests {
         let vacant = HeldBy { vacant: true, ahead: None, remaining: Some(Duration::from_secs(3600)), ..by };
         let text = "build-7 pid 4711 (nightly); it stays blocked for 1h";
         assert_eq!(vacant.to_string(), text);
+    }
+
+    #[test]
+    fn waiter_is_not_described_as_a_holder() {
+        let mut by = HeldBy { waiting: true, ..HeldBy::default() };
+        assert_eq!(by.obstacle(), "is reserved for an unknown waiter");
+        (by.info, by.held_for) = (Some(HolderInfo::new("build-7", 4711, "nightly")), Some(Duration::from_secs(3)));
+        assert_eq!(by.obstacle(), "is reserved for build-7 pid 4711 (nightly), waiting for 3s");
     }
 }

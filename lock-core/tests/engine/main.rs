@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
 mod cancellation;
+mod obstacles;
 mod panics;
 mod runtimes;
 mod scale;

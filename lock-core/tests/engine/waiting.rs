@@ -1,12 +1,10 @@
 //! Waiting: in order, with one remote waiter per name and process, and no hint trusted blindly.
 
-use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use crate::watched::{SECOND, Watched};
-use futures_util::FutureExt as _;
-use lock_conformance::faults::{Call, Disturbance, Faulty};
+use lock_conformance::faults::Call;
 use lock_core::*;
 use tokio::time::{Instant, sleep};
 
@@ -59,21 +57,6 @@ async fn who_begins_to_wait_after_another_was_seen_to_wait_is_behind_it() {
     assert!(!later.is_finished());
     first.release().await.unwrap();
     later.await.unwrap().unwrap().release().await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_release_ends_although_nobody_polls_the_waiter_that_takes_the_lock_over() {
-    let store = Faulty::new(Arc::new(MemoryStore::new().without_queue()));
-    let locks = Locks::builder_of(store.clone()).build();
-    let holder = locks.lock("a").acquire().await.unwrap();
-    let mut waiter = pin!(locks.lock("a").acquire());
-    assert!(waiter.as_mut().now_or_never().is_none());
-    store.script(Call::Request, [Disturbance::DelayReply(SECOND)]);
-    let mut release = pin!(holder.release());
-    assert!(release.as_mut().now_or_never().is_none());
-    assert!(waiter.as_mut().now_or_never().is_none(), "it takes the lock over");
-    release.await.unwrap();
-    waiter.await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -145,4 +128,51 @@ async fn a_try_takes_no_place_in_the_queue() {
     assert!(locks.lock("a").try_acquire().await.unwrap().is_none());
     guard.release().await.unwrap();
     assert!(locks.lock("a").try_acquire().await.unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_wait_backs_off_although_the_entry_is_refreshed() {
+    let store = Watched::new(MemoryStore::new());
+    *store.seen.failed_waits.lock().unwrap() = Some(0);
+    *store.seen.leased_entries.lock().unwrap() = Some(SECOND);
+    let holder = store.locks().lock("a").acquire().await.unwrap();
+    let waiter = tokio::spawn(store.locks().lock("a").acquire());
+    sleep(60 * SECOND).await;
+    let failed = store.seen.failed_waits.lock().unwrap().unwrap();
+    assert!((10..=20).contains(&failed), "{failed} waits in a minute");
+    assert!(store.calls(Call::Request) >= 60);
+    holder.release().await.unwrap();
+    tokio::time::timeout(2 * SECOND, waiter).await.unwrap().unwrap().unwrap().release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiter_without_a_limit_outlasts_a_full_server() {
+    let store = Watched::new(MemoryStore::new());
+    store.seen.is_full.store(true, Ordering::SeqCst);
+    let lock = store.locks().lock("a").ttl(10 * SECOND);
+    assert_eq!(lock.clone().wait(SECOND).acquire().await.unwrap_err().kind(), ErrorKind::Unavailable);
+    let waiter = tokio::spawn(lock.acquire());
+    sleep(100 * SECOND).await;
+    assert!(store.calls(Call::Request) < 40, "{} requests", store.calls(Call::Request));
+    store.seen.is_full.store(false, Ordering::SeqCst);
+    assert!(waiter.await.unwrap().unwrap().is_valid());
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_leased_entries_are_bounded_and_refreshed_rarely() {
+    let store = Watched::new(MemoryStore::new());
+    *store.seen.leased_entries.lock().unwrap() = Some(20 * SECOND);
+    let locks = store.locks();
+    let holder = locks.lock("a").acquire().await.unwrap();
+    let cycle = async |lock: Lock| lock.acquire().await.unwrap().release().await.unwrap();
+    let waiters: Vec<_> = (0..100).map(|_| tokio::spawn(cycle(locks.lock("a")))).collect();
+    sleep(19 * SECOND).await;
+    assert_eq!(locks.waiters_in(Space::Locks, "a").await.unwrap().len(), 64);
+    assert_eq!(store.calls(Call::Request), 1 + 64);
+    holder.release().await.unwrap();
+    let released = Instant::now();
+    for waiter in waiters {
+        waiter.await.unwrap();
+    }
+    assert!(released.elapsed() < SECOND);
 }

@@ -27,6 +27,12 @@ pub(crate) struct Seen {
     /// The time that each release takes, one after the other.
     pub(crate) release_time: Mutex<Duration>,
     pub(crate) batches: Mutex<Vec<usize>>,
+    /// Calls of `wait` fail while this is set, and are counted.
+    pub(crate) failed_waits: Mutex<Option<usize>>,
+    /// Requests fail as on a server without a free connection.
+    pub(crate) is_full: AtomicBool,
+    /// Refusals report a leased entry with this `retry_after`.
+    pub(crate) leased_entries: Mutex<Option<Duration>>,
     waits: AtomicUsize,
     releases: AtomicUsize,
     release_turn: tokio::sync::Mutex<()>,
@@ -117,7 +123,14 @@ impl LockStore for Watching {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        let attempt = self.memory.request(claim).await;
+        if self.seen.is_full.load(Ordering::SeqCst) {
+            return Err(Error::refused(ErrorKind::Unavailable, format!("db: {}", internal::SERVER_FULL)));
+        }
+        let mut attempt = self.memory.request(claim).await;
+        if let (Ok(Attempt::Held(held)), Some(retry_after)) = (&mut attempt, *self.seen.leased_entries.lock().unwrap())
+        {
+            (held.has_leased_entry, held.retry_after) = (true, retry_after);
+        }
         self.panic_if_due("request");
         attempt
     }
@@ -125,6 +138,10 @@ impl LockStore for Watching {
     async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
         let _counted = InFlight::begin(&self.seen.waits, &self.seen.most_waits);
         self.panic_if_due("wait");
+        if let Some(failed) = &mut *self.seen.failed_waits.lock().unwrap() {
+            *failed += 1;
+            return Err(Error::refused(ErrorKind::Unavailable, "no listener"));
+        }
         self.memory.wait(claim, held).await
     }
 
