@@ -37,7 +37,10 @@ impl Quorum {
             let vote = self.vote_finding(at, &answer, vote);
             votes += usize::from(vote.is_ok());
             let vote = vote.unwrap_or_else(|lacking| lacking);
-            let own = std::iter::once(vote).chain(answer.unwrap_or_default());
+            let own = std::iter::once(vote).chain(answer.unwrap_or_default()).map(|finding| match finding.code {
+                "queue" => Finding::info("queue", "not relevant: a quorum does not use its members' queues"),
+                _ => finding,
+            });
             findings.extend(own.map(|finding| finding.about(self.roster.describe(at))));
         }
         findings.splice(0..0, [self.majority_finding(votes), self.realm_finding(), self.ttl_finding()]);
