@@ -101,8 +101,8 @@ pub(crate) fn is_cluster_disabled(error: &RedisError) -> bool {
 }
 
 const NOT_NOW: &str = "the server is temporarily unavailable";
-const DENIED: &str =
-    "permission denied; the user needs access to the lock keys, channels and commands listed in docs/stores/redis.md";
+const DENIED: &str = "permission denied; grant the user the keys and channels of the prefix (by default ~lock:* &lock:*) \
+    and the commands that `ACL LOG` shows as refused";
 
 /// True if a script did what its user may not. There is no error code for it, and the wording changed
 /// in 7.0 and in 7.2.
@@ -166,9 +166,7 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
         "NOPROTO" => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
         "ERR" if says("unknown command") => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
         "" if error.kind() == redis::ErrorKind::RESP3NotSupported => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
-        "ERR" if says("max number of clients") => {
-            (ErrorKind::Unavailable, "the server's connection limit is reached".to_owned())
-        }
+        "ERR" if says("max number of clients") => (ErrorKind::Unavailable, lock_core::internal::SERVER_FULL.to_owned()),
         _ if retryable_code(error).is_some() => (ErrorKind::Unavailable, "the server is not ready".to_owned()),
         "" => match tls_failure(error) {
             Some(what) => (ErrorKind::Denied, what),

@@ -18,7 +18,7 @@ use crate::client::failover::watch_sentinels;
 #[cfg(feature = "redis-connection")]
 use crate::client::own_connection::OwnConnection;
 use crate::config::RedisConfig;
-use crate::protocol::{Context, acquire, convert, hand_over, publish, quorum, realm, release, renew, runs, wait};
+use crate::protocol::{Context, acquire, convert, publish, quorum, realm, release, renew, runs, wait};
 
 /// The Redis store.
 ///
@@ -185,10 +185,6 @@ impl LockStore for RedisStore {
         Some(self)
     }
 
-    fn hand_over(&self) -> Option<&dyn HandOver> {
-        Some(self)
-    }
-
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
         inspect::inspect(&self.cx, space, name).await
     }
@@ -225,12 +221,7 @@ impl Converter for RedisStore {
     }
 }
 
-#[async_trait]
-impl HandOver for RedisStore {
-    async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
-        hand_over::pass(&self.cx, from, to).await
-    }
-}
+impl HandOver for RedisStore {}
 
 #[async_trait]
 impl Publisher for RedisStore {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use lock_core::{BreakMode, Error, ErrorKind, Eviction, HeldBy, Holder, LockName, Result};
 
+use crate::layout::queue::waiter;
 use crate::layout::record::{LockValue, holder_prefix};
 use crate::layout::reply::{remaining_from_pttl, status};
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
@@ -18,6 +19,9 @@ pub(crate) async fn break_lock(
     seen: &HeldBy,
     how: BreakMode,
 ) -> Result<Option<Eviction>> {
+    if seen.waiting {
+        return evict_waiter(cx, name, seen).await;
+    }
     let (space, slot) = (seen.share.space(), cx.keys.lock_slot(name));
     let (key, shares) = (cx.keys.of_name(space, name), cx.keys.shares(space, name));
     let Some(holder) = seen.holder else {
@@ -62,4 +66,13 @@ pub(crate) async fn break_lock(
         }
         _ => Err(reply.unexpected()),
     }
+}
+
+async fn evict_waiter(cx: &Context, name: &LockName, seen: &HeldBy) -> Result<Option<Eviction>> {
+    let Some(holder) = seen.holder else { return Ok(None) };
+    let space = seen.share.space();
+    let keys = [cx.keys.of_name(space, name), cx.keys.queue(space, name), cx.keys.mark(space, name)];
+    let call = Call::new(&script::EVICT, cx.keys.lock_slot(name), &keys, String::from(holder));
+    let entry: Option<String> = cx.client()?.run(call).await?.parse()?;
+    Ok(entry.map(|entry| Eviction::new(waiter(space, &entry), None, Duration::ZERO)))
 }

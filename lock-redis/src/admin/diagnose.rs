@@ -72,7 +72,7 @@ fn queue_finding(access: &Access, config: &RedisConfig) -> Finding {
     if !access.allows_queue() {
         let channels = access.lacks_inbox.then(|| format!("+publish &{}*", config.prefix));
         let missing: Vec<_> = access.missing_commands.iter().cloned().chain(channels).collect();
-        Finding::info(CODE, format!("{UNORDERED}; to use the queue, grant {} and reconnect", missing.join(" ")))
+        Finding::warning(CODE, format!("{UNORDERED}; to use the queue, grant {} and reconnect", missing.join(" ")))
     } else if access.is_out_of_memory {
         let text =
             "the server is out of memory, so it refuses queue entries and grants; free memory or raise maxmemory";

@@ -27,7 +27,16 @@ pub(crate) async fn inspect(cx: &Context, space: Space, name: &LockName) -> Resu
 pub(crate) async fn waiters(cx: &Context, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
     let keys = [cx.keys.of_name(space, name), cx.keys.queue(space, name)];
     let call = Call::new(&script::WAITERS, cx.keys.lock_slot(name), &keys, NO_ARGUMENTS);
-    let Some(reply) = cx.client()?.run_splittable(call).await? else { return Ok(Vec::new()) };
+    let reply = cx.client()?.run_splittable(call).await.map_err(|error| match error.kind() {
+        ErrorKind::Denied => {
+            let text = format!(
+                "this user may not read the queue of \"{name}\"; grant its key and +time +type +zcard +zrangebyscore +zscore"
+            );
+            Error::refused(ErrorKind::Denied, text).with_source(error)
+        }
+        _ => error,
+    })?;
+    let Some(reply) = reply else { return Ok(Vec::new()) };
     let (holders, entries): (u32, Vec<(String, u64, u64)>) = reply.parse()?;
     let waiters = entries.into_iter().zip(holders..).map(|((entry, age, remaining), ahead)| {
         let mut by = waiter(space, &entry);

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use lock_core::internal::Backoff;
 use lock_core::kit::locked;
 use lock_core::{Error, ErrorKind, Result};
 
@@ -98,7 +99,8 @@ impl Cluster {
         may_split: bool,
         started: &AtomicBool,
     ) -> Result<Option<Reply>> {
-        let (deadline, mut pause) = (Instant::now() + self.connector.config.response_timeout, MIN_RETRY_PAUSE);
+        let deadline = Instant::now() + self.connector.config.response_timeout;
+        let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
         loop {
             let (mut node, mut asking, mut redirections) = (self.node(call.slot).await?, false, 0);
             let failure = loop {
@@ -116,13 +118,13 @@ impl Cluster {
                 redirections += 1;
             };
             self.state().stale = true;
+            let pause = backoff.next_delay();
             match failure.code() {
                 "TRYAGAIN" if may_split => return Ok(None),
                 "TRYAGAIN" | "CLUSTERDOWN" | "MOVED" | "ASK" if Instant::now() + pause < deadline => {}
                 _ => return Err(node.error(call.script.action, failure)),
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(MAX_RETRY_PAUSE);
         }
     }
 

@@ -1,16 +1,22 @@
 //! Queue entries: `<holder>.<limit>.<inbox>[.<information>]`. `scripts/queue.lua` describes the queue.
 
-use lock_core::{Claim, HeldBy, HolderInfo, Space};
+use lock_core::{Claim, HeldBy, HolderInfo, Share, Space};
 
 use super::record::{holder_prefix, info_suffix, share_with_limit};
 
+/// Tells a writer from a plain lock. Every version reads it as the number 1.
+const WRITER_LIMIT: &str = "01";
+
 /// The part of an entry between the holder and the information. `inbox` is empty for a waiter that polls.
-pub(crate) fn place(limit: u32, inbox: &str) -> String {
-    format!("{limit}.{inbox}")
+pub(crate) fn place(share: Share, inbox: &str) -> String {
+    match share {
+        Share::Write => format!("{WRITER_LIMIT}.{inbox}"),
+        _ => format!("{}.{inbox}", share.limit()),
+    }
 }
 
 pub(crate) fn entry(claim: &Claim, inbox: &str) -> String {
-    [holder_prefix(claim.holder()), place(claim.share().limit(), inbox), info_suffix(claim.info())].concat()
+    [holder_prefix(claim.holder()), place(claim.share(), inbox), info_suffix(claim.info())].concat()
 }
 
 /// The waiter that an entry describes; an unknown one if the entry is malformed.
@@ -18,7 +24,11 @@ pub(crate) fn waiter(space: Space, entry: &str) -> HeldBy {
     let mut parts = entry.splitn(4, '.');
     let mut by = HeldBy::default();
     by.holder = parts.next().and_then(|holder| holder.parse().ok());
-    by.share = share_with_limit(space, parts.next().and_then(|limit| limit.parse().ok()).unwrap_or(1));
+    by.share = match parts.next() {
+        Some(WRITER_LIMIT) => Share::Write,
+        limit => share_with_limit(space, limit.and_then(|limit| limit.parse().ok()).unwrap_or(1)),
+    };
+    by.waiting = true;
     by.info = parts.nth(1).and_then(|info| serde_json::from_str::<HolderInfo>(info).ok());
     by
 }
@@ -27,7 +37,7 @@ pub(crate) fn waiter(space: Space, entry: &str) -> HeldBy {
 mod tests {
     use std::time::Duration;
 
-    use lock_core::{Contention, LockName, Share};
+    use lock_core::{Contention, LockName};
 
     use super::*;
 

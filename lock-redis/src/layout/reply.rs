@@ -7,7 +7,7 @@ use redis::Value;
 
 use super::record::LockValue;
 
-/// The reply to a request, a handover or a conversion.
+/// The reply to a request or a conversion.
 pub(crate) enum Outcome {
     /// `raised` means that the counter had fallen behind, and was set above the highest token known here.
     Granted { token: u64, raised: bool },
@@ -15,11 +15,13 @@ pub(crate) enum Outcome {
     Held { by: LockValue, share_limit: u32, remaining: Option<Duration>, counter: u64 },
     /// Another claim is waiting for the sharers to leave, and keeps new ones out.
     Marked { waiting: Option<Holder>, remaining: Option<Duration> },
-    /// The name is free, but this queue entry comes first.
+    /// The holders leave room, but this queue entry comes first.
     Reserved { entry: String },
     /// The request was withdrawn before the server ran it.
     Withdrawn,
-    /// The lease cannot be handed over or converted.
+    /// An operator has removed the claim from the queue.
+    Evicted,
+    /// The lease cannot be converted.
     Refused,
 }
 
@@ -47,6 +49,7 @@ impl Outcome {
                 Outcome::Reserved { entry: String::from_utf8_lossy(entry).into_owned() }
             }
             ("withdrawn", _) => Outcome::Withdrawn,
+            ("evicted", _) => Outcome::Evicted,
             ("refused", _) => Outcome::Refused,
             _ => return None,
         })
@@ -56,7 +59,8 @@ impl Outcome {
 /// What the queue adds to a refusal.
 #[derive(Clone, Copy)]
 pub(crate) struct Standing {
-    /// 0 for the first waiter, and `None` without an entry. Only for a waiter that polls does it exceed 1.
+    /// 0 for the first waiter, and `None` without an entry. With an inbox, it is 1 for the others, or 2
+    /// if the entry was extended for longer because it is far from the front.
     pub(crate) rank: Option<u32>,
     /// The time until an entry ahead can lapse.
     pub(crate) next_lapse: Duration,

@@ -59,7 +59,6 @@ scripts! {
         "local function release(lock, queue_key, owner, entry, tombstone, ms)" release "end" batch
     ]
     CONVERT, "converting a lease": [read lease compare next_token queue convert]
-    HAND_OVER, "handing over a lock": [read compare next_token owns hand_over]
     PUBLISH, "publishing a value": [read lease publish]
     RAISE, "raising a token": [read lease compare raise]
     RECORD, "accessing the quorum record": [record]
@@ -71,6 +70,7 @@ scripts! {
     INSPECT, "inspecting locks": [read inspect]
     INSPECT_SHARES, "inspecting locks": [read lease inspect_shares]
     WAITERS, "inspecting waiters": [queue waiters]
+    EVICT, "evicting a waiter": [queue evict]
     WAKE, "waking waiters": [queue wake]
     BREAK, "breaking a lock": [read lease compare next_token break]
     MISSING_RIGHTS, "checking this user's privileges": [missing_rights]

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use lock_core::internal::evicted_waiter;
 use lock_core::kit::Submission;
 use lock_core::runtime::background;
 use lock_core::{Attempt, Claim, Contention, Effect, Error, ErrorKind, HeldBy, Lease, Result};
@@ -24,6 +25,9 @@ use crate::layout::script::{self, Call};
 
 /// The longest retry interval for a lock of another program, which publishes no release.
 const FOREIGN_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The retry interval of a waiter far from the front. Its entry lasts a second longer.
+const FAR_RETRY_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The retry interval of a claim that waits for sharers to leave. Its mark lasts for two intervals, so that a dead
 /// waiter does not keep others out for long.
@@ -89,10 +93,11 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
         }
         Some(Outcome::Marked { waiting, remaining }) => {
             let mut by = waiting.map(HeldBy::holder).unwrap_or_default();
-            by.remaining = remaining;
+            (by.remaining, by.waiting) = (remaining, true);
             Ok(held(by, remaining.unwrap_or(FOREIGN_POLL_INTERVAL)))
         }
         Some(Outcome::Reserved { entry }) => Ok(held(waiter(claim.share().space(), &entry), Contention::ENTRY_TTL)),
+        Some(Outcome::Evicted) => Err(evicted_waiter(name)),
         Some(Outcome::Withdrawn) if avoid_tombstone(claim) => Box::pin(request(cx, claim)).await,
         Some(Outcome::Withdrawn) => {
             let text = format!("\"{name}\": the request was withdrawn before the server processed it");
@@ -113,11 +118,15 @@ fn contention(
     let mut retry_after = standing.map_or(retry_after, |standing| retry_after.min(standing.next_lapse));
     let rank = standing.and_then(|standing| standing.rank);
     if !cx.is_notified() {
-        retry_after = retry_after.min(rank.map_or(POLL_INTERVAL, |rank| poll_interval(claim, &by, rank)));
+        retry_after = retry_after.min(rank.map_or(POLL_INTERVAL, |rank| poll_interval(claim, rank)));
     }
     let Some(rank) = rank else { return Contention::new(by, retry_after) };
     state(claim).is_first = rank == 0;
-    Contention::new(by, retry_after).with_leased_entry()
+    let mut held = Contention::new(by, retry_after).with_leased_entry();
+    if cx.is_notified() && rank > 1 {
+        held.retry_after = FAR_RETRY_INTERVAL;
+    }
+    held
 }
 
 /// Requests an exclusive lock, in a batch if enough calls are already in flight.

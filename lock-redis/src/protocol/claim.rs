@@ -1,8 +1,8 @@
 //! The store's state for one claim.
 
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
 
+use lock_core::internal::QueuePoll;
 use lock_core::kit::locked;
 use lock_core::{Claim, Holder};
 
@@ -15,8 +15,8 @@ pub(super) struct ClaimState {
     pub(super) channel: Option<Arc<Channel>>,
     /// The last refusal showed no live entry ahead of the claim's.
     pub(super) is_first: bool,
-    /// For a claim that polls: who is in its way, and since when.
-    pub(super) blocked_by: Option<(Option<Holder>, Instant)>,
+    /// The progress of a claim that polls.
+    pub(super) poll: QueuePoll,
     /// An exclusive claim that has met sharers may have left a mark.
     pub(super) has_met_sharers: bool,
     /// The claim may have written the tombstone that rejects its late requests.

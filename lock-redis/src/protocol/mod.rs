@@ -4,7 +4,6 @@ pub(crate) mod acquire;
 mod batch;
 mod claim;
 pub(crate) mod convert;
-pub(crate) mod hand_over;
 pub(crate) mod publish;
 mod queue;
 pub(crate) mod quorum;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use lock_core::{Claim, random};
+use lock_core::{Claim, Share, random};
 
 use crate::layout::keys::Keys;
 use crate::layout::queue::{entry, place};
@@ -12,7 +12,8 @@ pub(crate) struct Queue {
     id: String,
     /// The channel on which this store's waiters are woken.
     pub(crate) inbox: String,
-    exclusive_place: String,
+    lock_place: String,
+    writer_place: String,
     /// Whether the user had the privileges at connect.
     is_enabled: AtomicBool,
 }
@@ -20,7 +21,8 @@ pub(crate) struct Queue {
 impl Queue {
     pub(super) fn new(keys: &Keys, is_notified: bool) -> Queue {
         let id = if is_notified { random::hex128() } else { String::new() };
-        Queue { inbox: keys.inbox(&id), exclusive_place: place(1, &id), id, is_enabled: AtomicBool::new(false) }
+        let (lock_place, writer_place) = (place(Share::Lock, &id), place(Share::Write, &id));
+        Queue { inbox: keys.inbox(&id), lock_place, writer_place, id, is_enabled: AtomicBool::new(false) }
     }
 
     pub(crate) fn set_enabled(&self, is_enabled: bool) {
@@ -33,7 +35,11 @@ impl Queue {
 
     /// What a script needs to build an exclusive claim's entry on refusal; empty if the claim does not queue.
     pub(super) fn exclusive_place(&self, claim: &Claim) -> &str {
-        if self.takes(claim) { &self.exclusive_place } else { "" }
+        match claim.share() {
+            _ if !self.takes(claim) => "",
+            Share::Write => &self.writer_place,
+            _ => &self.lock_place,
+        }
     }
 
     /// The claim's entry; empty if it does not queue.

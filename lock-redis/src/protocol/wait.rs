@@ -1,14 +1,14 @@
 //! Waiting for a release, or for a claim's turn in the queue.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::try_join;
-use lock_core::{Claim, Contention, HeldBy, Result};
+use lock_core::{Claim, Contention, PollInterval, Result};
 
 use super::Context;
 use super::claim::state;
 
-/// The longest retry interval of a waiter that cannot be notified.
+/// The longest retry interval of a first waiter that cannot be notified.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest one, for the first waiter in a queue that moves.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -43,10 +43,7 @@ pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Resu
     Ok(())
 }
 
-/// The polling interval of a waiter with `rank` entries ahead. It grows with the rank, and while `by` stays the same.
-pub(super) fn poll_interval(claim: &Claim, by: &HeldBy, rank: u32) -> Duration {
-    let mut state = state(claim);
-    state.blocked_by.take_if(|(holder, _)| *holder != by.holder);
-    let (_, since) = state.blocked_by.get_or_insert_with(|| (by.holder, Instant::now()));
-    (since.elapsed() / 8).max(MIN_POLL_INTERVAL).saturating_mul(rank.saturating_mul(2).max(1)).min(POLL_INTERVAL)
+/// The polling interval of a waiter with `rank` entries ahead.
+pub(super) fn poll_interval(claim: &Claim, rank: u32) -> Duration {
+    state(claim).poll.next_pause(rank, PollInterval::new(MIN_POLL_INTERVAL, POLL_INTERVAL))
 }

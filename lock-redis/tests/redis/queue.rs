@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use lock_core::{Attempt, Claim, Contention, Finding, LockStore, Severity, Share, Space, WaitStyle};
+use lock_core::{
+    Attempt, BreakMode, Claim, Contention, ErrorKind, Finding, LockStore, Severity, Share, Space, WaitStyle,
+};
 use lock_redis::RedisStore;
 use lock_testkit::{RedisServer, Release, WAIT_TIMEOUT, equal, wait_until};
 
@@ -78,7 +80,8 @@ async fn queue_beside_a_limited_user(server: RedisServer) {
     expect_woken(&store, &queued, &held).await;
     grant(&store, &queued).await;
 
-    let text = finding(&limited).await.text;
+    let Finding { severity, text, .. } = finding(&limited).await;
+    assert_eq!(severity, Severity::Warning);
     add_user(&server, &text.split(' ').filter(|word| word.starts_with('+')).collect::<Vec<_>>());
     assert_eq!(open_as_app(&server).await.guarantees().waiting, WaitStyle::Queued, "{text}");
 }
@@ -224,4 +227,68 @@ async fn calls_per_handover_do_not_grow_with_the_waiters() {
         let used = calls(&server, "evalsha") - before;
         assert!(used <= allowed, "{used} calls for {handles} handles");
     }
+}
+
+fn long_waiter(share: Share) -> Claim {
+    Claim::queueing(name(Contention::LONG_ENTRY_MARKER), LONG).with_share(share)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiting_writer_is_named_as_the_obstacle_and_can_be_evicted() {
+    let server = RedisServer::start(&[]);
+    let store = open(&server.url()).await;
+    let [holder, writer, behind] = [Share::Read, Share::Write, Share::Read].map(long_waiter);
+    grant(&store, &holder).await;
+    let writer_held = subscribed(&store, &writer).await;
+    assert!(!writer_held.by.waiting);
+    let held = subscribed(&store, &behind).await;
+    assert_eq!((held.by.waiting, held.by.holder, held.by.share), (true, Some(writer.holder()), Share::Write));
+
+    let waiters = store.waiters(holder.name(), Space::Locks).await.unwrap();
+    let evict = async |at: usize| store.break_lock(holder.name(), &waiters[at], BreakMode::Revoke).await.unwrap();
+    assert_eq!(evict(0).await.map(|eviction| (eviction.token, eviction.free_in)), Some((None, Duration::ZERO)));
+    expect_woken(&store, &writer, &writer_held).await;
+    assert_eq!(store.request(&writer).await.unwrap_err().kind(), ErrorKind::Contended);
+    expect_woken(&store, &behind, &held).await;
+    grant(&store, &behind).await;
+    assert!(evict(0).await.is_none() && evict(1).await.is_none());
+    store.release(&writer, Duration::ZERO).await.unwrap();
+    assert_eq!(server.cli(&["KEYS", "*queue*"]), "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn user_who_cannot_read_the_queue_gets_an_error() {
+    let server = RedisServer::start(&[]);
+    let (store, holder) = (open(&server.url()).await, long_waiter(Share::Lock));
+    grant(&store, &holder).await;
+    refused(&store, &long_waiter(Share::Lock)).await;
+    for rule in ["-time", "-zscore", "-zrangebyscore"] {
+        set_rights(&server, &["+@all", rule]);
+        let error = store.waiters(holder.name(), Space::Locks).await.unwrap_err();
+        assert!(error.kind() == ErrorKind::Denied && error.to_string().contains("+time"), "{rule}: {error}");
+    }
+    set_rights(&server, &["+@all", "-@write"]);
+    assert_eq!(store.waiters(holder.name(), Space::Locks).await.unwrap().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn far_waiter_refreshes_rarely_and_its_entry_outlasts_the_interval() {
+    let server = RedisServer::start(&[]);
+    let store = open(&server.url()).await;
+    let claims = [Share::Lock; 10].map(long_waiter);
+    grant(&store, &claims[0]).await;
+    for claim in &claims[1..] {
+        refused(&store, claim).await;
+    }
+    let becomes_far = async {
+        while refused(&store, &claims[9]).await.retry_after <= Contention::ENTRY_TTL {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(WAIT_TIMEOUT, becomes_far).await.expect("a long retry interval");
+    assert!(refused(&store, &claims[8]).await.retry_after < Contention::ENTRY_TTL);
+    let waiters = store.waiters(claims[0].name(), Space::Locks).await.unwrap();
+    assert!(waiters[8].remaining > waiters[0].remaining.map(|left| left + Duration::from_secs(3)), "{waiters:?}");
+    store.release(&claims[1], Duration::ZERO).await.unwrap();
+    assert!(refused(&store, &claims[9]).await.retry_after < Contention::ENTRY_TTL);
 }

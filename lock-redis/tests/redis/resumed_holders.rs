@@ -35,12 +35,10 @@ async fn a_repeated_release_leaves_a_newer_lease_of_its_holder_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batched_release_or_a_handover_leaves_a_newer_lease_alone() {
+async fn a_batched_release_leaves_a_newer_lease_alone() {
     let server = server();
     let store = open(&server.url()).await;
     let (old, _new) = acquire_twice(&*store, Claim::new(name("job"), LONG)).await;
-    let next = Claim::new(name("job"), LONG);
-    assert!(store.hand_over().unwrap().pass(&old, &next).await.unwrap().is_none());
     for released in release_together(&server, &store, &[old.clone(), old]).await {
         assert_eq!(released.unwrap(), ReleaseOutcome::NotHeld);
     }

@@ -1,12 +1,16 @@
 -- The queue of a name: a sorted set with two members per waiter. Its entry,
 -- `<holder>.<limit>.<inbox>[.<information>]`, is scored by its arrival in microseconds. The same
--- text after a minus sign is scored by the negated time in ms at which the entry lapses.
+-- text after a minus sign is scored by the negated time in ms at which the entry lapses. After
+-- an exclamation mark, and scored in the same way, it tells a waiter that it was evicted.
 --
--- Returns the steps for the claim with this entry, which is empty if the claim does not queue. No
--- step raises an error: without privileges or memory, locks work as if there were no queue.
+-- Returns the steps for the claim with this entry, which is empty if the claim does not queue. Only
+-- the operator's steps raise errors: without privileges or memory, locks work as if there were no queue.
 local function open_queue(key, entry)
   -- The same as `Contention::entry_ttl`.
   local ENTRY_TTL = string.find(key, 'leasehold-test-long-entries', 1, true) and 60000 or 2000
+  -- A waiter with an inbox and `NEAR` entries ahead repeats its request only every four seconds.
+  local NEAR, FAR_TTL = 8, ENTRY_TTL + 3000
+  local EVICTION_TTL = 60000
   -- Limits the entries that a call looks at.
   local WINDOW = 128
   local arrival, now, position
@@ -19,6 +23,9 @@ local function open_queue(key, entry)
   -- What a walk has found: the members of lapsed entries, the first live entry, and the shortest
   -- remaining time of a live one.
   local lapsed, first, soonest = {}, nil, ENTRY_TTL
+  -- The first entry with the smallest limit among those ahead of the claim.
+  local strictest
+  local is_listing = false
   local queue = {}
 
   local function attempt(step)
@@ -28,7 +35,7 @@ local function open_queue(key, entry)
   -- The remaining time of an entry. One from before a backward clock step has lapsed.
   local function remaining(other)
     local left = -(redis.call('ZSCORE', key, '-' .. other) or 0) - now
-    return left <= ENTRY_TTL and left or 0
+    return left <= FAR_TTL and left or 0
   end
 
   local function delete_lapsed()
@@ -56,7 +63,7 @@ local function open_queue(key, entry)
           lapsed[#lapsed + 1] = other
           lapsed[#lapsed + 1] = '-' .. other
           -- A few keep their places, in case they are only late. Many would slow down every call.
-          if #lapsed > WINDOW then
+          if #lapsed > WINDOW and not is_listing then
             delete_lapsed()
           end
         end
@@ -68,18 +75,31 @@ local function open_queue(key, entry)
     end
   end
 
+  local function notify(other)
+    local holder, inbox = string.match(other, '^(%x+)%.%d+%.(%x+)')
+    if inbox then
+      redis.pcall('PUBLISH', string.match(key, '^[^\31]*\31') .. 'inbox:' .. inbox, '@' .. holder)
+    end
+    return inbox
+  end
+
+  -- Keeps the queue for at least this long.
+  local function keep(ms)
+    if redis.call('PTTL', key) < ms then
+      redis.call('PEXPIRE', key, ms)
+    end
+  end
+
   -- Wakes up to `most` of the waiters that arrived after `after` and fit beside the holders. With
   -- `tells_first`, the first waiter is woken even if it does not fit, so that it watches the holder.
   local function wake(lock, after, most, tells_first)
     local kind = redis.call('TYPE', lock).ok
     local holders = kind == 'none' and 0 or kind == 'zset' and redis.call('ZCARD', lock) or math.huge
-    local inboxes, ahead, least = string.match(key, '^[^\31]*\31') .. 'inbox:', 0, math.huge
+    local ahead, least = 0, math.huge
     walk(nil, function(other, limit, arrived)
       least = math.min(least, limit)
       local fits = holders + ahead < least
-      local holder, inbox = string.match(other, '^(%x+)%.%d+%.(%x*)')
-      if arrived > after and inbox ~= '' and (fits or tells_first and ahead == 0) then
-        redis.pcall('PUBLISH', inboxes .. inbox, '@' .. holder)
+      if arrived > after and (fits or tells_first and ahead == 0) and notify(other) then
         most = most - 1
       end
       ahead = ahead + 1
@@ -97,7 +117,8 @@ local function open_queue(key, entry)
   function queue.ahead(holders, limit)
     local ahead, is_full = 0, false
     attempt(function()
-      walk(position, function(_, other_limit)
+      walk(position, function(other, other_limit)
+        strictest = (not strictest or other_limit < limit) and other or strictest
         ahead, limit = ahead + 1, math.min(limit, other_limit)
         is_full = holders + ahead >= limit or ahead == WINDOW
         return is_full
@@ -106,12 +127,27 @@ local function open_queue(key, entry)
     return not is_usable and 0 or not is_full and ahead or nil
   end
 
-  -- Creates or extends the entry of a refused claim. `answer` names what holds the name, or is nil
-  -- if the name is only reserved. Returns 'queued', the answer, the claim's rank (0 for the first
-  -- waiter, -1 without an entry), and the time until an entry that blocks it can lapse.
+  function queue.is_evicted()
+    local is_evicted = false
+    if entry ~= '' and not position then
+      attempt(function()
+        is_evicted = -(redis.call('ZSCORE', key, '!' .. entry) or 0) > now
+      end)
+    end
+    return is_evicted
+  end
+
+  -- The refusal of a claim for which only the waiters ahead leave no room.
+  function queue.reserved()
+    return {'reserved', strictest or first}
+  end
+
+  -- Creates or extends the entry of a refused claim. `answer` is nil if nobody holds the name.
+  -- Returns 'queued', the answer, the claim's rank (0 for the first waiter, -1 without an entry),
+  -- and the time until an entry that blocks it can lapse.
   function queue.refuse(answer)
-    local rank = -1
-    answer = answer or {'reserved', first}
+    local rank, is_held = -1, answer ~= nil
+    answer = answer or queue.reserved()
     if entry ~= '' then
       if not first then
         queue.ahead(1, 1)
@@ -119,15 +155,19 @@ local function open_queue(key, entry)
       -- Entries need not survive a restart, so they cost no sync and no replication.
       local is_local = pcall(redis.set_repl, redis.REPL_NONE)
       attempt(function()
-        -- A waiter that polls does not write every time.
-        if not position or remaining(entry) < ENTRY_TTL - 50 then
+        local polls = not string.find(entry, '^%x+%.%d+%.%x')
+        local is_far = is_held and first and not polls and position and arrival - position > 500000
+          and #redis.call('ZRANGEBYSCORE', key, 0, position - 1, 'LIMIT', NEAR - 1, 1) > 0
+        local ttl = is_far and FAR_TTL or ENTRY_TTL
+        -- Most polls only read.
+        if not position or remaining(entry) < ttl - (polls and 500 or 50) then
           position = position or math.max(arrival, (redis.call('ZRANGE', key, -1, -1, 'WITHSCORES')[2] or 0) + 1)
-          redis.call('ZADD', key, position, entry, -(now + ENTRY_TTL), '-' .. entry)
-          redis.call('PEXPIRE', key, ENTRY_TTL)
+          redis.call('ZADD', key, position, entry, -(now + ttl), '-' .. entry)
+          keep(ttl)
         end
-        rank = first and 1 or 0
-        -- Only a waiter without an inbox needs more, to choose its polling interval.
-        if first and not string.find(entry, '^%x+%.%d+%.%x') then
+        rank = is_far and 2 or first and 1 or 0
+        -- Only a waiter that polls needs more, to choose its interval.
+        if first and polls then
           rank = #redis.call('ZRANGEBYSCORE', key, 0, position - 1, 'LIMIT', 0, 50)
         end
       end)
@@ -154,19 +194,35 @@ local function open_queue(key, entry)
   function queue.leave(lock, has_ended)
     attempt(function()
       delete_entry()
+      if entry ~= '' and not position then
+        redis.call('ZREM', key, '!' .. entry)
+      end
       if has_ended or position then
         wake(lock, has_ended and 0 or position, WINDOW, true)
       end
     end)
   end
 
-  -- Each live entry in order, with its age and its remaining time in ms.
+  -- Replaces the entry by a marker, and wakes its waiter and those who gain.
+  function queue.evict(lock)
+    -- In this order, because a server without memory accepts a write only after a deletion.
+    redis.call('ZREM', key, '-' .. entry)
+    redis.call('ZADD', key, -(now + EVICTION_TTL), '!' .. entry)
+    keep(EVICTION_TTL)
+    queue.leave(lock, false)
+    notify(entry)
+  end
+
+  -- Each live entry in order, with its age and its remaining time in ms. It only reads.
   function queue.list()
     local all = {}
-    attempt(function()
-      walk(nil, function(other, _, arrived, left)
-        all[#all + 1] = {other, math.max(0, math.floor((arrival - arrived) / 1000)), left}
-      end)
+    is_listing = true
+    if not is_usable then
+      -- Raises the error again.
+      redis.call('TIME')
+    end
+    walk(nil, function(other, _, arrived, left)
+      all[#all + 1] = {other, math.max(0, math.floor((arrival - arrived) / 1000)), left}
     end)
     return all
   end

@@ -23,6 +23,8 @@ if redis.call('EXISTS', lock, tombstone, queue_key) > 0 then
       queue.grant()
     end
     return {'granted', string.match(value, '^%x+%.(%d+)'), 0}
+  elseif queue and queue.is_evicted() then
+    return {'evicted'}
   elseif value then
     -- The counter is returned because it shows whether it can have given this token.
     local reached = redis.pcall('GET', counter)

@@ -24,20 +24,18 @@ if own then
   end
   return {'granted', string.match(own, '^%x+%.(%d+)'), 0}
 end
+if queue and queue.is_evicted() then
+  return {'evicted'}
+end
 local count = count_sharers(lock, shares)
 if not count then
   local reached = redis.pcall('GET', counter)
   return refuse({'held', read(lock) or '', redis.call('PTTL', lock), type(reached) == 'string' and reached})
 end
-local ahead = not queue and 0 or queue.ahead(count, tonumber(limit))
-if not ahead then
-  return refuse(count > 0 and held_by_sharers(lock, shares, counter) or nil)
-end
-local taken = count + ahead
 
 -- The smallest limit among this one and those of the sharers. They are read only where the number
 -- that is kept of them is in the way.
-local function smallest_limit()
+local function smallest_limit(taken)
   local least = math.min(limit, redis.call('HGET', shares, '') or limit)
   if taken < least or taken >= tonumber(limit) then
     return least
@@ -49,9 +47,12 @@ local function smallest_limit()
   return least
 end
 
-local least = count == 0 and limit or smallest_limit()
-if taken >= tonumber(least) then
+local ahead = not queue and 0 or queue.ahead(count, tonumber(limit))
+local least = count == 0 and limit or smallest_limit(count + (ahead or 0))
+if count >= tonumber(least) then
   return refuse(held_by_sharers(lock, shares, counter))
+elseif not ahead or count + ahead >= tonumber(least) then
+  return refuse(count > 0 and queue.reserved() or nil)
 end
 -- Also if nobody holds the name: sharers would else always be first, and keep the other out for ever.
 local waiting = redis.call('GET', mark)
