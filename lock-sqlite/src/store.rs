@@ -13,7 +13,7 @@ use lock_core::{
 use crate::admin::{break_lock, diagnose, guarantees, inspect, list};
 use crate::client::{Client, OpKind};
 use crate::config::SqliteConfig;
-use crate::protocol::{acquire, convert, hand_over, publish, raise, realm, release, renew, runs, wait};
+use crate::protocol::{acquire, convert, publish, raise, realm, release, renew, runs, wait};
 
 /// The SQLite store, which locks across the processes of one machine.
 ///
@@ -134,10 +134,6 @@ impl LockStore for SqliteStore {
         Some(self)
     }
 
-    fn hand_over(&self) -> Option<&dyn HandOver> {
-        Some(self)
-    }
-
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
         inspect::inspect(&self.client, name, space).await
     }
@@ -198,12 +194,7 @@ impl Publisher for SqliteStore {
     }
 }
 
-#[async_trait]
-impl HandOver for SqliteStore {
-    async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
-        hand_over::pass(&self.client, from, to).await
-    }
-}
+impl HandOver for SqliteStore {}
 
 #[async_trait]
 impl RunStore for SqliteStore {

@@ -1,4 +1,4 @@
-//! Ends the lease of a holder that an operator has seen.
+//! Ends the lease of a holder, or the wait of a waiter, that an operator has seen.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::client::{Client, OpKind};
 use crate::layout::keys::Key;
 use crate::layout::record::elapsed;
 use crate::layout::statements::Sql;
-use crate::protocol::leases;
+use crate::protocol::{leases, queue};
 
 pub(crate) async fn break_lock(
     client: &Client,
@@ -19,6 +19,17 @@ pub(crate) async fn break_lock(
 ) -> Result<Option<Eviction>> {
     let Some(holder) = seen.holder else { return Ok(None) };
     let key = Key { space: seen.share.space(), name: name.clone() };
+    if seen.waiting {
+        let eviction = client.run(OpKind::UnsyncedWrite, move |tx| {
+            let mark = leases::find(tx, &key)?.and_then(|row| row.mark);
+            let Some(evicted) = queue::evict(tx, &key, holder)? else { return Ok(None) };
+            if mark.is_some_and(|mark| mark.holder == holder) {
+                tx.execute(Sql::DeleteMark, &key, &[])?;
+            }
+            Ok(Some(Eviction::new(evicted, None, Duration::ZERO)))
+        });
+        return eviction.await;
+    }
     let eviction = client.run(OpKind::Write, move |tx| {
         let Some((row, lease)) = leases::find_held(tx, &key, holder)? else { return Ok(None) };
         // Both modes use up a token, so that a fence raised to it rejects the evicted holder.

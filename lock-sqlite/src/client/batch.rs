@@ -154,7 +154,7 @@ impl<'c> Worker<'c> {
     /// Runs the operations that may not need to write. Only recovery of the log can block this.
     fn read(&mut self) {
         let is_busy = self.busy.is_some();
-        let is_due = |op: &Op| is_busy || op.kind == OpKind::Read;
+        let is_due = |op: &Op| is_busy || matches!(op.kind, OpKind::Read | OpKind::UnsyncedRequest);
         if self.batch.iter().any(is_due)
             && let Err(failure) = self.try_read(is_due)
         {

@@ -20,6 +20,8 @@ use tokio::sync::oneshot;
 
 use self::batch::{Context, Message};
 use self::file::OpenFile;
+pub(crate) use self::file::heartbeat::Heartbeat;
+use self::file::identity::Inode;
 use self::op::Op;
 pub(crate) use self::op::OpKind;
 use self::shared::Shared;
@@ -33,6 +35,7 @@ use crate::layout::keys::Key;
 /// A handle to the thread, which stops when this is dropped.
 pub(crate) struct Client {
     pub(crate) path: PathBuf,
+    pub(crate) inode: Inode,
     pub(crate) poll_interval: PollInterval,
     pub(crate) busy_timeout: Duration,
     pub(crate) shared: Arc<Shared>,
@@ -50,14 +53,15 @@ impl Client {
         let (worker, inbox) = mpsc::channel();
         let (opened, opening) = oneshot::channel();
         let context = Context { config, shared: shared.clone(), inbox };
+        let probe = move |open: &OpenFile| (open.file.inode, probe(open));
         // The thread is not joined: dropping a store never blocks, and an open transaction ends with its connection.
         let builder = std::thread::Builder::new().name("lock-sqlite".to_owned());
         builder.spawn(move || thread::run(context, |open| drop(opened.send(open.map(probe))))).map_err(|error| {
             let text = format!("cannot start the worker thread for {}; check the thread limit", path.display());
             Error::refused(ErrorKind::Unavailable, text).with_source(error)
         })?;
-        let probed = opening.await.map_err(|_| worker_ended(&path, Effect::None))??;
-        Ok((Client { path, poll_interval, busy_timeout, shared, worker }, probed))
+        let (inode, probed) = opening.await.map_err(|_| worker_ended(&path, Effect::None))??;
+        Ok((Client { path, inode, poll_interval, busy_timeout, shared, worker }, probed))
     }
 
     /// Runs `step` in a transaction. It may run again after a rollback, and it must refuse before it writes.

@@ -16,7 +16,7 @@ pub(crate) enum OpKind {
     /// Is synced only if it sets [`Transaction::needs_sync`]. It is also tried in a read transaction while another
     /// process writes.
     Request,
-    /// A request that is expected to be refused, and so to need no sync.
+    /// A request that is expected to be refused, and so to need no sync. It is tried in a read transaction first.
     UnsyncedRequest,
     Write,
     /// Goes to the front of the queue.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use lock_core::internal::Backoff;
 use lock_core::{Error, ErrorKind, Filesystem, Realm, Result};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 
@@ -121,12 +122,11 @@ fn foreign_machine(path: &Path, here: &Machine, last: &Machine) -> Error {
 
 /// Repeats a step of opening while another process blocks it, until `deadline`.
 pub(super) fn retry_while_busy<T>(path: &Path, deadline: Instant, mut step: impl FnMut() -> OpResult<T>) -> Result<T> {
-    let mut pause = Duration::from_micros(200);
+    let mut backoff = Backoff::new(Duration::from_micros(200), Duration::from_millis(5));
     loop {
         match step() {
-            Err(error) if error.is_busy() && Instant::now() < deadline => std::thread::sleep(pause),
+            Err(error) if error.is_busy() && Instant::now() < deadline => std::thread::sleep(backoff.next_delay()),
             result => return result.map_err(|error| error.into_open_error(path)),
         }
-        pause = (pause * 2).min(Duration::from_millis(5));
     }
 }

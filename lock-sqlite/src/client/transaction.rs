@@ -194,4 +194,17 @@ impl<'c> Transaction<'c> {
         let key: [&dyn ToSql; 2] = [&key.name.as_str(), &space_number(key.space)];
         self.statement(sql)?.query_and_then(params_from_iter(key.iter().chain(rest)), read)?.collect()
     }
+
+    /// Like [`query`](Transaction::query), but reads rows only while `visit` returns true.
+    pub(crate) fn scan(
+        &mut self,
+        sql: Sql,
+        key: &Key,
+        rest: &[&dyn ToSql],
+        visit: impl FnMut(&Row<'_>) -> OpResult<bool>,
+    ) -> OpResult<()> {
+        let key: [&dyn ToSql; 2] = [&key.name.as_str(), &space_number(key.space)];
+        let mut visits = self.statement(sql)?.query_and_then(params_from_iter(key.iter().chain(rest)), visit)?;
+        visits.find(|goes_on| !matches!(goes_on, Ok(true))).transpose().map(drop)
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use lock_core::internal::QueuePoll;
 use lock_core::kit::{ReplyReceiver, ReplySender, reply_channel};
 use lock_core::{Error, PollInterval, Result};
 
@@ -9,10 +10,8 @@ use super::transaction::Transaction;
 use crate::error::OpResult;
 use crate::layout::keys::Key;
 
-/// The shortest poll interval of a watch that is next in turn.
-const FIRST_INTERVAL: Duration = Duration::from_micros(500);
-/// The least that each turn ahead adds to it: about the shortest handover between processes.
-const TURN_INTERVAL: Duration = Duration::from_millis(1);
+/// The shortest poll interval, and the least that each turn ahead adds to it.
+const MIN_INTERVAL: Duration = Duration::from_micros(500);
 /// The most checks between two batches of operations, so that renewals are not delayed.
 const MAX_CHECKS: usize = 256;
 
@@ -38,33 +37,16 @@ pub(super) struct Watch {
     last: Option<(Unmet, Instant, u64)>,
     /// This connection's changes to the name since then.
     changes: u32,
-    started: Instant,
-    /// The number of turns that have passed since then.
-    advanced: u32,
-    progressed_at: Instant,
+    poll: QueuePoll,
     polled_at: Instant,
     interval: Duration,
 }
 
 impl Watch {
     pub(super) fn new(key: Key, check: Check) -> (Watch, ReplyReceiver<()>) {
-        let ((reply, outcome), now) = (reply_channel(), Instant::now());
-        let interval = Duration::ZERO;
-        (
-            Watch {
-                key,
-                check,
-                reply,
-                last: None,
-                changes: 0,
-                started: now,
-                advanced: 0,
-                progressed_at: now,
-                polled_at: now,
-                interval,
-            },
-            outcome,
-        )
+        let ((reply, outcome), poll) = (reply_channel(), QueuePoll::default());
+        let (polled_at, interval) = (Instant::now(), Duration::ZERO);
+        (Watch { key, check, reply, last: None, changes: 0, poll, polled_at, interval }, outcome)
     }
 
     pub(super) fn finish(self, result: Result<()>) {
@@ -81,22 +63,18 @@ impl Watch {
             tx.begin_read()?;
         }
         let Some(unmet) = (self.check)(tx, &self.key)? else { return Ok(true) };
-        if let Some((last, ..)) = self.last
-            && (last.turns, last.progress) != (unmet.turns, unmet.progress)
-        {
-            self.advanced += last.turns.saturating_sub(unmet.turns);
-            self.progressed_at = now;
+        if self.last.is_some_and(|(last, ..)| last.turns == 0 && last.progress != unmet.progress) {
+            self.poll = QueuePoll::default();
         }
         (self.last, self.changes) = (Some((unmet, now, tx.generation)), 0);
         Ok(false)
     }
 
-    /// Polls again halfway to the expected turn. The time per turn is capped, because a slow queue can become fast.
     fn schedule(&mut self, now: Instant, longest: Duration) {
-        let per_turn = ((now - self.started) / (self.advanced + 1) / 2).max(TURN_INTERVAL).min(longest / 4);
-        let when_first = PollInterval::new(FIRST_INTERVAL, longest).after(now - self.progressed_at);
         let turns = self.last.map_or(0, |(unmet, ..)| unmet.turns);
-        (self.polled_at, self.interval) = (now, when_first.max(per_turn * turns));
+        // The time per turn has a lower cap, because a slow queue can become fast.
+        let interval = PollInterval::new(MIN_INTERVAL, longest / turns.clamp(1, 4));
+        (self.polled_at, self.interval) = (now, self.poll.next_pause(turns, interval));
     }
 }
 

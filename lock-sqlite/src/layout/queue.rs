@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use lock_core::{HeldBy, Share, Space};
+use lock_core::{HeldBy, Holder, HolderInfo, Share, Space};
 use rusqlite::{Connection, Error as SqliteError, Row as Columns};
 
 use super::record::{elapsed, holder_of};
@@ -27,8 +27,42 @@ pub(crate) const CREATE: &str = "
     ) strict, without rowid
 ";
 
-/// The columns that [`read_waiter`] decodes.
-pub(crate) const WAITER_COLUMNS: &str = "holder, most, writes, since, lapses_at, info";
+/// The columns that [`Entry::read`] decodes, followed by those that only [`read_waiter`] needs.
+pub(crate) const ENTRY_COLUMNS: &str =
+    r#"holder, most, lapses_at, position, coalesce(info glob '*"heartbeat":true*', 0), writes, since, info"#;
+
+/// An entry of the queue.
+#[derive(Clone, Copy)]
+pub(crate) struct Entry {
+    pub(crate) holder: Holder,
+    pub(crate) limit: u32,
+    pub(crate) lapses_at: i64,
+    pub(crate) position: i64,
+    /// It also lapses with its waiter's heartbeat.
+    pub(crate) has_heartbeat: bool,
+}
+
+impl Entry {
+    pub(crate) fn read(row: &Columns<'_>) -> OpResult<Entry> {
+        let holder = holder_of(row.get_ref(0)?.as_blob().map_err(SqliteError::from)?)?;
+        Ok(Entry {
+            holder,
+            limit: row.get(1)?,
+            lapses_at: row.get(2)?,
+            position: row.get(3)?,
+            has_heartbeat: row.get(4)?,
+        })
+    }
+}
+
+/// The `info` of an entry. Earlier releases ignore the extra field, and quoting keeps a user's text from imitating it.
+pub(crate) fn entry_info(info: &HolderInfo, has_heartbeat: bool) -> String {
+    let mut json = serde_json::to_value(info).unwrap_or_default();
+    if let Some(fields) = json.as_object_mut().filter(|_| has_heartbeat) {
+        fields.insert("heartbeat".to_owned(), true.into());
+    }
+    json.to_string()
+}
 
 /// Returns true if the file has the table.
 pub(crate) fn exists(db: &Connection) -> rusqlite::Result<bool> {
@@ -41,18 +75,18 @@ pub(crate) fn is_usable(db: &Connection) -> rusqlite::Result<bool> {
     Ok(db.query_row(is_free, [], |row| row.get(0))? || exists(db)?)
 }
 
-/// Describes a waiter. `held_for` is how long it has waited, and `remaining` when its entry lapses.
-pub(crate) fn read_waiter(row: &Columns<'_>, space: Space, now: i64) -> OpResult<HeldBy> {
-    let mut by = HeldBy::holder(holder_of(row.get_ref(0)?.as_blob().map_err(SqliteError::from)?)?);
-    let (most, writes): (u32, bool) = (row.get(1)?, row.get(2)?);
+/// Describes the waiter of an entry. `held_for` is how long it has waited.
+pub(crate) fn read_waiter(row: &Columns<'_>, entry: &Entry, space: Space, now: i64) -> OpResult<HeldBy> {
+    let mut by = HeldBy::holder(entry.holder);
+    let (most, writes): (u32, bool) = (entry.limit, row.get(5)?);
     by.share = match space {
         Space::Permits => Share::Permit(NonZeroU32::new(most).unwrap_or(NonZeroU32::MIN)),
         Space::Locks if most > 1 => Share::Read,
         Space::Locks if writes => Share::Write,
         Space::Locks => Share::Lock,
     };
-    by.held_for = Some(elapsed(row.get(3)?, now));
-    by.remaining = Some(elapsed(now, row.get(4)?));
-    by.info = row.get::<_, Option<String>>(5)?.and_then(|info| serde_json::from_str(&info).ok());
+    by.held_for = Some(elapsed(row.get(6)?, now));
+    by.waiting = true;
+    by.info = row.get::<_, Option<String>>(7)?.and_then(|info| serde_json::from_str(&info).ok());
     Ok(by)
 }

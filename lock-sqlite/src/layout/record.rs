@@ -108,7 +108,7 @@ impl Mark {
     /// The claim that waits, for those whom it keeps out while nobody holds the name.
     pub(crate) fn held_by(&self, now: i64) -> HeldBy {
         let mut by = HeldBy::holder(self.holder);
-        by.remaining = Some(elapsed(now, self.until));
+        (by.remaining, by.waiting) = (Some(elapsed(now, self.until)), true);
         by
     }
 }

@@ -3,11 +3,13 @@
 
 use rusqlite::{Connection, Statement};
 
-use super::queue::WAITER_COLUMNS;
+use super::queue::ENTRY_COLUMNS;
 use super::record::{KNOWN_FLAGS, ROW_COLUMNS, SHARED, SHARER_COLUMNS, VACANT};
 
 const KEY: &str = "name = ?1 and space = ?2";
 const KEY_AND_HOLDER: &str = "name = ?1 and space = ?2 and holder = ?3";
+/// The marker of an evicted waiter is a row in another space, at which earlier releases never look.
+const EVICTED: &str = "name = ?1 and space = ?2 + 2";
 const THIS_BOOT: &str = "boot = (select boot from meta where id = 1)";
 
 macro_rules! statements {
@@ -95,19 +97,20 @@ statements! {
     DeleteMark = "delete from mark where {KEY}",
     ;
     AnyEntry = "select 1 from queue where {KEY} limit 1",
-    FindEntry = "select position from queue where {KEY_AND_HOLDER} and {THIS_BOOT}",
-    EntriesAhead = "select count(*), min(most), sum(most < 4294967295), min(lapses_at) from (
-            select most, lapses_at from queue where {KEY} and position < ?4 and lapses_at > ?3 and {THIS_BOOT}
-            order by position limit ?5
-        ) having count(*) > 0",
-    Waiters = "select {WAITER_COLUMNS} from queue where {KEY} and lapses_at > ?3 and {THIS_BOOT}
-        order by position limit ?4",
-    ExtendEntry = "update queue set most = ?4, writes = ?5, lapses_at = ?6 where {KEY_AND_HOLDER} and {THIS_BOOT}",
+    FindEntry = "select {ENTRY_COLUMNS} from queue where {KEY_AND_HOLDER} and {THIS_BOOT}",
+    Entries = "select {ENTRY_COLUMNS} from queue
+        where {KEY} and lapses_at > ?3 and position between ?4 and ?5 and {THIS_BOOT} order by position",
+    ExtendEntry = "update queue set most = ?4, writes = ?5, lapses_at = ?6, info = ?7
+        where {KEY_AND_HOLDER} and {THIS_BOOT}",
     // Replaces the holder's entry of an earlier boot.
-    InsertEntry = "replace into queue(name, space, holder, most, writes, lapses_at, since, info, position, boot)
+    InsertEntry = "replace into queue(name, space, holder, most, writes, lapses_at, info, since, position, boot)
         values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8,
             coalesce((select max(position) from queue where {KEY}), 0) + 1, (select boot from meta where id = 1))",
-    DeleteEntry = "delete from queue where {KEY_AND_HOLDER}",
+    DeleteEntry = "delete from queue where name = ?1 and space in (?2, ?2 + 2) and holder = ?3",
+    EvictEntry = "update or replace queue
+        set space = ?2 + 2, lapses_at = ?4, position = coalesce((select max(position) from queue where {EVICTED}), 0) + 1
+        where {KEY_AND_HOLDER}",
+    FindEviction = "select 1 from queue where {EVICTED} and holder = ?3 and lapses_at > ?4 and {THIS_BOOT}",
     DeleteServedEntries = "delete from queue
         where {KEY} and position <= ?4 and (position = ?4 or lapses_at <= ?3 or not {THIS_BOOT})",
     PruneEntries = "delete from queue where lapses_at <= ?1 or not {THIS_BOOT}",

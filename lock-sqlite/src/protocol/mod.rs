@@ -2,7 +2,6 @@
 
 pub(crate) mod acquire;
 pub(crate) mod convert;
-pub(crate) mod hand_over;
 pub(crate) mod leases;
 pub(crate) mod publish;
 pub(crate) mod queue;

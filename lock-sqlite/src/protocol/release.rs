@@ -5,13 +5,16 @@ use std::time::Duration;
 use lock_core::{Claim, ReleaseOutcome, Result};
 
 use super::{leases, queue};
-use crate::client::{Client, OpKind};
+use crate::client::{Client, Heartbeat, OpKind};
 use crate::layout::keys::Key;
 use crate::layout::statements::Sql;
 
 /// Needs no sync: a power loss ends all leases, and the name's token was synced with the grant.
 pub(crate) async fn release(client: &Client, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
     let (key, holder, token) = (Key::of(claim), claim.holder(), claim.token());
+    if claim.queues() && token.is_none() {
+        Heartbeat::of(client.inode, &key, holder).stop();
+    }
     let release = client.run(OpKind::UnsyncedWrite, move |tx| {
         let row = leases::find(tx, &key)?;
         let lease = row.as_ref().map_or(Ok(None), |row| leases::lease_of(tx, &key, row, holder))?;

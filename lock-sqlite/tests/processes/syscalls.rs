@@ -18,7 +18,7 @@ pub(crate) async fn grants_are_synced_and_queue_writes_are_not() {
     let (store, path) = (folder.open().await, folder.path().display().to_string());
     acquire(&store, &claim("x")).await;
     let (commits, trace) = traced("trace=fsync,fdatasync", &["queue", &path, "x", "20"]);
-    assert_eq!((commits.as_str(), trace.matches("-wal>").count()), ("60", 0), "{trace}");
+    assert_eq!((commits.as_str(), trace.matches("-wal>").count()), ("40", 0), "{trace}");
     let (_, trace) = traced("trace=fsync,fdatasync", &["loop", &path, "y", "20"]);
     assert!(trace.matches("-wal>").count() >= 20, "{trace}");
 }

@@ -106,7 +106,7 @@ async fn a_holder_with_a_share_is_not_granted_a_stricter_one() {
 }
 
 #[tokio::test]
-async fn a_late_release_or_handover_leaves_a_newer_lease_of_its_holder_alone() {
+async fn a_late_release_leaves_a_newer_lease_of_its_holder_alone() {
     for kind in [Share::Lock, Share::Read, permit("x", 2).share()] {
         let folder = Folder::new();
         let (store, old) = (folder.open().await, share("x", kind));
@@ -118,7 +118,6 @@ async fn a_late_release_or_handover_leaves_a_newer_lease_of_its_holder_alone() {
         for linger in [Duration::ZERO, TTL] {
             assert_eq!(store.release(&old, linger).await.unwrap(), ReleaseOutcome::NotHeld, "{kind:?}");
         }
-        assert!(store.hand_over().unwrap().pass(&old, &share("x", kind)).await.unwrap().is_none());
         old.set_token(Some(newer));
         assert_eq!(store.release(&old, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     }

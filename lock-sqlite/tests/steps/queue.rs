@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lock_core::{Claim, Contention, LockName, LockStore, Locks, Severity, Share, Space, WaitStyle};
+use lock_core::{
+    BreakMode, Claim, Contention, ErrorKind, LockName, LockStore, Locks, Severity, Share, Space, WaitStyle,
+};
 use lock_sqlite::SqliteStore;
 use tokio::task::JoinSet;
 
@@ -13,7 +15,7 @@ use crate::within;
 const TABLES: &str = "select count(*) from sqlite_schema where name = 'queue'";
 const ENTRIES: &str = "select count(*) from queue";
 /// Keeps the entries from lapsing on a slow machine.
-const PROLONG: &str = "update queue set lapses_at = 1 << 62";
+const PROLONG: &str = "update queue set lapses_at = 1 << 62, info = null";
 
 fn waiter(name: &str) -> Claim {
     Claim::queueing(LockName::new(name).unwrap(), TTL)
@@ -179,6 +181,62 @@ async fn a_stalled_writer_does_not_turn_waiting_into_an_error() {
 }
 
 #[tokio::test]
+async fn idle_waiter_writes_only_when_its_stored_entry_is_about_to_lapse() {
+    let folder = Folder::new();
+    let (store, next) = (folder.open().await, waiter(Contention::LONG_ENTRY_MARKER));
+    acquire(&store, &claim(Contention::LONG_ENTRY_MARKER)).await;
+    expect_held(&store, &next).await;
+    let commits = store.commits();
+    // A request that needed the write lock would wait for half of `busy_timeout`, which `within` does not allow.
+    let mut config = folder.config();
+    config.busy_timeout = Duration::from_secs(60);
+    let (patient, writer) = (SqliteStore::open(config).await.unwrap(), folder.writer());
+    for _ in 0..3 {
+        assert!(within(expect_held(&patient, &next)).await.has_leased_entry);
+    }
+    drop(writer);
+    expect_held(&store, &next).await;
+    assert_eq!(store.commits(), commits);
+    folder.write("update queue set lapses_at = since + 1000000000");
+    expect_held(&store, &next).await;
+    assert_eq!(store.commits(), commits + 1);
+}
+
+#[tokio::test]
+async fn waiter_without_a_heartbeat_is_passed_although_its_stored_entry_lasts() {
+    let folder = Folder::new();
+    let (store, holder) = (folder.open().await, claim("x"));
+    acquire(&store, &holder).await;
+    expect_held(&store, &waiter("x")).await;
+    folder.write("update queue set lapses_at = 1 << 62");
+    release(&store, &holder).await;
+    let store = Arc::new(store);
+    let _guard = within(Locks::builder_of(store).build().lock("x").acquire()).await.unwrap();
+    assert_eq!(folder.number(ENTRIES), 0);
+}
+
+#[tokio::test]
+async fn waiting_writer_is_named_as_the_obstacle_and_can_be_evicted() {
+    let folder = Folder::new();
+    let store = folder.open().await;
+    let claims = [Share::Read, Share::Write, Share::Read];
+    let [holder, writer, behind] = claims.map(|share| waiter(Contention::LONG_ENTRY_MARKER).with_share(share));
+    acquire(&store, &holder).await;
+    assert!(!expect_held(&store, &writer).await.by.waiting);
+    let by = expect_held(&store, &behind).await.by;
+    assert_eq!((by.waiting, by.holder, by.share), (true, Some(writer.holder()), Share::Write));
+
+    let waiters = store.waiters(holder.name(), Space::Locks).await.unwrap();
+    let evict = async |at: usize| store.break_lock(holder.name(), &waiters[at], BreakMode::Revoke).await.unwrap();
+    assert_eq!(evict(0).await.map(|eviction| (eviction.token, eviction.free_in)), Some((None, Duration::ZERO)));
+    assert_eq!(acquire(&store, &behind).await.token.unwrap().number(), 2);
+    assert_eq!(store.request(&writer).await.unwrap_err().kind(), ErrorKind::Contended);
+    assert!(evict(0).await.is_none() && evict(1).await.is_none());
+    release(&store, &writer).await;
+    assert_eq!(folder.number(ENTRIES), 0);
+}
+
+#[tokio::test]
 #[ignore = "full tier"]
 async fn a_handover_costs_three_commits_whatever_the_number_of_waiters() {
     const ROUNDS: u64 = 3;
@@ -199,7 +257,6 @@ async fn a_handover_costs_three_commits_whatever_the_number_of_waiters() {
             });
         }
         tokio::time::timeout(Duration::from_secs(300), tasks.join_all()).await.unwrap();
-        // Each request of a waiter commits, so this also counts needless wake-ups.
         let commits: u64 = stores.iter().map(|store| store.commits()).sum();
         let refreshes = handles * (started.elapsed().as_secs() + 1);
         assert!(commits <= handles * ROUNDS * 4 + refreshes * 2, "{commits} commits of {handles} handles");

@@ -25,6 +25,9 @@ impl Owner {
     #[cfg(not(target_os = "linux"))]
     pub(crate) const BEST: Owner = Owner::Process;
 
+    /// Whether bytes beyond 2 GiB can be locked.
+    pub(crate) const HAS_LARGE_OFFSETS: bool = size_of::<libc::off_t>() == 8;
+
     /// Takes a shared lock on one byte. Repeating it has no further effect.
     pub(crate) fn lock_shared(self, file: &File, byte: i64) -> io::Result<()> {
         self.set(file, &range(libc::F_RDLCK, byte, 1))
@@ -36,8 +39,14 @@ impl Owner {
 
     /// True if another owner has a lock on a byte in `from..to`.
     pub(crate) fn is_locked(self, file: &File, from: i64, to: i64) -> io::Result<bool> {
+        Ok(self.find(file, from, to)?.is_some())
+    }
+
+    /// The first byte of a lock that another owner has in `from..to`.
+    #[allow(clippy::useless_conversion, reason = "off_t has 32 bits on some platforms")]
+    pub(crate) fn find(self, file: &File, from: i64, to: i64) -> io::Result<Option<i64>> {
         if from >= to {
-            return Ok(false);
+            return Ok(None);
         }
         let mut found = range(libc::F_WRLCK, from, to - from);
         let request = match self {
@@ -46,7 +55,7 @@ impl Owner {
             Owner::Process => FcntlArg::F_GETLK(&mut found),
         };
         fcntl(file, request)?;
-        Ok(Kind::from(found.l_type) != libc::F_UNLCK)
+        Ok((Kind::from(found.l_type) != libc::F_UNLCK).then(|| i64::from(found.l_start)))
     }
 
     fn set(self, file: &File, range: &libc::flock) -> io::Result<()> {

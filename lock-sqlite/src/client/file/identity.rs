@@ -87,9 +87,12 @@ impl WalFiles {
     /// A hash of their identities, the same in every version of this program (FNV-1a).
     pub(crate) fn hash(&self) -> u64 {
         let numbers = [self.log.device, self.log.number, self.index.device, self.index.number];
-        let bytes = numbers.iter().flat_map(|number| number.to_le_bytes());
-        bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+        fnv1a(numbers.iter().flat_map(|number| number.to_le_bytes()))
     }
+}
+
+pub(super) fn fnv1a(bytes: impl Iterator<Item = u8>) -> u64 {
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 fn read_inode(path: &Path) -> Result<Option<Inode>> {

@@ -1,6 +1,7 @@
 //! [`OpenFile`]: an open lock file.
 
 mod byte_lock;
+pub(crate) mod heartbeat;
 pub(crate) mod identity;
 mod path;
 pub(crate) mod presence;

@@ -44,16 +44,18 @@ pub(crate) struct Presence {
 pub(crate) struct SharedLock(Inode);
 
 /// The use of one lock file by this process.
-struct FileUse {
-    file: File,
-    owner: Owner,
+pub(super) struct FileUse {
+    pub(super) file: File,
+    pub(super) owner: Owner,
+    /// The locked byte of each heartbeat, by its range. The kernel does not report an owner's own locks.
+    pub(super) heartbeats: BTreeMap<i64, i64>,
     stores: usize,
     shared_locks: usize,
     /// The byte that is locked, and the number of stores for which it is.
     announced: Option<(i64, usize)>,
 }
 
-static IN_USE: Mutex<BTreeMap<Inode, FileUse>> = Mutex::new(BTreeMap::new());
+pub(super) static IN_USE: Mutex<BTreeMap<Inode, FileUse>> = Mutex::new(BTreeMap::new());
 
 /// SQLite's own locks are on 512 bytes from 1 GiB on. Beyond 2 GiB some platforms have no locks.
 const FIRST_BYTE: i64 = (1 << 30) + (1 << 20);
@@ -79,7 +81,10 @@ impl Presence {
             }
             return Err(OpenError::OtherLog);
         }
-        uses.insert(file.inode, FileUse { file: open, owner, stores: 1, shared_locks: 0, announced: None });
+        uses.insert(
+            file.inode,
+            FileUse { file: open, owner, heartbeats: BTreeMap::new(), stores: 1, shared_locks: 0, announced: None },
+        );
         Ok(Presence { inode: file.inode, announced: false })
     }
 

@@ -8,12 +8,15 @@ use rusqlite::params;
 use crate::client::Transaction;
 use crate::error::OpResult;
 use crate::layout::keys::Key;
-use crate::layout::record::{LiveLease, Row, bytes_of};
+use crate::layout::queue::Entry;
+use crate::layout::record::{LiveLease, Row, bytes_of, elapsed};
 use crate::layout::statements::Sql;
 use crate::protocol::{leases, queue};
 
 /// Waiters and sharers are counted up to this number, unless the decision needs more.
 const MAX_COUNTED: i64 = 100;
+/// The number of live waiters whose heartbeats are checked, unless the decision needs more.
+const MIN_CHECKED: i64 = 4;
 
 pub(crate) enum Standing {
     Free {
@@ -32,6 +35,8 @@ pub(crate) struct Blocked {
     pub(crate) turns: u32,
     /// The claim wants an entry. A holder that asks for more than its share gets none.
     pub(crate) queues: bool,
+    /// The entry that it has, live or not.
+    pub(crate) entry: Option<Entry>,
 }
 
 pub(crate) fn standing(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, claim: &Claim) -> OpResult<Standing> {
@@ -49,21 +54,21 @@ pub(crate) fn standing(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, c
     let mark = row.and_then(|row| row.mark);
     // The mark of a queued writer is for earlier releases. Here it would block the readers for which the writer waits.
     if let Some(mark) = mark.filter(|mark| by.is_none() && mark.holder != holder && !share.is_exclusive())
-        && !(has_entries && queue::position(tx, key, mark.holder)?.is_some())
+        && !(has_entries && queue::find(tx, key, mark.holder)?.is_some())
     {
         by = Some(mark.held_by(tx.now()));
     }
-    let position = if has_entries { queue::position(tx, key, holder)? } else { None };
+    let entry = if has_entries { queue::find(tx, key, holder)? } else { None };
+    let position = entry.map(|entry| entry.position);
     // A writer with a mark and no entry goes first, because the queued readers wait for it.
     let is_first = !has_entries || position.is_none() && mark.is_some_and(|mark| mark.holder == holder);
-    let ahead = if is_first { None } else { queue::ahead(tx, key, position, MAX_COUNTED)? };
+    let checked = if by.is_some() { MIN_CHECKED } else { MIN_CHECKED.max(share.limit().into()) };
+    let ahead = if is_first { None } else { queue::ahead(tx, key, position, MAX_COUNTED, checked)? };
     let mut blocked = match (by, &ahead) {
-        (Some(by), _) => Blocked { ends_in: by.remaining.unwrap_or_default(), by, turns: 0, queues },
+        (Some(by), _) => Blocked { ends_in: by.remaining.unwrap_or_default(), by, turns: 0, queues, entry },
         (None, None) => return Ok(Standing::Free { has_entries }),
         (None, Some(ahead)) => match reserved_by(tx, key, claim, position, ahead)? {
-            Some(by) => {
-                Blocked { ends_in: ahead.lapse_in.min(by.remaining.unwrap_or(Duration::MAX)), by, turns: 0, queues }
-            }
+            Some((by, ends_in)) => Blocked { ends_in, by, turns: 0, queues, entry },
             None => return Ok(Standing::Free { has_entries }),
         },
     };
@@ -100,26 +105,33 @@ fn count_sharers(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, limit: i64)
     Ok(counts.pop().unwrap_or((0, i64::MAX)))
 }
 
-/// If the name has room only for the waiters `ahead`, returns one of its holders, or else its first waiter.
+/// If the name has room only for the waiters `ahead`, returns the strictest of them, and when that can change
+/// without a write.
 fn reserved_by(
     tx: &mut Transaction<'_>,
     key: &Key,
     claim: &Claim,
     position: Option<i64>,
     ahead: &queue::Ahead,
-) -> OpResult<Option<HeldBy>> {
+) -> OpResult<Option<(HeldBy, Duration)>> {
     let limit = i64::from(claim.share().limit());
     // The number of readers does not matter: any other entry has the limit 1.
     let (holders, least) =
         if claim.share() == Share::Read { (0, limit) } else { count_sharers(tx, key, claim, limit)? };
     let is_full = |ahead: &queue::Ahead| holders + ahead.count >= limit.min(least).min(ahead.least);
-    let is_reserved = is_full(ahead)
-        || ahead.count == MAX_COUNTED && queue::ahead(tx, key, position, limit)?.is_some_and(|all| is_full(&all));
-    if !is_reserved {
+    let all = if !is_full(ahead) && ahead.count == MAX_COUNTED {
+        queue::ahead(tx, key, position, limit, limit)?
+    } else {
+        None
+    };
+    let ahead = all.as_ref().unwrap_or(ahead);
+    if !is_full(ahead) {
         return Ok(None);
     }
-    match leases::sharer(tx, Sql::FirstOtherSharer, key, claim.holder())? {
-        Some(lease) => Ok(Some(lease.held_by(&tx.realm, tx.now()))),
-        None => Ok(queue::waiters(tx, key, 1)?.pop()),
-    }
+    let sharer = leases::sharer(tx, Sql::FirstOtherSharer, key, claim.holder())?;
+    let ends_in = ahead.lapse_in.min(sharer.map_or(Duration::MAX, |lease| elapsed(tx.now(), lease.expires_at)));
+    // Its heartbeat may have stopped just now.
+    let mut by = queue::waiters(tx, key, ahead.strictest..=ahead.strictest)?.pop().unwrap_or_default();
+    by.waiting = true;
+    Ok(Some((by, ends_in)))
 }

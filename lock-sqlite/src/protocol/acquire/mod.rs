@@ -6,12 +6,13 @@ mod new_row;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use lock_core::internal::evicted_waiter;
 use lock_core::{Attempt, Claim, Contention, Result};
 use rusqlite::params;
 
 use self::admission::{Blocked, Standing, standing};
 use super::{leases, queue};
-use crate::client::{Client, OpKind, Transaction};
+use crate::client::{Client, Heartbeat, OpKind, Transaction};
 use crate::error::OpResult;
 use crate::layout::keys::Key;
 use crate::layout::record::{Mark, Row, bytes_of, elapsed};
@@ -30,24 +31,38 @@ pub(crate) async fn request(client: &Client, claim: &Claim) -> Result<Attempt> {
             claim.store_state(|| IsBlocked(AtomicBool::new(true))).0.store(true, Ordering::Relaxed);
             Attempt::Held(held.polled_every(client.poll_interval))
         }
-        granted => granted,
+        granted => {
+            if claim.queues() {
+                Heartbeat::of(client.inode, &Key::of(claim), claim.holder()).stop();
+            }
+            granted
+        }
     })
 }
 
 /// Returns `None` if it needs to write and this is a read transaction. From `gives_up_at` on, a blocked claim is
 /// answered without its entry and mark instead, so that a stalled writer does not turn contention into an error.
 fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, gives_up_at: Instant) -> OpResult<Option<Attempt>> {
+    // A new claim of the same holder is not evicted.
+    if claim.store_state_if_any::<IsBlocked>().is_some() && queue::is_evicted(tx, key, claim.holder())? {
+        return Err(evicted_waiter(claim.name()).into());
+    }
     let row = leases::find(tx, key)?;
     let standing = standing(tx, key, row.as_ref(), claim)?;
     tx.needs_sync |= !matches!(standing, Standing::Blocked(_));
     let token = match standing {
         Standing::Blocked(blocked) => {
             let mark = row.and_then(|row| row.mark);
-            let writes = blocked.queues || wants_mark(claim, mark, &blocked) && is_mark_due(tx, claim, mark, false);
+            let has_heartbeat = blocked.queues && queue::beat(tx, key, claim);
+            let is_current = has_heartbeat && blocked.entry.is_some_and(|entry| queue::is_current(tx, &entry, claim));
+            let enters = blocked.queues && !is_current;
+            let writes = enters || wants_mark(claim, mark, &blocked) && is_mark_due(tx, claim, mark, blocked.queues);
             if writes && !tx.writes && Instant::now() < gives_up_at {
                 return Ok(None);
             }
-            return Ok(Some(Attempt::Held(refuse(tx, key, mark, claim, blocked)?)));
+            let is_queued =
+                if enters && tx.writes { queue::enter(tx, key, claim, has_heartbeat)? } else { blocked.queues };
+            return Ok(Some(Attempt::Held(refuse(tx, key, mark, claim, blocked, is_queued)?)));
         }
         _ if !tx.writes => return Ok(None),
         Standing::Granted(own) => {
@@ -65,15 +80,15 @@ fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, gives_up_at: Inst
     Ok(Some(Attempt::Granted(leases::granted(tx, claim.ttl(), token))))
 }
 
-/// Answers a blocked claim. In a write transaction it also leaves the claim's entry and mark.
+/// Answers a blocked claim. In a write transaction it also leaves the claim's mark.
 fn refuse(
     tx: &mut Transaction<'_>,
     key: &Key,
     mark: Option<Mark>,
     claim: &Claim,
     blocked: Blocked,
+    is_queued: bool,
 ) -> OpResult<Contention> {
-    let is_queued = blocked.queues && (!tx.writes || queue::enter(tx, key, claim)?);
     let mut retry_after = blocked.ends_in;
     if wants_mark(claim, mark, &blocked) {
         let interval = mark_interval(claim, is_queued);
@@ -94,7 +109,7 @@ pub(super) fn wants_mark(claim: &Claim, mark: Option<Mark>, blocked: &Blocked) -
     claim.leaves_mark() && claim.share().is_exclusive() && (has_mark || is_shared)
 }
 
-/// A mark lasts for two of these retry intervals, and so never outlives its holder's entry.
+/// A mark lasts for two of these retry intervals, and so never outlives its holder's heartbeat.
 fn mark_interval(claim: &Claim, is_queued: bool) -> Duration {
     (claim.ttl() / 3).min(if is_queued { Contention::ENTRY_TTL / 2 } else { Duration::MAX })
 }
