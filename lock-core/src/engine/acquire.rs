@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::call::catch_panic;
+use super::call::{catch_panic, is_temporary};
 use super::pending::{Grant, Pending, RequestOutcome, too_late};
 use super::shared::{Engine, closed};
 use super::wait_queue::{Ticket, WaitMode};
@@ -120,6 +120,8 @@ struct WaitingAcquire<'e> {
 
 /// The delays of one waiter after failures.
 struct Retries {
+    /// The store has answered a request for this name, so a refusal of access may be temporary.
+    had_access: bool,
     /// Since when requests have failed, and their delays.
     outage: Option<(Moment, Backoff)>,
     /// For a failed `wait` and a full server, where each attempt may take a connection that a holder needs.
@@ -140,7 +142,7 @@ impl<'e> WaitingAcquire<'e> {
         mut ticket: Option<Ticket>,
         mut first: Option<Result<RequestOutcome>>,
     ) -> Result<Grant> {
-        let mut retries = Retries { outage: None, slow: slow_backoff(), waits_from: self.started };
+        let mut retries = Retries { had_access: false, outage: None, slow: slow_backoff(), waits_from: self.started };
         let mut is_placed = ticket.is_some();
         loop {
             let answer = match first.take() {
@@ -172,7 +174,7 @@ impl<'e> WaitingAcquire<'e> {
                 }
                 Ok(RequestOutcome::Closed) => return Err(closed()),
                 Ok(RequestOutcome::Held(held)) => {
-                    retries.outage = None;
+                    (retries.had_access, retries.outage) = (true, None);
                     pending.register_waiter();
                     let style = self.engine.store.guarantees().waiting;
                     let mode = (!std::mem::replace(&mut is_placed, true)).then(|| WaitMode::choose(style, &held));
@@ -194,6 +196,7 @@ impl<'e> WaitingAcquire<'e> {
                 }
                 Err(error) => {
                     if let Some(ticket) = &ticket {
+                        retries.had_access = true;
                         // The outage counts from when an earlier head of the queue met it.
                         let since = ticket.note_failure(self.engine.clock.now(), &error).max(self.started);
                         retries.outage.get_or_insert((since, Backoff::default()));
@@ -311,7 +314,7 @@ impl<'e> WaitingAcquire<'e> {
             let (since, backoff) = retries.outage.get_or_insert((now, Backoff::default()));
             (backoff.next_jittered(), self.until.or(Some(since.after(claim.ttl()))))
         };
-        if !error.is_retryable() || patience.is_some_and(|patience| now >= patience) {
+        if !is_temporary(&error, retries.had_access) || patience.is_some_and(|patience| now >= patience) {
             return Err(error);
         }
         self.engine.outage.retrying(claim.observed(), &error);

@@ -44,3 +44,9 @@ pub(crate) async fn catch_panic<T>(doing: &str, call: impl Future<Output = Resul
     })
     .await
 }
+
+/// Returns true if the call is worth repeating. For a caller that `had_access`, so is a refusal of access: a server
+/// that is starting may not know its users yet, and a password may be in rotation.
+pub(crate) fn is_temporary(error: &Error, had_access: bool) -> bool {
+    error.is_retryable() || had_access && error.kind() == ErrorKind::Denied
+}

@@ -49,6 +49,8 @@ pub(crate) struct Engine {
     pub(super) dropped: Arc<Dropped>,
     /// The warning that the store can stretch a minimum hold has been logged.
     pub(crate) has_reported_hold: AtomicBool,
+    /// A run record has been updated, so this user has had access to them.
+    pub(crate) has_updated_runs: AtomicBool,
     /// A shortened TTL has been logged.
     pub(super) has_reported_ttl: AtomicBool,
     pub(super) timers: Mutex<Timers>,
@@ -103,6 +105,7 @@ impl Engine {
             holders: Arc::default(),
             dropped: Arc::default(),
             has_reported_hold: AtomicBool::new(false),
+            has_updated_runs: AtomicBool::new(false),
             has_reported_ttl: AtomicBool::new(false),
             timers: Mutex::default(),
             limits: Mutex::default(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::call::answer_within;
+use super::call::{answer_within, is_temporary};
 use super::shared::Engine;
 use super::withdrawal_state::{Calls, WithdrawalState};
 use crate::contract::{Claim, ReleaseOutcome};
@@ -48,7 +48,8 @@ impl Withdrawal {
         let released = loop {
             match self.attempt().await {
                 Err(error)
-                    if error.is_retryable() && retry_until.is_some_and(|until| self.engine.clock.now() < until) =>
+                    if is_temporary(&error, true)
+                        && retry_until.is_some_and(|until| self.engine.clock.now() < until) =>
                 {
                     may_be_applied |= error.may_have_taken_effect();
                     failure = Some(error);

@@ -1,12 +1,13 @@
 //! [`RunLog`]: reads the run records of one job, and changes them by compare-and-swap.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::format;
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::{RunStore, StoredRuns};
-use crate::engine::Engine;
+use crate::engine::{Engine, is_temporary};
 use crate::locks::Validity;
 use crate::locks::retry::Retry;
 use crate::observe::Verb;
@@ -67,7 +68,10 @@ impl RunLog {
         let mut retry = Retry::new(&self.engine.clock, lease).timeout(patience);
         loop {
             let error = match self.try_update(lease, &mut change).await {
-                Ok(Some(output)) => return Ok(output),
+                Ok(Some(output)) => {
+                    self.engine.has_updated_runs.store(true, Ordering::Relaxed);
+                    return Ok(output);
+                }
                 Ok(None) => {
                     if let Some(lease) = lease {
                         // The store refuses in the same way if the lease is gone, which a renewal reveals.
@@ -76,7 +80,7 @@ impl RunLog {
                     let text = format!("the run records of \"{}\" kept changing during a write; try again", self.name);
                     Error::refused(ErrorKind::Unavailable, text)
                 }
-                Err(error) if error.is_retryable() => error,
+                Err(error) if is_temporary(&error, self.engine.has_updated_runs.load(Ordering::Relaxed)) => error,
                 Err(error) => return Err(error),
             };
             retry.back_off(error).await?;

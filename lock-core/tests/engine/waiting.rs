@@ -176,3 +176,22 @@ async fn long_leased_entries_are_bounded_and_refreshed_rarely() {
     }
     assert!(released.elapsed() < SECOND);
 }
+
+#[tokio::test(start_paused = true)]
+async fn refused_access_fails_a_newcomer_at_once_and_a_waiter_after_one_ttl() {
+    for (denied_for, is_served) in [(20 * SECOND, true), (60 * SECOND, false)] {
+        let store = Watched::new(MemoryStore::new());
+        let lock = store.locks().lock("a").ttl(30 * SECOND);
+        let holder = lock.acquire().await.unwrap();
+        let waiter = tokio::spawn(lock.acquire());
+        sleep(SECOND).await;
+        store.seen.is_denied.store(true, Ordering::SeqCst);
+        let started = Instant::now();
+        assert_eq!(lock.acquire().await.unwrap_err().kind(), ErrorKind::Denied);
+        assert!(started.elapsed().is_zero());
+        holder.release().await.unwrap();
+        sleep(denied_for).await;
+        store.seen.is_denied.store(false, Ordering::SeqCst);
+        assert_eq!(waiter.await.unwrap().err().map(|error| error.kind()), (!is_served).then_some(ErrorKind::Denied));
+    }
+}

@@ -31,6 +31,8 @@ pub(crate) struct Seen {
     pub(crate) failed_waits: Mutex<Option<usize>>,
     /// Requests fail as on a server without a free connection.
     pub(crate) is_full: AtomicBool,
+    /// Requests fail for lack of access.
+    pub(crate) is_denied: AtomicBool,
     /// Refusals report a leased entry with this `retry_after`.
     pub(crate) leased_entries: Mutex<Option<Duration>>,
     waits: AtomicUsize,
@@ -125,6 +127,9 @@ impl LockStore for Watching {
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
         if self.seen.is_full.load(Ordering::SeqCst) {
             return Err(Error::refused(ErrorKind::Unavailable, format!("db: {}", internal::SERVER_FULL)));
+        }
+        if self.seen.is_denied.load(Ordering::SeqCst) {
+            return Err(Error::refused(ErrorKind::Denied, "forbidden"));
         }
         let mut attempt = self.memory.request(claim).await;
         if let (Ok(Attempt::Held(held)), Some(retry_after)) = (&mut attempt, *self.seen.leased_entries.lock().unwrap())
