@@ -71,7 +71,7 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
     let Some(number) = number(error) else { return connection_broke(server, action, error) };
     let (kind, what) = match number {
         _ if is_denied(error) => {
-            (ErrorKind::Denied, "permission denied; grant the privileges listed in docs/stores/mysql.md")
+            (ErrorKind::Denied, "permission denied; grant select, insert, update and delete on the lock tables")
         }
         1049 | 1054 | 1146 => (
             ErrorKind::InvalidConfig,

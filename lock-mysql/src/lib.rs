@@ -24,7 +24,6 @@
 //! - A failover to a lagging replica loses locks and can issue a token twice. [`MySqlStore`] detects
 //!   replicas and clusters, and reports its guarantees accordingly. On MySQL that needs the `PROCESS`
 //!   privilege.
-//! - Processes are not served in order: the first request after a release gets the lock.
 //!
 //! # Source layout
 //!

@@ -18,9 +18,8 @@ use crate::protocol::{Context, dialect};
 /// The MySQL and MariaDB store, which keeps leases as table rows. Readers and permit holders each have their
 /// own row.
 ///
-/// By default each runtime uses one connection for lock operations, and renewals bypass its queue.
-/// Connections open on demand and close after a minute of inactivity. Concurrent operations are batched into
-/// one message.
+/// By default all runtimes share one connection, and a renewal that finds it in use opens a second one. Connections
+/// close after a minute without holders, waiters or calls. Concurrent operations are batched into one message.
 ///
 /// # Cancel safety
 ///
@@ -57,7 +56,7 @@ impl MySqlStore {
             let text = "mode=advisory requires AdvisoryStore; use it, or connect by URL";
             return Err(Error::invalid_config(text));
         }
-        MySqlStore::over(Client::dedicated(&config)).await
+        MySqlStore::over(Client::dedicated(&config)?).await
     }
 
     /// Creates a store that uses your application's pool. It reserves two of the pool's connections for all

@@ -104,7 +104,7 @@ pub(crate) fn is_serialization_conflict(error: &sqlx::Error) -> bool {
 pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error {
     let Some(sqlstate) = sqlstate(&error) else { return connection_broke(server, action, &error) };
     let (kind, what) = match sqlstate.as_str() {
-        "42501" => (ErrorKind::Denied, "permission denied; grant the privileges listed in docs/stores/postgres.md"),
+        "42501" => (ErrorKind::Denied, "permission denied; grant select, insert, update and delete on the lock tables"),
         "42P01" | "3F000" | "42703" => (
             ErrorKind::InvalidConfig,
             "the lock tables are missing or have a different schema; run `leasehold init URL`",
@@ -155,6 +155,7 @@ fn pooler_sqlstate<'a>(sqlstate: &'a str, message: &str) -> &'a str {
         "08P01" if starts(&["no such database"]) => "3D000",
         "08P01" if starts(&["database \""]) && message.ends_with("\" does not exist") => "3D000",
         "08P01" if starts(&["no such user", "login rejected", "password authentication failed"]) => "28000",
+        "08P01" if starts(&["no more connections allowed"]) => "53300",
         "08P01" if message.ends_with(" authentication failed") => "28000",
         other => other,
     }

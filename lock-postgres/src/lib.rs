@@ -23,7 +23,7 @@
 //!   rely on them; if it jumps back, they end late.
 //! - A failover to a lagging standby loses locks and can issue a token twice. [`PostgresStore`] detects
 //!   standbys, and reports its guarantees accordingly.
-//! - Processes are not served in order: the first request after a release gets the lock.
+//! - Waiters for advisory locks are served in no order.
 //!
 //! # Source layout
 //!

@@ -8,7 +8,6 @@ use lock_core::{Error, Fact, Fault, Finding, Guarantees, LockStore as _, Realm, 
 
 use crate::admin::{diagnose, init};
 use crate::client::Client;
-use crate::client::connection::ConnectionKind;
 use crate::config::{Mode, PostgresConfig};
 use crate::fence::FenceCondition;
 use crate::protocol::outcome::RowDecoder;
@@ -17,9 +16,9 @@ use crate::protocol::{Context, dialect};
 /// The PostgreSQL store, which keeps leases as table rows. Readers and permit holders each have their own
 /// row.
 ///
-/// By default each runtime uses one connection for lock operations, and renewals bypass its queue. One more
-/// connection per process receives release notifications. Connections open on demand and close after a
-/// minute of inactivity. Concurrent requests and releases are batched into one statement.
+/// By default all runtimes share one connection, which also receives release notifications. A renewal that finds it
+/// in use opens a second one. Connections close after a minute without holders, waiters or calls. Concurrent requests
+/// and releases are batched into one statement.
 ///
 /// # Cancel safety
 ///
@@ -103,7 +102,6 @@ impl PostgresStore {
         let decoder = RowDecoder {
             realm: table.realm_cache(),
             retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()),
-            notifies: client.kind() == ConnectionKind::Direct,
             poll_interval: client.config().poll_interval,
         };
         let shares_error = table.shares_error(client.config());

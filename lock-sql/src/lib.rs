@@ -21,7 +21,6 @@ pub use self::admin::diagnose::{AT_BEST, complete_diagnosis, log_warnings, queue
 pub use self::admin::inspect::{inspect, list, waiters};
 pub use self::admin::maintenance::{break_lock, prune};
 pub use self::client::Response;
-pub use self::client::batch::Batches;
 pub use self::client::lender::Lender;
 pub use self::client::usage::Usage;
 pub use self::config::{check_limits, read_limits};

@@ -114,7 +114,12 @@ macro_rules! impl_store {
                 }
             }
 
-            impl HandOver for $store {}
+            #[async_trait]
+            impl HandOver for $store {
+                async fn pass(&self, _: &Claim, _: &Claim) -> Result<Option<Lease>> {
+                    Ok(None)
+                }
+            }
 
             #[async_trait]
             impl RunStore for $store {

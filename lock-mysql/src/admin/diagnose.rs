@@ -1,12 +1,13 @@
 //! The diagnosis: the server, its replicas and the tables, read anew.
 
+use std::sync::Arc;
+
 use lock_core::kit::sql::connections_finding;
 use lock_core::{Finding, Guarantees, Realm, Result};
 
 use crate::admin::guarantees::ServerStatus;
 use crate::admin::{fence_rows, init};
 use crate::client::{Client, connect};
-use crate::config::Mode;
 
 /// The codes of the findings. Every answer has each of them.
 pub(crate) const FINDING_CODES: &[&str] = &[
@@ -25,7 +26,7 @@ pub(crate) const FINDING_CODES: &[&str] = &[
 
 /// The findings about the server and the tables, for a store that promised this when it was opened,
 /// and that knows the data as this realm.
-pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
+pub(crate) async fn findings(client: &Arc<Client>, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let realm = init::read(client).await;
     match &realm {
@@ -36,16 +37,13 @@ pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Rea
     let (server, config) = (ServerStatus::read(client).await, client.config());
     let outsiders = if config.hosts.len() > 1 { connect::outsiders(config).await } else { Vec::new() };
     findings.extend(server.findings(&outsiders));
-    findings.push(match config.mode {
-        Mode::Rows => lock_sql::queue_finding(server.has_queue, "mysql"),
-        Mode::Advisory => Finding::info("queue", "not relevant: waiters for advisory locks poll"),
-    });
-    findings.push(connections_finding(config.connections, client.pools.is_borrowed()));
+    findings.push(lock_sql::queue_finding(server.has_queue));
+    findings.push(connections_finding(config.connections, client.is_borrowed()));
     findings.push(Finding::guarantees(promised, &server.guarantees()));
     Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, realm, known))
 }
 
-async fn table_finding(client: &Client) -> Finding {
+async fn table_finding(client: &Arc<Client>) -> Finding {
     match fence_rows::are_consistent(client).await {
         Ok(true) => Finding::info("table", "the tables exist and are transactional"),
         Ok(false) => Finding::error(

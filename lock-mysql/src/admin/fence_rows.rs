@@ -3,6 +3,8 @@
 //! Foreign keys keep the two equal, but restoring a dump bypasses them. After an inconsistent dump, a stale
 //! row would admit a former holder and refuse every new one.
 
+use std::sync::Arc;
+
 use lock_core::Result;
 
 use crate::client::Client;
@@ -14,7 +16,7 @@ use crate::layout::statements::runs::IS_NO_RECORD;
 const TABLES: [(&str, &str); 2] = [("{t}", "{tf}"), ("{s}", "{sf}")];
 
 /// Returns true if the fence tables match the leases.
-pub(crate) async fn are_consistent(client: &Client) -> Result<bool> {
+pub(crate) async fn are_consistent(client: &Arc<Client>) -> Result<bool> {
     for (leases, fence) in TABLES {
         for (table, other) in [(fence, leases), (leases, fence)] {
             if !unmatched(client, table, other).await?.is_empty() {
@@ -26,7 +28,7 @@ pub(crate) async fn are_consistent(client: &Client) -> Result<bool> {
 }
 
 /// Deletes stale fence rows and inserts missing ones. It writes nothing if there are none.
-pub(crate) async fn repair(client: &Client) -> Result<()> {
+pub(crate) async fn repair(client: &Arc<Client>) -> Result<()> {
     for (leases, fence) in TABLES {
         let delete = format!("delete from {fence}");
         let insert =
@@ -49,7 +51,7 @@ pub(crate) async fn repair(client: &Client) -> Result<()> {
 
 /// The name, token and holder of some rows of `table` that `other` lacks. It reads a snapshot, and so does not
 /// wait for fenced transactions.
-async fn unmatched(client: &Client, table: &str, other: &str) -> Result<Vec<Value>> {
+async fn unmatched(client: &Arc<Client>, table: &str, other: &str) -> Result<Vec<Value>> {
     let sql = format!(
         "select a.name, a.token, a.holder from {table} a
          left join {other} b on b.name = a.name and b.token = a.token and b.holder = a.holder

@@ -1,5 +1,6 @@
 //! [`ServerStatus`]: the facts about a server, and the guarantees that follow from them.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use lock_core::kit::ClockOffset;
@@ -12,7 +13,6 @@ use crate::client::Client;
 use crate::client::failover::CLUSTER_VARIABLES;
 use crate::client::reply::Reply;
 use crate::client::variables::{Variables, named};
-use crate::config::Mode;
 use crate::error;
 use crate::layout::queue;
 use crate::layout::record::{number, text};
@@ -41,7 +41,7 @@ const WHICH_SERVER: &str = "select concat_ws(' ', @@hostname, @@port, @@server_i
     timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) as clock";
 
 impl ServerStatus {
-    pub(crate) async fn read(client: &Client) -> ServerStatus {
+    pub(crate) async fn read(client: &Arc<Client>) -> ServerStatus {
         let names = [&DURABILITY[..], &CLUSTER_VARIABLES, &["binlog_format", "gtid_slave_pos", "version"]].concat();
         let shown = client.probe(&format!("show global variables {}", named(&names))).await;
         let variables = Variables::read(shown.iter().flat_map(Reply::rows));
@@ -59,7 +59,7 @@ impl ServerStatus {
             durable: client.config().durable,
             is_split: which(reader).zip(which(writer)).map(|(reader, writer)| reader != writer),
             clock,
-            has_queue: client.config().mode == Mode::Rows && client.probe(queue::PROBE).await.is_some(),
+            has_queue: client.probe(queue::PROBE).await.is_some(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Checking and creating the tables, and starting a new realm.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Effect, Error, ErrorKind, Realm, Result};
@@ -29,7 +30,7 @@ const META: &str = "select version, realm, (
     from {m} where id = 1";
 
 /// Checks that the tables exist, and are those that this program needs; returns the realm.
-pub(crate) async fn read(client: &Client) -> Result<Realm> {
+pub(crate) async fn read(client: &Arc<Client>) -> Result<Realm> {
     let table = &client.config().table;
     let statement = Statement::new("inspecting the tables", META);
     let values: Vec<_> = std::iter::once(Value::text(table.database())).chain(table.names().map(Value::text)).collect();
@@ -44,8 +45,8 @@ pub(crate) async fn read(client: &Client) -> Result<Realm> {
     if transactional < table.names().len() {
         return Err(refuse(format!(
             "some of the tables {table}, _shares, _fence, _shares_fence and _meta are missing, not InnoDB, or not \
-             accessible to this user; run `leasehold init URL`, and grant the privileges listed in \
-             docs/stores/mysql.md"
+             accessible to this user; run `leasehold init URL`, and grant the privileges select, insert, \
+             update and delete on them"
         )));
     }
     Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
@@ -116,7 +117,7 @@ pub async fn init(config: MySqlConfig) -> Result<()> {
             return Err(Error::no_answer(what, INIT_TIMEOUT, Effect::Unknown));
         }
     }
-    let client = Client::dedicated(&config);
+    let client = Client::dedicated(&config)?;
     read(&client).await?;
     fence_rows::repair(&client).await
 }

@@ -1,5 +1,7 @@
 //! [`Replicas`]: the evidence about servers that could take over.
 
+use std::sync::Arc;
+
 use lock_core::kit::sql::FailOver;
 use lock_core::{Fact, Fault};
 
@@ -43,7 +45,7 @@ const RECORD_REPLICA: &str = "update {m} set replica_seen = utc_timestamp(6)
 
 impl Replicas {
     /// Runs the probes, and records a connected replica in the meta table.
-    pub(crate) async fn read(client: &Client, variables: &Variables) -> Replicas {
+    pub(crate) async fn read(client: &Arc<Client>, variables: &Variables) -> Replicas {
         let counters = client.probe(&format!("show global status {}", named(&COUNTERS))).await;
         let noted = client.probe(WAS_SEEN).await;
         let replicas = Replicas {
@@ -116,7 +118,7 @@ impl Replicas {
 }
 
 impl Threads {
-    async fn read(client: &Client) -> Option<Threads> {
+    async fn read(client: &Arc<Client>) -> Option<Threads> {
         let reply = client.probe(THREADS).await?;
         let rows = &reply.results.last()?.rows;
         let has = |row, column, start| text(row, column).flatten().is_some_and(|text| text.starts_with(start));

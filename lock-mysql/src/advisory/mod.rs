@@ -1,6 +1,5 @@
 //! `GET_LOCK` locks beside the lease rows: the second mode, which excludes existing code that uses them.
 
-mod named_locks;
 mod store;
 
 pub use self::store::AdvisoryStore;

@@ -8,12 +8,13 @@ use lock_core::{
     Space, TokenRaiser, async_trait,
 };
 
-use crate::advisory::named_locks::{NamedLocks, lock_name, marker, marker_of};
 use crate::client::Client;
 use crate::client::reply::Reply;
 use crate::config::{Mode, MySqlConfig};
 use crate::layout::record::number;
 use crate::layout::statement::Statement;
+use crate::protocol::Context;
+use crate::protocol::named_locks::{NamedLocks, lock_name, marker, marker_of};
 use crate::store::MySqlStore;
 
 /// A MySQL and MariaDB store that also takes `GET_LOCK` locks, to exclude existing code that uses them.
@@ -52,8 +53,13 @@ impl AdvisoryStore {
     pub async fn connect(mut config: MySqlConfig) -> Result<AdvisoryStore> {
         config.mode = Mode::Advisory;
         config.check()?;
-        let rows = MySqlStore::over(Client::dedicated(&config)).await?;
+        let rows = MySqlStore::over(Client::dedicated(&config)?).await?;
         Ok(AdvisoryStore { named_locks: NamedLocks::new(&rows.context.client, &rows.context.statements.release), rows })
+    }
+
+    /// The locks of the store that first requested this claim, because the server knows a holder by its connection.
+    fn named_locks_of<'c>(&self, claim: &'c Claim) -> &'c NamedLocks {
+        lock_sql::attachment::<Context>(claim).get_or_init(|| self.named_locks.clone())
     }
 
     async fn ask(&self, action: &'static str, sql: &str) -> Result<Reply> {
@@ -120,7 +126,7 @@ impl LockStore for AdvisoryStore {
         let attempt = self.rows.request(claim).await?;
         let Attempt::Granted(lease) = &attempt else { return Ok(attempt) };
         let token = lease.token.as_ref().map_or(0, FencingToken::number);
-        let refusal = match self.named_locks.of(claim).acquire(claim, token).await {
+        let refusal = match self.named_locks_of(claim).acquire(claim, token).await {
             Ok(true) => return Ok(attempt),
             Ok(false) => {
                 let interval = self.rows.context.client.config().poll_interval;
@@ -132,7 +138,10 @@ impl LockStore for AdvisoryStore {
         refusal
     }
 
-    async fn wait(&self, claim: &Claim, _held: &Contention) -> Result<()> {
+    async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
+        if held.has_leased_entry {
+            return self.rows.wait(claim, held).await;
+        }
         loop {
             tokio::time::sleep(self.rows.context.client.config().poll_interval).await;
             if self.connection_of(claim.name()).await?.is_none() {
@@ -147,7 +156,7 @@ impl LockStore for AdvisoryStore {
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        self.named_locks.of(claim).release(claim).await?;
+        self.named_locks_of(claim).release(claim).await?;
         self.rows.release(claim, linger).await
     }
 
@@ -172,13 +181,17 @@ impl LockStore for AdvisoryStore {
         Ok(holders)
     }
 
+    async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        self.rows.waiters(name, space).await
+    }
+
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         self.rows.list(space, after, limit).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         // Read first: after the eviction a waiter can get the lock at once.
-        let connection = if how == BreakMode::Now { self.connection_of(name).await? } else { None };
+        let connection = if how == BreakMode::Now && !seen.waiting { self.connection_of(name).await? } else { None };
         let evicted = self.rows.break_lock(name, seen, how).await?;
         if let (Some(_), Some(holder), Some(connection)) = (&evicted, seen.holder, connection) {
             self.free(name, holder, connection).await?;

@@ -111,6 +111,11 @@ impl Connection {
             }
         }
         let check = &self.primary_check.statement;
+        if let [step] = steps
+            && step.is_hint
+        {
+            return self.run(step.text(table, self.logs_statements), &mut replies.results).await;
+        }
         let mut message = check.clone();
         for step in steps {
             message.extend([";", &step.text(table, self.logs_statements)]);

@@ -13,9 +13,10 @@ pub(crate) mod variables;
 use std::sync::Arc;
 
 use lock_core::Result;
+use lock_core::internal::shared_pools;
 use lock_core::kit::sql::Pools;
-use lock_core::kit::{PendingOp, host_and_port};
-use lock_sql::{Batches, Lender, acquire_for};
+use lock_core::kit::{BatchExecutor, Batcher, ConnectionPool, PendingOp, Priority, host_and_port};
+use lock_sql::{Lender, Usage};
 
 use crate::client::batch::{Outcome, send};
 use crate::client::pool::PrimaryConnector;
@@ -27,21 +28,23 @@ use crate::layout::statement::{Statement, Step};
 /// The maximum number of steps in one message. Each commits separately, which can take milliseconds.
 const MAX_BATCH_STEPS: usize = 64;
 
-/// The connections to the primary, on which renewals go ahead of all other steps.
+/// The connections to the primary, which all runtimes share. Renewals go ahead of all other steps.
 #[derive(Debug)]
 pub(crate) struct Client {
     config: Arc<MySqlConfig>,
-    pub(crate) pools: Pools<PrimaryConnector>,
+    pools: Pools<PrimaryConnector>,
+    pub(crate) pool: Arc<ConnectionPool<PrimaryConnector>>,
+    pub(crate) usage: Usage,
     /// A step is sent immediately while half of the connections are free. Later ones share a message.
-    steps: Batches<Step, Outcome>,
+    steps: Batcher<Step, Outcome>,
 }
 
 impl Client {
     /// Creates a client that opens its own connections.
-    pub(crate) fn dedicated(config: &MySqlConfig) -> Arc<Client> {
+    pub(crate) fn dedicated(config: &MySqlConfig) -> Result<Arc<Client>> {
         let config = Arc::new(config.clone());
-        let connector = PrimaryConnector { config: config.clone(), lender: None };
-        Client::new(Pools::dedicated(connector, config.connections), config)
+        let connector = PrimaryConnector { config: config.clone(), lender: None, has_logged_in: Arc::default() };
+        Client::new(shared_pools(connector, config.connections), config)
     }
 
     /// Reserves connections of the application's pool.
@@ -52,25 +55,28 @@ impl Client {
         let server = format!("mysql {}", host_and_port(options.get_host(), options.get_port()));
         let (config, lender) = (Arc::new(config), Arc::new(Lender { pool, server, classify: error::classify_connect }));
         let settings = (config.table.database(), config.failover, config.connect_timeout, config.response_timeout);
-        let pools =
-            lender.reserve(settings, PrimaryConnector { config: config.clone(), lender: Some(lender.clone()) }).await?;
-        Ok(Client::new(pools, config))
+        let pools = lender
+            .reserve(
+                settings,
+                PrimaryConnector {
+                    config: config.clone(),
+                    lender: Some(lender.clone()),
+                    has_logged_in: Arc::default(),
+                },
+            )
+            .await?;
+        Client::new(pools, config)
     }
 
-    fn new(pools: Pools<PrimaryConnector>, config: Arc<MySqlConfig>) -> Arc<Client> {
-        let in_flight = (config.connections / 2, config.connections);
-        Arc::new_cyclic(|client| Client {
-            steps: Batches::new("mysql", &pools, MAX_BATCH_STEPS, in_flight, client, Client::execute),
-            config,
-            pools,
-        })
+    fn new(pools: Pools<PrimaryConnector>, config: Arc<MySqlConfig>) -> Result<Arc<Client>> {
+        let steps = Batcher::new("mysql", MAX_BATCH_STEPS).with_in_flight(config.connections / 2, config.connections);
+        let pool = pools.get()?;
+        Ok(Arc::new(Client { steps: steps.in_background(), usage: Usage::new(&pool)?, config, pools, pool }))
     }
 
-    async fn execute(self: Arc<Self>, batch: Vec<PendingOp<Step, Outcome>>) {
-        let Some((mut connection, batch)) = acquire_for(&self.pools, batch).await else { return };
-        let steps: Vec<_> = batch.iter().map(|pending| &pending.op).collect();
-        let outcomes = send(&mut connection, &self.config, &steps).await;
-        batch.into_iter().zip(outcomes).for_each(|(pending, outcome)| pending.reply.send(outcome));
+    /// Returns true if the connections belong to the application's pool.
+    pub(crate) fn is_borrowed(&self) -> bool {
+        self.pools.is_borrowed()
     }
 
     pub(crate) fn config(&self) -> &MySqlConfig {
@@ -78,28 +84,44 @@ impl Client {
     }
 
     /// Runs one step. A row that stays locked for too long is an error.
-    pub(crate) async fn run(&self, step: Step) -> Result<Reply> {
+    pub(crate) async fn run(self: &Arc<Self>, step: Step) -> Result<Reply> {
         self.try_run(step).await?.done()
     }
 
     /// Runs one step.
-    pub(crate) async fn try_run(&self, step: Step) -> Result<Outcome> {
-        self.steps.run(step).await
+    pub(crate) async fn try_run(self: &Arc<Self>, step: Step) -> Result<Outcome> {
+        Batcher::run(self, step, Priority::Normal).await
     }
 
     /// Runs a statement whose failure only makes a fact unknown.
-    pub(crate) async fn probe(&self, sql: &str) -> Option<Reply> {
+    pub(crate) async fn probe(self: &Arc<Self>, sql: &str) -> Option<Reply> {
         let reply = self.run(Statement::new("inspecting the server", sql).with(&[])).await;
         reply.inspect_err(|error| tracing::debug!(target: "leasehold", store = "mysql", %error, "a probe failed")).ok()
     }
 
     /// Runs a step that renews leases, ahead of all steps that wait for a connection.
     pub(crate) async fn renew(&self, step: Step) -> Result<Outcome> {
-        let (config, pool) = (self.config.clone(), self.pools.get()?);
+        let (config, pool) = (self.config.clone(), self.pool.clone());
         let renewal = async move {
             let mut connection = pool.acquire_urgent().await?;
             send(&mut connection, &config, &[&step]).await.pop().expect("BUG: each step has an outcome")
         };
-        if self.pools.is_borrowed() { self.pools.run(renewal).await? } else { renewal.await }
+        self.pools.run(renewal).await?
+    }
+}
+
+impl BatchExecutor for Client {
+    type Op = Step;
+    type Reply = Outcome;
+
+    fn batcher(&self) -> &Batcher<Step, Outcome> {
+        &self.steps
+    }
+
+    async fn execute(self: Arc<Self>, batch: Vec<PendingOp<Step, Outcome>>) {
+        let Some((mut connection, batch)) = self.pool.acquire_for(batch).await else { return };
+        let steps: Vec<_> = batch.iter().map(|pending| &pending.op).collect();
+        let outcomes = send(&mut connection, &self.config, &steps).await;
+        batch.into_iter().zip(outcomes).for_each(|(pending, outcome)| pending.reply.send(outcome));
     }
 }

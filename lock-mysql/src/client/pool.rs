@@ -1,6 +1,7 @@
 //! [`PrimaryConnector`]: opens the connections of a store's pools.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use lock_core::Result;
 use lock_core::kit::sql::Lent;
@@ -21,12 +22,11 @@ pub(crate) type PooledConnection = kit::PooledConnection<PrimaryConnector>;
 pub(crate) struct PrimaryConnector {
     pub(super) config: Arc<MySqlConfig>,
     pub(super) lender: Option<Arc<Lender<sqlx::MySql>>>,
+    pub(super) has_logged_in: Arc<AtomicBool>,
 }
 
-impl Connector for PrimaryConnector {
-    type Connection = Connection;
-
-    async fn connect(&self) -> Result<Connection> {
+impl PrimaryConnector {
+    async fn open(&self) -> Result<Connection> {
         let Some(lender) = &self.lender else { return connect::connect(&self.config).await };
         let open = |mut slot: PoolConnection<sqlx::MySql>| async move {
             let failure = |failed| lender.error(&failed);
@@ -36,6 +36,16 @@ impl Connector for PrimaryConnector {
             open_session(client, lender.server.clone(), &self.config).await
         };
         lender.lend(self.config.connect_timeout, open).await
+    }
+}
+
+impl Connector for PrimaryConnector {
+    type Connection = Connection;
+
+    async fn connect(&self) -> Result<Connection> {
+        let opened = self.open().await;
+        let is_reconnect = self.has_logged_in.fetch_or(opened.is_ok(), Ordering::Relaxed);
+        if is_reconnect { opened.map_err(lock_sql::reconnect_error) } else { opened }
     }
 
     async fn is_alive(&self, connection: &mut Connection) -> bool {

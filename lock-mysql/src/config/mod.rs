@@ -44,9 +44,9 @@ pub struct MySqlConfig {
     /// Declares whether a commit survives a crash and a power loss, or `None` to derive it from the server's
     /// settings.
     pub durable: Option<bool>,
-    /// The maximum number of connections per runtime, by default
-    /// [`DEFAULT_CONNECTIONS`](MySqlConfig::DEFAULT_CONNECTIONS). Renewals run on a dedicated runtime, so a
-    /// program with one runtime uses twice as many.
+    /// The maximum number of connections, by default
+    /// [`DEFAULT_CONNECTIONS`](MySqlConfig::DEFAULT_CONNECTIONS). A renewal that finds them all in use opens one
+    /// more.
     pub connections: usize,
     /// Time limit for connecting, by default
     /// [`DEFAULT_CONNECT_TIMEOUT`](MySqlConfig::DEFAULT_CONNECT_TIMEOUT).

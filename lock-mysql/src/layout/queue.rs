@@ -13,8 +13,16 @@ pub(crate) const PROBE: &str = "explain insert into {q} select * from {q} z wher
     explain update {q} set most = 0 where false;
     explain delete from {q} where false";
 
-/// True if the lock `{name}` has a live entry.
-const HAS_WAITERS: &str = "exists (select 1 from {q} z where z.name = {name} and z.expires_at > utc_timestamp(6))";
+/// True if the lock `$1` has a live entry.
+const HAS_WAITERS: &str = "exists (select 1 from {q} z where z.name = $1 and z.expires_at > utc_timestamp(6))";
+
+/// The row name of the markers of evicted waiters. A semaphore's longest name leaves no room for the prefix.
+const MARKER: &str = "left(concat(x'04', $1), 513)";
+
+const IS_EVICTED: &str = "exists (select 1 from {q} z where z.name = {marker} and z.holder = $2)";
+
+/// True if an entry, live or lapsed, is ahead of that of `$2`.
+const IS_BEHIND: &str = "exists (select 1 from {q} z where z.name = $1 and z.place < {place})";
 
 const WAITERS: &str = "select lower(hex(holder)) as waiter, info as waiter_info,
         timestampdiff(microsecond, since, utc_timestamp(6)) as waited
@@ -38,22 +46,43 @@ const STANDING: &str = concat!(
 );
 
 const AHEAD: &str = "select count(*) as ahead, min(most) as least_ahead,
-        timestampdiff(microsecond, utc_timestamp(6), min(expires_at)) as lapses_in
+        timestampdiff(microsecond, utc_timestamp(6), min(expires_at)) as lapses_in, {is_evicted} as evicted{name_state}
     from (select most, expires_at from {q}
         where name = $1 and place <= {place} and (place < {place} or holder < $2) and expires_at > utc_timestamp(6)
         order by place desc limit {max_ahead}) a";
 
+/// The columns with which a poll needs no second statement for the holders.
+const NAME_STATE: &str = ",
+    (select state not in ('free', 'shared') and expires_at > utc_timestamp(6) from {t} where name = $1) as is_taken,
+    (select state = 'shared' from {t} where name = $1) as may_be_shared";
+
 const PLACE: &str = "coalesce((select o.place from {q} o where o.name = $1 and o.holder = $2), 9223372036854775807)";
 
-/// It is a transaction so that a proxy sends all of it to the primary.
-const TAKE_PLACE: &str = "start transaction;
-    select coalesce(max(place), 0) + 1 into @place from {q} where name = $1;
+const TAKE_PLACE: &str = "insert into {q} (name, holder, place, most, since, expires_at, info)
+    select $1, $2, n.highest + 1, $3, utc_timestamp(6), timestampadd(microsecond, $5, utc_timestamp(6)), $4
+    from (select coalesce(max(place), 0) as highest, {is_evicted} as evicted from {q} y where y.name = $1) n
+    where not n.evicted
+    on duplicate key update expires_at = timestampadd(microsecond, $5, utc_timestamp(6))";
+
+/// The same with statement logging. It is a transaction so that a proxy sends all of it to the primary.
+const TAKE_PLACE_LOGGED: &str = "start transaction;
+    select coalesce(max(place), 0) + 1, {is_evicted} into @place, @evicted from {q} where name = $1;
     insert into {q} (name, holder, place, most, since, expires_at, info)
-        values ($1, $2, @place, $3, utc_timestamp(6), timestampadd(microsecond, $5, utc_timestamp(6)), $4)
+        select $1, $2, @place, $3, utc_timestamp(6), timestampadd(microsecond, $5, utc_timestamp(6)), $4
+        from dual where not @evicted
         on duplicate key update expires_at = timestampadd(microsecond, $5, utc_timestamp(6));
     commit";
 
-const LEAVE: &str = "delete from {q} where name = $1 and holder = $2";
+const EXTEND: &str =
+    "update {q} set expires_at = timestampadd(microsecond, $3, utc_timestamp(6)) where name = $1 and holder = $2";
+
+const LEAVE: &str = "delete from {q} where name in ($1, {marker}) and holder = $2";
+
+const EVICT: &str = "start transaction;
+    select count(*) into @found from {q} where name = $1 and holder = $2 and expires_at > utc_timestamp(6) for update;
+    delete from {q} where name = {marker} and holder = $2 and @found;
+    update {q} set name = {marker}, expires_at = utc_timestamp(6) where name = $1 and holder = $2 and @found;
+    commit";
 
 const PRUNE: &str = "delete from {q} where expires_at < timestampadd(microsecond, -$1, utc_timestamp(6))";
 
@@ -65,27 +94,46 @@ const DEQUEUE: &str = "select coalesce(max(place), 0) into @place from {q}
     delete from {q} where name = $1 and holder = $2 and @place > 0;
     delete from {q} where name = $1 and place < @place and expires_at <= utc_timestamp(6) and @passed > 0;";
 
-pub(crate) fn statements() -> QueueStatements<Statement> {
-    let ahead = AHEAD.replace("{place}", PLACE).replace("{max_ahead}", &MAX_AHEAD.to_string());
-    let standing = STANDING.replace("{waiters}", WAITERS).replace("{ahead}", &ahead);
+pub(crate) fn statements(logs_statements: bool) -> QueueStatements<Statement> {
+    let make = |action, sql: &str| Statement::new(action, expand(sql));
+    let ahead = AHEAD.replace("{max_ahead}", &MAX_AHEAD.to_string());
+    let standing = STANDING.replace("{waiters}", WAITERS).replace("{ahead}", &ahead.replace("{name_state}", ""));
+    let take_place = if logs_statements { TAKE_PLACE_LOGGED } else { TAKE_PLACE };
     QueueStatements {
-        enter: Statement::new("entering the queue", format!("{TAKE_PLACE}; {standing}")),
-        look: Statement::new("waiting for a lock", standing),
-        look_ahead: Statement::new("waiting for a lock", ahead),
-        leave: Statement::new("leaving the queue", LEAVE),
-        waiters: Statement::new("listing waiters", WAITERS),
-        prune: Statement::new("removing old rows", PRUNE),
+        enter: make("entering the queue", &format!("{take_place}; {standing}")),
+        look: make("waiting for a lock", &standing),
+        look_ahead: make("waiting for a lock", &ahead.replace("{name_state}", NAME_STATE)).hint(),
+        extend: make("waiting for a lock", EXTEND),
+        leave: make("leaving the queue", LEAVE),
+        evict: make("evicting a waiter", EVICT),
+        waiters: make("listing waiters", WAITERS),
+        prune: make("removing old rows", PRUNE),
     }
 }
 
-/// The condition that waiters keep a claim from the lock `name`.
-pub(crate) fn is_reserved(turn: Turn, name: &str) -> String {
-    if turn == Turn::Newcomer { HAS_WAITERS.replace("{name}", name) } else { "false".to_owned() }
+fn expand(sql: &str) -> String {
+    sql.replace("{is_evicted}", IS_EVICTED).replace("{marker}", MARKER).replace("{place}", PLACE)
+}
+
+/// The condition that waiters, or its eviction, keep the claim of `$2` from the lock `$1`.
+pub(crate) fn is_reserved(turn: Turn) -> String {
+    match turn {
+        Turn::Unqueued => "false".to_owned(),
+        Turn::Newcomer => HAS_WAITERS.to_owned(),
+        Turn::Admitted => expand(IS_EVICTED),
+    }
+}
+
+/// Turns the `update` that grants a lock into a step for the first waiter, which also deletes its entry. If there are
+/// lapsed entries to delete too, it grants nothing.
+pub(crate) fn admit(request: &str) -> String {
+    let grant = request.replace("{is_reserved}", &expand(&format!("({IS_EVICTED} or {IS_BEHIND})")));
+    format!("start transaction; {grant}; delete from {{q}} where name = $1 and holder = $2 and row_count() > 0; commit")
 }
 
 /// Fills in the queue's part of a step that grants the lock `$1` to `$2`: `{read_queue}` may set `@reserved`.
 pub(crate) fn for_turn(sql: &str, turn: Turn) -> String {
-    let read = format!("select {} into @reserved;", is_reserved(turn, "$1"));
-    sql.replace("{read_queue}", if turn == Turn::Newcomer { &read } else { "" })
+    let read = format!("select {} into @reserved;", is_reserved(turn));
+    sql.replace("{read_queue}", if turn == Turn::Unqueued { "" } else { &read })
         .replace("{dequeue}", if turn == Turn::Admitted { DEQUEUE } else { "" })
 }

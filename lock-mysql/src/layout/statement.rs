@@ -24,6 +24,8 @@ pub(crate) struct Statement {
     pub(crate) writes: bool,
     /// If it changes nothing, its caller reads next, which checks that the server is still the primary.
     pub(crate) is_followed_by_read: bool,
+    /// It is a poll whose reply only prompts a request, so it needs no primary check.
+    pub(crate) is_hint: bool,
     prepared: Option<Prepared>,
 }
 
@@ -85,21 +87,29 @@ impl Statement {
         let is_transaction = sql.contains("start transaction");
         let writes =
             !sql.split(';').all(|one| ["select", "show"].iter().any(|word| one.trim_start().starts_with(word)));
-        Statement { action, statements, is_transaction, writes, is_followed_by_read: false, prepared, sql }
+        Statement {
+            action,
+            statements,
+            is_transaction,
+            writes,
+            is_followed_by_read: false,
+            is_hint: false,
+            prepared,
+            sql,
+        }
     }
 
     pub(crate) fn followed_by_read(self) -> Statement {
         Statement { is_followed_by_read: true, ..self }
     }
 
+    pub(crate) fn hint(self) -> Statement {
+        Statement { is_hint: true, ..self }
+    }
+
     pub(crate) fn with(&self, values: &[Value]) -> Step {
         Step { statement: self.clone(), values: values.to_vec() }
     }
-}
-
-/// The places of values in a list, as `$1, $2, $3`.
-pub(crate) fn places(numbers: impl Iterator<Item = usize>) -> String {
-    numbers.map(|number| format!("${number}")).collect::<Vec<_>>().join(", ")
 }
 
 impl Prepared {

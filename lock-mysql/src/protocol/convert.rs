@@ -8,8 +8,8 @@ use crate::layout::statement::Value;
 use crate::protocol::Context;
 use crate::protocol::acquire::shared::{read_standing, remove_ended_shares};
 
-/// Maximum number of attempts: the second comes when shares that have ended were removed.
-const MAX_ATTEMPTS: usize = 2;
+/// Maximum number of attempts. Another follows when shares that have ended were removed.
+const MAX_ATTEMPTS: usize = 4;
 
 pub(super) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
     let statement = match to.is_exclusive() {
@@ -31,7 +31,8 @@ pub(super) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) 
         if let Some(token) = token {
             return Ok(Some(cx.decoder.lease(claim, token)));
         }
-        if !standing.has_ended_share() || !remove_ended_shares(cx, claim).await? {
+        let was_removed = to.is_exclusive() && standing.is_stale;
+        if !was_removed && (!standing.has_ended_share() || !remove_ended_shares(cx, claim).await?) {
             break;
         }
     }

@@ -1,11 +1,13 @@
 //! MySQL and MariaDB as a [`Dialect`].
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use lock_core::kit::has_news;
-use lock_core::{Attempt, Claim, Contention, HeldBy, Lease, LockName, Realm, Result, Share, Space};
-use lock_sql::{Batches, CommonStatements, Dialect, Entry, Pruner, Queue, Round};
+use lock_core::{Claim, Contention, HeldBy, Lease, LockName, Realm, Result, Share, Space};
+use lock_sql::{
+    Answer, CommonStatements, Dialect, Entry, Leases, Obstacle, Pruner, Queue, Request, Round, Usage, Waits,
+};
 use sqlx::mysql::MySqlRow;
 use tokio::time::sleep;
 
@@ -13,15 +15,14 @@ use crate::client::Client;
 use crate::client::reply::Reply;
 use crate::client::variables::Variables;
 use crate::layout::queue;
-use crate::layout::record::lease_values;
+use crate::layout::record::{lease_values, number};
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::Statements;
 use crate::layout::statements::emptied::Marks;
+use crate::protocol::named_locks::NamedLocks;
 use crate::protocol::outcome::RowDecoder;
 use crate::protocol::wait::Poller;
-use crate::protocol::{Context, acquire, convert, hand_over, release, renew};
-
-const MAX_BATCH_CLAIMS: usize = 128;
+use crate::protocol::{Context, acquire, convert, release, renew};
 
 pub(crate) fn context(
     client: &Arc<Client>,
@@ -29,20 +30,16 @@ pub(crate) fn context(
     variables: &Variables,
     has_queue: bool,
 ) -> Arc<Context> {
-    // With one batch in flight, the next gathers the most. Further connections are for full batches, and for calls
-    // that hang.
-    let (pools, in_flight) = (&client.pools, (1, client.config().connections));
-    Arc::new_cyclic(|cx| Context {
+    Arc::new(Context {
         client: client.clone(),
         statements: Statements::new(variables.catch_up_setting(), variables.logs_statements(), Marks { has_queue }),
-        queue: has_queue.then(|| Queue::new(queue::statements(), false, client.config().poll_interval)),
+        queue: Queue::new(queue::statements(variables.logs_statements()), has_queue, client.config().poll_interval),
         decoder,
         logs_statements: variables.logs_statements(),
         pruner: Pruner::new::<Context>(client.config().prune_after),
         is_removing_shares: Arc::default(),
         poller: Poller::new(client),
-        requests: Batches::new(Context::NAME, pools, MAX_BATCH_CLAIMS, in_flight, cx, acquire::batch::execute),
-        releases: Batches::new(Context::NAME, pools, MAX_BATCH_CLAIMS, in_flight, cx, release::execute),
+        last_awaited: Mutex::default(),
     })
 }
 
@@ -53,6 +50,8 @@ impl Dialect for Context {
     type Statement = Statement;
     type Value = Value;
     type Reply = Reply;
+    /// In advisory mode, who has the claim's named lock.
+    type Attachment = OnceLock<NamedLocks>;
 
     fn statements(&self) -> &CommonStatements<Statement> {
         &self.statements.common
@@ -74,20 +73,22 @@ impl Dialect for Context {
         self.decoder.realm.current()
     }
 
-    fn queue(&self) -> Option<&Queue<Statement>> {
-        self.queue.as_ref()
+    fn queue(&self) -> &Queue<Statement> {
+        &self.queue
     }
 
+    fn usage(&self) -> &Usage {
+        &self.client.usage
+    }
+}
+
+impl Leases for Context {
     fn max_requests(_: &Claim) -> u64 {
         6
     }
 
-    async fn request(&self, claim: &Claim, is_last: bool) -> Result<Option<Attempt>> {
-        acquire::request(self, claim, is_last).await
-    }
-
-    async fn wait(&self, claim: &Claim, _: &Contention) -> Result<()> {
-        self.poller.until_open(claim).await
+    async fn request(&self, request: Request<'_>) -> Result<Answer> {
+        acquire::request(self, request).await
     }
 
     async fn renew<'a>(&self, round: &mut Round<'a>, entries: &[Entry<'a>]) -> Result<()> {
@@ -95,7 +96,7 @@ impl Dialect for Context {
     }
 
     async fn release_name(&self, claim: &Claim) -> Result<bool> {
-        release::release_name(self, claim).await
+        Ok(self.run(&self.statements.release, &lease_values(claim)).await?.changed())
     }
 
     async fn release_share(&self, claim: &Claim, linger: Duration) -> Result<bool> {
@@ -106,12 +107,27 @@ impl Dialect for Context {
         self.run(&self.statements.remove_mark, &lease_values(claim)).await.map(drop)
     }
 
-    async fn hand_over(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
-        hand_over::pass(self, from, to).await
-    }
-
     async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
         convert::convert(self, claim, token, to).await
+    }
+}
+
+impl Waits for Context {
+    async fn wait(&self, claim: &Claim, _: &Contention, _: Obstacle) -> Result<()> {
+        self.poller.until_open(claim).await
+    }
+
+    async fn disconnect_if_crowded(&self) -> Result<bool> {
+        if self.client.is_borrowed() {
+            return Ok(false);
+        }
+        let reply = self.run(&self.statements.count_connections, &[]).await?;
+        let read = |column| reply.rows().find_map(|row| number::<u64>(row, column)).ok_or_else(|| reply.unexpected());
+        let is_crowded = read("Value")? * 5 > read("most")? * 4;
+        if is_crowded {
+            self.client.pool.close_idle();
+        }
+        Ok(is_crowded)
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {

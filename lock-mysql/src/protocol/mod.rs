@@ -4,21 +4,20 @@
 //! their renewals do not contend. The name's row then has the state `shared`, until it is next held exclusively.
 
 pub(crate) mod acquire;
-pub(crate) mod batch;
 pub(crate) mod convert;
 pub(crate) mod dialect;
-pub(crate) mod hand_over;
+pub(crate) mod named_locks;
 pub(crate) mod outcome;
 pub(crate) mod prune;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod wait;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 
-use lock_core::{Attempt, Claim};
-use lock_sql::{Batches, Pruner, Queue};
+use lock_core::LockName;
+use lock_sql::{Pruner, Queue};
 
 use crate::client::Client;
 use crate::layout::statement::Statement;
@@ -33,12 +32,11 @@ pub(crate) struct Context {
     pub(crate) decoder: RowDecoder,
     /// The server logs statements, so a request waits for a fenced transaction.
     logs_statements: bool,
-    queue: Option<Queue<Statement>>,
+    queue: Queue<Statement>,
     pruner: Pruner,
     /// A task is removing expired shares.
     is_removing_shares: Arc<AtomicBool>,
     poller: Poller,
-    /// The reply `None` tells the caller to send its own statement.
-    requests: Batches<Claim, Option<Attempt>>,
-    releases: Batches<Claim, Option<bool>>,
+    /// The name for which this store waited last. It has a row, and is probably contended.
+    last_awaited: Mutex<Option<LockName>>,
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Contention, FencingToken, HeldBy, Lease, Result, Retention};
-use lock_sql::KnownRealm;
+use lock_core::{Claim, Contention, FencingToken, HeldBy, Lease, Result, Retention};
+use lock_sql::{Answer, KnownRealm, Obstacle};
 use sqlx::mysql::MySqlRow;
 
 use crate::client::reply::Reply;
@@ -42,8 +42,8 @@ impl RowDecoder {
     }
 
     /// The answer that this holder is in the way.
-    pub(crate) fn held(&self, row: &Row) -> Attempt {
-        Attempt::Held(Contention::new(self.held_by(row), row.remaining))
+    pub(crate) fn held(&self, row: &Row) -> Answer {
+        Answer::Held(Obstacle::Lease, Contention::new(self.held_by(row), row.remaining))
     }
 
     pub(crate) fn token(&self, number: u64) -> FencingToken {
@@ -63,6 +63,6 @@ const ROW_LOCKED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The answer that another transaction keeps a row locked: it is about to be granted the name, or is
 /// fenced by the last lease of it.
-pub(crate) fn busy() -> Attempt {
-    Attempt::Held(Contention::new(HeldBy::default(), ROW_LOCKED_RETRY_INTERVAL))
+pub(crate) fn row_locked() -> Answer {
+    Answer::Held(Obstacle::Unannounced, Contention::new(HeldBy::default(), ROW_LOCKED_RETRY_INTERVAL))
 }

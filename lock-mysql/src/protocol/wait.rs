@@ -116,7 +116,7 @@ fn awaited_names(waiters: &Mutex<Waiters>) -> Option<Vec<Vec<u8>>> {
     waiters.has_task.then(|| waiters.by_name.keys().cloned().collect())
 }
 
-async fn look(client: &Client, names: &[Vec<u8>]) -> Result<HashMap<Vec<u8>, Standing>> {
+async fn look(client: &Arc<Client>, names: &[Vec<u8>]) -> Result<HashMap<Vec<u8>, Standing>> {
     let literals = names.iter().map(|name| Value::Bytes(name.clone()).literal()).collect::<Vec<_>>().join(",");
     let sql = POLL.replace("{names}", &literals);
     let statement = Statement::new("waiting for a lock", sql);

@@ -24,7 +24,6 @@ pub(crate) async fn nothing_waits_for_a_fenced_transaction(table: &Table) {
     let _fenced = session(&table.server, &fences).await;
     let waits = || table.server.sql("show global status like 'innodb_row_lock_waits'");
     let before = waits();
-    assert!(store.hand_over().unwrap().pass(&lock, &claim("a", Share::Lock)).await.unwrap().is_none());
     for (claim, linger) in [(&lock, Duration::ZERO), (&lingers, LONG), (&reader, Duration::ZERO)] {
         assert_eq!(store.release(claim, linger).await.unwrap(), ReleaseOutcome::Held, "{}", claim.name());
     }

@@ -28,8 +28,6 @@ async fn a_late_release_leaves_a_newer_lease_of_its_holder() {
             assert_eq!(outcome.unwrap(), ReleaseOutcome::NotHeld);
         }
     }
-    let next = Claim::new(late[2].name().clone(), LONG);
-    assert!(store.hand_over().unwrap().pass(&late[2], &next).await.unwrap().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

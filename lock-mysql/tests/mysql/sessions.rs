@@ -82,12 +82,13 @@ async fn an_audit_trigger_does_not_hide_the_token() {
         "create table {t}_audit (id bigint auto_increment primary key, token bigint) auto_increment = 100;
          create trigger {t}_audit after update on {t} for each row insert into {t}_audit (token) values (new.token)"
     ));
-    let claims = [(); 3].map(|()| Claim::new(name("job"), LONG));
+    let claims = [(); 3].map(|()| Claim::queueing(name("job"), LONG));
     assert_eq!(grant(&*store, &claims[0]).await.number(), 1);
     store.release(&claims[0], Duration::ZERO).await.unwrap();
     assert_eq!(grant(&*store, &claims[1]).await.number(), 2);
-    let passed = store.hand_over().unwrap().pass(&claims[1], &claims[2]).await.unwrap().unwrap();
-    assert_eq!(passed.token.unwrap().number(), 3);
+    assert!(matches!(store.request(&claims[2]).await.unwrap(), lock_core::Attempt::Held(_)));
+    store.release(&claims[1], Duration::ZERO).await.unwrap();
+    assert_eq!(grant(&*store, &claims[2]).await.number(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

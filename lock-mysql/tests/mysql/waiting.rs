@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_testkit::{Proxy, eventually};
+use lock_testkit::Proxy;
 
 use crate::fixture::{LONG, Table, locks, open};
 
@@ -66,8 +66,6 @@ async fn a_waiter_whose_connection_died_without_a_word_learns_of_a_release() {
     let (waits, mut waiting) = tokio::sync::mpsc::unbounded_channel();
     let waiter = tokio::spawn(locks(&far).lock("job").on_wait(move |_| _ = waits.send(())).acquire());
     waiting.recv().await.unwrap();
-    // The other two belong to the holder, and to the waiter's requests.
-    eventually("the connection that polls", async || table.count_connections("true") >= 3).await;
     proxy.drop_traffic();
     holder.release().await.unwrap();
     let next = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("in time").unwrap().unwrap();

@@ -43,12 +43,12 @@ pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Rea
     let server = ServerStatus::read(client, table.as_ref().ok()).await?;
     let mut findings = server.findings();
     findings.push(match client.config().mode {
-        Mode::Rows => lock_sql::queue_finding(server.has_queue, "postgres"),
-        Mode::Advisory(_) => Finding::info("queue", "not relevant: waiters for advisory locks poll"),
+        Mode::Rows => lock_sql::queue_finding(server.has_queue),
+        Mode::Advisory(_) => Finding::info("queue", "waiters for advisory locks poll, and are served in no order"),
     });
     findings.push(commit_finding(client).await.about(&*server.server));
     findings.push(access_finding(client).await.about(&*server.server));
-    findings.push(connections_finding(client.config().connections, client.pools.is_borrowed()));
+    findings.push(connections_finding(client.config().connections, client.is_borrowed()));
     findings.push(Finding::guarantees(promised, &server.guarantees(client.config().mode)));
     Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, table.map(|table| table.realm), known))
 }

@@ -46,11 +46,14 @@ impl Admin {
         key: AdvisoryKey,
     ) -> Result<Option<HeldBy>> {
         let values = [Value::text(name), Value::text(key)];
-        let reply = self.client.run(statement, &values).await?;
-        let Some(row) = reply.rows.first() else { return Ok(None) };
+        Ok(self.holder(&self.client.run(statement, &values).await?))
+    }
+
+    /// Decodes the reply to a read of a lock's holder.
+    pub(super) fn holder(&self, reply: &Reply) -> Option<HeldBy> {
         // Without a row of its holder: another program has it, or this one under another name of
         // the same key.
-        Ok(Some(Row::read(row).map_or_else(HeldBy::default, |row| self.held_by(&reply, &row))))
+        Some(Row::read(reply.rows.first()?).map_or_else(HeldBy::default, |row| self.held_by(reply, &row)))
     }
 
     /// As [`read_holder`](Admin::read_holder), waiting for a row that is not there yet: it

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use lock_core::{Claim, Holder, LockName, Result};
 use tokio::sync::oneshot;
 
+use crate::client::reply::Reply;
 use crate::config::key_form::AdvisoryKey;
 use crate::layout::record::Row;
 
 /// A message to the task of a connection, with the channel for its reply.
 pub(super) enum Command {
     Acquire(PendingAcquire),
-    HandOver(PendingHandOver),
+    ReadHolder(PendingRead),
     Release(PendingRelease),
     Heartbeat(oneshot::Sender<Result<HeldHere>>),
 }
@@ -23,10 +24,10 @@ pub(super) struct PendingAcquire {
     pub(super) reply: oneshot::Sender<Result<Acquisition>>,
 }
 
-/// A request for a lock that another holder has on the same connection and gives up.
-pub(super) struct PendingHandOver {
-    pub(super) from: LockId,
-    pub(super) to: PendingAcquire,
+/// A read of a lock's holder. The reply is `None` if the connection has locks, which a failed read would end.
+pub(super) struct PendingRead {
+    pub(super) lock: LockId,
+    pub(super) reply: oneshot::Sender<Result<Option<Reply>>>,
 }
 
 /// A release, and the caller that waits for its outcome: whether the lock was held.

@@ -6,13 +6,12 @@ use std::time::Duration;
 use lock_core::{Claim, Error, ErrorKind, LossReason, Result, Session};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::advisory::command::{
-    Acquisition, Command, HeldHere, LockId, PendingAcquire, PendingHandOver, PendingRelease,
-};
+use crate::advisory::command::{Acquisition, Command, HeldHere, LockId, PendingAcquire, PendingRead, PendingRelease};
 use crate::advisory::held_locks::HeldLocks;
 use crate::advisory::statements::AdvisoryStatements;
 use crate::advisory::task::Task;
 use crate::client::connection::Connection;
+use crate::client::reply::Reply;
 use crate::config::key_form::AdvisoryKey;
 use crate::layout::record::token_limit;
 
@@ -61,11 +60,10 @@ impl LockConnection {
         self.call(|reply| Command::Acquire(PendingAcquire { claim: claim.clone(), key, reply })).await
     }
 
-    /// Passes the lock of one claim on to another; [`Held`](Acquisition::Held) if it has none.
-    pub(super) async fn hand_over(&self, from: &Claim, to: &Claim, key: AdvisoryKey) -> Option<Result<Acquisition>> {
-        let from = LockId::of(from, key);
-        let to = |reply| PendingAcquire { claim: to.clone(), key, reply };
-        self.call(|reply| Command::HandOver(PendingHandOver { from, to: to(reply) })).await
+    /// Reads who holds the claim's lock, unless this connection has locks or has ended.
+    pub(super) async fn read_holder(&self, claim: &Claim, key: AdvisoryKey) -> Result<Option<Reply>> {
+        let lock = LockId::of(claim, key);
+        self.call(|reply| Command::ReadHolder(PendingRead { lock, reply })).await.unwrap_or(Ok(None))
     }
 
     /// Releases the lock of this claim; returns whether it had one.

@@ -1,6 +1,6 @@
 //! [`HeldLocks`]: the advisory locks of one connection, and the statements that change them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use lock_sql::Description;
 use sqlx::postgres::PgRow;
 use tokio::time::{Instant, timeout_at};
 
-use crate::advisory::command::{Acquisition, LockId, PendingAcquire, PendingHandOver};
+use crate::advisory::command::{Acquisition, LockId, PendingAcquire};
 use crate::advisory::statements::AdvisoryStatements;
 use crate::client::commit::confirm_commit;
 use crate::client::connection::{Connection, ConnectionKind};
@@ -116,26 +116,13 @@ impl HeldLocks {
         }
     }
 
-    /// Passes locks of this connection on: their rows get another holder, and the next token. What is
-    /// not held is left alone.
-    pub(super) async fn hand_over(&mut self, hand_overs: &[PendingHandOver]) -> Result<Vec<Acquisition>, StepError> {
-        let mut passed = vec![Acquisition::Held; hand_overs.len()];
-        let mut keys = HashSet::new();
-        let mut is_held = |one: &PendingHandOver| self.has(&one.from) && keys.insert(one.from.key);
-        let held: Vec<_> = hand_overs.iter().enumerate().filter(|(_, one)| is_held(one)).collect();
-        if held.is_empty() {
-            return Ok(passed);
+    /// Reads the holder of a lock, if this connection has none to lose.
+    pub(super) async fn read_holder(&mut self, lock: &LockId) -> Result<Option<Reply>> {
+        if !self.held.is_empty() {
+            return Ok(None);
         }
-        let mut values = row_values(held.iter().map(|(_, one)| &one.to.claim));
-        values.push(Value::Texts(held.iter().map(|(_, one)| one.from.holder.to_string()).collect()));
-        let statement = &self.statements.clone().hand_over;
-        let reply = self.run(statement, &values).await?;
-        for row in &reply.rows {
-            let (index, PendingHandOver { to, .. }) = held[reply.entry(row, held.len())?];
-            passed[index] = granted(&reply, row)?;
-            self.held.insert(to.key, HeldLock { id: LockId::of(&to.claim, to.key), evicted: false });
-        }
-        Ok(passed)
+        let statement = &self.statements.clone().contention;
+        Ok(Some(self.run(statement, &[Value::text(&lock.name), Value::text(lock.key)]).await?))
     }
 
     /// Releases these locks, unless their tokens exceed the given ones; returns for each whether it was held.
@@ -273,13 +260,11 @@ fn granted(reply: &Reply, row: &PgRow) -> Result<Acquisition> {
     Ok(Acquisition::Granted(Box::new(row), reply.system.clone()))
 }
 
-/// The values for the rows of these claims, which show neither a share nor a value.
-fn row_values<'a>(claims: impl Iterator<Item = &'a Claim> + Clone) -> Vec<Value> {
-    batch_values(claims, |claim| Description::with(claim, Share::Lock, None))
-}
-
+/// The values for the rows of these claims, which show neither a share nor a value, and their keys.
 fn acquire_values<'a>(requests: impl Iterator<Item = &'a PendingAcquire> + Clone) -> Vec<Value> {
-    let mut values = row_values(requests.clone().map(|request| &request.claim));
+    let mut values = batch_values(requests.clone().map(|request| &request.claim), |claim| {
+        Description::with(claim, Share::Lock, None)
+    });
     values.push(Value::Texts(requests.clone().map(|request| request.key.to_string()).collect()));
     values.push(Value::Numbers(requests.map(|request| request.key.number()).collect()));
     values

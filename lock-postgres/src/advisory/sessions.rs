@@ -42,7 +42,8 @@ impl LockConnections {
 
     async fn connect(&self, ttl: Duration, ends_with_session: bool) -> Result<LockConnection> {
         let pending = Session::start(&self.clock);
-        let connection = self.client.connect().await?;
+        // A process that only waits or holds needs no other connection.
+        let connection = self.client.detach().await?;
         let session = pending.established(self.opened.fetch_add(1, Ordering::Relaxed) + 1, ttl);
         let limit = self.client.config().response_timeout;
         Ok(LockConnection::start(connection, self.statements.clone(), limit, session, ends_with_session))

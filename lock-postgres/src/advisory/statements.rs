@@ -11,7 +11,6 @@ use crate::layout::statement::Statement;
 pub(crate) struct AdvisoryStatements {
     pub(crate) acquire: Statement,
     pub(crate) insert: Statement,
-    pub(crate) hand_over: Statement,
     pub(crate) read_own_row: Statement,
     pub(crate) heartbeat: Statement,
     pub(crate) release: Statement,
@@ -94,23 +93,6 @@ const INSERT: &str = concat!(
      select w.entry, ",
     row_columns!(),
     " from i l join w on w.name = l.name, {m} m where m.id = 1"
-);
-
-/// Passes locks of this connection on: the row of each holder (`$5`) gets another one, and the next
-/// token. A row that another transaction has locked stays: the holder then releases its lock.
-const HAND_OVER: &str = concat!(
-    "with w as materialized (
-         select * from unnest($1::text[], $2::text[], $3::bigint[], $4::text[], $5::text[])
-             with ordinality as w(name, holder, ttl, info, giver, entry)),
-     c as materialized (
-         select w.* from w join {t} l on l.name = w.name and l.holder = w.giver for update of l skip locked),
-     u as (
-         update {t} l set holder = c.holder, token = l.token + 1, since = clock_timestamp(), info = c.info,
-             expires_at = clock_timestamp() + c.ttl * interval '1 microsecond'
-         from c where l.name = c.name returning l.*, c.entry)
-     select l.entry, ",
-    row_columns!(),
-    " from u l, {m} m where m.id = 1"
 );
 
 /// The row of a holder whose lock is on this connection.
@@ -228,7 +210,6 @@ impl AdvisoryStatements {
         AdvisoryStatements {
             acquire: write("acquiring a lock", ACQUIRE),
             insert: write("acquiring a lock", INSERT),
-            hand_over: write("handing over a lock", HAND_OVER),
             read_own_row: make("acquiring a lock", READ_OWN_ROW),
             heartbeat: make("renewing", HEARTBEAT),
             release: make("releasing a lock", RELEASE),

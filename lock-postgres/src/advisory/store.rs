@@ -28,8 +28,8 @@ use crate::layout::record::Row;
 ///
 /// A lock lasts as long as the connection that holds it. Renewed leases with the same TTL share one
 /// connection and heartbeat, and concurrent requests and releases are batched. A row per name stores the
-/// token and holder. Waiters poll, because a server-side wait would need a connection each and could outlive
-/// the waiter.
+/// token and holder. Waiters poll and are served in no order, because a server-side wait would need a
+/// connection each and could outlive the waiter.
 ///
 /// # Cancel safety
 ///
@@ -96,10 +96,6 @@ impl LockStore for AdvisoryStore {
 
     fn publisher(&self) -> Option<&dyn Publisher> {
         None
-    }
-
-    fn hand_over(&self) -> Option<&dyn HandOver> {
-        Some(self)
     }
 
     async fn inspect(&self, name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
@@ -201,12 +197,14 @@ impl AdvisoryStore {
                     return Ok(Attempt::Granted(self.lease(claim, connection, &row, &system)));
                 }
                 Some(Ok(Acquisition::Held)) => {
-                    let by = self
-                        .admin
-                        .read_holder(&self.admin.statements.contention, claim.name(), key)
-                        .await?
-                        .unwrap_or_default();
-                    return Ok(Attempt::Held(Contention::new(by, self.admin.client.config().poll_interval)));
+                    let by = match connection.read_holder(claim, key).await? {
+                        Some(reply) => self.admin.holder(&reply),
+                        None => self.admin.read_holder(&self.admin.statements.contention, claim.name(), key).await?,
+                    };
+                    return Ok(Attempt::Held(Contention::new(
+                        by.unwrap_or_default(),
+                        self.admin.client.config().poll_interval,
+                    )));
                 }
             }
         }
@@ -246,26 +244,7 @@ impl AdvisoryStore {
 
 #[async_trait]
 impl HandOver for AdvisoryStore {
-    async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
-        // A lease that is not renewed has a connection of its own, and each TTL has one.
-        if from.is_fixed() || to.is_fixed() || from.ttl() != to.ttl() {
-            return Ok(None);
-        }
-        let (giver, taker) = (ClaimState::of(from), ClaimState::of(to));
-        let Some(connection) = giver.connection() else { return Ok(None) };
-        // Before the lock is its own, or a heartbeat would unlock it as unwanted.
-        connection.session.carry(to);
-        taker.set_connection(&connection);
-        match connection.hand_over(from, to, self.form.key(to.name())?).await {
-            Some(Ok(Acquisition::Granted(row, system))) => {
-                giver.set_granted(false);
-                taker.set_granted(true);
-                Ok(Some(self.lease(to, connection, &row, &system)))
-            }
-            // The server frees what a connection had that has ended.
-            None | Some(Ok(Acquisition::Held)) => Ok(None),
-            Some(Err(error)) if is_connection_lost(&error) => Ok(None),
-            Some(Err(error)) => Err(error),
-        }
+    async fn pass(&self, _: &Claim, _: &Claim) -> Result<Option<Lease>> {
+        Ok(None)
     }
 }

@@ -7,7 +7,7 @@ use lock_core::{Claim, Error, Holder, Result, Session};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use crate::advisory::command::{Acquisition, Command, HeldHere, PendingAcquire, PendingHandOver, PendingRelease};
+use crate::advisory::command::{Acquisition, Command, HeldHere, PendingAcquire, PendingRead, PendingRelease};
 use crate::advisory::held_locks::HeldLocks;
 use crate::error::StepError;
 
@@ -57,23 +57,25 @@ impl Task {
     }
 
     async fn execute(&mut self, commands: Vec<Command>) -> Result<(), Closed> {
-        let (mut requests, mut hand_overs) = (Vec::new(), Vec::new());
+        let (mut requests, mut reads) = (Vec::new(), Vec::new());
         let (mut releases, mut heartbeats) = (Vec::new(), Vec::new());
         for command in commands {
             match command {
                 Command::Acquire(request) => requests.push(request),
-                Command::HandOver(hand_over) => hand_overs.push(hand_over),
+                Command::ReadHolder(read) => reads.push(read),
                 Command::Release(release) => releases.push(release),
                 Command::Heartbeat(reply) => heartbeats.push(reply),
             }
         }
-        self.execute_steps(hand_overs).await?;
         // The lock that one releases may be requested by the next; and what is not held yet may be
         // requested in front of its release.
         let (held, others) = releases.into_iter().partition(|release| self.locks.has(&release.lock));
         self.execute_steps::<PendingRelease>(held).await?;
         self.acquire(requests).await?;
         self.execute_steps(others).await?;
+        for PendingRead { lock, reply } in reads {
+            send(reply, self.locks.read_holder(&lock).await)?;
+        }
         if heartbeats.is_empty() {
             return Ok(());
         }
@@ -155,18 +157,6 @@ impl Step for PendingAcquire {
 
     fn into_reply(self) -> oneshot::Sender<Result<Acquisition>> {
         self.reply
-    }
-}
-
-impl Step for PendingHandOver {
-    type Outcome = Acquisition;
-
-    async fn execute(steps: &[Self], locks: &mut HeldLocks) -> Outcomes<Acquisition> {
-        Ok(locks.hand_over(steps).await?.into_iter().map(Ok).collect())
-    }
-
-    fn into_reply(self) -> oneshot::Sender<Result<Acquisition>> {
-        self.to.reply
     }
 }
 

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::internal::Backoff;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use sqlx::Row as _;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -50,7 +51,7 @@ pub(crate) async fn confirm_commit(
 async fn wait_for_standbys(connection: &mut Connection, kind: ConnectionKind, barrier: &Arc<str>) -> sqlx::Result<()> {
     const ACTION: &str = "confirming a commit";
     let progress = Statement::new(ACTION, READ_PROGRESS);
-    let (mut target, mut pause) = (String::new(), Duration::ZERO);
+    let (mut target, mut backoff) = (String::new(), None::<Backoff>);
     loop {
         let rows = match connection.run(kind, &progress, &[Value::Text(target)]).await {
             Err(failed) if error::sqlstate(&failed).as_deref() == Some("42501") => break,
@@ -65,10 +66,10 @@ async fn wait_for_standbys(connection: &mut Connection, kind: ConnectionKind, ba
             break;
         }
         target = row.try_get("target")?;
-        if !pause.is_zero() {
-            sleep(pause).await;
+        match &mut backoff {
+            Some(backoff) => sleep(backoff.next_delay()).await,
+            None => backoff = Some(Backoff::new(Duration::from_millis(1), MAX_PAUSE)),
         }
-        pause = (pause * 2).clamp(Duration::from_millis(1), MAX_PAUSE);
     }
     // This role cannot see the standbys' progress. A later commit waits for everything before it.
     connection.run(kind, &Statement::new(ACTION, barrier.clone()), &[]).await.map(drop)

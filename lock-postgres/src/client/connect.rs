@@ -10,10 +10,9 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use sqlx::{ConnectOptions as _, Connection as _, PgConnection, Row as _};
 use tokio::time::{Instant, timeout};
 
-use crate::client::connection::{
-    Backend, Connection, ConnectionKind, RawConnection, SEARCH_PATH, SETTINGS, set_local, set_session,
-};
+use crate::client::connection::{Backend, Connection, ConnectionKind, SEARCH_PATH, SETTINGS, set_local, set_session};
 use crate::client::failover::{CurrentPrimary, PrimaryCheck, ReadOnlySession, STARTED, ServerState};
+use crate::client::socket::{RawConnection, Socket};
 use crate::client::tls::Endpoint;
 use crate::config::{DEFAULT_PORT, PostgresConfig};
 use crate::error;
@@ -169,7 +168,9 @@ async fn connect_by_ssl_mode(config: &PostgresConfig, host: Host<'_>, kind: Conn
         }
     }
     match client {
-        Ok(client) => check_server(config, RawConnection::Own(client), endpoint, &server, kind, &mark).await,
+        Ok(client) => {
+            check_server(config, Socket::Plain(RawConnection::Own(client)), endpoint, &server, kind, &mark).await
+        }
         // A pooler refuses settings that it does not pass on.
         Err(failure) if kind == ConnectionKind::Direct && error::is_unknown_setting(&failure) => {
             Err(pooler_error(&server))
@@ -195,7 +196,7 @@ async fn open_client(endpoint: &Endpoint) -> sqlx::Result<PgConnection> {
 /// Checks that a new connection leads to the primary, in the way that was expected.
 pub(crate) async fn check_server(
     config: &PostgresConfig,
-    mut client: RawConnection,
+    mut client: Socket,
     endpoint: Endpoint,
     server: &str,
     kind: ConnectionKind,
@@ -204,7 +205,7 @@ pub(crate) async fn check_server(
     let failure = |failure: sqlx::Error| error::classify_connect(server, &failure);
     let unexpected = |_: sqlx::Error| error::unexpected_reply(server, "inspecting the server");
     let sql = format!("{}; {SERVER_CHECK}", set_local(SEARCH_PATH));
-    let row = sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).fetch_one(&mut *client).await.map_err(failure)?;
+    let row = client.fetch_one(sql.into()).await.map_err(failure)?;
     let seen: Option<String> = row.try_get("mark").map_err(unexpected)?;
     let isolation: String = row.try_get("isolation").map_err(unexpected)?;
     if kind == ConnectionKind::Direct && (seen.as_deref() != Some(mark) || isolation != "read committed") {
@@ -224,13 +225,12 @@ pub(crate) async fn check_server(
     };
     let sql = with_search_path(ServerState::query(may_read_defaults));
     let system = if may("may_ask")? { "(select system_identifier::text from pg_control_system())" } else { "''" };
-    let first = sqlx::raw_sql(sqlx::AssertSqlSafe(format!("{sql}, {system} as system")));
-    let found = first.fetch_one(&mut *client).await.map_err(failure)?;
+    let found = client.fetch_one(format!("{sql}, {system} as system").into()).await.map_err(failure)?;
     let state = ServerState::decode(&found).map_err(unexpected)?;
     let mut read_only = None;
     if state.is_read_only {
-        let query = sqlx::raw_sql(sqlx::AssertSqlSafe(with_search_path(ReadOnlySession::query(may_read_defaults))));
-        let session = query.fetch_one(&mut *client).await.and_then(|row| ReadOnlySession::decode(&row));
+        let query = with_search_path(ReadOnlySession::query(may_read_defaults));
+        let session = client.fetch_one(query.into()).await.and_then(|row| ReadOnlySession::decode(&row));
         read_only = Some(session.map_err(|_| error::read_only_server(server))?);
     }
     let system: String = found.try_get("system").map_err(unexpected)?;
@@ -245,7 +245,14 @@ pub(crate) async fn check_server(
     };
     let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), state, read_only };
     let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition);
-    Ok(Connection { client, system: Arc::from(system), server: Arc::from(server), endpoint, backend })
+    Ok(Connection {
+        client,
+        system: Arc::from(system),
+        server: Arc::from(server),
+        endpoint,
+        mark: mark.to_owned(),
+        backend,
+    })
 }
 
 /// The error if settings did not reach the server. [`detect_pooler`] knows it by its kind.
@@ -431,7 +438,7 @@ mod tests {
                 connect_to_addresses(&config, Host::at(&config, 0), ConnectionKind::Direct, &addresses, deadline).await;
             let mut connection = connected.map_err(|error| format!("{mode}: {error:?}")).unwrap();
             assert_eq!(server.psql(uses_tls), has_tls, "{mode}");
-            connection.client.ping().await.unwrap();
+            connection.client.fetch_one("select 1".into()).await.unwrap();
             drop(connection);
             lock_testkit::until("its end", || server.psql(uses_tls).is_empty().then_some(()));
         }

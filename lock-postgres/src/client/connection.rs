@@ -4,13 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::Error;
-use lock_core::kit::sql;
-use sqlx::pool::PoolConnection;
 use sqlx::postgres::PgRow;
-use sqlx::{AssertSqlSafe, PgConnection, Postgres};
 use tokio::time::Instant;
 
 use crate::client::failover::{CurrentPrimary, PrimaryCheck};
+use crate::client::socket::Socket;
 use crate::client::tls::Endpoint;
 use crate::error;
 use crate::layout::statement::{Statement, Value};
@@ -25,18 +23,17 @@ pub(crate) enum ConnectionKind {
     Pooled,
 }
 
-/// The client's side of a connection.
-pub(crate) type RawConnection = sql::Client<PgConnection, PoolConnection<Postgres>>;
-
 /// One connection to the primary.
 pub(crate) struct Connection {
-    pub(crate) client: RawConnection,
+    pub(crate) client: Socket,
     /// The system identifier from `pg_control_system()`; empty if this user may not read it.
     pub(crate) system: Arc<str>,
     /// The server and the database, for messages.
     pub(crate) server: Arc<str>,
-    /// How it was opened, for a second connection that listens.
+    /// How it was opened, for a listening connection that replaces it.
     pub(crate) endpoint: Endpoint,
+    /// The mark in the endpoint's options.
+    pub(crate) mark: String,
     pub(crate) backend: Backend,
 }
 
@@ -118,7 +115,7 @@ impl Connection {
             set_local(SEARCH_PATH),
             abandoned.join(" or ")
         );
-        if let Err(error) = sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut *self.client).await {
+        if let Err(error) = self.client.send(sql.into(), None).await {
             tracing::debug!(target: "leasehold", store = "postgres", %error, "could not terminate abandoned backends");
         }
         Ok(())
@@ -126,11 +123,14 @@ impl Connection {
 
     /// Returns whether the server is still the writable primary. It has no time limit.
     pub(crate) async fn is_primary(&mut self) -> Result<bool, sqlx::Error> {
+        if self.client.is_closed() {
+            return Ok(false);
+        }
         let Backend { check, checked, .. } = &mut self.backend;
         if !check.is_current() || checked.elapsed() < PRIMARY_CHECK_INTERVAL {
             return Ok(check.is_current());
         }
-        let row = sqlx::raw_sql(AssertSqlSafe(check.sql.clone())).fetch_one(&mut *self.client).await?;
+        let row = self.client.fetch_one(check.sql.clone()).await?;
         let is_primary = check.update(&row)?;
         if is_primary {
             *checked = Instant::now();
@@ -147,23 +147,12 @@ impl Connection {
     ) -> Result<Vec<PgRow>, sqlx::Error> {
         self.backend.is_busy = true;
         let rows = match kind {
-            ConnectionKind::Direct => {
-                let mut query = sqlx::query(AssertSqlSafe(statement.sql.clone()));
-                for value in values {
-                    query = match value {
-                        Value::Text(text) => query.bind(text),
-                        Value::Number(number) => query.bind(number),
-                        Value::Texts(texts) => query.bind(texts),
-                        Value::Numbers(numbers) => query.bind(numbers),
-                    };
-                }
-                query.fetch_all(&mut *self.client).await
-            }
+            ConnectionKind::Direct => self.client.send(statement.sql.clone(), Some(values)).await,
             ConnectionKind::Pooled => {
                 // One message is one transaction, and one transaction is on one server connection.
                 // The settings are local to it.
                 let text = format!("{}; {}", self.backend.preamble, statement.inlined(values));
-                sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(&mut *self.client).await
+                self.client.send(text.into(), None).await
             }
         };
         self.backend.is_busy = false;

@@ -24,11 +24,17 @@ struct Known {
     abandoned: Vec<String>,
     /// Set once a connection could write. From then on, a read-only role means a switchover.
     was_writable: bool,
+    was_reached: bool,
 }
 
 impl CurrentPrimary {
     pub(crate) fn host(&self) -> usize {
         locked(&self.0).host
+    }
+
+    /// Returns true if the store has logged in before.
+    pub(crate) fn was_reached(&self) -> bool {
+        locked(&self.0).was_reached
     }
 
     pub(crate) fn was_writable(&self) -> bool {
@@ -38,7 +44,7 @@ impl CurrentPrimary {
     /// Records a new connection's server, and returns the backends that it should terminate.
     pub(crate) fn reached(&self, host: usize, state: ServerState) -> Vec<String> {
         let mut known = locked(&self.0);
-        (known.host, known.started) = (host, Some(state.started));
+        (known.host, known.started, known.was_reached) = (host, Some(state.started), true);
         known.was_writable |= !state.is_read_only;
         std::mem::take(&mut known.abandoned)
     }

@@ -12,8 +12,9 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection, Row as _};
 use tokio::time::timeout;
 
 use crate::client::connect::{MARK_SETTING, check_server, direct_settings};
-use crate::client::connection::{Connection, ConnectionKind, RawConnection};
+use crate::client::connection::{Connection, ConnectionKind};
 use crate::client::failover::CurrentPrimary;
+use crate::client::socket::{RawConnection, Socket};
 use crate::client::tls::Endpoint;
 use crate::config::PostgresConfig;
 use crate::error;
@@ -65,7 +66,7 @@ pub(super) async fn lend(
                 .map_err(failure)?;
         }
         let endpoint = Endpoint::of_pool(options(lender));
-        let mut connection = check_server(config, client, endpoint, &lender.server, kind, &mark).await?;
+        let mut connection = check_server(config, Socket::Plain(client), endpoint, &lender.server, kind, &mark).await?;
         connection.register(primary, 0).await?;
         Ok(connection)
     };

@@ -1,4 +1,4 @@
-//! [`Pool`]: the connections of one runtime to the primary, and statements over them.
+//! [`Pool`]: the connections to the primary, and statements over them.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::config::PostgresConfig;
 use crate::error::{self, StepError};
 use crate::layout::statement::{Statement, Value};
 
-/// Connections of one runtime to the primary.
+/// Connections to the primary.
 pub(crate) type Pool = ConnectionPool<PrimaryConnector>;
 
 /// One connection of a [`Pool`], for the statements of one caller.
@@ -46,10 +46,12 @@ impl Connector for PrimaryConnector {
     type Connection = Connection;
 
     async fn connect(&self) -> Result<Connection> {
-        match &self.lender {
+        let is_reconnect = self.primary.was_reached();
+        let connected = match &self.lender {
             Some(lender) => lender::lend(lender, &self.config, self.kind, &self.primary).await,
             None => connect::connect(&self.config, self.kind, &self.primary).await,
-        }
+        };
+        if is_reconnect { connected.map_err(lock_sql::reconnect_error) } else { connected }
     }
 
     async fn is_alive(&self, connection: &mut Connection) -> bool {

@@ -7,23 +7,25 @@ use std::time::Duration;
 use lock_core::kit::locked;
 use lock_core::runtime::background;
 use lock_core::{Effect, Error, Result};
-use sqlx::AssertSqlSafe;
 use sqlx::postgres::{PgListener, PgPoolOptions};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::client::Client;
-use crate::client::connection::{SEARCH_PATH, set_local};
+use crate::client::connect::check_server;
+use crate::client::connection::{ConnectionKind, SEARCH_PATH, set_local};
 use crate::client::failover::PrimaryCheck;
-use crate::client::pool::Pool;
+use crate::client::pool::{Pool, take_primary};
+use crate::client::socket::{SharedListener, Socket};
 use crate::error;
 use crate::layout::queue::{DEPARTURE_MARK, END_MARK};
 use crate::layout::statement::{Statement, Value};
 
-/// The one connection on which this process receives notifications of releases, and its
-/// subscribers. It is opened for the first waiter, in the background, and again after it broke; it
-/// is closed when nobody has waited for a while.
+/// The one connection on which this process receives notifications of releases, and its subscribers.
+///
+/// It is opened for the first waiter, and again after it broke. It then replaces a connection of the store's pool, so
+/// that waiting takes no further connection. Beside a borrowed pool, it closes when nobody has waited for a while.
 pub(crate) struct Wakeups {
     client: Arc<Client>,
     subscribers: Arc<Subscribers>,
@@ -40,13 +42,18 @@ struct Listener {
 enum ListenerState {
     Connecting,
     Listening,
-    /// The connection broke or was closed, or could not be opened for this reason.
-    Ended(Option<Error>),
+    /// The connection broke or was closed.
+    Ended,
+    /// The connection could not be opened at that time.
+    Failed(Error, Instant),
 }
 
 /// Interval of the checks of a silent connection while somebody waits: a connection that is dead
 /// looks like one that has nothing to report.
-const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How long waiters poll after a listening connection was refused, before the next attempt.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The subscriptions by lock name.
 #[derive(Default)]
@@ -155,7 +162,7 @@ impl Wakeups {
     pub(crate) async fn ensure_listening(&self) -> Result<()> {
         let mut state = self.state()?;
         match state.wait_for(|state| !matches!(state, ListenerState::Connecting)).await.as_deref() {
-            Ok(ListenerState::Ended(Some(error))) => Err(error.clone()),
+            Ok(ListenerState::Failed(error, _)) => Err(error.clone()),
             // If it ended just now, this subscription was notified.
             Ok(_) => Ok(()),
             Err(_) => Err(error::runtime_ended()),
@@ -166,8 +173,11 @@ impl Wakeups {
     fn state(&self) -> Result<watch::Receiver<ListenerState>> {
         let mut listener = locked(&self.listener);
         if let Some(listener) = &*listener
-            && !matches!(*listener.state.borrow(), ListenerState::Ended(_))
-            && !listener.task.is_finished()
+            && match &*listener.state.borrow() {
+                ListenerState::Connecting | ListenerState::Listening => !listener.task.is_finished(),
+                ListenerState::Ended => false,
+                ListenerState::Failed(_, at) => at.elapsed() < REOPEN_INTERVAL,
+            }
         {
             return Ok(listener.state.clone());
         }
@@ -179,74 +189,89 @@ impl Wakeups {
     }
 }
 
-/// Listens for releases and notifies subscribers, until the connection breaks or nobody has waited
-/// for long.
+/// Listens for releases and notifies subscribers, until the connection ends.
 async fn listen(client: Arc<Client>, subscribers: Arc<Subscribers>, state: watch::Sender<ListenerState>) {
-    let channel = client.config().table.channel();
-    match open_listener(&client, &channel).await {
-        Ok((mut listener, mut check)) => {
+    let (channel, limit) = (client.config().table.channel(), client.config().connect_timeout * 2);
+    let late = || Error::no_answer(format_args!("{}: {ACTION}", client.config().location()), limit, Effect::None);
+    match timeout(limit, open_listener(&client, &channel, &subscribers)).await.unwrap_or_else(|_| Err(late())) {
+        Ok((listener, mut check)) => {
             // Listening again changes nothing, and keeps the connection recognisable in `pg_stat_activity`.
             check.sql = format!("listen {channel}; {}; {}", set_local(SEARCH_PATH), check.sql).into();
             state.send_replace(ListenerState::Listening);
-            forward(&mut listener, check, client.config().response_timeout, &subscribers).await;
+            forward(&client, &listener, check, &subscribers).await;
+            listener.close();
             // In this order: whoever subscribes later listens anew, and whoever subscribed before
             // is notified.
-            state.send_replace(ListenerState::Ended(None));
+            state.send_replace(ListenerState::Ended);
             subscribers.notify_all();
         }
-        Err(error) => drop(state.send_replace(ListenerState::Ended(Some(error)))),
+        Err(error) => drop(state.send_replace(ListenerState::Failed(error, Instant::now()))),
     }
 }
 
 /// Passes notifications on to the subscribers, while the server is the primary.
-async fn forward(listener: &mut PgListener, mut check: PrimaryCheck, limit: Duration, subscribers: &Subscribers) {
+async fn forward(client: &Client, listener: &SharedListener, mut check: PrimaryCheck, subscribers: &Subscribers) {
     let mut last_needed = Instant::now();
     while check.is_current() {
-        match timeout(LIVENESS_CHECK_INTERVAL, listener.try_recv()).await {
-            Ok(Ok(Some(notification))) => subscribers.notify(notification.payload()),
-            // `None`: the connection broke, and notifications were lost meanwhile.
-            Ok(_) => return,
+        match timeout(LIVENESS_CHECK_INTERVAL, listener.receive()).await {
+            Ok(true) => {}
+            Ok(false) => return,
             Err(_) if !subscribers.is_empty() => {
-                let state = sqlx::raw_sql(AssertSqlSafe(check.sql.clone())).fetch_one(&mut *listener);
-                if !matches!(timeout(limit, state).await.map(|row| check.update(&row?)), Ok(Ok(true))) {
+                let rows = timeout(client.config().response_timeout, listener.send(check.sql.clone(), None)).await;
+                let row = rows.ok().and_then(|rows| rows.ok()?.pop());
+                if !row.is_some_and(|row| matches!(check.update(&row), Ok(true))) {
                     return;
                 }
                 last_needed = Instant::now();
             }
-            Err(_) if last_needed.elapsed() > Pool::IDLE_TIMEOUT => return,
+            Err(_) if client.is_borrowed() && last_needed.elapsed() > Pool::IDLE_TIMEOUT => return,
             Err(_) => {}
         }
     }
 }
 
-/// A connection to the primary that listens on a channel, and does not reconnect by itself.
-async fn open_listener(client: &Client, channel: &str) -> Result<(PgListener, PrimaryCheck)> {
-    const ACTION: &str = "listening for releases";
-    let (server, limit) = (client.config().location(), client.config().connect_timeout);
-    let opening = async {
-        // Those of a connection to the primary, which may be another server now.
-        let (endpoint, check) = client.endpoint().await?;
-        // The client listens only on a connection of a pool.
-        let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
-        let listening = async {
-            let pool = endpoint.open(|options| pool.test_before_acquire(false).connect_with(options)).await?;
-            let mut listener = PgListener::connect_with(&pool).await?;
-            listener.eager_reconnect(false);
-            listener.listen(channel).await?;
-            Ok(listener)
-        };
-        let mut listener = listening.await.map_err(|failed| error::classify_connect(&server, &failed))?;
-        // Something between us and the server may accept `listen` and pass nothing on: only a
-        // notification proves it.
-        let hello = Statement::new(ACTION, "select pg_notify($1, '')");
-        client.run(&hello, &[Value::text(channel)]).await?;
-        match listener.try_recv().await {
-            Ok(Some(_)) => Ok((listener, check)),
-            _ => Err(Error::no_answer(format_args!("{server}: {ACTION}"), limit, Effect::None)),
-        }
+const ACTION: &str = "listening for releases";
+
+/// Opens a listening connection to the primary. The connection that it replaces stays open until it works.
+async fn open_listener(
+    client: &Client,
+    channel: &str,
+    subscribers: &Arc<Subscribers>,
+) -> Result<(Arc<SharedListener>, PrimaryCheck)> {
+    let (config, connector) = (client.config(), client.pool.connector());
+    let mut pooled = client.pool.acquire().await?;
+    let (model, _) = take_primary(&mut pooled).await?;
+    let (mut endpoint, check) = (model.endpoint.clone(), model.backend.check.clone());
+    let (server, mark) = (model.server.clone(), model.mark.clone());
+    pooled.put_back(model);
+    drop(pooled);
+    endpoint.options = connector.with_current_login(endpoint.options).await?;
+    // The client listens only on a connection of a pool.
+    let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
+    let pool = pool.test_before_acquire(false).acquire_timeout(config.connect_timeout);
+    let listening = async {
+        let mut listener =
+            PgListener::connect_with(&endpoint.open(|options| pool.connect_with(options)).await?).await?;
+        listener.eager_reconnect(false);
+        listener.listen(channel).await?;
+        Ok(listener)
     };
-    let late = || Error::no_answer(format_args!("{server}: {ACTION}"), limit * 2, Effect::None);
-    timeout(limit * 2, opening).await.unwrap_or_else(|_| Err(late()))
+    let mut listener = listening.await.map_err(|failed| error::classify_connect(&server, &failed))?;
+    // Something between us and the server may accept `listen` and pass nothing on: only a
+    // notification proves it.
+    client.run(&Statement::new(ACTION, "select pg_notify($1, '')"), &[Value::text(channel)]).await?;
+    if !matches!(listener.try_recv().await, Ok(Some(_))) {
+        return Err(Error::no_answer(format_args!("{server}: {ACTION}"), config.connect_timeout, Effect::None));
+    }
+    let subscribers = subscribers.clone();
+    let listener = Arc::new(SharedListener::new(listener, move |payload| subscribers.notify(payload)));
+    if !client.is_borrowed() {
+        let socket = Socket::Listening(listener.clone());
+        let mut connection = check_server(config, socket, endpoint, &server, ConnectionKind::Direct, &mark).await?;
+        connection.register(&check.primary, check.primary.host()).await?;
+        client.pool.acquire().await?.put_back(connection);
+    }
+    Ok((listener, check))
 }
 
 impl Subscription {

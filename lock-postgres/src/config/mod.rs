@@ -54,9 +54,9 @@ pub struct PostgresConfig {
     /// Declares whether a commit survives a power loss, for a service whose storage does not depend on
     /// `fsync`. `None` reads the server's settings.
     pub durable: Option<bool>,
-    /// The maximum number of connections per runtime, by default
-    /// [`DEFAULT_CONNECTIONS`](PostgresConfig::DEFAULT_CONNECTIONS). Renewals run on a dedicated runtime, so
-    /// a program with one runtime uses twice as many. The process's waiters share one more.
+    /// The maximum number of connections, by default
+    /// [`DEFAULT_CONNECTIONS`](PostgresConfig::DEFAULT_CONNECTIONS). A renewal that finds them all in use opens
+    /// one more.
     pub connections: usize,
     /// Time limit for connecting, by default
     /// [`DEFAULT_CONNECT_TIMEOUT`](PostgresConfig::DEFAULT_CONNECT_TIMEOUT).

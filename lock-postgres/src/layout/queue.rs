@@ -36,6 +36,10 @@ pub(crate) use notify_end;
 
 const NOTIFY_DEPARTURE: &str = "pg_notify({channel}, chr(3) || z.name || chr(3) || z.holder)";
 
+/// True if an operator has evicted the waiter `{holder}` from the queue of `$1`.
+const IS_EVICTED: &str =
+    "((select true from {q} z where z.name = chr(4) || $1 and z.holder = {holder} limit 1) is not null)";
+
 const WAITERS: &str = "select z.holder as waiter, z.info as waiter_info,
         (date_part('epoch', clock_timestamp() - z.since) * 1000000)::bigint as waited
     from {q} z where z.name = $1 and z.expires_at > clock_timestamp() order by z.place, z.holder";
@@ -58,6 +62,7 @@ const STANDING: &str = concat!(
      select ",
     row_columns!(),
     ", l.holders, l.least_held, l.own::int::bigint as own, l.is_share, n.*, f.*,
+         {is_evicted}::int::bigint as evicted,
          (select holder from a order by least(most, $3) = 4294967295, place desc, holder desc limit 1) as predecessor
      from {m} m
      cross join (
@@ -71,11 +76,28 @@ const FIND_PLACE: &str =
     "select coalesce(max(place), 9223372036854775807) as place from {q} where name = $1 and holder = $2";
 
 const TAKE_PLACE: &str = "insert into {q} (name, holder, place, most, since, expires_at, info)
-    values ($1, $2, (select coalesce(max(place), 0) + 1 from {q} where name = $1), $3, clock_timestamp(),
-        clock_timestamp() + $5 * interval '1 microsecond', $4)
+    select $1, $2, (select coalesce(max(place), 0) + 1 from {q} where name = $1), $3, clock_timestamp(),
+        clock_timestamp() + $5 * interval '1 microsecond', $4
+    where not {is_evicted}
     on conflict (name, holder) do update set expires_at = excluded.expires_at returning place";
 
-const LEAVE: &str = "delete from {q} z where z.name = $1 and z.holder = $2 returning {notify}";
+/// It finds each row by its key, so a long transaction's dead versions of the other entries do not slow it down.
+const EXTEND: &str = "update {q} set expires_at = clock_timestamp() + $3 * interval '1 microsecond'
+    where name = $1 and holder = $2 and not {is_evicted}
+        and exists (select from {q} p where p.name = $1 and p.holder = $4 and p.expires_at > clock_timestamp())
+        and (exists (select from {t} l where l.name = $1 and l.holder = $5)
+            or exists (select from {s} h where h.name = $1 and h.holder = $5))
+    returning true as changed";
+
+const LEAVE: &str = "delete from {q} z where z.name in ($1, chr(4) || $1) and z.holder = $2 returning {notify}";
+
+const EVICT: &str = "with d as (
+        delete from {q} z where z.name = $1 and z.holder = $2 and z.expires_at > clock_timestamp()
+        returning z.*, {notify}),
+    i as (
+        insert into {q} (name, holder, place, most, since, expires_at)
+        select chr(4) || name, holder, place, most, since, clock_timestamp() from d on conflict do nothing)
+    select exists (select from d) as changed";
 
 const PRUNE: &str = "delete from {q} where (name, holder) in (
     select name, holder from {q} where expires_at < clock_timestamp() - $1 * interval '1 microsecond'
@@ -92,14 +114,19 @@ const DEQUEUE: &str = ",
             for update skip locked)))";
 
 pub(crate) fn statements(table: &Table) -> QueueStatements<Statement> {
-    let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
+    let make = |action, sql: &str| {
+        let sql = sql.replace("{is_evicted}", &IS_EVICTED.replace("{holder}", "$2"));
+        Statement::new(action, table.with_names(&sql.replace("{notify}", NOTIFY_DEPARTURE)))
+    };
     let standing = STANDING.replace("{waiters}", WAITERS).replace("{max_ahead}", &MAX_AHEAD.to_string());
     let look = || make("waiting for a lock", &standing.replace("{place}", FIND_PLACE));
     QueueStatements {
         look: look(),
         look_ahead: look(),
         enter: make("entering the queue", &standing.replace("{place}", TAKE_PLACE)),
-        leave: make("leaving the queue", &LEAVE.replace("{notify}", NOTIFY_DEPARTURE)),
+        extend: make("waiting for a lock", EXTEND),
+        leave: make("leaving the queue", LEAVE),
+        evict: make("evicting a waiter", EVICT),
         waiters: make("listing waiters", WAITERS),
         prune: make("removing old rows", PRUNE),
     }
@@ -107,8 +134,8 @@ pub(crate) fn statements(table: &Table) -> QueueStatements<Statement> {
 
 /// Fills in the queue's part of a statement that grants the lock `name` to the holders that `served` selects.
 ///
-/// `{is_reserved}` is true if waiters keep the claim out, `{is_awaited}` if the release must be announced to the next
-/// waiter, and `{dequeue}` follows the last common table expression.
+/// `{is_reserved}` is true if waiters or an eviction keep the claim out, `{is_awaited}` if the release must be
+/// announced to the next waiter, and `{dequeue}` follows the last common table expression.
 ///
 /// Every notification wakes all listening backends. So the grant of an exclusive lease sends none, and leaves that to
 /// the release. The exception is a lease that can expire before the successor next extends its entry.
@@ -117,10 +144,11 @@ pub(crate) fn for_turn(sql: &str, turn: Turn, name: &str, served: &str, is_exclu
     let has_entry = format!(
         "((select true from {{q}} z where z.name = {name} and z.expires_at > clock_timestamp() limit 1) is not null)"
     );
+    let is_evicted = IS_EVICTED.replace("{holder}", if is_exclusive { "$2" } else { "any ($2)" });
     let (is_reserved, is_awaited, dequeue) = match turn {
         Turn::Unqueued => ("false", "false", ""),
         Turn::Newcomer => (&*has_entry, "false", ""),
-        Turn::Admitted => ("false", "true", DEQUEUE),
+        Turn::Admitted => (&*is_evicted, "true", DEQUEUE),
     };
     let tells_successor = match is_exclusive {
         true => format!("$3 < {}", (Contention::ENTRY_TTL / 2).as_micros()),

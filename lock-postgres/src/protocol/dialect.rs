@@ -1,24 +1,29 @@
 //! PostgreSQL as a [`Dialect`].
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use lock_core::kit::sql::Home;
-use lock_core::runtime::PerRuntime;
-use lock_core::{Attempt, Claim, Contention, Error, HeldBy, Lease, LockName, Realm, Result, Share, Space};
-use lock_sql::{CommonStatements, Description, Dialect, Entry, Pruner, Queue, Round};
+use lock_core::kit::locked;
+use lock_core::kit::sql::{Home, row_name_of};
+use lock_core::{Claim, Contention, Error, HeldBy, Lease, LockName, Realm, Result, Share, Space};
+use lock_sql::{
+    Answer, CommonStatements, Description, Dialect, Entry, Leases, Obstacle, Pruner, Queue, Request, Round, Turn,
+    Usage, Waits, attachment,
+};
 use sqlx::postgres::PgRow;
 use tokio::sync::Semaphore;
 
 use crate::client::Client;
+use crate::client::batch::Batches;
+use crate::client::connection::ConnectionKind;
 use crate::client::reply::Reply;
-use crate::client::watch::Wakeups;
-use crate::layout::queue;
+use crate::client::watch::{Subscription, Wakeups};
+use crate::layout::queue::{self, DEPARTURE_MARK};
 use crate::layout::record::Row;
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::Statements;
 use crate::protocol::outcome::RowDecoder;
-use crate::protocol::{Context, acquire, convert, hand_over, publish, release, renew, wait};
+use crate::protocol::{Context, acquire, convert, publish, release, renew, wait};
 
 /// A batch of new names takes three round trips until its release. At this size, one connection serves 4,000 callers
 /// from 20 ms away well within the call timeout.
@@ -37,16 +42,20 @@ pub(crate) fn context(
     let share_slots = config.connections.div_ceil(2);
     Arc::new_cyclic(|cx| Context {
         statements: Statements::new(&config.table, shares_error.is_none()),
-        queue: has_queue.then(|| Queue::new(queue::statements(&config.table), decoder.notifies, config.poll_interval)),
+        queue: Queue::new(queue::statements(&config.table), has_queue, config.poll_interval),
         decoder,
         shares_error,
         pruner: Pruner::new::<Context>(config.prune_after),
         wakeups: Wakeups::new(&client),
-        requests: client.batches(MAX_BATCH_CLAIMS, cx, acquire::lock::execute),
-        share_requests: client.batches(MAX_BATCH_SHARES, cx, acquire::shared::execute),
-        share_slots: PerRuntime::new(move || Semaphore::new(share_slots)),
-        releases: client.batches(MAX_BATCH_CLAIMS, cx, |cx, batch| release::execute(cx, Home::Name, batch)),
-        share_releases: client.batches(MAX_BATCH_SHARES, cx, |cx, batch| release::execute(cx, Home::Share, batch)),
+        requests: Batches::new(MAX_BATCH_CLAIMS, config.connections, cx, acquire::lock::execute),
+        share_requests: Batches::new(MAX_BATCH_SHARES, config.connections, cx, acquire::shared::execute),
+        share_slots: Semaphore::new(share_slots),
+        releases: Batches::new(MAX_BATCH_CLAIMS, config.connections, cx, |cx, batch| {
+            release::execute(cx, Home::Name, batch)
+        }),
+        share_releases: Batches::new(MAX_BATCH_SHARES, config.connections, cx, |cx, batch| {
+            release::execute(cx, Home::Share, batch)
+        }),
         client: client.clone(),
     })
 }
@@ -58,6 +67,8 @@ impl Dialect for Context {
     type Statement = Statement;
     type Value = Value;
     type Reply = Reply;
+    /// The subscription to the departures from the claim's queue.
+    type Attachment = Mutex<Option<Subscription>>;
 
     fn statements(&self) -> &CommonStatements<Statement> {
         &self.statements.common
@@ -86,29 +97,26 @@ impl Dialect for Context {
         self.shares_error.as_ref()
     }
 
-    fn queue(&self) -> Option<&Queue<Statement>> {
-        self.queue.as_ref()
+    fn queue(&self) -> &Queue<Statement> {
+        &self.queue
     }
 
-    fn watch_departures(&self, claim: &Claim) {
-        wait::watch_departures(self, claim);
+    fn usage(&self) -> &Usage {
+        &self.client.usage
     }
+}
 
-    async fn departure(&self, claim: &Claim, holder: &str) -> Result<bool> {
-        wait::departure(self, claim, holder).await
-    }
-
+impl Leases for Context {
     fn max_requests(claim: &Claim) -> u64 {
         // Whoever has locked a lock's row is about to be granted it, but concurrent shares are no obstacle.
         if claim.share().is_exclusive() { 6 } else { 24 }
     }
 
-    async fn request(&self, claim: &Claim, is_last: bool) -> Result<Option<Attempt>> {
-        acquire::request(self, claim, is_last).await
-    }
-
-    async fn wait(&self, claim: &Claim, held: &Contention) -> Result<()> {
-        wait::wait(self, claim, held).await
+    async fn request(&self, request: Request<'_>) -> Result<Answer> {
+        if request.turn == Turn::Admitted {
+            drop(take_departures(request.claim));
+        }
+        acquire::request(self, request).await
     }
 
     async fn renew<'a>(&self, round: &mut Round<'a>, entries: &[Entry<'a>]) -> Result<()> {
@@ -131,15 +139,50 @@ impl Dialect for Context {
         Ok(())
     }
 
-    async fn hand_over(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
-        hand_over::pass(self, from, to).await
-    }
-
     async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
         convert::convert(self, claim, token, to).await
+    }
+}
+
+impl Waits for Context {
+    async fn listen(&self) -> bool {
+        wait::listen(self).await
+    }
+
+    /// Subscribes before the claim reads the queue, because it does not know its predecessor until afterwards.
+    fn watch_departures(&self, claim: &Claim) {
+        let subscription = self.wakeups.subscribe(&format!("{DEPARTURE_MARK}{}", row_name_of(claim)));
+        *locked(attachment::<Context>(claim)) = self.wakeups.is_listening().then_some(subscription);
+    }
+
+    async fn departure(&self, claim: &Claim, holder: &str) -> Result<bool> {
+        // Without a subscription, the departure may have been missed, so the claim has to read the queue again.
+        let Some(subscription) = take_departures(claim) else { return Ok(false) };
+        Ok(subscription.recv_from(holder).await)
+    }
+
+    async fn wait(&self, claim: &Claim, held: &Contention, obstacle: Obstacle) -> Result<()> {
+        drop(take_departures(claim));
+        wait::wait(self, claim, held, obstacle, || lock_sql::inspect(self, claim.name(), claim.share().space())).await
+    }
+
+    async fn disconnect_if_crowded(&self) -> Result<bool> {
+        if self.client.is_borrowed() || self.client.kind() == ConnectionKind::Pooled {
+            return Ok(false);
+        }
+        let reply = self.client.run(&self.statements.is_crowded, &[]).await?;
+        let is_crowded = reply.get(reply.first()?, "crowded")?;
+        if is_crowded {
+            self.client.pool.close_idle();
+        }
+        Ok(is_crowded)
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
         publish::changed(self, name, seen, lock_sql::inspect(self, name, Space::Locks)).await
     }
+}
+
+fn take_departures(claim: &Claim) -> Option<Subscription> {
+    locked(attachment::<Context>(claim)).take()
 }

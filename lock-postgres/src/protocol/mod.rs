@@ -7,7 +7,6 @@
 pub(crate) mod acquire;
 pub(crate) mod convert;
 pub(crate) mod dialect;
-pub(crate) mod hand_over;
 pub(crate) mod outcome;
 pub(crate) mod prune;
 pub(crate) mod publish;
@@ -19,12 +18,12 @@ pub(crate) mod wait;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::runtime::PerRuntime;
-use lock_core::{Attempt, Claim, Error};
-use lock_sql::{Batches, Pruner, Queue};
+use lock_core::{Claim, Error};
+use lock_sql::{Answer, Pruner, Queue, Turn};
 use tokio::sync::Semaphore;
 
 use crate::client::Client;
+use crate::client::batch::Batches;
 use crate::client::watch::Wakeups;
 use crate::layout::statement::Statement;
 use crate::layout::statements::Statements;
@@ -37,17 +36,16 @@ pub(crate) struct Context {
     pub(crate) decoder: RowDecoder,
     /// Why the shares table cannot be used.
     shares_error: Option<Error>,
-    queue: Option<Queue<Statement>>,
+    queue: Queue<Statement>,
     pruner: Pruner,
     wakeups: Wakeups,
-    /// The reply `None` means that another transaction is changing the name.
-    requests: Batches<Claim, Option<Attempt>>,
-    share_requests: Batches<Claim, Option<Attempt>>,
+    requests: Arc<Batches<(Claim, Turn), Answer>>,
+    share_requests: Arc<Batches<(Claim, Turn), Answer>>,
     /// Limits share requests to half of the connections, which leaves the rest for other operations.
-    share_slots: PerRuntime<Semaphore>,
+    share_slots: Semaphore,
     /// Each claim comes with the time for which its name stays blocked. The reply is whether it was held.
-    releases: Batches<(Claim, Duration), bool>,
-    share_releases: Batches<(Claim, Duration), bool>,
+    releases: Arc<Batches<(Claim, Duration), bool>>,
+    share_releases: Arc<Batches<(Claim, Duration), bool>>,
 }
 
 /// The pauses between attempts to change a locked row, one second in total. Waiting in the server would block the

@@ -6,7 +6,6 @@ use std::time::Duration;
 use lock_core::kit::PendingOp;
 use lock_core::kit::sql::Home;
 use lock_core::{Claim, Holder, Result};
-use lock_sql::acquire_for;
 use tokio::time::sleep;
 
 use crate::client::pool::{PooledConnection, RunStatement as _};
@@ -22,9 +21,17 @@ type Release = PendingOp<(Claim, Duration), bool>;
 /// Other statements lock a share's row only for a moment, so its pauses are 1 ms up to this.
 const MAX_SHARE_PAUSE_MS: u64 = 9;
 
+/// A crash can undo the release of a lease with up to this TTL, which then blocks its name until it expires.
+const MAX_UNSYNCED_TTL: Duration = Duration::from_secs(60);
+
+/// Returns true if the release need not wait for the disk. A grant that was not seen may still be committing.
+fn may_skip_sync(claim: &Claim) -> bool {
+    claim.ttl() <= MAX_UNSYNCED_TTL && !claim.is_fixed() && claim.token().is_some() && !claim.is_in_doubt()
+}
+
 /// Releases leases in one table. Those whose rows are locked follow in a task.
 pub(super) async fn execute(cx: Arc<Context>, home: Home, batch: Vec<Release>) {
-    let Some((mut connection, releases)) = acquire_for(&cx.client.pools, batch).await else { return };
+    let Some((mut connection, releases)) = cx.client.pool.acquire_for(batch).await else { return };
     // Only the statement for a single lock waits for a locked row.
     let is_single = home == Home::Name && releases.len() == 1;
     let rest = release(&cx, &mut connection, home, is_single, releases).await;
@@ -41,7 +48,7 @@ async fn retry(cx: Arc<Context>, home: Home, mut rest: Vec<Release>) {
     };
     for pause in pauses {
         sleep(pause).await;
-        let Some((mut connection, releases)) = acquire_for(&cx.client.pools, rest).await else { return };
+        let Some((mut connection, releases)) = cx.client.pool.acquire_for(rest).await else { return };
         rest = release(&cx, &mut connection, home, false, releases).await;
         if rest.is_empty() {
             return;
@@ -82,16 +89,18 @@ fn prepare<'s>(
     is_single: bool,
     releases: &[Release],
 ) -> (&'s Statement, Vec<Value>) {
+    let skips_sync = releases.iter().all(|pending| may_skip_sync(&pending.op.0));
+    let release = if skips_sync { &statements.release_unsynced } else { &statements.release };
     if is_single {
         let (claim, _) = &releases[0].op;
         let values = vec![Value::text(claim.name()), claim.holder().into(), Value::Number(token_limit(claim))];
-        return (&statements.release.single, values);
+        return (&release.single, values);
     }
     let claims = releases.iter().map(|pending| &pending.op.0);
     let [names, holders] = lease_keys(claims.clone());
     let tokens = Value::Numbers(claims.map(token_limit).collect());
     if home == Home::Name {
-        return (&statements.release.batch, vec![names, holders, tokens]);
+        return (&release.batch, vec![names, holders, tokens]);
     }
     let lingers = releases.iter().map(|pending| if pending.op.1.is_zero() { 0 } else { to_micros(pending.op.1) });
     let placeholders = Value::Texts(releases.iter().map(|_| Holder::fresh().to_string()).collect());

@@ -42,9 +42,9 @@ async fn no_step_counts_whose_wait_for_the_standby_was_cancelled() {
     );
     for url in [server.url(), as_app(&server.url())] {
         let claim = |text: &str| Claim::new(name(&format!("{text} {url}")), LONG);
-        let (held, passed, broken) = (claim("held"), claim("passed"), claim("broken"));
+        let (held, broken) = (claim("held"), claim("broken"));
         let before = open(&url).await;
-        for claim in [&held, &passed, &broken] {
+        for claim in [&held, &broken] {
             grant(&*before, claim).await;
         }
         let seen = before.inspect(broken.name(), Space::Locks).await.unwrap().remove(0);
@@ -59,8 +59,6 @@ async fn no_step_counts_whose_wait_for_the_standby_was_cancelled() {
         assert_unknown("a share", cancelled(&server, all, store.request(&claim("read").with_share(Share::Read))).await);
         let batch = RenewalBatch::new(&Clock::system(), [held.clone()]);
         assert_unknown("a renewal", cancelled(&server, all, store.renew(&batch)).await);
-        let next = claim("passed");
-        assert_unknown("a handover", cancelled(&server, all, store.hand_over().unwrap().pass(&passed, &next)).await);
         let evict = store.break_lock(broken.name(), &seen, BreakMode::Now);
         assert_unknown("a break", cancelled(&server, all, evict).await);
         assert_unknown("a release", cancelled(&server, all, store.release(&held, LONG)).await);

@@ -72,7 +72,7 @@ fn start_child(url: &str, done: &mpsc::UnboundedSender<()>) -> Process {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn eleven_busy_processes_use_three_connections_each() {
+async fn eleven_busy_processes_use_three_connections_each_at_most() {
     if let Ok(url) = std::env::var(CHILD) {
         take_locks(&url).await;
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Claim, ErrorKind, LockStore, Space, WaitStyle};
+use lock_core::{Attempt, Claim, ErrorKind, LockStore, Space, WaitStyle};
 use lock_testkit::PgBouncer;
 
 use crate::fixture::{LONG, Table, codes, grant, init, locks, name, open, open_any, shared_server, warnings};
@@ -68,4 +68,18 @@ async fn advisory_locks_are_refused() {
         assert!(error.to_string().contains("pooler"), "{error}");
     }
     open_any(&format!("{}{keys}", server.url())).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn first_waiter_polls_without_requests_until_the_release() {
+    let table = Table::new().await;
+    let pooler = PgBouncer::start(&table.server);
+    let store = open(&format!("{}?table={}&poll_interval=10ms", pooler.url(), table.name)).await;
+    let (holder, waiter) = (Claim::new(name("job"), LONG), Claim::queueing(name("job"), LONG));
+    grant(&*store, &holder).await;
+    let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("a held lock was granted") };
+    let mut waiting = store.wait(&waiter, &held);
+    assert!(tokio::time::timeout(Duration::from_millis(500), &mut waiting).await.is_err(), "the lock is still held");
+    store.release(&holder, Duration::ZERO).await.unwrap();
+    waiting.await.unwrap();
 }

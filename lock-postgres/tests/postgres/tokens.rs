@@ -39,9 +39,6 @@ async fn a_late_release_or_handover_leaves_a_newer_lease_of_its_holder_alone() {
         releases.spawn(async move { store.release(&claim, linger).await.unwrap() });
     }
     assert!(releases.join_all().await.iter().all(|outcome| *outcome == ReleaseOutcome::NotHeld));
-    let plain = &leases[0].1;
-    let next = Claim::new(plain.name().clone(), LONG);
-    assert!(store.hand_over().unwrap().pass(plain, &next).await.unwrap().is_none());
     for (token, claim, linger) in leases {
         claim.set_token(Some(token));
         assert_eq!(store.release(&claim, linger).await.unwrap(), ReleaseOutcome::Held, "{claim:?}");

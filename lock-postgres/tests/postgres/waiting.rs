@@ -19,16 +19,12 @@ async fn a_hundred_waiters_share_one_connection_and_leave_nothing_behind() {
     let table = Table::new().await;
     let holder = locks(&table.open().await).lock("job").acquire().await.unwrap();
     let others = locks(&table.open().await);
-    let elsewhere = count_connections(&table, "true");
     let waiters: Vec<_> = (0..100).map(|_| tokio::spawn(others.lock("job").acquire())).collect();
     eventually("the wish to be told", async || {
         equal(table.server.psql(&format!("select waited_for from {}", table.name)), "t")
     })
     .await;
-    let waiting = count_connections(&table, "query ilike 'listen%'");
-    assert_eq!(waiting, 1, "one connection listens");
-    // Besides it there is one more in the background; those for steps were there before.
-    assert!(count_connections(&table, "true") <= elsewhere + 2, "{} connections", count_connections(&table, "true"));
+    eventually("one connection for each store", async || equal(count_connections(&table, "true"), 2)).await;
     assert_eq!(count_connections(&table, "wait_event_type = 'Lock'"), 0, "nobody waits on the server");
     waiters.iter().for_each(|waiter| waiter.abort());
     for waiter in waiters {
@@ -39,8 +35,7 @@ async fn a_hundred_waiters_share_one_connection_and_leave_nothing_behind() {
     assert_eq!(count_connections(&table, "wait_event_type = 'Lock'"), 0);
     holder.release().await.unwrap();
     drop(others);
-    eventually("the end of their connections", async || equal(count_connections(&table, "query ilike 'listen%'"), 0))
-        .await;
+    eventually("the end of their connection", async || count_connections(&table, "true") <= 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -67,14 +62,13 @@ async fn a_waiter_whose_connection_broke_is_told_all_the_same() {
     let (here, there) = (locks(&table.open().await), locks(&table.open().await));
     let guard = here.lock("job").acquire().await.unwrap();
     let waiter = tokio::spawn(there.lock("job").acquire());
+    let registered = format!("select waited_for from {}", table.name);
     for _ in 0..3 {
-        eventually("a connection that listens", async || equal(count_connections(&table, "query ilike 'listen%'"), 1))
-            .await;
-        let end = "select pg_terminate_backend(pid) from pg_stat_activity where query ilike 'listen%' and";
-        table.server.psql(&format!("{end} application_name = 'leasehold {}'", table.name));
+        eventually("a listening waiter", async || equal(table.server.psql(&registered), "t")).await;
+        let end = "select pg_terminate_backend(pid) from pg_stat_activity where application_name =";
+        table.server.psql(&format!("{end} 'leasehold {0}'; update {0} set waited_for = false", table.name));
     }
-    eventually("a connection that listens", async || equal(count_connections(&table, "query ilike 'listen%'"), 1))
-        .await;
+    eventually("a listening waiter", async || equal(table.server.psql(&registered), "t")).await;
     guard.release().await.unwrap();
     waiter.await.unwrap().unwrap().release().await.unwrap();
 }
@@ -87,7 +81,7 @@ async fn nothing_is_told_where_nobody_waits() {
     grant(&*store, &claim).await;
     assert_eq!(table.server.psql(&format!("select waited_for from {}", table.name)), "f");
     store.release(&claim, Duration::ZERO).await.unwrap();
-    assert_eq!(count_connections(&table, "query ilike 'listen%'"), 0);
+    assert_eq!(count_connections(&table, "true"), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,17 +1,5 @@
-//! Batching, borrowed pools and replies.
-//!
-//! Both databases keep their connections in [`Pools`](lock_core::kit::sql::Pools). `sqlx::Pool` would lose these
-//! properties, each of which has a test:
-//!
-//! - Renewals overtake queued callers (`renewals_wait_for_nobody_however_many_ask`). sqlx has one queue.
-//! - At the server's connection limit, callers share the open connections
-//!   (`callers_share_what_is_open_where_the_server_takes_no_more`). In sqlx, a caller that has begun to connect does
-//!   not take a connection that becomes free.
-//! - Each new connection gets fresh credentials (`a_password_changes_while_locks_are_held_and_nothing_is_lost`) and
-//!   searches the hosts for the primary (`every_call_leaves_a_read_only_server_even_if_its_user_may_write_there`).
-//!   sqlx connects with stored options, which name one host.
+//! Replies, borrowed pools, and keeping a connection open.
 
-pub(crate) mod batch;
 pub(crate) mod lender;
 pub(crate) mod usage;
 

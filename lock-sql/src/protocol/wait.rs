@@ -87,7 +87,7 @@ async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &S
         if standing.may_be_shared && standing.admits(share) {
             standing = look(dialect, &queue.statements.look, claim).await?;
         }
-        if standing.admits(share) {
+        if standing.admits(share) || standing.is_evicted {
             return Ok(());
         }
         (ahead, is_at_front) = (standing.ahead, standing.is_at_front(share));

@@ -1,8 +1,10 @@
 //! Passwords and certificates.
 
+use std::time::Duration;
+
 use lock_conformance::steps::{grant, name};
 use lock_conformance::{Rotation, survive_rotation};
-use lock_core::{Claim, ErrorKind};
+use lock_core::{Claim, ErrorKind, ReleaseOutcome};
 use lock_testkit::Authority;
 
 use crate::fixture::{LONG, init, on_both_servers, open, registry, try_open};
@@ -14,6 +16,24 @@ async fn a_password_changes_while_locks_are_held_and_nothing_is_lost<S: Server>(
     let url = server.url().replace(&format!("{}@", S::ADMIN), "");
     let rotation = Rotation { url: &url, user: Some("app"), first, second, ttl: LONG };
     survive_rotation(&registry(), rotation, || server.change_password(second)).await;
+}
+
+async fn refused_login_is_temporary_once_the_store_has_worked<S: Server>() {
+    let server = S::start_with_password("first").await;
+    let store = open(&server.url().replace(&format!("{}@", S::ADMIN), "app:first@")).await;
+    let claim = Claim::new(name("job"), LONG);
+    grant(&*store, &claim).await;
+    server.change_password("second");
+    for _ in 0..2 {
+        let errors = [
+            store.request(&Claim::queueing(name("job"), LONG)).await.unwrap_err(),
+            store.release(&claim, Duration::ZERO).await.unwrap_err(),
+            store.run_store().unwrap().read_runs(claim.name()).await.unwrap_err(),
+        ];
+        assert!(errors.iter().all(|error| error.is_retryable()), "{errors:?}");
+    }
+    server.change_password("first");
+    assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
 async fn the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_are_not<S: Server>() {
@@ -41,6 +61,7 @@ async fn the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_a
 }
 
 on_both_servers! {
+    refused_login_is_temporary_once_the_store_has_worked,
     a_password_changes_while_locks_are_held_and_nothing_is_lost,
     the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_are_not,
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
 
 mod application;
+mod connections;
 mod faults;
 mod fence;
 mod fence_function;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::steps::{grant, name};
-use lock_core::{Attempt, Claim, LockStore, Space, WaitStyle};
+use lock_core::{Attempt, BreakMode, Claim, Contention, ErrorKind, LockStore, Severity, Share, Space, WaitStyle};
 use lock_testkit::{equal, eventually};
 use tokio::task::JoinSet;
 
@@ -12,7 +12,9 @@ use crate::fixture::{LONG, Table, init, locks, on_both_servers, open};
 use crate::server::Server;
 
 async fn queue_finding(store: &dyn LockStore) -> String {
-    store.diagnose().await.unwrap().into_iter().find(|finding| finding.code == "queue").unwrap().text
+    let finding = store.diagnose().await.unwrap().into_iter().find(|finding| finding.code == "queue").unwrap();
+    assert_eq!(finding.severity == Severity::Warning, finding.text.contains("no order"), "{finding}");
+    finding.text
 }
 
 async fn is_queued(store: &dyn LockStore, claim: &Claim) -> bool {
@@ -91,6 +93,54 @@ async fn pruning_removes_the_entries_of_dead_waiters<S: Server>() {
     assert_eq!(table.server.sql(&count), "0");
 }
 
+async fn read_only_user_sees_the_queue_or_gets_an_error<S: Server>() {
+    let table = Table::<S>::new().await;
+    let (store, job) =
+        (open(&format!("{}?table={}", table.server.url(), table.name)).await, name(Contention::LONG_ENTRY_MARKER));
+    grant(&*store, &Claim::new(job.clone(), LONG)).await;
+    assert!(is_queued(&*store, &Claim::queueing(job.clone(), LONG)).await);
+    let revoke =
+        |what| table.server.sql(&format!("revoke {what} on {0}_queue from {0}{1}", table.name, S::USER_SUFFIX));
+    revoke("insert, update, delete");
+    assert_eq!(table.open().await.waiters(&job, Space::Locks).await.unwrap().len(), 1);
+    revoke("select");
+    assert_eq!(table.open().await.waiters(&job, Space::Locks).await.unwrap_err().kind(), ErrorKind::Denied);
+}
+
+async fn evicted_waiter_is_refused_although_its_wait_saw_the_release<S: Server>() {
+    let table = Table::<S>::new().await;
+    let (store, job) = (table.open().await, name(Contention::LONG_ENTRY_MARKER));
+    for share in [Share::Lock, Share::Write, Share::Read] {
+        let (holder, waiter) = (Claim::new(job.clone(), LONG), Claim::queueing(job.clone(), LONG).with_share(share));
+        grant(&*store, &holder).await;
+        let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("a held lock was granted") };
+        store.release(&holder, Duration::ZERO).await.unwrap();
+        store.wait(&waiter, &held).await.unwrap();
+        let mut seen = store.waiters(&job, Space::Locks).await.unwrap().remove(0);
+        seen.waiting = true;
+        assert!(store.break_lock(&job, &seen, BreakMode::Now).await.unwrap().is_some());
+        assert!(store.break_lock(&job, &seen, BreakMode::Now).await.unwrap().is_none());
+        assert!(store.request(&waiter).await.unwrap_err().to_string().contains("evicted"));
+        assert!(store.waiters(&job, Space::Locks).await.unwrap().is_empty());
+        store.release(&waiter, Duration::ZERO).await.unwrap();
+        assert_eq!(table.server.sql(&format!("select count(*) from {}_queue", table.name)), "0");
+    }
+}
+
+async fn distant_waiter_refreshes_rarely_and_the_first_does_not<S: Server>() {
+    let table = Table::<S>::new().await;
+    let (store, job) = (table.open().await, name(Contention::LONG_ENTRY_MARKER));
+    grant(&*store, &Claim::new(job.clone(), LONG)).await;
+    let mut is_rare = Vec::new();
+    for _ in 0..5 {
+        let waiter = Claim::queueing(job.clone(), LONG);
+        assert!(is_queued(&*store, &waiter).await);
+        let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("a held lock was granted") };
+        is_rare.push(held.retry_after > Contention::ENTRY_TTL);
+    }
+    assert_eq!(is_rare, [false, false, false, false, true]);
+}
+
 async fn statements_per_handover_do_not_grow_with_the_waiters<S: Server>() {
     let server = S::start_counting();
     init(&server.url()).await;
@@ -117,6 +167,9 @@ async fn statements_per_handover_do_not_grow_with_the_waiters<S: Server>() {
 }
 
 on_both_servers! {
+    read_only_user_sees_the_queue_or_gets_an_error,
+    evicted_waiter_is_refused_although_its_wait_saw_the_release,
+    distant_waiter_refreshes_rarely_and_the_first_does_not,
     locks_work_without_the_table_and_init_adds_it,
     a_client_without_the_privileges_ignores_the_queue_and_is_excluded,
     a_waiter_is_served_after_its_lease_row_was_deleted,

@@ -15,25 +15,28 @@ use crate::layout::statement::Statement;
 /// the number of `@others` that have shares and their least limit, and if the claim has its own
 /// lease already, as `@whole` or `@shared`. Without a row all are 0 or null, and nothing is granted.
 const LOCK_NAME: &str = "set @taken = null, @marked = 0, @whole = 0, @shared = 0, @others = 0, @least = null,
-        @fenced = 0, @reserved = 0;
+        @fenced = 0, @reserved = 0, @ended = 0;
     start transaction;
     select state not in ('free', 'shared') and expires_at > utc_timestamp(6),
             coalesce(wanted_by <> $2 and wanted_until > utc_timestamp(6), 0),
             state = 'held' and holder = $2 and expires_at > utc_timestamp(6)
         into @taken, @marked, @whole from {t} where name = $1 for update;
     select coalesce(sum(holder <> $2), 0), min(if(holder <> $2, most, null)),
-            coalesce(sum(holder = $2 and state = 'held' and expires_at > utc_timestamp(6)), 0)
-        into @others, @least, @shared from {s} where name = $1";
+            coalesce(sum(holder = $2 and state = 'held' and expires_at > utc_timestamp(6)), 0),
+            coalesce(sum(holder <> $2 and expires_at <= utc_timestamp(6)), 0)
+        into @others, @least, @shared, @ended from {s} where name = $1";
 
 /// Returns the row of the name, that of the claim's share, and that of the share which ends first
 /// among the others. `stale` is set if the obstacle that `LOCK_NAME` saw may be gone: a missing row
-/// cannot be locked, so another client may have inserted it since, and leases and marks expire.
+/// cannot be locked, so another client may have inserted it since, leases and marks expire, and
+/// anybody may remove the `@ended` shares.
 const SHOW_NAME: &str = concat!(
     "select ",
     row_columns!(),
     ", 'name' as role, if(l.wanted_by <> $2, timestampdiff(microsecond, utc_timestamp(6), l.wanted_until), 0) as marked,
       @fenced as fenced, @reserved as reserved,
-      coalesce(@taken, 1) or coalesce(@marked and l.wanted_until <= utc_timestamp(6), 0) as stale
+      coalesce(@taken, 1) or coalesce(@marked and l.wanted_until <= utc_timestamp(6), 0) or @ended and not exists (
+          select 1 from {s} e where e.name = $1 and e.holder <> $2 and e.expires_at <= utc_timestamp(6)) as stale
       from {m} m join {t} l on l.name = $1 where m.id = 1
       union all
       select ",

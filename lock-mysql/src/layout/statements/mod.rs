@@ -6,7 +6,6 @@
 //! never later than now, so that no lease seems ended that has not. It is the server's own clock in
 //! UTC, whatever the time zone of the session is, and replicates under every format of the log.
 
-pub(crate) mod batches;
 pub(crate) mod emptied;
 mod grants;
 pub(crate) mod runs;
@@ -15,9 +14,9 @@ mod shares;
 use lock_sql::{ByTurn, CommonStatements, LeaseStatements, Turn};
 
 use self::emptied::Marks;
-use crate::layout::queue::{for_turn, is_reserved};
+use crate::layout::queue::{admit, for_turn, is_reserved};
 use crate::layout::record::row_columns;
-use crate::layout::statement::{Statement, places};
+use crate::layout::statement::Statement;
 
 /// The statements of a store.
 pub(crate) struct Statements {
@@ -31,7 +30,8 @@ pub(crate) struct Statements {
     pub(crate) grant: ByTurn<Statement>,
     pub(crate) take_over: ByTurn<Statement>,
     pub(crate) remove_ended: Statement,
-    pub(crate) hand_over: Statement,
+    pub(crate) admit: Statement,
+    pub(crate) count_connections: Statement,
     pub(crate) downgrade: Statement,
     pub(crate) upgrade: Statement,
     pub(crate) release: Statement,
@@ -60,16 +60,7 @@ const REQUEST: &str = "update {t} set
             or (state = 'free' or expires_at <= utc_timestamp(6)) and not {is_reserved} and {name_is_unfenced})
         and (select realm from {m} where id = 1) = $6";
 
-/// Gives the lock of `$7` to `$2`, unless its token is above `$8`.
-const HAND_OVER: &str = "update {t} set
-        token = last_insert_id(token + 1),
-        since = utc_timestamp(6),
-        holder = $2,
-        expires_at = timestampadd(microsecond, $3, utc_timestamp(6)),
-        info = $4,
-        value = $5
-    where name = $1 and holder = $7 and token <= $8 and state = 'held' and expires_at > utc_timestamp(6)
-        and (select realm from {m} where id = 1) = $6 and {name_is_unfenced}";
+const COUNT_CONNECTIONS: &str = "show global status like 'Threads_connected'; select @@max_connections as most";
 
 /// Succeeds only if the tables are not locked and the server can commit. A higher floor is harmless.
 const COMMIT_PROBE: &str = "start transaction;
@@ -86,8 +77,8 @@ const LOOK: &str = concat!(
     ", {is_reserved} as reserved from {m} m left join {t} l on l.name = $1 where m.id = 1"
 );
 
-/// Inserts the first rows of these `{names}`, which nobody holds; `{wanted}` selects the same ones.
-/// Their token is that of the floor, below which are those of all rows that were removed. The floor is
+/// Inserts the first row of the name `$1`, which nobody holds.
+/// Its token is that of the floor, below which are those of all rows that were removed. The floor is
 /// read under a lock that pruning waits for. If another process inserts the same row, that is as good.
 ///
 /// If the table was [`emptied`] by `TRUNCATE` or `DELETE`, the floor jumps past its lost tokens.
@@ -102,17 +93,10 @@ const INSERT_FREE: &str =
         select name, holder, 'free', token, utc_timestamp(6), utc_timestamp(6) from {tf} where @was_emptied;
     insert ignore into {t} (name, holder, state, token, since, expires_at)
         select w.name, x'00000000000000000000000000000000', 'free', floor, utc_timestamp(6), utc_timestamp(6)
-        from {m} join ({wanted}) w
+        from {m} join (select $1 as name) w
         where id = 1 and not exists (select 1 from {t} l where l.name = w.name) lock in share mode;
-    insert ignore into {tf} (name, token, holder) select name, token, holder from {t} where name in ({names});
+    insert ignore into {tf} (name, token, holder) select name, token, holder from {t} where name = $1;
     commit";
-
-/// The SQL that inserts the first rows of this number of names, which are its values.
-pub(crate) fn insert_free(count: usize, marks: Marks) -> String {
-    let others: String = (2..=count).map(|number| format!(" union all select ${number}")).collect();
-    let wanted = format!("select $1 as name{others}");
-    marks.expand(INSERT_FREE).replace("{wanted}", &wanted).replace("{names}", &places(1..=count))
-}
 
 /// Releases a lock that is held, unless its token is above `$3`.
 const RELEASE: &str = "update {t} set state = 'free', value = null
@@ -220,25 +204,24 @@ impl Statements {
             Turn::Newcomer if logs_statements => {
                 for_turn(&format!("{{read_queue}}{}", REQUEST.replace("{is_reserved}", "@reserved")), turn)
             }
-            _ => REQUEST.replace("{is_reserved}", &is_reserved(turn, "$1")),
+            _ => REQUEST.replace("{is_reserved}", &is_reserved(turn)),
         };
         Statements {
             common: common(catch_up, marks),
             marks,
             request: ByTurn::new(|turn| make("acquiring a lock", &request(turn)).followed_by_read()),
-            look: ByTurn::new(|turn| {
-                make("acquiring a lock", &LOOK.replace("{is_reserved}", &is_reserved(turn, "$1")))
-            }),
+            look: ByTurn::new(|turn| make("acquiring a lock", &LOOK.replace("{is_reserved}", &is_reserved(turn)))),
             commit_probe: make("acquiring a lock", &marks.expand(COMMIT_PROBE)),
-            insert_free: make("acquiring a shared lock", &insert_free(1, marks)),
+            insert_free: make("acquiring a shared lock", &marks.expand(INSERT_FREE)),
             insert_and_request: make(
                 "acquiring a lock",
-                &format!("{};{}", insert_free(1, marks), request(Turn::Unqueued)),
+                &format!("{};{}", marks.expand(INSERT_FREE), request(Turn::Unqueued)),
             ),
             grant: ByTurn::new(|turn| grants::expand("acquiring a shared lock", &for_turn(grants::GRANT, turn))),
             take_over: ByTurn::new(|turn| grants::expand("acquiring a lock", &for_turn(grants::TAKE_OVER, turn))),
             remove_ended: make("removing expired shared locks", grants::REMOVE_ENDED),
-            hand_over: make("handing over a lock", HAND_OVER),
+            admit: make("acquiring a lock", &admit(REQUEST)),
+            count_connections: make("counting connections", COUNT_CONNECTIONS),
             downgrade: grants::expand("converting a lease", grants::DOWNGRADE),
             upgrade: grants::expand("converting a lease", grants::UPGRADE),
             release: make("releasing a lock", RELEASE),

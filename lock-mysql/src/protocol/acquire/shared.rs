@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use lock_core::kit::sql::{Home, row_name_of};
-use lock_core::{Attempt, Claim, Contention, Error, HeldBy, Result};
-use lock_sql::{MARK_INTERVAL, leaves_mark, note_mark, reserved, to_micros, turn};
+use lock_core::{Claim, Contention, Error, Result};
+use lock_sql::{Answer, MARK_INTERVAL, Obstacle, Request, to_micros, unknown_waiter};
 
 use crate::client::batch::Outcome;
 use crate::client::reply::Reply;
 use crate::layout::record::{Row, grant_values, number, text};
 use crate::protocol::Context;
-use crate::protocol::outcome::busy;
+use crate::protocol::outcome::row_locked;
 use crate::protocol::prune::{maybe_prune, prune_shares};
 
 /// The rows of a name after a claim was granted it, or not.
@@ -28,7 +28,7 @@ pub(crate) struct Standing {
     /// The name has waiters, which the claim may not pass.
     is_reserved: bool,
     /// The grant was decided on an earlier state than these rows show.
-    is_stale: bool,
+    pub(crate) is_stale: bool,
 }
 
 impl Standing {
@@ -50,71 +50,75 @@ impl Standing {
 
 /// The answer to a request that waited too long for a lock in the server. The name counts as held only
 /// if the server works otherwise: a commit that hangs, or a locked table, says nothing about holders.
-pub(crate) async fn blocked(cx: &Context, error: Error) -> Result<Attempt> {
-    cx.client.run(cx.statements.commit_probe.with(&[])).await.map(|_| busy()).map_err(|_| error)
+pub(crate) async fn blocked(cx: &Context, error: Error) -> Result<Answer> {
+    cx.client.run(cx.statements.commit_probe.with(&[])).await.map(|_| row_locked()).map_err(|_| error)
 }
 
-/// Requests a share, or a lock whose name has or had shares. `None`: the name had no row, shares
-/// that have ended, or a locked fence row. If this request `is_last`, a locked fence row counts as a holder.
-pub(crate) async fn request_share(cx: &Context, claim: &Claim, is_last: bool) -> Result<Option<Attempt>> {
+/// Requests a share, or a lock whose name has or had shares. It is busy if the name had no row, shares
+/// that have ended, or a locked fence row. In the last request, a locked fence row counts as a holder.
+pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<Answer> {
+    let Request { claim, turn, is_last, .. } = request;
+    let unexplained = || if is_last { row_locked() } else { Answer::Busy };
     let is_whole = Home::of(claim)[0] == Home::Name;
-    let marks = is_whole && leaves_mark(claim);
+    let marks = is_whole && request.leaves_mark();
     if marks {
-        note_mark(claim);
+        request.note_mark();
     }
     let (statement, last) = match is_whole {
         true => (&cx.statements.take_over, if marks { to_micros(2 * MARK_INTERVAL) } else { 0 }),
         false => (&cx.statements.grant, u64::from(claim.share().limit())),
     };
     let values = grant_values(claim, last.into());
-    let reply = match cx.client.try_run(statement.get(turn(claim)).with(&values)).await? {
+    let reply = match cx.client.try_run(statement.get(turn).with(&values)).await? {
         Outcome::Done(reply) => reply,
         // The row is busy with other grants, which may leave room for this share.
         Outcome::RowLocked(error) if !is_whole && !cx.logs_statements => return Err(error),
-        Outcome::RowLocked(error) => return blocked(cx, error).await.map(Some),
+        Outcome::RowLocked(error) => return blocked(cx, error).await,
     };
     let standing = read_standing(cx, &reply)?;
     // A lease that others can share must not be granted as an exclusive one.
     let is_weaker = |own: &&Row| is_whole || claim.share().is_exclusive() && !own.share().is_exclusive();
     if let Some(own) = standing.own.as_ref().filter(is_weaker) {
-        return Ok(Some(cx.decoder.held(own)));
+        return Ok(cx.decoder.held(own));
     }
     if let Some(token) = standing.whole_token(claim).or(standing.share_token()) {
         if standing.has_ended_share() {
             prune_shares(cx, claim);
         }
-        return Ok(Some(Attempt::Granted(cx.decoder.lease(claim, token))));
+        return Ok(Answer::Granted(cx.decoder.lease(claim, token)));
     }
     let Some(name) = &standing.name else {
         cx.client.run(cx.statements.insert_free.with(&values[..1])).await?;
         maybe_prune(cx, 1).await;
-        return Ok(None);
+        return Ok(Answer::Busy);
     };
     if name.is_taken() {
-        return Ok(Some(cx.decoder.held(name)));
+        return Ok(cx.decoder.held(name));
     }
     if standing.is_reserved {
-        return Ok(Some(reserved()));
+        return Ok(Answer::Reserved);
     }
     if standing.is_stale {
-        return Ok(None);
+        return Ok(Answer::Busy);
     }
     if standing.has_ended_share() {
-        return remove_ended_shares(cx, claim).await.map(|removed| (!removed).then(busy));
+        return remove_ended_shares(cx, claim).await.map(|removed| if removed { Answer::Busy } else { row_locked() });
     }
     if standing.is_fenced {
-        return Ok(is_last.then(busy));
+        return Ok(unexplained());
     }
-    let (by, remaining) = match &standing.other {
+    let (obstacle, by, remaining) = match &standing.other {
         // A whole name is kept by shares alone.
-        Some(row) if is_whole || standing.marked.is_zero() => (cx.decoder.held_by(row), row.remaining),
+        Some(row) if is_whole || standing.marked.is_zero() => {
+            (Obstacle::Shares, cx.decoder.held_by(row), row.remaining)
+        }
         // The shares in the way were released meanwhile, which does not lock the name's row.
-        None if standing.marked.is_zero() => return Ok(is_last.then(busy)),
+        None if standing.marked.is_zero() => return Ok(unexplained()),
         // The mark of another claim, which holds nothing.
-        _ => (HeldBy::default(), standing.marked),
+        _ => (Obstacle::Unannounced, unknown_waiter(), standing.marked),
     };
     let retry_after = if marks { remaining.min(MARK_INTERVAL) } else { remaining };
-    Ok(Some(Attempt::Held(Contention::new(by, retry_after))))
+    Ok(Answer::Held(obstacle, Contention::new(by, retry_after)))
 }
 
 /// Decodes the reply to a statement that changes who has a name.

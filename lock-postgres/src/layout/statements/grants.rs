@@ -34,12 +34,13 @@ macro_rules! shares_of_name {
 }
 
 /// The rows that say who is in the way: entry 0 is the name's own, and the other one the share that
-/// ends first or, if there is none, a mark. `granted` is null if the name is reserved for waiters.
+/// ends first or, if there is none, a mark. `granted` is null if the name is reserved for waiters. `y` has
+/// evaluated that once, so that an entry which lapses meanwhile cannot change the reason for a refusal.
 macro_rules! rows_in_the_way {
     ($entry:literal) => {
         concat!(
             " union all
-             select 0, case when not {is_reserved} then false end, ",
+             select 0, case when not (select reserved from y) then false end, ",
             row_columns!(),
             " from {t} l, {m} m where m.id = 1 and l.name = $1
              union all
@@ -62,7 +63,8 @@ pub(super) const IS_ASKING: &str = "(holder in (select w.holder from w)) is true
 /// holder that the name's row shows from then on. A claim that has its share is given it again. A
 /// waiting claim's mark keeps out sharers, also if nobody holds the name.
 pub(super) const GRANT: &str = concat!(
-    "with w as materialized (
+    "with y as materialized (select {is_reserved} as reserved),
+     w as materialized (
          select * from unnest($2::text[], $3::bigint[], $4::text[]) with ordinality as w(holder, ttl, info, entry)),",
     shares_of_name!("l.holder is null or l.expires_at = {far} or l.expires_at <= clock_timestamp()"),
     ",
@@ -74,7 +76,7 @@ pub(super) const GRANT: &str = concat!(
          where w.holder not in (select n.holder from n where {is_asking} and n.token > 0)),
      g as materialized (
          select a.* from a, q, k where a.place + q.holders <= least($5, q.most) and ($5 = 1 or not q.marked)
-             and not {is_reserved}),
+             and not (select reserved from y)),
      u as (
          update {t} l set
              holder = nullif($6, ''),
@@ -121,7 +123,7 @@ pub(super) const INSERT_FREE: &str = "insert into {t} (name, token, since, expir
 /// Grants a whole name to `$2` that had shares, if all of them have ended, and removes their rows
 /// and the claim's own mark.
 pub(super) const TAKE_OVER: &str = concat!(
-    "with ",
+    "with y as materialized (select {is_reserved} as reserved),",
     shares_of_name!("l.holder is null or l.holder = $2 or l.expires_at = {far} or l.expires_at <= clock_timestamp()"),
     ",
      u as (
@@ -134,7 +136,7 @@ pub(super) const TAKE_OVER: &str = concat!(
              revoked = false,
              expires_at = clock_timestamp() + $3 * interval '1 microsecond'
          where l.name = $1 and exists (select from k) and not exists (select from n where n.token > 0)
-             and (l.holder = $2 or not {is_reserved})
+             and (l.holder = $2 or not (select reserved from y))
          returning l.*),
      d as (
          delete from {s} h where h.name = $1 and exists (select from u)

@@ -9,7 +9,7 @@ mod grants;
 mod runs;
 mod shares;
 
-use lock_sql::{ByTurn, CommonStatements, LeaseStatements};
+use lock_sql::{ByTurn, CommonStatements, LeaseStatements, Turn};
 
 use crate::config::table::Table;
 use crate::layout::queue::{for_turn, notify_end};
@@ -21,12 +21,15 @@ pub(crate) struct Statements {
     pub(crate) common: CommonStatements<Statement>,
     pub(crate) request: ByTurn<SingleOrBatch>,
     pub(crate) insert: SingleOrBatch,
+    pub(crate) admit: Statement,
     pub(crate) release: SingleOrBatch,
+    /// Its commit waits neither for the disk nor for a standby.
+    pub(crate) release_unsynced: SingleOrBatch,
+    pub(crate) is_crowded: Statement,
     pub(crate) take_over: ByTurn<Statement>,
     pub(crate) grant: ByTurn<Statement>,
     pub(crate) insert_free: Statement,
     pub(crate) mark: Statement,
-    pub(crate) hand_over: Statement,
     pub(crate) register_waiter: Statement,
     pub(crate) register_share_waiter: Statement,
     pub(crate) renew: Statement,
@@ -103,28 +106,29 @@ const INSERT: &str = concat!(
     " from i l join w on w.name = l.name, {m} m where m.id = 1"
 );
 
-/// Gives the lock of `$2` to `$3`. Those who wait for a release of the one wait for that of the other. A
-/// row that another transaction has locked is left out: a statement that waits could be granted after
-/// its caller gave up.
-const HAND_OVER: &str = concat!(
-    "with c as materialized (
-         select l.name from {t} l where l.name = $1 and l.holder = $2 and l.token <= $6
-             and l.expires_at > clock_timestamp()
-         for update of l skip locked),
-     u as (
+/// Grants a free lock to a claim that the queue has admitted. It returns no row in any other case, and is cheaper than
+/// [`TAKE_OVER`](grants::TAKE_OVER), which handles them all.
+const ADMIT: &str = concat!(
+    "with u as (
          update {t} l set
-             holder = $3,
-             token = l.token + 1,
-             since = clock_timestamp(),
-             info = $5,
-             revoked = false,
-             expires_at = clock_timestamp() + $4 * interval '1 microsecond'
-         from c where l.name = c.name
-         returning l.*)
+             holder = $2, token = l.token + 1, since = clock_timestamp(), waited_for = true, info = $4, revoked = false,
+             expires_at = clock_timestamp() + $3 * interval '1 microsecond'
+         where l.name = (
+             select c.name from {t} c where c.name = $1 and c.holder is null and c.expires_at <> {far}
+                 and not {is_reserved}
+             for update of c skip locked)
+         returning l.*){dequeue}
      select true as granted, ",
     row_columns!(),
     " from u l, {m} m where m.id = 1"
 );
+
+/// Whether over four fifths of the connections are in use, of the server's or of this role's limit.
+const IS_CROWDED: &str = "select (select sum(numbackends) from pg_stat_database) * 5
+            > current_setting('max_connections')::bigint * 4
+        or exists (
+            select from pg_roles r where r.rolname = session_user and r.rolconnlimit > 0 and r.rolconnlimit::bigint * 4
+                < (select count(*) from pg_stat_activity a where a.usesysid = r.oid) * 5) as crowded";
 
 /// Registers a waiter on the lease that was seen; returns whether one is registered now. If so, the
 /// lock has not been released yet, and the release will send a notification.
@@ -164,7 +168,7 @@ const RENEW: &str = "with w as materialized (
 const RELEASE: &str = concat!(
     "update {t} set holder = null, info = null, revoked = false
     where name = $1 and holder = $2 and token <= $3
-    returning 1::bigint as entry, expires_at > clock_timestamp() as held, false as locked, ",
+    returning 1::bigint as entry, expires_at > clock_timestamp() as held, false as locked{unsynced}, ",
     notify_end!("waited_for", "$1", "$2")
 );
 
@@ -179,7 +183,7 @@ const RELEASE_BATCH: &str = concat!(
     u as (
         update {t} l set holder = null, info = null, revoked = false
         from c where l.name = c.name and l.holder = c.holder
-        returning c.entry, l.name, c.holder, l.expires_at > clock_timestamp() as held, l.waited_for)
+        returning c.entry, l.name, c.holder, l.expires_at > clock_timestamp() as held, l.waited_for{unsynced})
     select u.entry, u.held, false as locked, ",
     notify_end!("u.waited_for", "u.name", "u.holder"),
     " from u
@@ -187,6 +191,9 @@ const RELEASE_BATCH: &str = concat!(
     select w.entry, null, true, null, null from w join {t} l on l.name = w.name and l.holder = w.holder
     where l.token <= w.token and w.entry not in (select u.entry from u)"
 );
+
+/// A column that lets the commit return before it is flushed. The next grant's commit flushes all earlier ones.
+const UNSYNCED: &str = ", set_config('synchronous_commit', 'off', true)";
 
 /// Releases a lock that lingers for `$4` microseconds if it was held: a holder that does not exist
 /// (`$5`) has it meanwhile. Waiters are notified, since its end has changed.
@@ -294,14 +301,16 @@ impl Statements {
                 [SINGLE_CLAIM, CLAIM_BATCH].map(|claims| write("acquiring a lock", &sql.replace("{claims}", claims)));
             SingleOrBatch { single, batch }
         };
+        let releases =
+            |make: &dyn Fn(&str) -> Statement| SingleOrBatch { single: make(RELEASE), batch: make(RELEASE_BATCH) };
         Statements {
             common: common(table, has_shares),
             request: ByTurn::new(|turn| of_claims(&for_turn(REQUEST, turn, "w.name", "", true))),
             insert: of_claims(INSERT),
-            release: SingleOrBatch {
-                single: write("releasing a lock", RELEASE),
-                batch: write("releasing a lock", RELEASE_BATCH),
-            },
+            admit: write("acquiring a lock", &for_turn(ADMIT, Turn::Admitted, "$1", "select holder from u", true)),
+            release: releases(&|sql| write("releasing a lock", &sql.replace("{unsynced}", ""))),
+            release_unsynced: releases(&|sql| make("releasing a lock", &sql.replace("{unsynced}", UNSYNCED))),
+            is_crowded: make("counting connections", IS_CROWDED),
             take_over: ByTurn::new(|turn| {
                 write("acquiring a lock", &for_turn(grants::TAKE_OVER, turn, "$1", "select holder from u", true))
             }),
@@ -312,7 +321,6 @@ impl Statements {
             }),
             insert_free: make("acquiring a shared lock", grants::INSERT_FREE),
             mark: make("waiting for a lock", grants::MARK),
-            hand_over: write("handing over a lock", HAND_OVER),
             register_waiter: make("waiting for a lock", REGISTER_WAITER),
             register_share_waiter: make("waiting for a lock", shares::REGISTER_WAITER),
             renew: write("renewing", RENEW),

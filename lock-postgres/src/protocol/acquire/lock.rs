@@ -5,8 +5,8 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use lock_core::kit::PendingOp;
-use lock_core::{Attempt, Claim, Result};
-use lock_sql::{Description, Turn, acquire_for, turn};
+use lock_core::{Claim, Result};
+use lock_sql::{Answer, Description, Turn};
 
 use crate::client::pool::{PooledConnection, RunStatement as _};
 use crate::error::StepError;
@@ -16,23 +16,23 @@ use crate::protocol::Context;
 use crate::protocol::outcome::ObservedRow;
 use crate::protocol::prune::maybe_prune;
 
-type Request = PendingOp<Claim, Option<Attempt>>;
+pub(super) type Request = PendingOp<(Claim, Turn), Answer>;
 
 /// A request with a longer value is sent alone, after the others, so that it cannot make them time out.
 const MAX_BATCHED_VALUE_BYTES: usize = 64 * 1024;
 
 /// Requests these locks, and inserts the missing rows.
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
-    let Some((mut connection, requests)) = acquire_for(&cx.client.pools, batch).await else { return };
+    let Some((mut connection, requests)) = cx.client.pool.acquire_for(batch).await else { return };
     let (newcomers, others): (Vec<_>, Vec<_>) =
-        requests.into_iter().partition(|pending| turn(&pending.op) == Turn::Newcomer);
+        requests.into_iter().partition(|pending| pending.op.1 == Turn::Newcomer);
     let mut missing = Vec::new();
     for (turn, requests) in [(Turn::Newcomer, newcomers), (Turn::Unqueued, others)] {
-        let by_name = group_by(requests, |claim| claim.name().clone());
+        let by_name = group_by(requests, |(claim, _)| claim.name().clone());
         missing.extend(request(&cx, &mut connection, cx.statements.request.get(turn), by_name).await);
     }
     let wanted = missing.into_iter().flatten().filter(|pending| pending.reply.is_wanted());
-    let missing = group_by(wanted.collect(), |claim| claim.name().clone());
+    let missing = group_by(wanted.collect(), |(claim, _)| claim.name().clone());
     if missing.is_empty() {
         return;
     }
@@ -40,13 +40,13 @@ pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     let lost = request(&cx, &mut connection, &cx.statements.insert, missing).await;
     let added = count - lost.len();
     // Another transaction inserted these rows first.
-    lost.into_iter().flatten().for_each(|pending| pending.reply.send(Ok(None)));
+    lost.into_iter().flatten().for_each(|pending| pending.reply.send(Ok(Answer::Busy)));
     // The next batch does not wait for this.
     tokio::spawn(async move { maybe_prune(&cx, &mut connection, added).await });
 }
 
 /// Groups requests by `key`, in the order of their arrival.
-pub(super) fn group_by<Key: Eq + Hash>(batch: Vec<Request>, key: impl Fn(&Claim) -> Key) -> Vec<Vec<Request>> {
+pub(super) fn group_by<Key: Eq + Hash>(batch: Vec<Request>, key: impl Fn(&(Claim, Turn)) -> Key) -> Vec<Vec<Request>> {
     let (mut positions, mut groups) = (HashMap::new(), Vec::<Vec<Request>>::new());
     for pending in batch {
         let position = *positions.entry(key(&pending.op)).or_insert(groups.len());
@@ -68,11 +68,11 @@ async fn request(
     groups: Vec<Vec<Request>>,
 ) -> Vec<Vec<Request>> {
     let is_large = |claim: &Claim| claim.value().is_some_and(|value| value.len() > MAX_BATCHED_VALUE_BYTES);
-    let (large, small): (Vec<_>, Vec<_>) = groups.into_iter().partition(|same_name| is_large(&same_name[0].op));
+    let (large, small): (Vec<_>, Vec<_>) = groups.into_iter().partition(|same_name| is_large(&same_name[0].op.0));
     let parts = large.into_iter().map(|same_name| vec![same_name]).chain([small]);
     let (mut parts, mut missing): (Vec<_>, _) = (parts.filter(|part| !part.is_empty()).collect(), Vec::new());
     while let Some(part) = parts.pop() {
-        let claims: Vec<_> = part.iter().map(|same_name| same_name[0].op.clone()).collect();
+        let claims: Vec<_> = part.iter().map(|same_name| same_name[0].op.0.clone()).collect();
         match run(cx, connection, statement, &claims).await {
             Ok(rows) => {
                 for (same_name, row) in part.into_iter().zip(rows) {
@@ -81,7 +81,7 @@ async fn request(
                         continue;
                     };
                     for PendingOp { op, reply, .. } in same_name {
-                        reply.send(Ok(cx.decoder.attempt(&op, &row)));
+                        reply.send(Ok(cx.decoder.answer(&op.0, &row)));
                     }
                 }
             }

@@ -6,55 +6,56 @@ pub(super) mod shared;
 use std::time::Duration;
 
 use lock_core::kit::sql::{Home, row_name_of};
-use lock_core::{Attempt, Claim, Contention, HeldBy, Result};
-use lock_sql::{MARK_INTERVAL, Turn, leaves_mark, may_have_mark, note_mark, turn};
+use lock_core::{Contention, HeldBy, Result};
+use lock_sql::{Answer, MARK_INTERVAL, Obstacle, Request, Turn};
 
-use crate::layout::record::to_micros;
+use crate::layout::record::{claim_values, to_micros};
 use crate::layout::statement::Value;
 use crate::protocol::Context;
 use crate::protocol::acquire::shared::take_over;
-use crate::protocol::outcome::Obstacle;
 use crate::protocol::publish::announce;
-use crate::protocol::wait::take_departures;
 
 /// The retry interval for a row that stays locked, where no lease says how long to wait.
 const LOCKED_ROW_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Requests a lease once. `None` means that another transaction is changing the name.
-pub(super) async fn request(cx: &Context, claim: &Claim, is_last: bool) -> Result<Option<Attempt>> {
-    let attempt = match Home::of(claim)[0] {
-        Home::Share => cx.share_requests.run(claim.clone()).await?,
-        // This grant also removes the mark and the queue entry.
-        Home::Name if may_have_mark(claim) || turn(claim) == Turn::Admitted => take_over(cx, claim).await?,
-        Home::Name => match cx.requests.run(claim.clone()).await? {
-            Some(Attempt::Held(held)) if Obstacle::of(&held) == Obstacle::Shares => take_over(cx, claim).await?,
-            attempt => attempt,
+/// Requests a lease once.
+pub(super) async fn request(cx: &Context, request: Request<'_>) -> Result<Answer> {
+    let Request { claim, turn, .. } = request;
+    let answer = match Home::of(claim)[0] {
+        Home::Share => cx.share_requests.run((claim.clone(), turn)).await?,
+        // This grant also removes the mark.
+        Home::Name if request.may_have_mark() => take_over(cx, claim, turn).await?,
+        Home::Name if turn == Turn::Admitted => {
+            let reply = cx.client.run(&cx.statements.admit, &claim_values(claim)).await?;
+            match reply.rows.first() {
+                Some(row) => cx.decoder.answer(claim, &cx.decoder.decode(&reply, row)?),
+                None => take_over(cx, claim, turn).await?,
+            }
+        }
+        Home::Name => match cx.requests.run((claim.clone(), turn)).await? {
+            Answer::Held(Obstacle::Shares, _) => take_over(cx, claim, turn).await?,
+            answer => answer,
         },
     };
-    if turn(claim) == Turn::Admitted {
-        drop(take_departures(claim));
-    }
-    Ok(match attempt {
-        Some(Attempt::Held(held))
-            if leaves_mark(claim) && claim.share().is_exclusive() && !held.by.share.is_exclusive() =>
+    Ok(match answer {
+        Answer::Held(obstacle, mut held)
+            if request.leaves_mark() && claim.share().is_exclusive() && !held.by.share.is_exclusive() =>
         {
-            Some(Attempt::Held(leave_mark(cx, claim, held).await?))
+            request.note_mark();
+            let values =
+                [row_name_of(claim).into(), claim.holder().into(), Value::Number(to_micros(2 * MARK_INTERVAL))];
+            cx.client.run(&cx.statements.mark, &values).await?;
+            held.retry_after = held.retry_after.min(MARK_INTERVAL);
+            Answer::Held(obstacle, held)
         }
-        Some(Attempt::Granted(_)) if claim.value().is_some() => {
+        Answer::Granted(_) if claim.value().is_some() => {
             announce(cx, claim).await;
-            attempt
+            answer
         }
         // Another request is about to be granted, or the last lease still fences a transaction.
-        None if is_last => Some(Attempt::Held(Contention::new(HeldBy::default(), LOCKED_ROW_RETRY_INTERVAL))),
-        attempt => attempt,
+        Answer::Busy if request.is_last => {
+            Answer::Held(Obstacle::Unannounced, Contention::new(HeldBy::default(), LOCKED_ROW_RETRY_INTERVAL))
+        }
+        answer => answer,
     })
-}
-
-/// Leaves or extends the mark of a claim that waits for readers.
-async fn leave_mark(cx: &Context, claim: &Claim, mut held: Contention) -> Result<Contention> {
-    note_mark(claim);
-    let values = [row_name_of(claim).into(), claim.holder().into(), Value::Number(to_micros(2 * MARK_INTERVAL))];
-    cx.client.run(&cx.statements.mark, &values).await?;
-    held.retry_after = held.retry_after.min(MARK_INTERVAL);
-    Ok(held)
 }

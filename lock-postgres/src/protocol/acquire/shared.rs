@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use lock_core::kit::PendingOp;
 use lock_core::kit::sql::row_name_of;
-use lock_core::{Attempt, Claim, Contention, HeldBy, Result, Space};
-use lock_sql::{Description, acquire_for, reserved, turn};
+use lock_core::{Claim, Contention, HeldBy, Result, Space};
+use lock_sql::{Answer, Description, Obstacle, Turn};
 use tokio::task::JoinSet;
 
 use crate::client::pool::{PooledConnection, RunStatement as _};
@@ -14,11 +14,9 @@ use crate::client::reply::Reply;
 use crate::layout::record::{READERS, batch_values, claim_values};
 use crate::layout::statement::Value;
 use crate::protocol::Context;
-use crate::protocol::acquire::lock::group_by;
-use crate::protocol::outcome::{ObservedRow, Obstacle, RowDecoder};
+use crate::protocol::acquire::lock::{Request, group_by};
+use crate::protocol::outcome::{ObservedRow, RowDecoder};
 use crate::protocol::prune::maybe_prune;
-
-type Request = PendingOp<Claim, Option<Attempt>>;
 
 /// The retry interval while the row of an expired share is locked, by a transaction that it fences or that removes it.
 const ENDED_SHARE_RETRY_INTERVAL: Duration = Duration::from_millis(25);
@@ -26,24 +24,20 @@ const ENDED_SHARE_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 /// Sends one statement for each group of equal shares of one name. None of them waits for a row.
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     let mut requests = JoinSet::new();
-    for equal in group_by(batch, |claim| (row_name_of(claim), claim.share().limit(), turn(claim))) {
+    for equal in group_by(batch, |(claim, turn)| (row_name_of(claim), claim.share().limit(), *turn)) {
         requests.spawn(request(cx.clone(), equal));
     }
     while requests.join_next().await.is_some() {}
 }
 
 async fn request(cx: Arc<Context>, requests: Vec<Request>) {
-    let slots = match cx.share_slots.get() {
-        Ok(slots) => slots,
-        Err(error) => return PendingOp::reject_all(requests, &error),
-    };
     // The semaphore is never closed.
-    let _permit = slots.acquire().await;
-    let Some((mut connection, requests)) = acquire_for(&cx.client.pools, requests).await else { return };
+    let _permit = cx.share_slots.acquire().await;
+    let Some((mut connection, requests)) = cx.client.pool.acquire_for(requests).await else { return };
     match grant(&cx, &mut connection, &requests).await {
         Ok(observed) => {
             for (position, PendingOp { op, reply, .. }) in requests.into_iter().enumerate() {
-                reply.send(Ok(observed.attempt(&cx.decoder, position, &op)));
+                reply.send(Ok(observed.answer(&cx.decoder, position, &op.0)));
             }
         }
         Err(error) => PendingOp::reject_all(requests, &error),
@@ -51,15 +45,16 @@ async fn request(cx: Arc<Context>, requests: Vec<Request>) {
 }
 
 async fn grant(cx: &Context, connection: &mut PooledConnection, requests: &[Request]) -> Result<ObservedShares> {
-    let (name, share) = (row_name_of(&requests[0].op), requests[0].op.share());
-    let mut values = batch_values(requests.iter().map(|pending| &pending.op), Description::of);
+    let (first, turn) = &requests[0].op;
+    let (name, share) = (row_name_of(first), first.share());
+    let mut values = batch_values(requests.iter().map(|pending| &pending.op.0), Description::of);
     values[0] = name.into();
     // A semaphore's row has no holder, because no lock has its name.
     values.extend([
         Value::Number(share.limit().into()),
         Value::text(if share.space() == Space::Locks { READERS } else { "" }),
     ]);
-    let statement = cx.statements.grant.get(turn(&requests[0].op));
+    let statement = cx.statements.grant.get(*turn);
     let read = |reply| ObservedShares::read(&cx.decoder, &reply, requests.len());
     let mut observed = read(connection.run(statement, &values).await?)?;
     if observed.name.is_none() {
@@ -71,15 +66,15 @@ async fn grant(cx: &Context, connection: &mut PooledConnection, requests: &[Requ
 }
 
 /// Requests a lock whose name has or had shares, or for a claim that the queue has admitted.
-pub(super) async fn take_over(cx: &Context, claim: &Claim) -> Result<Option<Attempt>> {
+pub(super) async fn take_over(cx: &Context, claim: &Claim, turn: Turn) -> Result<Answer> {
     let values = claim_values(claim);
-    let reply = cx.client.run(cx.statements.take_over.get(turn(claim)), &values).await?;
+    let reply = cx.client.run(cx.statements.take_over.get(turn), &values).await?;
     let observed = ObservedShares::read(&cx.decoder, &reply, 1)?;
     if observed.name.is_none() {
         // The row was removed while the claim waited.
         cx.client.run(&cx.statements.insert_free, &values[..1]).await?;
     }
-    Ok(observed.attempt(&cx.decoder, 0, claim))
+    Ok(observed.answer(&cx.decoder, 0, claim))
 }
 
 /// The rows of a name after some claims requested it.
@@ -106,30 +101,30 @@ impl ObservedShares {
         Ok(all)
     }
 
-    /// The outcome for the claim at `position`, or `None` if another transaction is changing the name.
-    fn attempt(&self, decoder: &RowDecoder, position: usize, claim: &Claim) -> Option<Attempt> {
-        if let Some(row) = self.granted.get(position)?.as_ref() {
-            return Some(Attempt::Granted(decoder.lease(claim, row)));
+    /// The outcome for the claim at `position`.
+    fn answer(&self, decoder: &RowDecoder, position: usize, claim: &Claim) -> Answer {
+        if let Some(row) = &self.granted[position] {
+            return Answer::Granted(decoder.lease(claim, row));
         }
-        let name = self.name.as_ref()?;
+        let Some(name) = &self.name else { return Answer::Busy };
         if !name.row.is_shared() && name.row.holder.is_some() && !name.row.remaining.is_zero() {
-            return decoder.attempt(claim, name);
+            return decoder.answer(claim, name);
         }
         if name.is_reserved {
-            return Some(reserved());
+            return Answer::Reserved;
         }
         match &self.in_the_way {
             // The share has expired, but still fences a transaction.
             Some((_, ended)) if ended.row.remaining.is_zero() => {
                 let mut by = HeldBy::default();
                 by.share = ended.row.held_by().share;
-                Some(Attempt::Held(
-                    Contention::new(by, ENDED_SHARE_RETRY_INTERVAL).with_version(Obstacle::Unannounced as u64),
-                ))
+                Answer::Held(Obstacle::Unannounced, Contention::new(by, ENDED_SHARE_RETRY_INTERVAL))
             }
-            Some((obstacle, row)) => Some(decoder.held(row, *obstacle)),
+            Some((obstacle, row)) => decoder.held(row, *obstacle),
             // The last share went to another claim of the same statement.
-            None => Some(decoder.held(self.granted.iter().flatten().next()?, Obstacle::Shares)),
+            None => {
+                self.granted.iter().flatten().next().map_or(Answer::Busy, |row| decoder.held(row, Obstacle::Shares))
+            }
         }
     }
 }

@@ -20,6 +20,8 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
     const FENCE_SEES_RELEASE: bool;
     /// A table in a schema or database that does not exist yet.
     const QUALIFIED_TABLE: &str;
+    /// Lets the user of [`start_small`](Server::start_small) use tables that were created later.
+    const GRANT_ALL_TO_APP: &str;
     const COUNT_TLS_CONNECTIONS: &str;
     /// What `enter_fence` says of the token `42`.
     const REFUSAL_OF_42: &str;
@@ -38,6 +40,10 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
 
     /// Starts a server for [`count_writes`](Server::count_writes).
     fn start_counting() -> Self;
+    /// Starts a server with the default tables, on which a user `app` gets this many connections at most.
+    async fn start_small(connections: usize) -> Self;
+    /// Returns the number of a user's connections.
+    fn count_connections(&self, user: &str) -> usize;
     /// Starts a server with the certificate of this name.
     fn start_with_tls(authority: &Authority, certificate: &str) -> Self;
     /// Starts a server with the default tables, and a user `app` who needs this password.

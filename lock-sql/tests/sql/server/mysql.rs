@@ -20,6 +20,7 @@ impl Server for MariaDb {
     const REFUSAL_OF_42: &str = "this is no fencing token";
     const ISOLATION_LEVELS: &[&str] = &["read uncommitted", "read committed", "repeatable read", "serializable"];
     const QUALIFIED_TABLE: &str = "by-hand.lease";
+    const GRANT_ALL_TO_APP: &str = "grant all on locks.* to app@'127.0.0.1'";
     const COUNT_TLS_CONNECTIONS: &str =
         "select variable_value from information_schema.global_status where variable_name = 'SSL_ACCEPTS'";
 
@@ -36,6 +37,18 @@ impl Server for MariaDb {
         let user = "app@'127.0.0.1'";
         server.sql(&format!("create user {user} identified by '{password}'; grant all on *.* to {user}"));
         server
+    }
+
+    async fn start_small(connections: usize) -> MariaDb {
+        // The server admits one administrator above the limit, for the test's own queries.
+        let server = MariaDb::start(&[&format!("--max-connections={connections}")]);
+        init(&server.url()).await;
+        server.sql(&format!("create user app@'127.0.0.1'; {}", Self::GRANT_ALL_TO_APP));
+        server
+    }
+
+    fn count_connections(&self, user: &str) -> usize {
+        self.sql(&format!("select count(*) from information_schema.processlist where user = '{user}'")).parse().unwrap()
     }
 
     fn change_password(&self, password: &str) {
@@ -82,7 +95,9 @@ impl Server for MariaDb {
     }
 
     fn count_writes(&self) -> u32 {
-        let shown = self.sql("show global status where variable_name in ('Com_insert', 'Com_update', 'Com_delete')");
+        let shown = self.sql(
+            "show global status where variable_name in ('Com_insert', 'Com_insert_select', 'Com_update', 'Com_delete')",
+        );
         shown.split_whitespace().filter_map(|word| word.parse::<u32>().ok()).sum()
     }
 

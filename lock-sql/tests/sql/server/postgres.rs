@@ -18,6 +18,7 @@ impl Server for PostgresServer {
     const REFUSAL_OF_42: &str = "'42' is no fencing token";
     const ISOLATION_LEVELS: &[&str] = &["read committed", "repeatable read", "serializable"];
     const QUALIFIED_TABLE: &str = "by_hand.lease";
+    const GRANT_ALL_TO_APP: &str = "grant all on all tables in schema public to app";
     const COUNT_TLS_CONNECTIONS: &str = "select count(*) from pg_stat_ssl join pg_stat_activity using (pid)
         where ssl and application_name like 'leasehold%'";
 
@@ -34,6 +35,19 @@ impl Server for PostgresServer {
         server.psql(&format!("create role app login superuser password '{password}'"));
         server.require_password("app");
         server
+    }
+
+    async fn start_small(connections: usize) -> PostgresServer {
+        // The test's own queries use the reserved connection.
+        let limit = format!("max_connections={}", connections + 1);
+        let server = PostgresServer::start(&[&limit, "superuser_reserved_connections=1"]);
+        init(&server.url()).await;
+        server.psql(&format!("create role app login; {}", Self::GRANT_ALL_TO_APP));
+        server
+    }
+
+    fn count_connections(&self, user: &str) -> usize {
+        self.psql(&format!("select count(*) from pg_stat_activity where usename = '{user}'")).parse().unwrap()
     }
 
     fn change_password(&self, password: &str) {

@@ -66,18 +66,13 @@ const TAKEN: &str = "select name, if(state = 'held', holder, null) as holder fro
     where name in ({names}) and state not in ('free', 'shared') and expires_at > utc_timestamp(6)";
 
 impl NamedLocks {
-    pub(super) fn new(client: &Arc<Client>, release_row: &Statement) -> NamedLocks {
+    pub(crate) fn new(client: &Arc<Client>, release_row: &Statement) -> NamedLocks {
         NamedLocks { client: client.clone(), release_row: release_row.clone(), state: Arc::default() }
-    }
-
-    /// The locks of the store that first requested this claim, because the server knows a holder by its connection.
-    pub(super) fn of<'c>(&self, claim: &'c Claim) -> &'c NamedLocks {
-        lock_sql::attachment(claim, || self.clone())
     }
 
     /// Takes the lock with the name of this claim, if it is free or the claim's own; returns whether
     /// it did. It is finished in the background, if the caller has gone.
-    pub(super) async fn acquire(&self, claim: &Claim, token: u64) -> Result<bool> {
+    pub(crate) async fn acquire(&self, claim: &Claim, token: u64) -> Result<bool> {
         let (locks, name) = (self.clone(), claim.name().to_string());
         let wanted = HeldLock { holder: claim.holder(), token, ttl: claim.ttl(), granted_at: Instant::now() };
         let acquired = background()?.spawn(async move {
@@ -101,7 +96,7 @@ impl NamedLocks {
     }
 
     /// Releases the lock of this claim, unless it belongs to a newer lease.
-    pub(super) async fn release(&self, claim: &Claim) -> Result<()> {
+    pub(crate) async fn release(&self, claim: &Claim) -> Result<()> {
         let (locks, name, holder) = (self.clone(), claim.name().to_string(), claim.holder());
         let token = claim.token().unwrap_or(u64::MAX);
         let released = background()?.spawn(async move {
@@ -165,7 +160,7 @@ impl State {
         if let Ok(answer) = self.run_once(config, sql).await {
             return answer;
         }
-        self.move_to(connect(config).await?, config).await?;
+        self.move_to(connect(config).await.map_err(lock_sql::reconnect_error)?, config).await?;
         self.run_once(config, sql).await?
     }
 
@@ -242,17 +237,17 @@ fn get_lock(name: &str, holder: Holder, seconds: u64) -> String {
 }
 
 /// The name of a second lock, which proves that a connection belongs to the holder in this SQL expression.
-pub(super) fn marker(holder: &str) -> String {
+pub(crate) fn marker(holder: &str) -> String {
     format!("concat('leasehold:', hex({holder}))")
 }
 
-pub(super) fn marker_of(holder: Holder) -> String {
+pub(crate) fn marker_of(holder: Holder) -> String {
     marker(&Value::from(holder).literal())
 }
 
 /// The name of a lock, as existing code gives it. Where the server does not accept the name, because of
 /// its length or a character outside utf8mb3, no existing code can have it, and its SHA-256 stands for it.
-pub(super) fn lock_name(name: &str) -> String {
+pub(crate) fn lock_name(name: &str) -> String {
     let (accepted, digest) =
         (format!("convert({} using utf8mb4)", literal(name)), format!("sha2({}, 256)", literal(name)));
     match name.len() <= MARIADB_MAX_NAME_BYTES {

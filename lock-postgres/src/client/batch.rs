@@ -1,6 +1,5 @@
 //! [`Batches`]: sends concurrent operations of one kind together.
 
-use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 
@@ -12,7 +11,7 @@ use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority};
 /// An operation is sent immediately while few batches are in flight. Otherwise it joins the next batch, which waits at
 /// most 20 ms for a call that hangs. Tasks on the background runtime send the batches, so a cancelled caller aborts
 /// nothing, and a caller that is not polled does not keep what may be the only connection.
-pub struct Batches<Op, Reply> {
+pub(crate) struct Batches<Op, Reply> {
     batcher: Batcher<Op, Reply>,
     execute: Execute<Op, Reply>,
 }
@@ -21,24 +20,23 @@ type Execute<Op, Reply> = Box<dyn Fn(Vec<PendingOp<Op, Reply>>) -> Option<Execut
 type Execution = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl<Op: Send + 'static, Reply: Send + 'static> Batches<Op, Reply> {
-    /// Creates batches of up to `max_ops`, which `execute` sends. `in_flight` is as for [`Batcher::with_in_flight`].
-    /// `context` is weak because it owns the result.
-    pub fn new<X: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
-        store: &'static str,
+    /// Creates batches of up to `max_ops`, which `execute` sends. With one in flight, the next gathers the most.
+    /// Further ones are for full batches, and for calls that hang. `context` is weak because it owns the result.
+    pub(crate) fn new<X: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
         max_ops: usize,
-        in_flight: (usize, usize),
+        max_in_flight: usize,
         context: &Weak<X>,
         execute: fn(Arc<X>, Vec<PendingOp<Op, Reply>>) -> F,
     ) -> Arc<Batches<Op, Reply>> {
         let context = context.clone();
         Arc::new(Batches {
-            batcher: Batcher::new(store, max_ops).with_in_flight(in_flight.0, in_flight.1).in_background(),
+            batcher: Batcher::new("postgres", max_ops).with_in_flight(1, max_in_flight).in_background(),
             execute: Box::new(move |batch| Some(Box::pin(execute(context.upgrade()?, batch)) as Execution)),
         })
     }
 
     /// Sends `op` in a batch, and returns its reply.
-    pub async fn run(self: &Arc<Self>, op: Op) -> Result<Reply> {
+    pub(crate) async fn run(self: &Arc<Self>, op: Op) -> Result<Reply> {
         Batcher::run(self, op, Priority::Normal).await
     }
 }
@@ -56,11 +54,5 @@ impl<Op: Send + 'static, Reply: Send + 'static> BatchExecutor for Batches<Op, Re
         if let Some(execution) = (self.execute)(batch) {
             execution.await;
         }
-    }
-}
-
-impl<Op, Reply> fmt::Debug for Batches<Op, Reply> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.batcher.fmt(f)
     }
 }

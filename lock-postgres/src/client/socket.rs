@@ -1,0 +1,161 @@
+//! [`Socket`]: carries statements, and possibly notifications between them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+
+use lock_core::kit::sql;
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::{PgListener, PgRow};
+use sqlx::{Acquire as _, AssertSqlSafe, PgConnection, Postgres};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{Mutex, watch};
+
+use crate::layout::statement::Value;
+
+/// The client's side of a connection that does not listen.
+pub(crate) type RawConnection = sql::Client<PgConnection, PoolConnection<Postgres>>;
+
+/// The client's side of a connection. Dropping it closes the connection.
+pub(crate) enum Socket {
+    Plain(RawConnection),
+    Listening(Arc<SharedListener>),
+}
+
+impl Socket {
+    /// Runs a prepared statement with `values`, or else sends `sql` as one simple message.
+    pub(crate) async fn send(&mut self, sql: Arc<str>, values: Option<&[Value]>) -> sqlx::Result<Vec<PgRow>> {
+        match self {
+            Socket::Plain(connection) => send(connection, sql, values).await,
+            Socket::Listening(listener) => listener.send(sql, values).await,
+        }
+    }
+
+    /// Sends a simple message that returns a row.
+    pub(crate) async fn fetch_one(&mut self, sql: Arc<str>) -> sqlx::Result<PgRow> {
+        self.send(sql, None).await?.pop().ok_or(sqlx::Error::RowNotFound)
+    }
+
+    /// Returns true if the connection is known to have ended.
+    pub(crate) fn is_closed(&self) -> bool {
+        matches!(self, Socket::Listening(listener) if listener.is_closed())
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        if let Socket::Listening(listener) = self {
+            listener.close();
+        }
+    }
+}
+
+async fn send(connection: &mut PgConnection, sql: Arc<str>, values: Option<&[Value]>) -> sqlx::Result<Vec<PgRow>> {
+    let Some(values) = values else { return sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await };
+    let mut query = sqlx::query(AssertSqlSafe(sql));
+    for value in values {
+        query = match value {
+            Value::Text(text) => query.bind(text),
+            Value::Number(number) => query.bind(number),
+            Value::Texts(texts) => query.bind(texts),
+            Value::Numbers(numbers) => query.bind(numbers),
+        };
+    }
+    query.fetch_all(connection).await
+}
+
+/// A listening connection. One task [receives](SharedListener::receive) on it, and steps aside for statements.
+pub(crate) struct SharedListener {
+    /// `None` after a statement was interrupted.
+    listener: Mutex<Option<AbortOnDrop>>,
+    /// The number of statements that wait for the connection, or use it.
+    demand: watch::Sender<usize>,
+    is_closed: AtomicBool,
+    deliver: Box<dyn Fn(&str) + Send + Sync>,
+}
+
+impl SharedListener {
+    /// `deliver` is called with the payload of each notification.
+    pub(crate) fn new(listener: PgListener, deliver: impl Fn(&str) + Send + Sync + 'static) -> SharedListener {
+        let listener = Mutex::new(Some(AbortOnDrop(Some(listener))));
+        SharedListener { listener, demand: watch::Sender::new(0), is_closed: false.into(), deliver: Box::new(deliver) }
+    }
+
+    /// As [`Socket::send`]. Dropping the future closes the connection, once the statement was sent.
+    pub(crate) async fn send(&self, sql: Arc<str>, values: Option<&[Value]>) -> sqlx::Result<Vec<PgRow>> {
+        let _demand = Demand::new(&self.demand);
+        let mut slot = self.listener.lock().await;
+        let closed = || sqlx::Error::Io(std::io::ErrorKind::ConnectionAborted.into());
+        let mut taken = slot.take().filter(|_| !self.is_closed()).ok_or_else(closed)?;
+        let listener = taken.0.as_mut().ok_or_else(closed)?;
+        let rows = send((&mut *listener).acquire().await?, sql, values).await;
+        // The receiving task gets no turn while statements follow each other.
+        while let Some(notification) = listener.next_buffered() {
+            (self.deliver)(notification.payload());
+        }
+        *slot = Some(taken);
+        rows
+    }
+
+    /// Delivers one notification, or steps aside for a statement. Returns false once the connection has ended.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    pub(crate) async fn receive(&self) -> bool {
+        let mut demand = self.demand.subscribe();
+        drop(demand.wait_for(|count| *count == 0 || self.is_closed()).await);
+        let mut slot = self.listener.lock().await;
+        let Some(AbortOnDrop(Some(listener))) = slot.as_mut().filter(|_| !self.is_closed()) else { return false };
+        let received = tokio::select! {
+            received = listener.try_recv() => received,
+            () = async { drop(demand.wait_for(|count| *count > 0 || self.is_closed()).await) } => return true,
+        };
+        match received {
+            Ok(Some(notification)) => (self.deliver)(notification.payload()),
+            // The listener would reconnect by itself, although notifications were lost.
+            _ => self.close(),
+        }
+        !self.is_closed()
+    }
+
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.demand.send_modify(|_| {});
+    }
+
+    fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+}
+
+struct Demand<'a>(&'a watch::Sender<usize>);
+
+impl Demand<'_> {
+    fn new(count: &watch::Sender<usize>) -> Demand<'_> {
+        count.send_modify(|count| *count += 1);
+        Demand(count)
+    }
+}
+
+impl Drop for Demand<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|count| *count -= 1);
+    }
+}
+
+/// Closes a listener's socket at once. A dropped [`PgListener`] spawns a task that sends `unlisten`, which would keep
+/// a hanging connection open. A runtime that has shut down drops that task instead.
+struct AbortOnDrop(Option<PgListener>);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        static ENDED: LazyLock<Option<Handle>> = LazyLock::new(|| {
+            let runtime = Builder::new_current_thread().build().ok()?;
+            let handle = runtime.handle().clone();
+            runtime.shutdown_background();
+            Some(handle)
+        });
+        let _inside = ENDED.as_ref().map(Handle::enter);
+        self.0 = None;
+    }
+}

@@ -1,0 +1,104 @@
+//! The operations on a lease that is held, in whichever table it is.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use lock_core::kit::sql::{Home, row_name_of};
+use lock_core::{
+    Claim, Error, ErrorKind, Holder, Lease, RaiseOutcome, ReleaseOutcome, RenewalBatch, Result, Share, Space,
+};
+
+use crate::client::Response as _;
+use crate::layout::record::to_micros;
+use crate::protocol::claim::{ClaimState, state};
+use crate::protocol::dialect::{Dialect, Entry, Leases, Round};
+use crate::protocol::queue::leave;
+
+/// Renews each lease in whichever table has it.
+pub async fn renew<D: Leases>(dialect: &D, batch: &RenewalBatch) -> Result<()> {
+    let mut entries: Vec<_> = batch.leases().collect();
+    let (mut position, mut outcome) = (0, Ok(()));
+    while !entries.is_empty() {
+        let (names, shares): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|(_, claim)| Home::of(claim)[position] == Home::Name);
+        let [mut of_names, mut of_shares] =
+            [Home::Name, Home::Share].map(|home| Round { home, position, elsewhere: Vec::new() });
+        // Neither table waits for the other.
+        let renewed =
+            tokio::join!(renew_in(dialect, &mut of_names, &names), renew_in(dialect, &mut of_shares, &shares));
+        outcome = renewed.1.and(renewed.0).and(outcome);
+        entries = [of_names.elsewhere, of_shares.elsewhere].concat();
+        position += 1;
+    }
+    outcome
+}
+
+async fn renew_in<'a, D: Leases>(dialect: &D, round: &mut Round<'a>, entries: &[Entry<'a>]) -> Result<()> {
+    if entries.is_empty() { Ok(()) } else { dialect.renew(round, entries).await }
+}
+
+/// Releases the claim's lease or mark, and its queue entry.
+pub async fn release<D: Leases>(dialect: &D, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+    let outcome = release_lease(dialect, claim, linger).await?;
+    // Last, so that the next waiter does not find the mark.
+    leave(dialect, claim).await?;
+    state::<D>(claim).usage = None;
+    Ok(outcome)
+}
+
+/// Releases the claim's lease from whichever table has it, or else removes its mark.
+async fn release_lease<D: Leases>(dialect: &D, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+    for home in Home::of(claim) {
+        let was_held = match home {
+            Home::Name if linger.is_zero() => dialect.release_name(claim).await?,
+            Home::Name => {
+                let (name, token) = (row_name_of(claim), claim.token().unwrap_or(u64::MAX));
+                let (time, placeholder) = (to_micros(linger), Holder::fresh());
+                let values = [name.into(), claim.holder().into(), token.into(), time.into(), placeholder.into()];
+                dialect.run(&dialect.statements().release_lingering, &values).await?.changed()?
+            }
+            Home::Share => dialect.release_share(claim, linger).await?,
+        };
+        if was_held {
+            return Ok(ReleaseOutcome::Held);
+        }
+    }
+    // A grant removes the mark, so only a claim that gives up still has one.
+    if ClaimState::<D>::of(claim).has_mark.load(Ordering::Relaxed) {
+        dialect.remove_mark(claim).await?;
+    }
+    Ok(ReleaseOutcome::NotHeld)
+}
+
+/// Converts a lease. Permits cannot be converted.
+pub async fn convert<D: Leases>(dialect: &D, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
+    if claim.share().space() != Space::Locks || to.space() != Space::Locks {
+        return Ok(None);
+    }
+    dialect.convert(claim, token, to).await
+}
+
+/// Replaces the holder's published value, and returns whether it holds the lease.
+pub async fn publish<D: Dialect>(dialect: &D, claim: &Claim, value: &[u8]) -> Result<bool> {
+    let values = [row_name_of(claim).into(), claim.holder().into(), D::published(claim, value)];
+    for home in Home::of(claim) {
+        if dialect.run(&dialect.statements().of(*home).publish, &values).await?.changed()? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Raises the token of a held lease to `number`.
+pub async fn raise<D: Dialect>(dialect: &D, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
+    if number >= i64::MAX.unsigned_abs() {
+        return Err(Error::refused(ErrorKind::Protocol, format!("token {number} is too large for the lease table")));
+    }
+    let values = [row_name_of(claim).into(), claim.holder().into(), number.into()];
+    for home in Home::of(claim) {
+        if dialect.run(&dialect.statements().of(*home).raise, &values).await?.changed()? {
+            return Ok(RaiseOutcome::Raised);
+        }
+    }
+    Ok(RaiseOutcome::Refused)
+}
