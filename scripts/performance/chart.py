@@ -8,9 +8,9 @@ from html import escape
 from figures import SIZES, Row, count, find, grouped, longest_wait, median, values
 
 WIDTH = 880
-CLIENT_X = 176
+CLIENT_X = 212
 # The left edge and the width of each panel.
-RATES, WAITS = (330, 280), (680, 150)
+RATES, WAITS = (364, 260), (684, 150)
 TOP = 80
 BAR, LINE, GAP = 10, 28, 8
 # A 5 ms hold allows no more.
@@ -79,7 +79,7 @@ def render(fleets: list[Row]) -> str:
         shapes += [line(12, y - 4, WIDTH - 12, y - 4, "grid"), text(12, y + 17, store, "bold")]
         for client, own in grouped(of_store, "client_title").items():
             rows = [row for size in SIZES if (row := find(own, processes=size))]
-            shapes.append(text(CLIENT_X + 12, y + 17, client))
+            shapes.append(text(CLIENT_X, y + 17, client))
             top = y + (LINE - len(rows) * (BAR + 1)) / 2
             for index, row in enumerate(rows):
                 shapes += bars(row, top + index * (BAR + 1), 4 * step)
