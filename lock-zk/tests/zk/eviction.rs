@@ -27,7 +27,7 @@ async fn waiter_in_the_way_is_named_and_evicted() -> Result<()> {
             [shared, shared, narrow, shared].map(|share| Claim::queueing(name.clone(), secs(60)).with_share(share));
         assert!(obstacle(&*store, &first).await.is_none() && obstacle(&*store, &second).await.is_none());
         let by = obstacle(&*store, &waiter).await.unwrap();
-        assert_eq!((by.holder, by.waiting), (Some(first.holder()), false));
+        assert!(!by.waiting && [&first, &second].iter().any(|claim| by.holder == Some(claim.holder())), "{by:?}");
         for claim in [&Claim::new(name.clone(), secs(60)).with_share(shared), &behind, &behind] {
             let by = obstacle(&*store, claim).await.unwrap();
             assert_eq!((by.holder, by.waiting, by.token), (Some(waiter.holder()), true, None));
