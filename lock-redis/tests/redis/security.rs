@@ -77,7 +77,7 @@ async fn a_user_with_only_the_locks_rights_can_do_everything() {
     // It may not ask for INFO or CONFIG, so that nothing is promised.
     assert!(a.guarantees().records_survive.is_empty());
     let warnings = warnings(&a).await;
-    assert_eq!(codes(&warnings), ["role", "maxmemory-policy", "persistence", "replicas"]);
+    assert_eq!(codes(&warnings), ["role", "maxmemory-policy", "persistence", "replicas", "queue"]);
     assert!(warnings.iter().all(|finding| finding.text.contains("may not run")), "{warnings:?}");
     let (_with, url) = with_user(&["+info", "+config|get", "+role"]);
     assert_eq!(open(&url).await.guarantees().shortfalls(&lock_core::Guarantees::FOR_CORRECTNESS), []);
