@@ -1,5 +1,6 @@
 //! Errors: how those of the client are classified.
 
+use lock_core::internal::SERVER_FULL;
 use lock_core::{Effect, Error, ErrorKind};
 use lock_sql::{connect_error, connection_broke, connection_closed, message};
 use sqlx::mysql::MySqlDatabaseError;
@@ -112,7 +113,7 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
             (ErrorKind::Denied, "the server rejected the user, password, host or certificate")
         }
         Some(1049) => (ErrorKind::InvalidConfig, "the database does not exist"),
-        Some(1040 | 1203 | 1226) => (ErrorKind::Unavailable, "the server's connection limit is reached"),
+        Some(1040 | 1203 | 1226) => (ErrorKind::Unavailable, SERVER_FULL),
         Some(1047) => (ErrorKind::Unavailable, OUTSIDE_CLUSTER),
         Some(1053) => (ErrorKind::Unavailable, "the server is not ready"),
         _ => return connect_error(server, error, None),

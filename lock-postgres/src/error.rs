@@ -1,5 +1,6 @@
 //! Errors: how those of the client are classified.
 
+use lock_core::internal::SERVER_FULL;
 use lock_core::{Effect, Error, ErrorKind};
 use lock_sql::{connect_error, connection_broke, connection_closed, message};
 use sqlx::error::DatabaseError;
@@ -138,7 +139,7 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
         Some("3D000") => (ErrorKind::InvalidConfig, "the database does not exist"),
         Some("42704" | "42601" | "22023") => (ErrorKind::InvalidConfig, "the server rejected options= or PGOPTIONS"),
         Some("42501") => (ErrorKind::Denied, "this user may not connect to the database"),
-        Some("53300") => (ErrorKind::Unavailable, "the server's connection limit is reached"),
+        Some("53300") => (ErrorKind::Unavailable, SERVER_FULL),
         Some(sqlstate) if sqlstate.starts_with("57P") => (ErrorKind::Unavailable, "the server is not ready"),
         None if text.contains("unsupported authentication method") => {
             (ErrorKind::Denied, "the server's login method is not supported; use a password or a certificate")

@@ -18,23 +18,18 @@ mod protocol;
 mod store;
 
 pub use self::admin::diagnose::{AT_BEST, complete_diagnosis, log_warnings, queue_finding};
-pub use self::admin::inspect::{inspect, list, waiters};
-pub use self::admin::maintenance::{break_lock, prune};
+pub use self::admin::locks::{break_lock, inspect, list, prune, waiters};
 pub use self::client::Response;
 pub use self::client::lender::Lender;
 pub use self::client::usage::Usage;
 pub use self::config::{check_limits, read_limits};
-pub use self::error::{
-    connect_error, connection_broke, connection_closed, fenced, message, reconnect_error, unexpected_reply,
-};
+pub use self::error::*;
 pub use self::layout::record::{Description, MAX_MICROS, to_micros};
-pub use self::layout::statements::{
-    ByTurn, CommonStatements, LeaseStatements, MARK_INTERVAL, MAX_AHEAD, QueueStatements, Turn,
-};
+pub use self::layout::statements::*;
 pub use self::protocol::acquire::request;
 pub use self::protocol::claim::attachment;
 pub use self::protocol::dialect::{Answer, Dialect, Entry, Leases, Obstacle, Request, Round, Waits};
-pub use self::protocol::lease::{convert, publish, raise, release, renew};
+pub use self::protocol::lease::{publish, raise, release, renew};
 pub use self::protocol::queue_access::Queue;
 pub use self::protocol::runs::{list_runs, read_runs, replace_runs};
 pub use self::protocol::standing::unknown_waiter;

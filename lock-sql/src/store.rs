@@ -11,7 +11,7 @@ macro_rules! impl_store {
         const _: () = {
             use ::lock_core::*;
             use ::std::time::Duration;
-            use $crate::{Dialect as _, Waits as _};
+            use $crate::{Dialect as _, Leases as _, Waits as _};
 
             #[async_trait]
             impl LockStore for $store {
@@ -99,7 +99,8 @@ macro_rules! impl_store {
             #[async_trait]
             impl Converter for $store {
                 async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
-                    $crate::convert(&*self.context, claim, token, to).await
+                    let are_locks = claim.share().space() == Space::Locks && to.space() == Space::Locks;
+                    if are_locks { self.context.convert(claim, token, to).await } else { Ok(None) }
                 }
             }
 
@@ -114,12 +115,7 @@ macro_rules! impl_store {
                 }
             }
 
-            #[async_trait]
-            impl HandOver for $store {
-                async fn pass(&self, _: &Claim, _: &Claim) -> Result<Option<Lease>> {
-                    Ok(None)
-                }
-            }
+            impl HandOver for $store {}
 
             #[async_trait]
             impl RunStore for $store {

@@ -242,9 +242,4 @@ impl AdvisoryStore {
     }
 }
 
-#[async_trait]
-impl HandOver for AdvisoryStore {
-    async fn pass(&self, _: &Claim, _: &Claim) -> Result<Option<Lease>> {
-        Ok(None)
-    }
-}
+impl HandOver for AdvisoryStore {}

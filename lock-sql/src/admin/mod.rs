@@ -1,5 +1,4 @@
 //! The operations for operators.
 
 pub(crate) mod diagnose;
-pub(crate) mod inspect;
-pub(crate) mod maintenance;
+pub(crate) mod locks;

@@ -68,8 +68,6 @@ impl Description {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use lock_core::LockName;
 
     use super::*;
@@ -89,22 +87,13 @@ mod tests {
 
     #[test]
     fn every_value_comes_back_and_earlier_versions_read_the_rest() {
-        for value in [&b""[..], b"10.0.0.7:80", b"\0 \"quoted\" \n", &[0xff, 0x00, 0x80]] {
-            let text = Description::of(&claim().with_share(Share::Write).with_value(value));
+        let values = [&b""[..], b"10.0.0.7:80", b"\0 \"quoted\" \n", &[0xff, 0x00, 0x80]];
+        for (value, share) in values.into_iter().zip([Share::Lock, Share::Write, Share::Read, Share::Write]) {
+            let text = Description::of(&claim().with_share(share).with_value(value));
             assert!(!text.contains('\0'), "the server takes no such text: {text:?}");
             let description: Description = serde_json::from_str(&text).unwrap();
-            assert_eq!(description.share, Share::Write);
-            assert_eq!(description.value().as_deref(), Some(value));
+            assert_eq!((description.share, description.value().as_deref()), (share, Some(value)));
             assert_eq!(&serde_json::from_str::<HolderInfo>(&text).unwrap(), claim().info());
-        }
-    }
-
-    #[test]
-    fn a_description_is_read_back_with_its_share() {
-        for share in [Share::Lock, Share::Write, Share::Read] {
-            let claim = claim().with_share(share);
-            let read: Description = serde_json::from_str(&Description::with(&claim, share, None)).unwrap();
-            assert_eq!((&read.info, read.share), (claim.info(), share));
         }
     }
 }

@@ -158,9 +158,10 @@ fn conclude<D: Leases>(claim: &Claim, answer: Answer) -> Attempt {
 /// Sends the dialect's request, and repeats it while the answer is [`Answer::Busy`].
 async fn ask<D: Leases>(dialect: &D, claim: &Claim, turn: Turn) -> Result<Answer> {
     let (limit, has_mark) = (D::max_requests(claim), &ClaimState::<D>::of(claim).has_mark);
+    let leaves_mark = claim.leaves_mark() && turn != Turn::Newcomer;
     let mut backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(10));
     for tried in 1..=limit {
-        match dialect.request(Request { claim, turn, is_last: tried == limit, has_mark }).await? {
+        match dialect.request(Request { claim, turn, is_last: tried == limit, leaves_mark, has_mark }).await? {
             Answer::Busy if tried > 2 => sleep(backoff.next_delay()).await,
             Answer::Busy => {}
             answer => {

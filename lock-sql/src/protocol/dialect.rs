@@ -4,7 +4,7 @@
 //! only if the servers need different exchanges: PostgreSQL binds arrays, returns changed rows and notifies, while
 //! MySQL does none of these.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use lock_core::kit::sql::Home;
@@ -123,24 +123,10 @@ pub struct Request<'a> {
     pub turn: Turn,
     /// No attempt follows, so a row that is still locked counts as held.
     pub is_last: bool,
-    pub(crate) has_mark: &'a AtomicBool,
-}
-
-impl Request<'_> {
-    /// Returns true if an exclusive claim leaves a mark when shares are in its way.
-    pub fn leaves_mark(self) -> bool {
-        self.claim.leaves_mark() && self.turn != Turn::Newcomer
-    }
-
-    /// Notes that the claim is about to leave a mark. Call it before sending, because the reply may be lost.
-    pub fn note_mark(self) {
-        self.has_mark.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns true if the claim may have left a mark.
-    pub fn may_have_mark(self) -> bool {
-        self.has_mark.load(Ordering::Relaxed)
-    }
+    /// An exclusive claim leaves a mark if shares are in its way.
+    pub leaves_mark: bool,
+    /// The claim may have left a mark. Set it before sending one, because the reply may be lost.
+    pub has_mark: &'a AtomicBool,
 }
 
 /// The outcome of a [`Request`].

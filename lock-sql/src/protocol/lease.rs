@@ -4,9 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use lock_core::kit::sql::{Home, row_name_of};
-use lock_core::{
-    Claim, Error, ErrorKind, Holder, Lease, RaiseOutcome, ReleaseOutcome, RenewalBatch, Result, Share, Space,
-};
+use lock_core::{Claim, Error, ErrorKind, Holder, RaiseOutcome, ReleaseOutcome, RenewalBatch, Result};
 
 use crate::client::Response as _;
 use crate::layout::record::to_micros;
@@ -37,19 +35,11 @@ async fn renew_in<'a, D: Leases>(dialect: &D, round: &mut Round<'a>, entries: &[
     if entries.is_empty() { Ok(()) } else { dialect.renew(round, entries).await }
 }
 
-/// Releases the claim's lease or mark, and its queue entry.
+/// Releases the claim's lease from whichever table has it, or else its mark, and its queue entry.
 pub async fn release<D: Leases>(dialect: &D, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-    let outcome = release_lease(dialect, claim, linger).await?;
-    // Last, so that the next waiter does not find the mark.
-    leave(dialect, claim).await?;
-    state::<D>(claim).usage = None;
-    Ok(outcome)
-}
-
-/// Releases the claim's lease from whichever table has it, or else removes its mark.
-async fn release_lease<D: Leases>(dialect: &D, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+    let mut was_held = false;
     for home in Home::of(claim) {
-        let was_held = match home {
+        was_held = match home {
             Home::Name if linger.is_zero() => dialect.release_name(claim).await?,
             Home::Name => {
                 let (name, token) = (row_name_of(claim), claim.token().unwrap_or(u64::MAX));
@@ -60,22 +50,17 @@ async fn release_lease<D: Leases>(dialect: &D, claim: &Claim, linger: Duration) 
             Home::Share => dialect.release_share(claim, linger).await?,
         };
         if was_held {
-            return Ok(ReleaseOutcome::Held);
+            break;
         }
     }
     // A grant removes the mark, so only a claim that gives up still has one.
-    if ClaimState::<D>::of(claim).has_mark.load(Ordering::Relaxed) {
+    if !was_held && ClaimState::<D>::of(claim).has_mark.load(Ordering::Relaxed) {
         dialect.remove_mark(claim).await?;
     }
-    Ok(ReleaseOutcome::NotHeld)
-}
-
-/// Converts a lease. Permits cannot be converted.
-pub async fn convert<D: Leases>(dialect: &D, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
-    if claim.share().space() != Space::Locks || to.space() != Space::Locks {
-        return Ok(None);
-    }
-    dialect.convert(claim, token, to).await
+    // Last, so that the next waiter does not find the mark.
+    leave(dialect, claim).await?;
+    state::<D>(claim).usage = None;
+    Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
 }
 
 /// Replaces the holder's published value, and returns whether it holds the lease.

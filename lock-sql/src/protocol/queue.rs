@@ -27,11 +27,8 @@ async fn run_if_usable<D: Dialect>(dialect: &D, statement: &D::Statement, values
     if !dialect.queue().is_enabled {
         return Ok(());
     }
-    dialect
-        .run(statement, values)
-        .await
-        .map(drop)
-        .or_else(|error| if is_unusable(&error) { Ok(()) } else { Err(error) })
+    let outcome = dialect.run(statement, values).await.map(drop);
+    if outcome.as_ref().is_err_and(is_unusable) { Ok(()) } else { outcome }
 }
 
 /// Runs a statement that returns where a claim for `share` stands.
@@ -42,7 +39,7 @@ pub(crate) async fn standing<D: Dialect>(
     share: Share,
 ) -> Result<Standing> {
     let reply = dialect.run(statement, values).await?;
-    Standing::read(&reply, share.limit().into(), |row| dialect.held_by(&reply, row)).ok_or_else(|| reply.unexpected())
+    Standing::read(dialect, &reply, share).ok_or_else(|| reply.unexpected())
 }
 
 /// Reads where the claim stands, with `look` or `look_ahead`.

@@ -7,7 +7,7 @@ use lock_core::{HeldBy, Share};
 use crate::client::Response;
 use crate::layout::record::Description;
 use crate::layout::statements::MAX_AHEAD;
-use crate::protocol::dialect::Obstacle;
+use crate::protocol::dialect::{Dialect, Obstacle};
 
 /// From this many entries ahead, a waiter refreshes its entry less often, and disconnects from a crowded server.
 const FAR_AHEAD: u64 = 4;
@@ -33,20 +33,14 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    /// Decodes the reply to `look` or `enter`. `held_by` decodes a lease.
-    pub(crate) fn read<R: Response>(
-        reply: &R,
-        limit: u64,
-        held_by: impl Fn(&R::Row) -> Option<HeldBy>,
-    ) -> Option<Standing> {
+    /// Decodes the reply to `look` or `enter`.
+    pub(crate) fn read<D: Dialect>(dialect: &D, reply: &D::Reply, share: Share) -> Option<Standing> {
         let number = |column| reply.rows().find_map(|row| reply.number(row, column)).map(|n| n.max(0).unsigned_abs());
         let (holders, ahead, least_held) = (number("holders").unwrap_or(0), number("ahead")?, number("least_held"));
-        let is_behind_waiters = ahead > 0 && holders < least_held.map_or(limit, |least| least.min(limit));
+        let is_behind_waiters = ahead > 0 && holders < least_held.unwrap_or(u64::MAX).min(share.limit().into());
         let by = match reply.rows().find(|row| reply.number(row, "holders").is_some()) {
-            _ if is_behind_waiters => {
-                reply.rows().find_map(|row| read_waiter(reply, row)).unwrap_or_else(unknown_waiter)
-            }
-            Some(row) => held_by(row)?,
+            _ if is_behind_waiters => reply.rows().find_map(|row| read_waiter(reply, row)).unwrap_or(unknown_waiter()),
+            Some(row) => dialect.held_by(reply, row)?,
             None => HeldBy::default(),
         };
         Some(Standing {

@@ -2,6 +2,8 @@
 
 pub(crate) mod shared;
 
+use std::sync::atomic::Ordering;
+
 use lock_core::kit::locked;
 use lock_core::kit::sql::{Home, row_name_of};
 use lock_core::{Claim, Effect, Error, Result, Share};
@@ -18,7 +20,8 @@ use crate::protocol::prune::maybe_prune;
 pub(super) async fn request(cx: &Context, request: Request<'_>) -> Result<Answer> {
     let Request { claim, turn, is_last, .. } = request;
     // Nearly all that ask for a lock find it without shares, but a writer comes among readers.
-    let expects_shares = claim.share() == Share::Write || Home::of(claim)[0] == Home::Share || request.may_have_mark();
+    let expects_shares =
+        claim.share() == Share::Write || Home::of(claim)[0] == Home::Share || request.has_mark.load(Ordering::Relaxed);
     // Only the request for a share tells a fenced transaction from a lost race.
     if expects_shares || is_last {
         return request_share(cx, request).await;

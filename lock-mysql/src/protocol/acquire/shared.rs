@@ -1,5 +1,6 @@
 //! Requests of shares, and of locks where shares are in the way.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use lock_core::kit::sql::{Home, row_name_of};
@@ -60,9 +61,9 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
     let Request { claim, turn, is_last, .. } = request;
     let unexplained = || if is_last { row_locked() } else { Answer::Busy };
     let is_whole = Home::of(claim)[0] == Home::Name;
-    let marks = is_whole && request.leaves_mark();
+    let marks = is_whole && request.leaves_mark;
     if marks {
-        request.note_mark();
+        request.has_mark.store(true, Ordering::Relaxed);
     }
     let (statement, last) = match is_whole {
         true => (&cx.statements.take_over, if marks { to_micros(2 * MARK_INTERVAL) } else { 0 }),

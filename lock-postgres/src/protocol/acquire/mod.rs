@@ -3,6 +3,7 @@
 pub(super) mod lock;
 pub(super) mod shared;
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use lock_core::kit::sql::{Home, row_name_of};
@@ -24,7 +25,7 @@ pub(super) async fn request(cx: &Context, request: Request<'_>) -> Result<Answer
     let answer = match Home::of(claim)[0] {
         Home::Share => cx.share_requests.run((claim.clone(), turn)).await?,
         // This grant also removes the mark.
-        Home::Name if request.may_have_mark() => take_over(cx, claim, turn).await?,
+        Home::Name if request.has_mark.load(Ordering::Relaxed) => take_over(cx, claim, turn).await?,
         Home::Name if turn == Turn::Admitted => {
             let reply = cx.client.run(&cx.statements.admit, &claim_values(claim)).await?;
             match reply.rows.first() {
@@ -39,9 +40,9 @@ pub(super) async fn request(cx: &Context, request: Request<'_>) -> Result<Answer
     };
     Ok(match answer {
         Answer::Held(obstacle, mut held)
-            if request.leaves_mark() && claim.share().is_exclusive() && !held.by.share.is_exclusive() =>
+            if request.leaves_mark && claim.share().is_exclusive() && !held.by.share.is_exclusive() =>
         {
-            request.note_mark();
+            request.has_mark.store(true, Ordering::Relaxed);
             let values =
                 [row_name_of(claim).into(), claim.holder().into(), Value::Number(to_micros(2 * MARK_INTERVAL))];
             cx.client.run(&cx.statements.mark, &values).await?;
