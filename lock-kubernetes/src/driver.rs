@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::config::KubernetesConfig;
-use crate::store::{KubernetesStore, SURVIVES, connect};
+use crate::store::{KubernetesStore, SURVIVES, backend, cas_config, connect};
 
 const DEFAULT_IDLE: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -29,8 +29,16 @@ impl Driver for KubernetesDriver {
         Ok(Arc::new(connect(KubernetesConfig::from_url(url)?, clock).await?))
     }
 
-    async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
-        let store = connect(KubernetesConfig::from_url(url)?, &Clock::system()).await?;
-        store.prune(idle.unwrap_or(DEFAULT_IDLE)).await.map(Some)
+    async fn open_existing(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
+        Ok(Arc::new(open_lazy(url, clock).await?))
     }
+
+    async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
+        open_lazy(url, &Clock::system()).await?.prune(idle.unwrap_or(DEFAULT_IDLE)).await.map(Some)
+    }
+}
+
+async fn open_lazy(url: &StoreUrl, clock: &Clock) -> Result<KubernetesStore> {
+    let config = KubernetesConfig::from_url(url)?;
+    KubernetesStore::open_lazy(backend(&config).await?, cas_config(&config), clock).await
 }

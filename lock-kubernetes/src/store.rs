@@ -5,8 +5,8 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Update, on_background};
-use lock_core::{Clock, Effect, Error, Fact, Fault, Faults, Finding, Result, async_trait};
+use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Update};
+use lock_core::{Clock, Error, Fact, Fault, Faults, Finding, Result, async_trait};
 
 use crate::client::{Client, Transport};
 use crate::config::KubernetesConfig;
@@ -40,14 +40,19 @@ pub struct LeaseVersion(Arc<Lease>);
 ///
 /// Dropping the future leaves at most the Lease `lh-realm`.
 pub async fn connect(config: KubernetesConfig, clock: &Clock) -> Result<KubernetesStore> {
+    CasStore::open(backend(&config).await?, cas_config(&config), clock).await
+}
+
+pub(crate) async fn backend(config: &KubernetesConfig) -> Result<Leases> {
+    config.check()?;
     #[cfg(feature = "kubeconfig")]
-    let client = Client::configured(config.clone());
+    let client = Client::configured(config).await;
     #[cfg(not(feature = "kubeconfig"))]
-    let client = std::future::ready(Err(Error::invalid_config(
+    let client = Err(Error::invalid_config(
         "no Kubernetes client is compiled in; pass yours to `kubernetes::connect_with`, or enable leasehold's feature \
          `kubernetes`",
-    )));
-    open(client, config, clock).await
+    ));
+    client.map(Leases)
 }
 
 /// Like [`connect`], but with the application's client, such as that of any version of `kube`.
@@ -94,28 +99,17 @@ where
         ));
     }
     let client = Client::new(Transport::new(client, send), "the client's server".to_owned(), config.namespace.clone());
-    open(std::future::ready(Ok(client)), config, clock).await
+    config.check()?;
+    CasStore::open(Leases(client), cas_config(&config), clock).await
 }
 
-async fn open(
-    client: impl Future<Output = Result<Client>> + Send + 'static,
-    config: KubernetesConfig,
-    clock: &Clock,
-) -> Result<KubernetesStore> {
-    config.check()?;
+pub(crate) fn cas_config(config: &KubernetesConfig) -> CasConfig {
     let mut cas = CasConfig::new("kubernetes");
     let durability = Fact::documented("durability", "a write is acknowledged after etcd has committed it");
     cas.facts.push(durability.protects(SURVIVES).declared_durable(config.durable));
-    (cas.probes_writes, cas.response_timeout, cas.clock_skew) = (false, config.response_timeout, config.clock_skew);
-    let (client, may_watch) = on_background(async move {
-        let (limit, client) = (config.response_timeout, client.await?);
-        let may_watch = tokio::time::timeout(limit, client.may("watch")).await;
-        let may_watch = may_watch.map_err(|_| Error::no_answer(&client.server, limit, Effect::None))??;
-        Ok((client, may_watch))
-    })
-    .await?;
-    cas.is_notified = may_watch;
-    CasStore::open(Leases(client), cas, clock).await
+    (cas.probes_writes, cas.is_notified) = (false, true);
+    (cas.response_timeout, cas.clock_skew) = (config.response_timeout, config.clock_skew);
+    cas
 }
 
 fn stamp(lease: Option<&Lease>, date: Option<SystemTime>) -> Result<Stamp> {
@@ -156,6 +150,10 @@ impl Backend for Leases {
         self.0.watch(key, &version.0).await
     }
 
+    fn reset_connections(&self) {
+        self.0.transport.reset();
+    }
+
     async fn diagnose(&self) -> Vec<Finding> {
         let mut missing = Vec::new();
         for verb in ["get", "create", "update", "watch", "list", "delete"] {
@@ -171,7 +169,7 @@ impl Backend for Leases {
             false => Finding::warning(
                 "privileges",
                 format!(
-                    "this user may not {missing} all Leases in {namespace:?}; see docs/deploy/kubernetes-role.yaml"
+                    "this user may not {missing} all Leases in {namespace:?}; allow that on leases.coordination.k8s.io"
                 ),
             ),
         }]

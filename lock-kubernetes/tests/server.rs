@@ -7,8 +7,9 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use std::{env, fs};
 
+use lock_cas::Backend as _;
 use lock_conformance::steps::{grant, name};
-use lock_core::{Attempt, Claim, Clock, ErrorKind, LockStore as _, Locks, ReleaseOutcome, Result, WaitStyle};
+use lock_core::{Attempt, Claim, Clock, ErrorKind, LockStore as _, Locks, ReleaseOutcome, Result};
 use lock_kubernetes::{KubernetesConfig, KubernetesStore};
 use lock_testkit::{Kubernetes, Server as _, WAIT_TIMEOUT, until};
 use serde_json::Value;
@@ -129,10 +130,34 @@ async fn an_unusable_kubeconfig_is_one_line_without_secrets() {
 async fn a_role_for_named_leases_without_watch_is_enough() {
     let role = ROLE.replace(VERBS, "verbs: [get, create, update]\n    resourceNames: [lh-realm, job]");
     let store = open(&CLUSTER.deploy("named", &role).0).await.unwrap();
-    assert_eq!(store.guarantees().waiting, WaitStyle::Polled);
     grant(&store, &claim()).await;
     assert_eq!(store.request(&Claim::new(name("other"), LONG)).await.unwrap_err().kind(), ErrorKind::Denied);
-    assert_eq!(deployed("watched").await.guarantees().waiting, WaitStyle::Notified);
+    let version = store.backend().read("job").await.unwrap().stored.unwrap().version;
+    assert_eq!(store.backend().changed("job", &version).await.unwrap_err().kind(), ErrorKind::Denied);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_of_an_unchanged_lease_works_after_a_restart() {
+    let mut cluster = Kubernetes::start();
+    let store = open(&cluster.deploy("restart", ROLE).0).await.unwrap();
+    grant(&store, &claim()).await;
+    let version = store.backend().read("job").await.unwrap().stored.unwrap().version;
+    cluster.create_namespace("later");
+    cluster.restart();
+    let quiet_watch = async {
+        loop {
+            let mut watch = store.backend().changed("job", &version);
+            match tokio::time::timeout(Duration::from_secs(3), &mut watch).await {
+                Err(_) => return watch,
+                Ok(ended) => assert!(ended.is_err(), "an unchanged Lease was reported as changed"),
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    let watch = tokio::time::timeout(WAIT_TIMEOUT, quiet_watch).await.unwrap();
+    let label = r#"{"metadata": {"labels": {"team": "a"}}}"#;
+    assert_eq!(cluster.request("PATCH", &Kubernetes::lease_path("restart", "job"), label).unwrap().0, 200);
+    tokio::time::timeout(WAIT_TIMEOUT, watch).await.unwrap().unwrap();
 }
 
 #[tokio::test]

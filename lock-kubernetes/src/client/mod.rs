@@ -2,13 +2,18 @@
 
 #[cfg(feature = "kubeconfig")]
 mod connect;
+#[cfg(feature = "kubeconfig")]
+mod kubeconfig;
+#[cfg(feature = "kubeconfig")]
+mod login;
 mod transport;
 
 use std::fmt;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt as _;
+use lock_cas::with_retry_after;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -18,12 +23,10 @@ pub(crate) use self::transport::Transport;
 use crate::error;
 use crate::layout::Lease;
 
-const FAILED_WATCH_DELAY: Duration = Duration::from_secs(1);
-
 pub(crate) struct Client {
-    transport: Transport,
+    pub(crate) transport: Transport,
     /// The host and port, for messages.
-    pub(crate) server: String,
+    server: String,
     pub(crate) namespace: String,
     /// The path of the namespace's Leases.
     leases: String,
@@ -38,7 +41,16 @@ struct Page {
 struct Reply {
     status: StatusCode,
     date: Option<SystemTime>,
+    retry_after: Option<String>,
     body: Vec<u8>,
+}
+
+impl Reply {
+    /// A proxy without a route answers with the same status, but does not mean that the Lease is missing.
+    fn is_not_found(&self) -> bool {
+        self.status == StatusCode::NOT_FOUND
+            && serde_json::from_slice::<Value>(&self.body).is_ok_and(|status| status["reason"] == "NotFound")
+    }
 }
 
 impl Client {
@@ -50,10 +62,7 @@ impl Client {
     /// Reads from the cluster's storage, since the request allows no cached version.
     pub(crate) async fn get(&self, name: &str) -> Result<(Option<Lease>, Option<SystemTime>)> {
         let reply = self.call(Method::GET, &format!("{}/{name}", self.leases), Value::Null).await?;
-        match reply.status {
-            StatusCode::NOT_FOUND => Ok((None, reply.date)),
-            _ => Ok((Some(self.parse(&reply, "get")?), reply.date)),
-        }
+        Ok((if reply.is_not_found() { None } else { Some(self.parse(&reply, "get")?) }, reply.date))
     }
 
     /// Updates the Lease on its UID and version, or creates it if it has none. Returns `None` after a conflict.
@@ -70,7 +79,7 @@ impl Client {
         }
         match reply.status {
             StatusCode::CONFLICT => Ok(None),
-            StatusCode::NOT_FOUND if !is_new => Ok(None),
+            _ if !is_new && reply.is_not_found() => Ok(None),
             _ => Ok(Some((self.parse(&reply, if is_new { "create" } else { "update" })?, reply.date))),
         }
     }
@@ -81,7 +90,8 @@ impl Client {
         let path = format!("{}/{name}", self.leases);
         let reply = self.call(Method::DELETE, &path, json!({ "preconditions": unchanged })).await?;
         match reply.status {
-            StatusCode::CONFLICT | StatusCode::NOT_FOUND => Ok(false),
+            StatusCode::CONFLICT => Ok(false),
+            _ if reply.is_not_found() => Ok(false),
             _ => self.parse::<Value>(&reply, "delete").map(|_| true),
         }
     }
@@ -100,17 +110,43 @@ impl Client {
         }
     }
 
-    /// Waits for the first event after this version of a Lease.
+    /// Waits until a Lease no longer has this version.
     pub(crate) async fn watch(&self, name: &str, lease: &Lease) -> Result<()> {
         let version = lease.metadata.resource_version.as_deref().unwrap_or_default();
-        let path = format!("{}?watch=true&fieldSelector=metadata.name%3D{name}&resourceVersion={version}", self.leases);
-        let mut response = self.send(Method::GET, &path, Value::Null).await?;
-        let event = response.body_mut().frame().await.and_then(|frame| frame.ok()?.into_data().ok());
-        // A version that is too old gives an error event in a successful response. The caller then polls.
-        if !response.status().is_success() || event.is_none_or(|event| event.starts_with(br#"{"type":"ERROR""#)) {
-            tokio::time::sleep(FAILED_WATCH_DELAY).await;
+        let mut status = self.watch_from(version, name, version).await?;
+        // After a restart or a compaction, the server's history begins later than an unchanged Lease's version.
+        if status == StatusCode::GONE {
+            status = self.watch_from("", name, version).await?;
         }
-        Ok(())
+        if status.is_success() {
+            Ok(())
+        } else {
+            Err(error::of_status(status, "", "watch", &self.namespace, Effect::None))
+        }
+    }
+
+    /// Returns the status of the watch. An empty `start` makes the current state its first event.
+    async fn watch_from(&self, start: &str, name: &str, known: &str) -> Result<StatusCode> {
+        let path = format!("{}?watch=true&fieldSelector=metadata.name%3D{name}&resourceVersion={start}", self.leases);
+        let (head, mut body) = self.send(Method::GET, &path, Value::Null).await?.into_parts();
+        if !head.status.is_success() {
+            return Ok(head.status);
+        }
+        let mut unread = Vec::new();
+        while let Some(Ok(frame)) = body.frame().await {
+            unread.extend_from_slice(&frame.into_data().unwrap_or_default());
+            while let Some(end) = unread.iter().position(|byte| *byte == b'\n') {
+                let event: Value = serde_json::from_slice(&unread[..end]).unwrap_or_default();
+                unread.drain(..=end);
+                match event["type"].as_str() {
+                    Some("ADDED") if event["object"]["metadata"]["resourceVersion"] == known => {}
+                    Some("ADDED" | "MODIFIED" | "DELETED") => return Ok(StatusCode::OK),
+                    _ if event["object"]["code"] == 410 => return Ok(StatusCode::GONE),
+                    _ => return Ok(StatusCode::INTERNAL_SERVER_ERROR),
+                }
+            }
+        }
+        Err(Error::refused(ErrorKind::Unavailable, format!("{} ended a watch", self.server)))
     }
 
     /// Returns true if this user may apply the verb to all Leases of the namespace.
@@ -135,9 +171,11 @@ impl Client {
     async fn call(&self, method: Method, path: &str, body: Value) -> Result<Reply> {
         let effect = effect_of(&method);
         let (head, body) = self.send(method, path, body).await?.into_parts();
-        let date = head.headers.get(header::DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+        let text = |name| head.headers.get(name)?.to_str().ok();
+        let date = text(header::DATE).and_then(|date| httpdate::parse_http_date(date).ok());
+        let retry_after = text(header::RETRY_AFTER).map(str::to_owned);
         let body = body.collect().await.map_err(|error| error::of_client(&self.server, &error, effect))?;
-        Ok(Reply { status: head.status, date, body: body.to_bytes().into() })
+        Ok(Reply { status: head.status, date, retry_after, body: body.to_bytes().into() })
     }
 
     fn parse<T: DeserializeOwned>(&self, reply: &Reply, verb: &str) -> Result<T> {
@@ -148,7 +186,8 @@ impl Client {
         let status: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let message = status["message"].as_str().unwrap_or_default();
         let effect = if matches!(verb, "get" | "list") { Effect::None } else { Effect::Unknown };
-        Err(error::of_status(reply.status, message, verb, &self.namespace, effect))
+        let error = error::of_status(reply.status, message, verb, &self.namespace, effect);
+        Err(with_retry_after(error, reply.retry_after.as_deref()))
     }
 }
 

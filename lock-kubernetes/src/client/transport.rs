@@ -12,7 +12,10 @@ use crate::error::BoxError;
 pub(super) type Body = UnsyncBoxBody<Bytes, BoxError>;
 type Sending = Pin<Box<dyn Future<Output = Result<Response<Body>, BoxError>> + Send>>;
 
-pub(crate) struct Transport(Box<dyn Fn(Request<Vec<u8>>) -> Sending + Send + Sync>);
+pub(crate) struct Transport {
+    send: Box<dyn Fn(Request<Vec<u8>>) -> Sending + Send + Sync>,
+    reset: Box<dyn Fn() + Send + Sync>,
+}
 
 impl Transport {
     pub(crate) fn new<C, F, In, Out, E>(client: C, send: impl Fn(C, Request<In>) -> F + Send + Sync + 'static) -> Self
@@ -23,16 +26,27 @@ impl Transport {
         Out: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
         E: Into<BoxError>,
     {
-        Transport(Box::new(move |request| {
+        let send = move |request: Request<Vec<u8>>| -> Sending {
             let sending = send(client.clone(), request.map(In::from));
             Box::pin(async move {
                 let response = sending.await.map_err(Into::<BoxError>::into)?;
                 Ok(response.map(|body| body.map_err(Into::into).boxed_unsync()))
             })
-        }))
+        };
+        Transport { send: Box::new(send), reset: Box::new(|| {}) }
+    }
+
+    #[cfg(feature = "kubeconfig")]
+    pub(super) fn with_reset(self, reset: impl Fn() + Send + Sync + 'static) -> Self {
+        Transport { reset: Box::new(reset), ..self }
+    }
+
+    /// Makes later requests use new connections, if the client is the built-in one.
+    pub(crate) fn reset(&self) {
+        (self.reset)();
     }
 
     pub(super) fn send(&self, request: Request<Vec<u8>>) -> Sending {
-        (self.0)(request)
+        (self.send)(request)
     }
 }

@@ -13,6 +13,10 @@ pub(crate) type BoxError = Box<dyn StdError + Send + Sync>;
 
 /// A failure to get a reply. `effect` applies if the request may have been sent.
 pub(crate) fn of_client(server: &str, error: &BoxError, effect: Effect) -> Error {
+    // From the built-in client's login.
+    if let Some(error) = error.downcast_ref::<Error>() {
+        return error.clone();
+    }
     #[cfg(feature = "kubeconfig")]
     if let Some(error) = error.downcast_ref() {
         return kube::of_client(server, error, effect);
