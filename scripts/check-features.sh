@@ -41,6 +41,7 @@ while read -r feature crate expected; do
     done
   done
 done <<'LIST'
+azure lock-object-store rustls/ring
 consul lock-consul rustls/ring
 etcd lock-etcd rustls/ring etcd-client/tls etcd-client/tls-roots
 kubernetes lock-kubernetes rustls/ring kube-client/rustls-tls kube-client/http-proxy

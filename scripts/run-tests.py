@@ -25,7 +25,7 @@ ROOT = Path(__file__).resolve().parent.parent
 LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "test-logs"
 STORES = ["consul", "etcd", "mysql", "postgres", "redis", "sqlite", "zk"]
 # Only the full tier installs their servers.
-FULL_TIER_STORES = ["kubernetes", "s3"]
+FULL_TIER_STORES = ["azure", "kubernetes", "s3"]
 
 # Packages whose tests name the store that they use.
 CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
@@ -37,7 +37,7 @@ EXCLUSIVE = {
     "semver", "install", "macos", "windows",
 }
 # The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
-REAL_TIME = re.compile(r".*/(cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
+REAL_TIME = re.compile(r".*/(azure-|cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
 # Each of these cases starts a slow server twice. Without --full, only one other crash case runs on Kubernetes and S3.
 SLOW_CLOUD_CASES = ["survive_a_crash", "survives_a_crash", "writers_rise_across_a_crash"]
 
@@ -79,6 +79,13 @@ class Job:
     @property
     def package(self) -> str:
         return self.name.split("/")[0]
+
+    @property
+    def store(self) -> str:
+        """The store that its package implements, if it is a store's."""
+        if self.package == "lock-object-store":
+            return "azure" if "azure" in self.name else "s3"
+        return self.package.removeprefix("lock-")
 
     @property
     def title(self) -> str:
@@ -202,7 +209,7 @@ def plan(full: bool, all_stores: bool, store: str | None) -> list[Job]:
                 continue
             if job.package in CROSS_STORE and not job.name.endswith("/unit"):
                 job.command.append("--skip=consul")
-        if store in (None, job.package.removeprefix("lock-").replace("object-store", "s3")):
+        if store in (None, job.store):
             jobs.append(job)
         elif store and job.package in CROSS_STORE:
             for word in [store, "redlock"] if store == "redis" else [store]:

@@ -42,7 +42,17 @@ pub fn registry() -> Registry {
     let registry = registry.with(lock_object_store::S3Driver);
     #[cfg(not(feature = "s3-base"))]
     let registry = registry.without(&["s3"], "s3");
+    #[cfg(feature = "azure-base")]
+    let registry = registry.with(lock_object_store::azure::AzureDriver);
+    #[cfg(not(feature = "azure-base"))]
+    let registry = registry.without(&["az"], "azure");
     registry
+}
+
+/// The Azure Blob Storage store.
+#[cfg(feature = "azure-base")]
+pub mod azure {
+    pub use lock_object_store::azure::*;
 }
 
 /// The Consul store.
@@ -84,7 +94,7 @@ pub mod redis {
 /// The S3 store.
 #[cfg(feature = "s3-base")]
 pub mod s3 {
-    pub use lock_object_store::*;
+    pub use lock_object_store::{Bucket, FINDING_CODES, S3Config, S3Credentials, S3Driver, S3Store, connect};
 }
 
 /// The SQLite store.

@@ -27,6 +27,8 @@ const PAGES: &[(&str, &str, &[&str])] = &[
     ("docs/stores/kubernetes.md", include_str!("../docs/stores/kubernetes.md"), leasehold::kubernetes::FINDING_CODES),
     #[cfg(feature = "s3")]
     ("docs/stores/s3.md", include_str!("../docs/stores/s3.md"), leasehold::s3::FINDING_CODES),
+    #[cfg(feature = "azure")]
+    ("docs/stores/azure.md", include_str!("../docs/stores/azure.md"), leasehold::azure::FINDING_CODES),
 ];
 
 const HEADER: &str = "| code | severity | meaning | what to do |";

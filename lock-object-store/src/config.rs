@@ -4,15 +4,25 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use lock_core::internal::CredentialHelper;
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
 use lock_core::{Error, Result, StoreUrl};
 
-const KEYS: [&str; 8] =
-    ["ca", "clock_skew", "connect_timeout", "durable", "endpoint", "region", "response_timeout", "session_token"];
+const KEYS: [&str; 9] = [
+    "ca",
+    "clock_skew",
+    "connect_timeout",
+    "durable",
+    "endpoint",
+    "login_timeout",
+    "region",
+    "response_timeout",
+    "session_token",
+];
 
 /// The settings of an [`S3Store`](crate::S3Store).
 ///
-/// What is not set here comes from the `AWS_` variables that `object_store` reads. They are all ignored if both
+/// What is not set here comes from the `AWS_` variables and the profile in `~/.aws`. These are ignored if both
 /// `endpoint` and `credentials` are set.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -36,6 +46,8 @@ pub struct S3Config {
     pub connect_timeout: Duration,
     /// The time limit of one call. The default is 5 s.
     pub response_timeout: Duration,
+    /// The time limit of the profile's `credential_process`. The default is 60 s.
+    pub login_timeout: Duration,
     /// How far the clocks of the server's front ends may differ. The default is 1 s.
     pub clock_skew: Duration,
 }
@@ -70,6 +82,7 @@ impl S3Config {
             durable: None,
             connect_timeout: Duration::from_secs(2),
             response_timeout: Duration::from_secs(5),
+            login_timeout: CredentialHelper::DEFAULT_TIMEOUT,
             clock_skew: Duration::from_secs(1),
         }
     }
@@ -93,9 +106,7 @@ impl S3Config {
         let default = S3Config::new(bucket);
         let config = S3Config {
             bucket: default.bucket,
-            prefix: Some(url.path().trim_matches('/'))
-                .filter(|path| !path.is_empty())
-                .map_or(default.prefix, Into::into),
+            prefix: prefix(url).unwrap_or(default.prefix),
             endpoint: text("endpoint"),
             region: text("region"),
             credentials: login.map(|(key_id, secret)| S3Credentials { key_id, secret, session_token }),
@@ -103,6 +114,7 @@ impl S3Config {
             durable: url.flag("durable")?,
             connect_timeout: url.duration("connect_timeout")?.unwrap_or(default.connect_timeout),
             response_timeout: url.duration("response_timeout")?.unwrap_or(default.response_timeout),
+            login_timeout: url.duration("login_timeout")?.unwrap_or(default.login_timeout),
             clock_skew: url.duration("clock_skew")?.unwrap_or(default.clock_skew),
         };
         config.check().map(|()| config)
@@ -117,8 +129,13 @@ impl S3Config {
         }
         check_duration("connect_timeout", self.connect_timeout, &TIMEOUT_RANGE)?;
         check_duration("response_timeout", self.response_timeout, &TIMEOUT_RANGE)?;
+        check_duration("login_timeout", self.login_timeout, &TIMEOUT_RANGE)?;
         check_duration("clock_skew", self.clock_skew, &TIMEOUT_RANGE)
     }
+}
+
+pub(crate) fn prefix(url: &StoreUrl) -> Option<String> {
+    Some(url.path().trim_matches('/')).filter(|path| !path.is_empty()).map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::config::S3Config;
-use crate::store::{S3Store, SURVIVES, connect};
+use crate::store::{S3Store, SURVIVES, backend, connect};
 
 /// Opens a bucket at `s3://BUCKET/PREFIX`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,5 +24,10 @@ impl Driver for S3Driver {
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         Ok(Arc::new(connect(S3Config::from_url(url)?, clock).await?))
+    }
+
+    async fn open_existing(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
+        let (bucket, cas) = backend(S3Config::from_url(url)?).await?;
+        Ok(Arc::new(S3Store::open_lazy(bucket, cas, clock).await?))
     }
 }

@@ -5,12 +5,25 @@ use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
 /// A request that was never sent, because it could not be signed.
-pub(crate) fn of_credentials(error: &object_store::Error) -> Error {
+pub(crate) fn of_signing(place: &str, error: &object_store::Error) -> Error {
+    let text = || format!("cannot sign a request to {place} ({})", summary(error));
+    own_error(error).unwrap_or_else(|| Error::refused(ErrorKind::Unavailable, text()))
+}
+
+/// The error of our transport or login, if the client has wrapped one.
+pub(crate) fn own_error(error: &object_store::Error) -> Option<Error> {
+    std::error::Error::source(error)?.downcast_ref().cloned()
+}
+
+/// The cause of a credential service's failure, without the body of its response.
+pub(crate) fn summary(error: &dyn std::error::Error) -> String {
     let why = root_cause(error);
-    let why = why.split(['\n', '<', '{']).next().unwrap_or_default().trim_end_matches([' ', ':']);
-    let remedy = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give this host a role";
-    // A credential service may be down only briefly.
-    Error::refused(ErrorKind::Unavailable, format!("cannot get AWS credentials ({why}); {remedy}"))
+    why.split(['\n', '<', '{']).next().unwrap_or_default().trim_end_matches([' ', ':']).to_owned()
+}
+
+/// Returns true if new credentials may help.
+pub(crate) fn rejects_credentials(status: StatusCode, code: &str) -> bool {
+    matches!((status.as_u16(), code), (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken")) && code != "AccessDenied"
 }
 
 /// A request without a complete response.
@@ -22,18 +35,25 @@ pub(crate) fn of_transport(place: &str, error: &object_store::Error, effect: Eff
     }
 }
 
-/// A response that the client did not accept. `code` is S3's error code, or empty.
+/// A response that the client did not accept. `code` is the server's error code, or empty.
 pub(crate) fn of_status(place: &str, status: StatusCode, code: &str, effect: Effect) -> Error {
     use ErrorKind::{Denied, InvalidConfig, Protocol, Unavailable};
     let (kind, effect, remedy) = match (status.as_u16(), code) {
         (_, "NoSuchBucket") => (InvalidConfig, Effect::None, "create the bucket first"),
+        (_, "ContainerNotFound") => (InvalidConfig, Effect::None, "create the container first"),
         (301 | 307, _) | (_, "AuthorizationHeaderMalformed") => {
             (InvalidConfig, Effect::None, "set region= or AWS_REGION to the bucket's region")
         }
         // It ends by itself when the clock is synchronised.
         (_, "RequestTimeTooSkewed") => (Unavailable, Effect::None, "correct this machine's clock"),
         (_, "AccessDenied") => (Denied, Effect::None, "allow s3:GetObject, s3:PutObject and s3:ListBucket"),
-        (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken") => (Denied, Effect::None, "check the access key"),
+        (_, "AuthorizationPermissionMismatch") => {
+            (Denied, Effect::None, "grant Storage Blob Data Contributor, or sign for read, write and list")
+        }
+        (_, "AuthenticationFailed" | "AuthorizationFailure" | "InvalidAuthenticationInfo") => {
+            (Denied, Effect::None, "check the credentials, this machine's clock and the account's firewall")
+        }
+        _ if rejects_credentials(status, code) => (Denied, Effect::None, "check the access key"),
         (501, _) => (InvalidConfig, Effect::None, "use a server that supports conditional writes"),
         (429, _) => (Unavailable, Effect::None, "retry later"),
         (408 | 500.., _) | (_, "RequestTimeout") => (Unavailable, effect, "retry later"),

@@ -1,6 +1,7 @@
-//! The S3 store for leasehold. Each lock is an object, so it needs no server besides a bucket.
+//! The S3 and Azure Blob Storage stores for leasehold. Each lock is an object, so they need no server besides a bucket.
 //!
-//! Applications use it through `leasehold`, with the `s3` feature and a URL such as `s3://my-bucket/locks`.
+//! Applications use them through `leasehold`, with the `s3` or `azure` feature and a URL such as
+//! `s3://my-bucket/locks`.
 //!
 //! ```no_run
 //! use lock_core::{Clock, Locks};
@@ -15,6 +16,8 @@
 //!
 //! The protocol is [`lock_cas`], on conditional writes. Waiters poll, and objects are never deleted.
 
+#[cfg(feature = "azure")]
+pub mod azure;
 mod client;
 mod config;
 mod driver;

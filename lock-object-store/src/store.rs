@@ -16,7 +16,7 @@ pub(crate) const SURVIVES: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss,
 /// A lock store on the objects under one prefix. [`connect`] opens it.
 pub type S3Store = CasStore<Bucket>;
 
-/// The backend of an [`S3Store`].
+/// The backend of an [`S3Store`], and of the Azure store.
 #[derive(Debug)]
 pub struct Bucket {
     client: Client,
@@ -36,24 +36,35 @@ pub struct Bucket {
 ///
 /// Dropping the future leaves at most the objects `lh-probe` and `lh-realm`.
 pub async fn connect(config: S3Config, clock: &Clock) -> Result<S3Store> {
-    config.check()?;
-    let (client, mut cas) = (Client::new(&config)?, CasConfig::new("s3"));
-    cas.facts.push(durability(client.is_amazon).protects(SURVIVES).declared_durable(config.durable));
-    cas.probes_writes = !client.is_amazon;
-    (cas.response_timeout, cas.clock_skew) = (config.response_timeout, config.clock_skew);
-    let date_error = cas.clock_resolution + cas.clock_skew;
-    CasStore::open(Bucket { client, date_error }, cas, clock).await
+    let (bucket, cas) = backend(config).await?;
+    CasStore::open(bucket, cas, clock).await
 }
 
-fn durability(is_amazon: bool) -> Fact {
-    match is_amazon {
-        true => Fact::documented("durability", "Amazon S3 acknowledges a write after storing it redundantly"),
+pub(crate) async fn backend(config: S3Config) -> Result<(Bucket, CasConfig)> {
+    config.check()?;
+    let (client, mut cas) = (Client::s3(&config).await?, CasConfig::new("s3"));
+    cas.facts.push(durability(&client, "Amazon S3 acknowledges a write after storing it redundantly", config.durable));
+    (cas.response_timeout, cas.clock_skew) = (config.response_timeout, config.clock_skew);
+    Ok(Bucket::configure(client, cas))
+}
+
+impl Bucket {
+    pub(crate) fn configure(client: Client, mut cas: CasConfig) -> (Bucket, CasConfig) {
+        cas.probes_writes = !client.is_vendor;
+        (Bucket { client, date_error: cas.clock_resolution + cas.clock_skew }, cas)
+    }
+}
+
+pub(crate) fn durability(client: &Client, vendor_promise: &str, declared: Option<bool>) -> Fact {
+    let fact = match client.is_vendor {
+        true => Fact::documented("durability", vendor_promise),
         false => Fact::unknown(
             "durability",
             "the storage behind a custom endpoint cannot be checked",
             "add durable=true if an acknowledged write survives a crash, a power loss and a failover",
         ),
-    }
+    };
+    fact.protects(SURVIVES).declared_durable(declared)
 }
 
 /// Tokens start at the server's time in microseconds, so that they keep rising after an object is deleted.
@@ -80,5 +91,9 @@ impl Backend for Bucket {
 
     async fn keys(&self) -> Result<Vec<String>> {
         self.client.list().await
+    }
+
+    fn reset_connections(&self) {
+        self.client.transport.reset();
     }
 }

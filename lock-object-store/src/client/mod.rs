@@ -1,30 +1,40 @@
 //! [`Client`]: conditional reads and writes of the objects in one directory, with the server's time.
 
-mod connect;
-mod signing;
-mod transport;
+mod aws;
+pub(crate) mod login;
+pub(crate) mod settings;
+pub(crate) mod signing;
+pub(crate) mod transport;
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use http::Extensions;
+use lock_cas::with_retry_after;
 use lock_core::{Effect, Error, Result};
-use object_store::aws::AmazonS3;
-use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore as _, PutMode, PutOptions, UpdateVersion};
+use object_store::{GetOptions, ObjectStore, PutMode, PutOptions, UpdateVersion};
 
-use self::transport::Trace;
-use crate::config::S3Config;
+use self::transport::{Reply, Trace, Transport};
 use crate::error;
 
+pub(crate) trait Objects: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> Objects for T {}
+
 pub(crate) struct Client {
-    s3: AmazonS3,
-    directory: Path,
+    pub(crate) objects: Box<dyn Objects>,
+    pub(crate) directory: Path,
     /// The bucket and its server, for messages.
-    place: String,
-    pub(crate) is_amazon: bool,
+    pub(crate) place: String,
+    /// True for Amazon's or Azure's own servers, whose guarantees are documented.
+    pub(crate) is_vendor: bool,
+    /// Whether a write that was refused with 409 or 412 and this error code has lost to another write.
+    pub(crate) is_conflict: fn(&str) -> bool,
+    pub(crate) refresh_login: Box<dyn Fn() + Send + Sync>,
+    pub(crate) transport: Transport,
 }
 
 pub(crate) struct Object {
@@ -33,24 +43,15 @@ pub(crate) struct Object {
 }
 
 impl Client {
-    pub(crate) fn new(config: &S3Config) -> Result<Client> {
-        let directory = Path::parse(&config.prefix).ok().filter(|path| !path.as_ref().is_empty()).ok_or_else(|| {
-            Error::invalid_config(format!("invalid prefix {:?}; use a path such as app/locks", config.prefix))
-        })?;
-        let (s3, endpoint) = connect::build(config)?;
-        let place = format!("the bucket {:?} at {}", config.bucket, endpoint.as_deref().unwrap_or("Amazon S3"));
-        Ok(Client { s3, directory, place, is_amazon: endpoint.is_none() })
-    }
-
     pub(crate) async fn get(&self, name: &str) -> Result<(Option<Object>, SystemTime)> {
         let (path, (trace, extensions)) = (self.directory.clone().join(name), traced());
-        let object = match self.s3.get_opts(&path, GetOptions { extensions, ..GetOptions::default() }).await {
+        let object = match self.objects.get_opts(&path, GetOptions { extensions, ..GetOptions::default() }).await {
             Ok(found) => {
                 let e_tag = self.e_tag(found.meta.e_tag.clone())?;
                 let body = found.bytes().await.map_err(|error| self.failure(&trace, &error, Effect::None))?;
                 Some(Object { e_tag, text: String::from_utf8_lossy(&body).into_owned() })
             }
-            Err(object_store::Error::NotFound { .. }) if has_bucket(&trace) => None,
+            Err(_) if trace.reply.get().is_some_and(is_missing_object) => None,
             Err(error) => return Err(self.failure(&trace, &error, Effect::None)),
         };
         Ok((object, self.date(&trace)?))
@@ -63,13 +64,17 @@ impl Client {
         e_tag: Option<String>,
         text: String,
     ) -> Result<Option<(String, SystemTime)>> {
-        use object_store::Error::{AlreadyExists, Precondition};
+        let is_refused = |reply: &Reply| match reply.status.as_u16() {
+            304 | 409 | 412 => (self.is_conflict)(&reply.code),
+            _ => is_missing_object(reply),
+        };
         let (path, (trace, extensions)) = (self.directory.clone().join(name), traced());
         let mode =
             if e_tag.is_some() { PutMode::Update(UpdateVersion { e_tag, version: None }) } else { PutMode::Create };
-        match self.s3.put_opts(&path, text.into(), PutOptions { mode, extensions, ..PutOptions::default() }).await {
+        match self.objects.put_opts(&path, text.into(), PutOptions { mode, extensions, ..PutOptions::default() }).await
+        {
             Ok(written) => Ok(Some((self.e_tag(written.e_tag)?, self.date(&trace)?))),
-            Err(AlreadyExists { .. } | Precondition { .. }) if has_bucket(&trace) => Ok(None),
+            Err(_) if trace.reply.get().is_some_and(is_refused) => Ok(None),
             Err(error) => Err(self.failure(&trace, &error, Effect::Unknown)),
         }
     }
@@ -80,7 +85,7 @@ impl Client {
         loop {
             let ((trace, extensions), delimiter) = (traced(), Some("/".into()));
             let options = PaginatedListOptions { delimiter, page_token, extensions, ..PaginatedListOptions::default() };
-            let page = self.s3.list_paginated(Some(&prefix), options).await;
+            let page = self.objects.list_paginated(Some(&prefix), options).await;
             let page = page.map_err(|error| self.failure(&trace, &error, Effect::None))?;
             names.extend(page.result.objects.iter().filter_map(|object| object.location.filename().map(str::to_owned)));
             page_token = page.page_token;
@@ -104,9 +109,15 @@ impl Client {
 
     fn failure(&self, trace: &Trace, error: &object_store::Error, effect: Effect) -> Error {
         match (trace.sent.get(), trace.reply.get()) {
-            (None, _) => error::of_credentials(error),
+            (None, _) => error::of_signing(&self.place, error),
             (_, None) => error::of_transport(&self.place, error, effect),
-            (_, Some(reply)) => error::of_status(&self.place, reply.status, &reply.code, effect),
+            (_, Some(reply)) => {
+                if error::rejects_credentials(reply.status, &reply.code) {
+                    (self.refresh_login)();
+                }
+                let error = error::of_status(&self.place, reply.status, &reply.code, effect);
+                with_retry_after(error, reply.retry_after.as_deref())
+            }
         }
     }
 }
@@ -117,9 +128,9 @@ fn traced() -> (Arc<Trace>, Extensions) {
     (trace, extensions)
 }
 
-/// A missing bucket has the same status as a missing object.
-fn has_bucket(trace: &Trace) -> bool {
-    trace.reply.get().is_some_and(|reply| reply.code != "NoSuchBucket")
+/// A missing bucket, and a proxy without a route, answer with the same status.
+fn is_missing_object(reply: &Reply) -> bool {
+    matches!(reply.code.as_str(), "NoSuchKey" | "BlobNotFound")
 }
 
 impl fmt::Debug for Client {

@@ -1,4 +1,4 @@
-//! [`Hashes`]: what S3's request signatures need, so that `object_store` does not have to choose a crypto library.
+//! [`Hashes`]: what request signatures need, so that `object_store` does not have to choose a crypto library.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use object_store::client::{CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, Signer, SigningAlgorithm};
@@ -6,7 +6,7 @@ use object_store::{Error, Result};
 use sha2::{Digest as _, Sha256};
 
 #[derive(Debug)]
-pub(super) struct Hashes;
+pub(crate) struct Hashes;
 
 impl CryptoProvider for Hashes {
     fn digest(&self, algorithm: DigestAlgorithm) -> Result<Box<dyn DigestContext>> {

@@ -1,7 +1,9 @@
 //! [`Transport`]: HTTP for `object_store`, which otherwise hides a response's `Date`, status and error code.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use http::{Method, StatusCode, header};
@@ -9,13 +11,12 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::{self, connect};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use lock_core::kit::locked;
 use lock_core::{Result, Tls, TlsFiles, async_trait};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
-
-use crate::config::S3Config;
 
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// Shorter than the time after which servers close an idle connection, which could fail a write.
@@ -32,20 +33,32 @@ pub(super) struct Trace {
 pub(super) struct Reply {
     pub(super) status: StatusCode,
     pub(super) date: Option<SystemTime>,
-    /// S3's error code, or empty.
+    /// The server's error code, or empty.
     pub(super) code: String,
+    pub(super) retry_after: Option<String>,
 }
 
-#[derive(Debug)]
-pub(super) struct Transport {
-    files: TlsFiles,
+#[derive(Clone, Debug)]
+pub(crate) struct Transport {
+    files: Arc<TlsFiles>,
     connect_timeout: Duration,
+    /// The number of resets.
+    generation: Arc<AtomicU64>,
 }
 
 impl Transport {
-    pub(super) fn new(config: &S3Config) -> Result<Transport> {
-        let files = config.ca.as_ref().map_or_else(Tls::default, Tls::with_ca).load_files()?;
-        Ok(Transport { files, connect_timeout: config.connect_timeout })
+    pub(crate) fn new(ca: Option<&Path>, connect_timeout: Duration) -> Result<Transport> {
+        let files = Arc::new(ca.map_or_else(Tls::default, Tls::with_ca).load_files()?);
+        Ok(Transport { files, connect_timeout, generation: Arc::default() })
+    }
+
+    /// Makes later requests use new connections. Those in flight continue.
+    pub(crate) fn reset(&self) {
+        self.generation.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn connections<C>(&self, connector: C) -> Connections<C> {
+        Connections { connector, generation: self.generation.clone(), pool: Mutex::default() }
     }
 }
 
@@ -55,21 +68,37 @@ impl HttpConnector for Transport {
         let mut tcp = connect::HttpConnector::new();
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(self.connect_timeout));
-        let mut pool = legacy::Client::builder(TokioExecutor::new());
-        pool.pool_timer(TokioTimer::new()).pool_idle_timeout(MAX_IDLE);
         if options.get_config_value(&ClientConfigKey::AllowHttp).as_deref() == Some("true") {
-            return Ok(HttpClient::new(Connections(pool.build(tcp))));
+            return Ok(HttpClient::new(self.connections(tcp)));
         }
         tcp.enforce_http(false);
         let tls = self.files.client_config();
-        let tls = tls.map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })?;
+        let tls = tls.map_err(|error| object_store::Error::Generic { store: "TLS", source: error.into() })?;
         let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1();
-        Ok(HttpClient::new(Connections(pool.build(https.wrap_connector(tcp)))))
+        Ok(HttpClient::new(self.connections(https.wrap_connector(tcp))))
     }
 }
 
 #[derive(Debug)]
-struct Connections<C>(legacy::Client<C, HttpRequestBody>);
+struct Connections<C> {
+    connector: C,
+    generation: Arc<AtomicU64>,
+    /// The pool, and the generation in which it was created.
+    pool: Mutex<Option<(legacy::Client<C, HttpRequestBody>, u64)>>,
+}
+
+impl<C: connect::Connect + Clone> Connections<C> {
+    fn pool(&self) -> legacy::Client<C, HttpRequestBody> {
+        let (mut pool, generation) = (locked(&self.pool), self.generation.load(Ordering::Relaxed));
+        pool.take_if(|(_, created)| *created != generation);
+        let create = || {
+            let mut builder = legacy::Client::builder(TokioExecutor::new());
+            builder.pool_timer(TokioTimer::new()).pool_idle_timeout(MAX_IDLE);
+            (builder.build(self.connector.clone()), generation)
+        };
+        pool.get_or_insert_with(create).0.clone()
+    }
+}
 
 #[async_trait]
 impl<C: connect::Connect + Clone + fmt::Debug + Send + Sync + 'static> HttpService for Connections<C> {
@@ -77,7 +106,8 @@ impl<C: connect::Connect + Clone + fmt::Debug + Send + Sync + 'static> HttpServi
         let trace = request.extensions().get::<Arc<Trace>>().cloned().unwrap_or_default();
         let _ = trace.sent.set(());
         let (is_write, connection) = (request.method() == Method::PUT, connect::capture_connection(&mut request));
-        let response = self.0.request(request).await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        let response =
+            self.pool().request(request).await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         let (head, body) = response.into_parts();
         // MinIO closes the connection after a refused write, without announcing it.
         if is_write && !head.status.is_success() {
@@ -85,9 +115,11 @@ impl<C: connect::Connect + Clone + fmt::Debug + Send + Sync + 'static> HttpServi
         }
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
         let body = body.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error))?.to_bytes();
-        let date = head.headers.get(header::DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+        let text = |name| head.headers.get(name)?.to_str().ok();
+        let date = text(header::DATE).and_then(|date| httpdate::parse_http_date(date).ok());
+        let retry_after = text(header::RETRY_AFTER).map(str::to_owned);
         let code = if head.status.is_success() { String::new() } else { error_code(&body) };
-        let _ = trace.reply.set(Reply { status: head.status, date, code });
+        let _ = trace.reply.set(Reply { status: head.status, date, code, retry_after });
         Ok(HttpResponse::from_parts(head, body.into()))
     }
 }
@@ -95,5 +127,5 @@ impl<C: connect::Connect + Clone + fmt::Debug + Send + Sync + 'static> HttpServi
 fn error_code(body: &[u8]) -> String {
     let body = String::from_utf8_lossy(body);
     let code = body.split_once("<Code>").unwrap_or_default().1;
-    code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect()
+    code.chars().take_while(|letter| letter.is_ascii_alphanumeric() || "._".contains(*letter)).take(64).collect()
 }

@@ -1,0 +1,188 @@
+//! [`Source`]: where the access key comes from. The first source that is configured is final, so a failure never
+//! leads to another identity.
+
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use http::{Request, header};
+use lock_core::internal::{CredentialHelper, Login, Renewal};
+use lock_core::{Error, Result};
+use object_store::ClientOptions;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};
+use object_store::client::{HttpClient, HttpConnector as _, HttpRequestBody};
+use serde_json::Value;
+
+use super::profile::{KEY_SETTINGS, Profile};
+use crate::client::login::{Credentials, Service};
+use crate::client::settings::{is_header_safe, service_retries, setup_error, variable};
+use crate::client::transport::Transport;
+use crate::config::S3Config;
+
+const ROLE_REMEDY: &str = "check the role and its AWS_ variables";
+
+pub(super) enum Source {
+    Key(AwsCredential),
+    ProfileKey(AwsCredential),
+    /// The words of the profile's `credential_process`.
+    Process(Vec<String>),
+    /// The URL of a container's credential service.
+    Container(String),
+    /// A service that `object_store` finds by the same variables.
+    Builtin(Service),
+}
+
+impl Source {
+    pub(super) fn choose(config: &S3Config, variables: &AmazonS3Builder, profile: &Result<Profile>) -> Result<Source> {
+        if let Some(key) = &config.credentials {
+            return access_key(&key.key_id, &key.secret, key.session_token.as_deref()).map(Source::Key);
+        }
+        let get = |key| variables.get_config_value(&key);
+        match (get(Key::AccessKeyId), get(Key::SecretAccessKey)) {
+            (Some(id), Some(secret)) => return access_key(&id, &secret, get(Key::Token).as_deref()).map(Source::Key),
+            (None, None) => {}
+            _ => return Err(Error::invalid_config("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither")),
+        }
+        let is_on = |value: String| ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str());
+        if get(Key::SkipSignature).is_some_and(is_on) {
+            return access_key("", "", None).map(Source::Key);
+        }
+        let builtin = |name: &str, remedy| Source::Builtin(Service { name: name.to_owned(), remedy });
+        if Profile::selected().is_none() {
+            match (get(Key::WebIdentityTokenFile), get(Key::RoleArn)) {
+                (Some(_), Some(_)) => return Ok(builtin("AWS STS", ROLE_REMEDY.to_owned())),
+                (Some(_), None) => return Err(Error::invalid_config("AWS_WEB_IDENTITY_TOKEN_FILE needs AWS_ROLE_ARN")),
+                (None, _) => {}
+            }
+        }
+        let profile = profile.as_ref().map_err(Error::clone)?;
+        if let Some(source) = Source::of_profile(profile)? {
+            return Ok(source);
+        }
+        if get(Key::ContainerCredentialsRelativeUri).is_some() {
+            return Ok(builtin("the container's credential service", ROLE_REMEDY.to_owned()));
+        }
+        if let Some(url) = get(Key::ContainerCredentialsFullUri) {
+            return Ok(Source::Container(url));
+        }
+        let remedy =
+            format!("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add a default profile to {}", profile.files);
+        if variable("AWS_EC2_METADATA_DISABLED").is_some_and(is_on) {
+            let text = format!("no AWS credentials were found, and AWS_EC2_METADATA_DISABLED is set; {remedy}");
+            return Err(Error::invalid_config(text));
+        }
+        Ok(builtin("the EC2 metadata service", format!("give this host a role, {remedy}")))
+    }
+
+    /// Returns `None` if the default profile has no credentials.
+    fn of_profile(profile: &Profile) -> Result<Option<Source>> {
+        let process = profile.get("credential_process");
+        // Tools that add a process to a single-sign-on profile do so for clients like this one.
+        let sign_on: &[&str] = if process.is_some() { &[] } else { &["sso_session", "sso_start_url", "login_session"] };
+        let mut unsupported = ["role_arn", "web_identity_token_file"].iter().chain(sign_on);
+        if let Some(setting) = unsupported.find(|setting| profile.get(setting).is_some()) {
+            return Err(profile.refusal(&format!(
+                "uses {setting}, which is not supported; set AWS_PROFILE to a new profile with \"credential_process = \
+                 aws configure export-credentials --profile {} --format process\"",
+                profile.name.escape_debug()
+            )));
+        }
+        match (KEY_SETTINGS.map(|setting| profile.get(setting)), process) {
+            ([Some(id), Some(secret), token], _) => access_key(id, secret, token).map(Source::ProfileKey).map(Some),
+            ([None, None, _], Some(line)) => {
+                let line = if cfg!(windows) { line.replace('\\', "\\\\") } else { line.to_owned() };
+                let words = shlex::split(&line).filter(|words| !words.is_empty());
+                let invalid = || profile.refusal("has an invalid credential_process; check its quotes");
+                Ok(Some(Source::Process(words.ok_or_else(invalid)?)))
+            }
+            ([None, None, _], None) if Profile::selected().is_none() => Ok(None),
+            ([None, None, _], None) => {
+                let lack = if profile.exists() { "has no credentials" } else { "is not" };
+                Err(profile.refusal(&format!("{lack} in {}; correct or unset AWS_PROFILE", profile.files)))
+            }
+            _ => Err(profile.refusal("has half a key; set both aws_access_key_id and aws_secret_access_key")),
+        }
+    }
+
+    pub(super) fn is_profile(&self) -> bool {
+        matches!(self, Source::ProfileKey(_) | Source::Process(_))
+    }
+
+    pub(super) async fn log_in(
+        self,
+        config: &S3Config,
+        builder: &AmazonS3Builder,
+        transport: &Transport,
+    ) -> Result<Arc<Credentials<AwsCredential>>> {
+        let (login_timeout, timeout) = (config.login_timeout, config.response_timeout);
+        let login = match self {
+            Source::Key(key) | Source::ProfileKey(key) => return Ok(Arc::new(Credentials::Fixed(Arc::new(key)))),
+            Source::Process(words) => {
+                Login::start(move |is_first| run_process(words.clone(), is_first, login_timeout)).await
+            }
+            Source::Container(url) => {
+                let client = transport.connect(&ClientOptions::new().with_allow_http(url.starts_with("http://")));
+                let client = client.map_err(|error| setup_error("AWS_", &error))?;
+                Login::start(move |_| ask_container(client.clone(), url.clone(), timeout)).await
+            }
+            Source::Builtin(service) => {
+                let mut builder = builder.clone().with_retry(service_retries());
+                if let Some(endpoint) = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
+                    builder = builder.with_metadata_endpoint(endpoint.trim_end_matches('/'));
+                }
+                let s3 = builder.build().map_err(|error| setup_error("AWS_", &error))?;
+                service.poll(s3.credentials().clone(), timeout).await
+            }
+        };
+        Ok(Arc::new(Credentials::Renewed(login?)))
+    }
+}
+
+fn access_key(id: &str, secret: &str, token: Option<&str>) -> Result<AwsCredential> {
+    if !is_header_safe(id) || !token.is_none_or(is_header_safe) {
+        return Err(Error::invalid_config("the access key has a space or a control character; copy it again"));
+    }
+    Ok(AwsCredential { key_id: id.to_owned(), secret_key: secret.to_owned(), token: token.map(str::to_owned) })
+}
+
+type Issued = (Arc<AwsCredential>, Renewal);
+
+async fn run_process(words: Vec<String>, is_first: bool, timeout: Duration) -> Result<Issued> {
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]);
+    let helper = CredentialHelper { kind: "credential_process", timeout };
+    helper.run(command, is_first && CredentialHelper::has_terminal(), parse).await
+}
+
+/// `object_store` would ignore a token in a variable, and panic on a token file that ends in a newline.
+async fn ask_container(client: HttpClient, url: String, timeout: Duration) -> Result<Issued> {
+    let ask = async {
+        let token = match variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
+            Some(path) => Some(std::fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?),
+            None => variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
+        };
+        let mut request = Request::get(url);
+        if let Some(token) = token {
+            request = request.header(header::AUTHORIZATION, token.trim());
+        }
+        let response = client.execute(request.body(HttpRequestBody::empty())?).await?;
+        if !response.status().is_success() {
+            return Err(format!("it answered {}", response.status()).into());
+        }
+        Ok(parse(&response.into_body().bytes().await?).ok_or("it sent no valid key")?)
+    };
+    let service = Service { name: "AWS_CONTAINER_CREDENTIALS_FULL_URI".to_owned(), remedy: ROLE_REMEDY.to_owned() };
+    service.ask(timeout, ask).await
+}
+
+/// Parses the JSON of a process or of a container's service, which differ in the name of the token.
+fn parse(json: &[u8]) -> Option<Issued> {
+    let json: Value = serde_json::from_slice(json).ok()?;
+    let field = |name: &str| json[name].as_str().filter(|value| !value.is_empty());
+    let key = access_key(field("AccessKeyId")?, field("SecretAccessKey")?, field("SessionToken").or(field("Token")));
+    let renewal = match field("Expiration") {
+        Some(time) => Renewal::Before(SystemTime::try_from(time.parse::<jiff::Timestamp>().ok()?).ok()?),
+        None => Renewal::OnRejection,
+    };
+    Some((Arc::new(key.ok()?), renewal))
+}

@@ -1,0 +1,69 @@
+//! Builds the S3 client from the configuration, the `AWS_` variables and the profile.
+
+mod credentials;
+mod profile;
+
+use std::sync::Arc;
+
+use lock_core::{Error, Result};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, S3ConditionalPut};
+
+use self::credentials::Source;
+use self::profile::Profile;
+use super::Client;
+use super::settings::{check_endpoint, directory, no_retries, setup_error, variables};
+use super::signing::Hashes;
+use super::transport::Transport;
+use crate::config::S3Config;
+
+impl Client {
+    pub(crate) async fn s3(config: &S3Config) -> Result<Client> {
+        let directory = directory(&config.prefix)?;
+        let transport = Transport::new(config.ca.as_deref(), config.connect_timeout)?;
+        let mut builder = AmazonS3Builder::new();
+        let profile = if config.endpoint.is_some() && config.credentials.is_some() {
+            Ok(Profile::default())
+        } else {
+            builder = variables("AWS_").fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            Profile::load()
+        };
+        let source = Source::choose(config, &builder, &profile)?;
+
+        let of_profile = |key| Some(profile.as_ref().ok()?.get(key)?.to_owned());
+        let region = config.region.clone().or_else(|| builder.get_config_value(&Key::Region));
+        if let Some(region) = region.or_else(|| of_profile("region")) {
+            if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
+                return Err(Error::invalid_config(format!("invalid region {region:?}; use a name such as eu-west-1")));
+            }
+            builder = builder.with_region(region);
+        }
+        let variable = [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key));
+        let endpoint = match (config.endpoint.clone().or(variable), &profile) {
+            // A profile's server goes with its credentials, and must not move the locks of another identity.
+            (None, Ok(profile)) if source.is_profile() => profile.endpoint()?,
+            (endpoint, _) => endpoint,
+        };
+        if let Some(endpoint) = &endpoint {
+            check_endpoint(endpoint)?;
+            builder = builder.with_config(Key::S3Endpoint, endpoint);
+        }
+        builder = builder
+            .with_bucket_name(&config.bucket)
+            .with_allow_http(endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http://")))
+            .with_conditional_put(S3ConditionalPut::ETagMatch)
+            .with_http_connector(transport.clone())
+            .with_crypto_provider(Arc::new(Hashes));
+
+        let login = source.log_in(config, &builder, &transport).await?;
+        let s3 = builder.with_credentials(login.clone()).with_retry(no_retries()).build();
+        Ok(Client {
+            objects: Box::new(s3.map_err(|error| setup_error("AWS_", &error))?),
+            directory,
+            place: format!("the bucket {:?} at {}", config.bucket, endpoint.as_deref().unwrap_or("Amazon S3")),
+            is_vendor: endpoint.is_none(),
+            is_conflict: |_| true,
+            refresh_login: Box::new(move || login.refresh()),
+            transport,
+        })
+    }
+}

@@ -1,0 +1,137 @@
+//! [`Profile`]: one profile of `~/.aws/config` and `~/.aws/credentials`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::{env, fs};
+
+use lock_core::{Error, Result};
+
+use crate::client::settings::variable;
+
+pub(super) const KEY_SETTINGS: [&str; 3] = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
+
+type Settings = BTreeMap<String, String>;
+
+#[derive(Default)]
+pub(super) struct Profile {
+    pub(super) name: String,
+    /// The paths of both files, for messages.
+    pub(super) files: String,
+    /// `None` if neither file has the profile.
+    settings: Option<Settings>,
+}
+
+impl Profile {
+    /// The profile that the variables name, unless it is the default one.
+    pub(super) fn selected() -> Option<String> {
+        variable("AWS_PROFILE").or_else(|| variable("AWS_DEFAULT_PROFILE")).filter(|name| name != "default")
+    }
+
+    pub(super) fn load() -> Result<Profile> {
+        let name = Profile::selected().unwrap_or_else(|| "default".to_owned());
+        let paths = [path("AWS_CONFIG_FILE", "config"), path("AWS_SHARED_CREDENTIALS_FILE", "credentials")];
+        let files: Vec<_> = paths.iter().flatten().map(|path| path.display().to_string()).collect();
+        let [config, credentials] = paths.map(|path| match path.filter(|path| path.exists()) {
+            Some(path) => fs::read(&path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(|error| {
+                Error::invalid_config(format!("cannot read {} ({error}); check its permissions", path.display()))
+            }),
+            None => Ok(String::new()),
+        });
+        Ok(Profile { settings: merge(&name, &config?, &credentials?), name, files: files.join(" or ") })
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        self.settings.is_some()
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        self.settings.as_ref()?.get(key).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn endpoint(&self) -> Result<Option<String>> {
+        if self.get("services").is_some() {
+            return Err(self.refusal("has a services section, which is not read; add endpoint= to the URL"));
+        }
+        Ok(self.get("endpoint_url").map(str::to_owned))
+    }
+
+    pub(super) fn refusal(&self, why: &str) -> Error {
+        Error::invalid_config(format!("the AWS profile {:?} {why}", self.name))
+    }
+}
+
+fn path(name: &str, default: &str) -> Option<PathBuf> {
+    let path = env::var_os(name).filter(|path| !path.is_empty());
+    let path = path.map_or_else(|| ["~", ".aws", default].iter().collect(), PathBuf::from);
+    match path.strip_prefix("~") {
+        Ok(rest) => Some(env::home_dir()?.join(rest)),
+        Err(_) => Some(path),
+    }
+}
+
+fn merge(name: &str, config: &str, credentials: &str) -> Option<Settings> {
+    let config = section(config, |header| match header.split_once(char::is_whitespace) {
+        Some(("profile", rest)) => rest.trim().trim_matches(['"', '\'']) == name,
+        _ => header == "default" && name == "default",
+    });
+    let Some(credentials) = section(credentials, |header| header == name) else { return config };
+    let mut merged = config.unwrap_or_default();
+    // The parts of a key must come from one file.
+    if credentials.contains_key(KEY_SETTINGS[0]) {
+        merged.retain(|key, _| !KEY_SETTINGS.contains(&key.as_str()));
+    }
+    merged.extend(credentials);
+    Some(merged)
+}
+
+/// The settings of the matching sections. INI libraries would mix nested settings, such as those under `s3 =`, with
+/// the profile's own.
+fn section(text: &str, matches: impl Fn(&str) -> bool) -> Option<Settings> {
+    let (mut found, mut is_inside, mut indent) = (None::<Settings>, false, usize::MAX);
+    for line in text.trim_start_matches('\u{feff}').lines() {
+        let (content, depth) = (line.trim(), line.len() - line.trim_start().len());
+        if let Some((header, _)) = content.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            (is_inside, indent) = (matches(header.trim()), usize::MAX);
+            if is_inside {
+                found.get_or_insert_default();
+            }
+        } else if is_inside
+            && depth <= indent
+            && !content.starts_with(['#', ';'])
+            && let Some((key, value)) = content.split_once('=')
+        {
+            indent = depth;
+            let key = key.trim().to_ascii_lowercase();
+            let comment = [" #", " ;", "\t#", "\t;"].iter().filter_map(|start| value.find(start)).min();
+            let end = comment.filter(|_| key != "credential_process").unwrap_or(value.len());
+            found.get_or_insert_default().insert(key, value[..end].trim().to_owned());
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(name: &str, config: &str, credentials: &str) -> Option<Vec<String>> {
+        Some(merge(name, config, credentials)?.iter().map(|(key, value)| format!("{key}={value}")).collect())
+    }
+
+    #[test]
+    fn comments_and_nested_settings_are_skipped() {
+        let config = "\u{feff}[default] # mine\r\n  Region = eu-west-1 ; near\r\n  # a = b\r\n  s3 =\r\n    region = x\r\n\
+                      [profile \"a b\"]\ncredential_process = get --tag ' #1' k=v\n[ci]\nregion = y\n[profile empty]";
+        assert_eq!(settings("default", config, "").unwrap(), ["region=eu-west-1", "s3="]);
+        assert_eq!(settings("a b", config, "").unwrap(), ["credential_process=get --tag ' #1' k=v"]);
+        assert_eq!(settings("empty", config, ""), Some(Vec::new()));
+        assert_eq!(settings("ci", config, ""), None);
+    }
+
+    #[test]
+    fn key_in_the_credentials_file_replaces_the_whole_key() {
+        let config = "[profile ci]\nregion = r\naws_access_key_id = old\naws_session_token = old";
+        let merged = settings("ci", config, "[ci]\naws_access_key_id=new\n[other]\nregion=x");
+        assert_eq!(merged.unwrap(), ["aws_access_key_id=new", "region=r"]);
+    }
+}

@@ -1,0 +1,66 @@
+//! What the builders of the S3 and Azure clients share.
+
+use std::env;
+use std::str::FromStr;
+use std::time::Duration;
+
+use lock_core::{Error, Result};
+use object_store::RetryConfig;
+use object_store::path::Path;
+
+use crate::error::own_error;
+
+/// Returns a variable, unless it is empty.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// The variables with this prefix that `object_store` knows. An empty one counts as unset, except for an endpoint,
+/// where that would select the locks on another server.
+pub(crate) fn variables<K: FromStr>(prefix: &str) -> impl Iterator<Item = (K, String)> {
+    env::vars_os().filter_map(move |(name, value)| {
+        let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
+        let is_set = name.starts_with(prefix) && (!value.is_empty() || name.contains("ENDPOINT"));
+        Some((name.to_ascii_lowercase().parse().ok().filter(|_| is_set)?, value))
+    })
+}
+
+pub(crate) fn directory(prefix: &str) -> Result<Path> {
+    let path = Path::parse(prefix).ok().filter(|path| !path.as_ref().is_empty());
+    path.ok_or_else(|| Error::invalid_config(format!("invalid prefix {prefix:?}; use a path such as app/locks")))
+}
+
+/// The client panics if it cannot put a value into a header.
+pub(crate) fn is_header_safe(value: &str) -> bool {
+    value.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+pub(crate) fn check_endpoint(endpoint: &str) -> Result<()> {
+    let is_valid = |uri: http::Uri| {
+        let (host, authority) = (uri.host().unwrap_or_default(), uri.authority().map_or("", |it| it.as_str()));
+        let is_host = !host.is_empty() && (authority == host || uri.port().is_some());
+        matches!(uri.scheme_str(), Some("http" | "https")) && is_host && !endpoint.contains(['@', '?', '#'])
+    };
+    match endpoint.parse().is_ok_and(is_valid) {
+        true => Ok(()),
+        false => {
+            let shown = endpoint.rsplit('@').next().and_then(|rest| rest.split('?').next()).unwrap_or_default();
+            Err(Error::invalid_config(format!("invalid endpoint {shown:?}; use https://HOST:PORT, without a login")))
+        }
+    }
+}
+
+/// The store decides what a failed write may have done, and whether to repeat it.
+pub(crate) fn no_retries() -> RetryConfig {
+    RetryConfig { max_retries: 0, ..RetryConfig::default() }
+}
+
+/// A request to a credential service is safe to repeat.
+pub(crate) fn service_retries() -> RetryConfig {
+    RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(2), ..RetryConfig::default() }
+}
+
+pub(crate) fn setup_error(prefix: &str, error: &object_store::Error) -> Error {
+    let text = || format!("cannot set up the client ({error}); check the URL and the {prefix} variables");
+    own_error(error).unwrap_or_else(|| Error::invalid_config(text()))
+}
