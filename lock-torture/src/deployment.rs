@@ -17,6 +17,8 @@ pub struct Deployment {
     pub(crate) servers: Servers,
     /// True if the server has a wall clock of its own, which can be set.
     pub(crate) has_clock: bool,
+    /// False if the servers may be paused, but not killed.
+    pub(crate) allows_kills: bool,
     /// The data of a store without servers.
     folder: Option<TempDir>,
 }
@@ -25,7 +27,14 @@ impl Deployment {
     /// A store that runs already. A run pauses and kills its own workers, and touches no server and
     /// no connection.
     pub fn running(url: impl Into<String>) -> Deployment {
-        Deployment { urls: vec![url.into()], links: Vec::new(), servers: Servers::None, has_clock: false, folder: None }
+        Deployment {
+            urls: vec![url.into()],
+            links: Vec::new(),
+            servers: Servers::None,
+            has_clock: false,
+            allows_kills: true,
+            folder: None,
+        }
     }
 
     /// A store in a file.
@@ -42,12 +51,16 @@ impl Deployment {
             links.fold(url.clone(), |url, (port, link)| url.replace(&format!(":{port}"), &format!(":{}", link.port())))
         };
         let urls = urls.iter().flat_map(|url| [url.clone(), linked(url)]).collect();
-        Deployment { urls, links, servers, has_clock: false, folder: None }
+        Deployment { urls, links, servers, has_clock: false, allows_kills: true, folder: None }
     }
 
     /// A server that was started with a wall clock of its own.
     pub(crate) fn with_clock(self) -> Deployment {
         Deployment { has_clock: true, ..self }
+    }
+
+    pub(crate) fn without_kills(self) -> Deployment {
+        Deployment { allows_kills: false, ..self }
     }
 
     /// True if it was started for the run, and ends with it.

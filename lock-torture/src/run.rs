@@ -80,7 +80,7 @@ pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool +
     let workers = workers?;
 
     let journal = std::mem::take(&mut *locked(&journal));
-    let run = Run::of(plan, store, promised, journal);
+    let run = Run::of(plan, store, promised, journal, deployment.servers.count() <= 1);
     Ok(Run { known_bug, workers, started, ended, ..run })
 }
 
@@ -163,7 +163,7 @@ async fn free(locks: &Locks, name: &str, space: Space) {
 
 impl Run {
     /// Checks a journal.
-    fn of(plan: &Plan, store: String, promised: Guarantees, journal: Journal) -> Run {
+    fn of(plan: &Plan, store: String, promised: Guarantees, journal: Journal, has_one_server: bool) -> Run {
         let broken = journal.observations().check().err();
         let violation = broken.map(|(subject, violation)| format!("\"{}\": {violation}", subject.name));
         // The checker also rejects a grant beside a lease that the store ended early, whose holder may never have
@@ -174,7 +174,7 @@ impl Run {
             plan: plan.clone(),
             store,
             promised,
-            figures: Figures::of(&journal, &overlaps),
+            figures: Figures::of(&journal, &overlaps, has_one_server),
             journal,
             overlaps,
             violation,
@@ -244,7 +244,7 @@ mod tests {
             let lease = Observation { name, realm, holder: Holder::fresh(), conversions: 0, lease };
             journal.note_lease(LeaseEntry { worker, lease });
         }
-        Run::of(&plan, "etcd://host".to_owned(), Guarantees::of_consensus(3), journal)
+        Run::of(&plan, "etcd://host".to_owned(), Guarantees::of_consensus(3), journal, false)
     }
 
     const ENDED_EARLY: [[u64; 4]; 2] = [[282, 4_930, 5_525, 5_807], [367, 5_697, 5_698, 5_698]];

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use leasehold::{Error, Result};
 use lock_testkit::{
-    Consul, Etcd, Kubernetes, MariaDb, Minio, PostgresServer, RedisServer, ReplicatedRedis, Server, ZooKeeper,
+    Azurite, Consul, Etcd, Kubernetes, MariaDb, Minio, PostgresServer, RedisServer, ReplicatedRedis, Server, ZooKeeper,
     redlock_url,
 };
 
@@ -48,6 +48,7 @@ const KINDS: &[Kind] = &[
     Kind { name: "zk", servers: &[1, 3, 5], start: zk },
     Kind { name: "kubernetes", servers: &[1], start: |_| kubernetes(Kubernetes::start()) },
     Kind { name: "s3", servers: &[1], start: |_| s3(Minio::start()) },
+    Kind { name: "azure", servers: &[1], start: |_| azure(Azurite::start()) },
 ];
 
 /// A server that has each write on its disk before it answers.
@@ -100,34 +101,39 @@ impl fmt::Display for ServedStore {
     }
 }
 
+/// Azurite loses acknowledged writes when it is killed.
+fn azure(server: Azurite) -> Deployment {
+    single(server.url("app"), server).without_kills()
+}
+
 fn consul(servers: usize) -> Deployment {
     let datacenter = Consul::start(servers);
-    let url = format!("consul://{}/app?response_timeout=1s", datacenter.endpoints().join(","));
+    let url = format!("consul://{}/app", datacenter.endpoints().join(","));
     Deployment::served(&[url], Servers::Cluster(Box::new(datacenter)))
 }
 
 fn etcd(servers: usize) -> Deployment {
     let cluster = Etcd::start(servers);
-    let url = format!("etcd://{}?response_timeout=1s", cluster.endpoints().join(","));
+    let url = format!("etcd://{}", cluster.endpoints().join(","));
     Deployment::served(&[url], Servers::Cluster(Box::new(cluster)))
 }
 
+/// An administrator would skip RBAC, which refuses ordinary accounts while the server starts.
 fn kubernetes(cluster: Kubernetes) -> Deployment {
-    cluster.create_namespace("locks");
-    single(format!("{}&response_timeout=1s", cluster.admin_url("locks")), cluster)
+    single(cluster.deploy("locks", include_str!("kubernetes-role.yaml")).0, cluster)
 }
 
 fn s3(server: Minio) -> Deployment {
-    single(format!("{}&durable=true&response_timeout=1s", server.url("app")), server)
+    single(format!("{}&durable=true", server.url("app")), server)
 }
 
 fn mysql(server: MariaDb) -> Deployment {
-    single(format!("{}?response_timeout=1s", server.url()), server)
+    single(server.url(), server)
 }
 
 /// Its workers are different users, whose transactions are isolated differently by default.
 fn postgres(server: PostgresServer) -> Deployment {
-    let url = format!("{}?response_timeout=1s", server.url());
+    let url = server.url();
     let roles = ["read committed", "repeatable read", "serializable"].map(|level| (level.replace(' ', "_"), level));
     for (role, level) in &roles {
         server.psql(&format!("create role {role} superuser login"));
@@ -138,7 +144,7 @@ fn postgres(server: PostgresServer) -> Deployment {
 }
 
 fn redis(server: RedisServer) -> Deployment {
-    single(format!("{}?response_timeout=1s", server.url()), server)
+    single(server.url(), server)
 }
 
 fn single(url: String, server: impl Server + 'static) -> Deployment {
@@ -147,7 +153,7 @@ fn single(url: String, server: impl Server + 'static) -> Deployment {
 
 fn redis_replica() -> Deployment {
     let pair = ReplicatedRedis::start(SYNCED);
-    let url = format!("{}?response_timeout=1s", pair.url());
+    let url = pair.url();
     Deployment::served(&[url], Servers::Replicated(Box::new(pair)))
 }
 

@@ -14,7 +14,7 @@ pub(crate) struct Torture {
     /// command's workers
     #[arg(value_name = "URL", conflicts_with = "serve")]
     pub(crate) url: Option<String>,
-    /// Start a temporary store and inject server and network faults too: consul, etcd, kubernetes, mysql,
+    /// Start a temporary store and inject server and network faults too: azure, consul, etcd, kubernetes, mysql,
     /// postgres, redis, redlock, s3, sqlite or zk, with an optional server count (etcd:3). redis-replica adds
     /// failovers; redis-clock, postgres-clock and mysql-clock add clock jumps
     #[arg(long, value_name = "KIND")]

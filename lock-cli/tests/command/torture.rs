@@ -4,12 +4,12 @@ use lock_testkit::{Inconclusive, RedisServer, Release, conclude};
 
 use crate::place::{Place, Said};
 
-/// Repeats a run that had too few leases or faults for a verdict. A run that found a violation has one.
-fn conclusive(command: &mut std::process::Command) -> Said {
-    conclude(|| match Said::of(command.output().unwrap()) {
+/// A run with too few leases or faults has no verdict. A run that found a violation has one.
+fn verdict(command: &mut std::process::Command) -> Result<Said, Inconclusive> {
+    match Said::of(command.output().unwrap()) {
         said if said.out.starts_with("inconclusive run") => Err(Inconclusive(said.out.replace('\n', " "))),
         said => Ok(said),
-    })
+    }
 }
 
 /// Runs it for some seconds; returns what it said, and the page.
@@ -17,7 +17,7 @@ fn torture(place: &Place, words: &[&str]) -> (Said, String) {
     let report = place.path("report.html");
     let report = report.to_str().unwrap();
     let words = [&["torture", "--report", report, "--ttl", "1s", "--seed", "7"], words].concat();
-    let said = conclusive(&mut place.leasehold(&words));
+    let said = conclude(|| verdict(&mut place.leasehold(&words)));
     let page = std::fs::read_to_string(report).unwrap_or_default();
     (said, page)
 }
@@ -126,9 +126,13 @@ on_current_releases! {
 
 fn keeps_its_locks(release: Release, store: &str) {
     let place = Place::new();
-    // On a busy machine MySQL takes most of 20 s to restart, which leaves too few leases for a verdict.
-    let length = if store == "mysql" { "45s" } else { "20s" };
-    let mut command = place.leasehold(&["torture", "--serve", store, "--for", length, "--seed", "7"]);
-    let said = conclusive(command.env("LEASEHOLD_SERVER", release.name()));
+    // On a busy machine a restart can take most of a run, so an inconclusive one is repeated for twice as long.
+    let mut seconds = 20;
+    let said = conclude(|| {
+        let mut command =
+            place.leasehold(&["torture", "--serve", store, "--for", &format!("{seconds}s"), "--seed", "7"]);
+        seconds *= 2;
+        verdict(command.env("LEASEHOLD_SERVER", release.name()))
+    });
     assert!(said.code == Some(0) && said.out.starts_with("no lock violations found\n"), "{said:?}");
 }

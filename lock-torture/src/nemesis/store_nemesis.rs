@@ -22,6 +22,8 @@ pub(crate) struct StoreNemesis<'d> {
     schedule: Schedule,
     ttl: Duration,
     lasting: Vec<LastingFault>,
+    /// The servers are left alone until this time.
+    recovering_until: Duration,
 }
 
 /// What can happen to a connection.
@@ -37,7 +39,15 @@ impl StoreNemesis<'_> {
         ttl: Duration,
     ) -> StoreNemesis<'d> {
         let (journal, schedule) = (journal.clone(), Schedule::new(interval));
-        StoreNemesis { deployment, journal, random, schedule, ttl, lasting: Vec::new() }
+        StoreNemesis {
+            deployment,
+            journal,
+            random,
+            schedule,
+            ttl,
+            lasting: Vec::new(),
+            recovering_until: Duration::ZERO,
+        }
     }
 
     /// Disturbs the store until `is_over`, and then lets it go on.
@@ -64,7 +74,7 @@ impl StoreNemesis<'_> {
 
     /// Pauses a server, kills it and starts it again, or sets its clock. One at a time: the others are a majority.
     fn disturb_server(&mut self) {
-        if self.lasting.iter().any(|fault| matches!(fault.target, Target::Server(_))) {
+        if now() < self.recovering_until || self.lasting.iter().any(|fault| matches!(fault.target, Target::Server(_))) {
             return;
         }
         let index = self.random.below(self.deployment.servers.count() as u64) as usize;
@@ -73,9 +83,11 @@ impl StoreNemesis<'_> {
             let lasts = self.random.duration_below(self.ttl * 3 / 2);
             self.deployment.servers.set_clock(self.random.one_of(&CLOCK_STEPS));
             self.lasting.push(LastingFault::begin(FaultKind::ClockSet, target, from, lasts));
-        } else if self.random.one_in(3) {
+        } else if self.deployment.allows_kills && self.random.one_in(3) {
             self.deployment.servers.restart(index);
             self.note(FaultKind::Killed, target, from);
+            // Otherwise a server that starts slowly would be down for most of the run.
+            self.recovering_until = now() + 2 * (now() - from);
         } else {
             let lasts = self.random.duration_below(self.ttl * 3 / 2);
             self.deployment.servers.pause(index);

@@ -21,8 +21,8 @@ use lock_torture::{Plan, ServedStore, Verdict};
 
 use crate::thief::Thief;
 
-const STORES: [&str; 10] =
-    ["consul", "etcd", "kubernetes", "mysql", "postgres", "redis", "redlock", "s3", "sqlite", "zk"];
+const STORES: [&str; 11] =
+    ["azure", "consul", "etcd", "kubernetes", "mysql", "postgres", "redis", "redlock", "s3", "sqlite", "zk"];
 /// Number of leases after which a run has said enough.
 const LEASES: usize = 200;
 
