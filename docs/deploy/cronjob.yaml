@@ -1,4 +1,6 @@
-# A job that runs once although several clusters schedule it.
+# A job that runs once although several clusters schedule it, if the secret names one store that they all reach.
+# A kubernetes:// URL is not such a store: each cluster would use its own Leases and run the job.
+# Apply kubernetes-role.yaml to the same namespace first, or remove serviceAccountName if the store is not Kubernetes.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -18,6 +20,7 @@ spec:
       template:
         spec:
           restartPolicy: Never
+          serviceAccountName: leasehold
           # The shutdown time of build-report, plus 10 s to release the lock.
           terminationGracePeriodSeconds: 40
           containers:

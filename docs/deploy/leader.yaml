@@ -1,4 +1,5 @@
 # Two pods, of which one leads; the service sends requests to the leader alone.
+# Apply kubernetes-role.yaml to the same namespace first.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -11,6 +12,7 @@ spec:
   template:
     metadata: { labels: { app: scheduler } }
     spec:
+      serviceAccountName: leasehold
       # The scheduler's shutdown time, plus 10 s to release the lock.
       terminationGracePeriodSeconds: 40
       containers:
@@ -24,7 +26,8 @@ spec:
             - name: POD_IP
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             - name: LEASEHOLD_STORE
-              valueFrom: { secretKeyRef: { name: leasehold, key: url } }
+              # The Leases of this namespace. For another store, take its URL from a secret, as in cronjob.yaml.
+              value: "kubernetes://"
           securityContext: { runAsNonRoot: true, readOnlyRootFilesystem: true, allowPrivilegeEscalation: false }
 ---
 apiVersion: v1

@@ -1,4 +1,4 @@
-//! The command on Kubernetes and MinIO.
+//! The command on Kubernetes, MinIO and Azurite.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
@@ -8,7 +8,12 @@ use std::time::{Duration, Instant};
 
 use lock_testkit::{Authority, Kubernetes, Minio, Process};
 
-#[path = "command/repeating.rs"]
+mod aws_credentials;
+mod azure;
+mod host;
+mod kubernetes_credentials;
+mod manifests;
+#[path = "../command/repeating.rs"]
 mod repeating;
 
 const TTL: Duration = Duration::from_secs(12);
@@ -38,7 +43,7 @@ fn a_fresh_try_follows_a_killed_holder(url: &str) {
 #[test]
 fn a_fresh_try_follows_a_killed_holder_on_kubernetes() {
     let cluster = Kubernetes::start();
-    let (url, _) = cluster.deploy("locks", include_str!("../../docs/deploy/kubernetes-role.yaml"));
+    let (url, _) = cluster.deploy("locks", host::ROLE);
     a_fresh_try_follows_a_killed_holder(&url);
 }
 
@@ -51,7 +56,7 @@ fn a_fresh_try_follows_a_killed_holder_on_s3() {
 #[test]
 fn repeat_runs_each_period_once_on_kubernetes() {
     let cluster = Kubernetes::start();
-    repeating::check(&cluster.deploy("locks", include_str!("../../docs/deploy/kubernetes-role.yaml")).0);
+    repeating::check(&cluster.deploy("locks", host::ROLE).0);
 }
 
 #[test]
@@ -71,6 +76,7 @@ fn s3_uses_the_aws_variables_and_verifies_the_certificate() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
         command
             .env_clear()
+            .envs([("HOME", "/nonexistent"), ("AWS_EC2_METADATA_DISABLED", "true")])
             .env("LEASEHOLD_STORE", format!("s3://locks/app?connect_timeout=30s&response_timeout=30s{ca}"));
         command.envs([("AWS_ACCESS_KEY_ID", key_id), ("AWS_SECRET_ACCESS_KEY", secret)]);
         command.env("AWS_ENDPOINT_URL", server.endpoint());

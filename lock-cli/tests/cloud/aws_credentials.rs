@@ -1,0 +1,143 @@
+//! The sources of an AWS key, on MinIO.
+
+use std::time::Duration;
+
+use leasehold::StoreUrl;
+use lock_testkit::until;
+use serde_json::json;
+
+use crate::host::{Host, MINIO, Service};
+
+const KEY: &str = "aws_access_key_id = testuser\naws_secret_access_key = testsecret\n";
+const WRONG_KEY: &str = "aws_access_key_id = other\naws_secret_access_key = s3cret\n";
+
+fn host(prefix: &str) -> Host {
+    Host::new(&format!("s3://locks/app/{prefix}?endpoint={}&connect_timeout=30s", MINIO.endpoint()))
+}
+
+/// A temporary key, as a credential service sends it.
+fn role_key(lifetime: Duration) -> String {
+    let policy = include_str!("../../../docs/deploy/s3-policy.json");
+    let url: StoreUrl = MINIO.url_with_policy("app", policy).parse().unwrap();
+    let (token, expiry) = (url.value("session_token"), (jiff::Timestamp::now() + lifetime).to_string());
+    json!({ "AccessKeyId": url.user(), "SecretAccessKey": url.password(), "Token": token, "Expiration": expiry })
+        .to_string()
+}
+
+/// A host whose metadata service issues this many keys, and then fails.
+fn host_with_role(prefix: &str, lifetime: Duration, mut keys: u32) -> Host {
+    let (mut host, key) = (host(prefix), role_key(lifetime));
+    host.metadata = Service::start(move |request| match request.split(' ').nth(1).unwrap_or_default() {
+        _ if keys == 0 => (500, String::new()),
+        path if path.ends_with("/role") => {
+            keys -= 1;
+            (200, key.clone())
+        }
+        _ => (200, "role".to_owned()),
+    });
+    host
+}
+
+#[test]
+fn s3_uses_the_selected_profile() {
+    let host = host("profiles");
+    host.write(".aws/credentials", &format!("[default]\n{KEY}[wrong]\n{WRONG_KEY}[far]\n{KEY}"));
+    host.write(".aws/config", &format!("[profile ci]\n{KEY}[profile far]\nregion = far away\n"));
+    let moved = host.write("moved", &format!("[wrong]\n{KEY}"));
+    host.lock(&[]).unwrap();
+    host.lock(&[("AWS_PROFILE", "ci")]).unwrap();
+    host.lock(&[("AWS_ACCESS_KEY_ID", ""), ("AWS_SECRET_ACCESS_KEY", ""), ("AWS_PROFILE", "")]).unwrap();
+    host.lock(&[("AWS_PROFILE", "wrong"), ("AWS_SHARED_CREDENTIALS_FILE", &moved)]).unwrap();
+    host.lock(&[("AWS_PROFILE", "wrong"), ("AWS_ACCESS_KEY_ID", "testuser"), ("AWS_SECRET_ACCESS_KEY", "testsecret")])
+        .unwrap();
+    host.lock(&[("AWS_PROFILE", "far"), ("AWS_REGION", "eu-west-1")]).unwrap();
+    host.assert_refused(&[("AWS_PROFILE", "far")], "invalid region \"far away\"");
+    host.assert_refused(&[("AWS_PROFILE", "wrong")], "access key");
+    assert_eq!(host.metadata.requests(), [""; 0]);
+}
+
+#[test]
+fn s3_never_falls_back_to_the_role_of_the_host() {
+    let host = host_with_role("fallback", Duration::from_secs(3_600), u32::MAX);
+    host.write(
+        ".aws/config",
+        "[default]\nregion = us-east-1\n[profile sso]\nsso_session = work\n[profile empty]\nregion = us-east-1\n\
+         [profile half]\naws_secret_access_key = s3cret\n\
+         [profile failing]\ncredential_process = sh -c 'echo s3cret; echo s3cret >&2; exit 3' s3cret\n\
+         [profile assumed]\nrole_arn = arn:aws:iam::1:role/a\nsource_profile = assumed\n",
+    );
+    host.write(".aws/credentials", &format!("[assumed]\n{KEY}"));
+    for (variable, says) in [
+        (("AWS_PROFILE", "missing"), "\"missing\" is not in"),
+        (("AWS_PROFILE", "empty"), "has no credentials"),
+        (("AWS_PROFILE", "half"), "half a key"),
+        (("AWS_PROFILE", "sso"), "aws configure export-credentials --profile sso"),
+        (("AWS_PROFILE", "assumed"), "uses role_arn"),
+        (("AWS_PROFILE", "failing"), "credential_process \"sh\" failed"),
+        (("AWS_SECRET_ACCESS_KEY", "s3cret"), "set both"),
+        (("AWS_WEB_IDENTITY_TOKEN_FILE", "token"), "needs AWS_ROLE_ARN"),
+        (("AWS_EC2_METADATA_DISABLED", "true"), ".aws/credentials"),
+    ] {
+        host.assert_refused(&[variable], says);
+    }
+    assert_eq!(host.metadata.requests(), [""; 0]);
+    host.lock(&[]).unwrap();
+}
+
+#[test]
+fn s3_without_credentials_names_their_sources() {
+    let host = host("none");
+    host.assert_refused(&[], "EC2 metadata service");
+    host.assert_refused(&[], &host.path(".aws/credentials"));
+}
+
+#[test]
+fn s3_runs_a_credential_process_once_and_again_before_its_key_expires() {
+    let host = host("process");
+    let script = host.write(
+        "print key",
+        r#"echo >>~/runs; expiry=$(date -u -d "+$(cat ~/lifetime) seconds" +%FT%T+00:00)
+        echo '{"Version": 1, "AccessKeyId": "testuser", "SecretAccessKey": "testsecret", "Expiration": "'$expiry'"}'"#,
+    );
+    host.write(".aws/config", &format!("[default]\ncredential_process = sh \"{script}\"\n"));
+    host.write("lifetime", "3600");
+    host.lock(&[]).unwrap();
+    assert_eq!(host.helper_runs(), 1);
+    host.write("lifetime", "20");
+    let errors = host.hold(|| until("a renewal", || (host.helper_runs() > 2).then_some(())));
+    assert!(host.helper_runs() > 2, "{errors}");
+    host.lock(&[]).unwrap();
+}
+
+#[test]
+fn s3_sends_the_token_of_a_container() {
+    let (host, key) = (host("container"), role_key(Duration::from_secs(3_600)));
+    let service = Service::start(move |request| match request.contains("authorization: t0ken\n") {
+        true => (200, key.clone()),
+        false => (401, "s3cret".to_owned()),
+    });
+    let url = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", service.url.as_str());
+    host.lock(&[url, ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "t0ken")]).unwrap();
+    host.lock(&[url, ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &host.write("token", "t0ken\n"))]).unwrap();
+    host.assert_refused(&[url], "401");
+    assert_eq!(host.metadata.requests(), [""; 0]);
+}
+
+#[test]
+fn s3_keeps_a_valid_key_while_its_service_fails() {
+    // The client tries to replace a key in its last five minutes.
+    let host = host_with_role("outage", Duration::from_secs(280), 1);
+    let errors = host.hold(|| until("a failed renewal", || (host.metadata.requests().len() > 3).then_some(())));
+    assert!(host.metadata.requests().len() > 3, "{errors}");
+    host.lock(&[("AWS_ACCESS_KEY_ID", "testuser"), ("AWS_SECRET_ACCESS_KEY", "testsecret")]).unwrap();
+}
+
+#[test]
+fn s3_status_creates_nothing() {
+    let host = host("mistyped");
+    host.write(".aws/credentials", &format!("[default]\n{KEY}"));
+    let status = host.leasehold(&[], &["status", "job"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&status.stdout).contains("free"), "{status:?}");
+    let (_, objects) = MINIO.request("GET", "/locks?prefix=app%2Fmistyped", "").unwrap();
+    assert!(objects.contains("<ListBucketResult") && !objects.contains("<Key>"), "{objects}");
+}
