@@ -38,3 +38,4 @@ mod redlock;
 mod servers;
 mod turns;
 mod wait;
+mod waiters;
