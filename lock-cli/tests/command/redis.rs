@@ -1,8 +1,6 @@
 //! The command on Redis.
 
-use std::time::Duration;
-
-use lock_testkit::{Inconclusive, Proxy, RedisServer, conclude, free_port, redlock_url, until};
+use lock_testkit::{Proxy, RedisServer, free_port, redlock_url, until};
 
 use crate::place::{Place, Running, patient};
 use crate::servers;
@@ -118,35 +116,22 @@ fn waiters_and_candidates_outlast_a_restart_and_a_refused_login() {
 
 #[test]
 fn a_signal_while_the_start_is_recorded_leaves_the_period_to_other_hosts() {
-    conclude(|| {
-        let redis = RedisServer::start(&[]);
-        let (place, proxy) = (Place::at(url(&redis)), Proxy::to(redis.port()));
-        let store = patient(format!("redis://127.0.0.1:{}", proxy.port()));
-        std::fs::write(place.path("profile"), format!("[locks.a]\nurl = '{store}'\ncall-timeout = '1m'")).unwrap();
-        let logs = |text: &str| until(text, || place.read("log").contains(text).then_some(()));
-        let status = || place.say(&["status", "--json", "job"]).json();
-        let holder = place.say(&["acquire", "--ttl", "1h", "job"]).out;
-        let log = std::fs::File::create(place.path("log")).unwrap();
-        let options = ["-v", "--config", "profile", "--ttl", "1h", "--once-for", "today", "job"];
-        let running = place.run_saying(&options, "exec sleep 600", log.into());
-        logs("waiting name=job");
-
-        // The delay leaves time to hold back the reply to the write of the record.
-        proxy.delay(Duration::from_millis(400));
-        assert_eq!(place.say(&["release", "job", "--holder", holder.trim()]).code, Some(0));
-        until("the record", || status()["runs"].get(0).cloned());
-        proxy.hold();
-        running.signal(rustix::process::Signal::TERM);
-        logs("received a signal");
-        let is_late = place.read("log").split("received a signal").next().unwrap().contains("phase=Running");
-        proxy.delay(Duration::ZERO);
-        proxy.forward();
-        let code = running.end().code;
-        if is_late {
-            return Err(Inconclusive("the reply arrived before it could be held back".into()));
-        }
-        let (status, log) = (status(), place.read("log"));
-        assert!(code == Some(143) && status["held"] == false && status["runs"][0].is_null(), "{status}: {log}");
-        Ok(())
-    });
+    // Only the write of the record contains this ID.
+    const ID: &str = "batch-of-today";
+    let redis = RedisServer::start(&[]);
+    let (place, proxy) = (Place::at(url(&redis)), Proxy::to(redis.port()));
+    let store = patient(format!("redis://127.0.0.1:{}", proxy.port()));
+    std::fs::write(place.path("profile"), format!("[locks.a]\nurl = '{store}'\ncall-timeout = '1m'")).unwrap();
+    proxy.hold_at(ID);
+    let log = std::fs::File::create(place.path("log")).unwrap();
+    let options = ["-v", "--config", "profile", "--ttl", "1h", "--once-for", ID, "job"];
+    let running = place.run_saying(&options, "exec sleep 600", log.into());
+    until("the write of the record", || proxy.is_holding().then_some(()));
+    running.signal(rustix::process::Signal::TERM);
+    until("the signal", || place.read("log").contains("received a signal").then_some(()));
+    proxy.forward();
+    let code = running.end().code;
+    let (status, log) = (place.say(&["status", "--json", "job"]).json(), place.read("log"));
+    assert!(code == Some(143) && !log.contains("phase=Running"), "{code:?}: {log}");
+    assert!(status["held"] == false && status["runs"][0].is_null(), "{status}: {log}");
 }
