@@ -74,12 +74,12 @@ pub(crate) fn quote(names: &[LockName], conjunction: &str) -> String {
     names.iter().map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(&format!(" {conjunction} "))
 }
 
-/// The holders of a name, for a sentence after the name: the first, and the number of the others.
+/// The holders of a name, or the waiter that it is reserved for, for a sentence after the name: the first, and the number of the others.
 pub(crate) fn held_by(holders: &[HeldBy]) -> String {
     let is = if holders.iter().all(|by| by.vacant) { "was" } else { "is" };
     match holders {
         [] => "is free".to_owned(),
-        [by] => format!("{is} held by {by}"),
+        [by] => by.obstacle(),
         [by, _] => format!("{is} held by {by}, and 1 other"),
         [by, others @ ..] => format!("{is} held by {by}, and {} others", others.len()),
     }
@@ -169,7 +169,12 @@ pub(crate) fn table(rows: &[Vec<String>]) -> String {
     layout::table(&rows, layout::available())
 }
 
-/// The holder of a name as JSON. The fields are documented in `docs/reference/command.md`, and stay.
+/// The waiters of a name as JSON; `null` if they are not known.
+pub(crate) fn json_of_waiters(name: &LockName, waiters: Option<&[HeldBy]>) -> Value {
+    waiters.map_or(Value::Null, |waiters| waiters.iter().map(|by| json_of(name, Some(by))).collect())
+}
+
+/// A holder or waiter of a name as JSON. The fields are documented in `docs/reference/command.md`, and stay.
 pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
     let info = by.and_then(|by| by.info.as_ref());
     let text = |value: &Vec<u8>| String::from_utf8_lossy(value).into_owned();
@@ -179,7 +184,7 @@ pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
     };
     json!({
         "name": name.as_str(),
-        "held": by.is_some_and(|by| !by.vacant),
+        "held": by.is_some_and(|by| !by.vacant && !by.waiting),
         "vacant": by.is_some_and(|by| by.vacant),
         // Deprecated. Scripts read it as "not held, but still blocked", and `HeldBy` does not say why a name is.
         "revoked": by.is_some_and(|by| by.vacant),
@@ -192,6 +197,8 @@ pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
         "info": info.map(|info| info.text.as_str()),
         "token": by.and_then(|by| by.token.as_ref()).map(FencingToken::number),
         "realm": by.and_then(|by| by.token.as_ref()).map(|token| token.realm().as_str()),
+        "waiting_for_ms": by.filter(|by| by.waiting).and_then(|by| by.held_for).map(millis),
+        // For a waiter, earlier releases had its waiting time only here.
         "held_for_ms": by.and_then(|by| by.held_for).map(millis),
         "remaining_ms": by.and_then(|by| by.remaining).map(millis),
     })

@@ -1,4 +1,4 @@
-//! [`WaitingLine`]: shows the holder during a wait.
+//! [`WaitingLine`]: shows the holder or waiter in the way during a wait.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,6 +18,8 @@ pub(crate) struct WaitingLine {
     limit: Option<Duration>,
     ahead: Ahead,
     drawn: bool,
+    /// Printed once if the wait lasts, also with `--quiet`.
+    warning: Option<String>,
 }
 
 /// The current holder, and when it was learned.
@@ -65,7 +67,15 @@ impl WaitingLine {
             (false, true) => Style::Live,
             (false, false) => Style::Once,
         };
-        WaitingLine { names, style, since: Instant::now(), limit: None, ahead: Ahead::default(), drawn: false }
+        WaitingLine {
+            names,
+            style,
+            since: Instant::now(),
+            limit: None,
+            ahead: Ahead::default(),
+            drawn: false,
+            warning: None,
+        }
     }
 
     /// Uses this cell, for a lock that is waited for repeatedly, and forgets its holder.
@@ -89,6 +99,17 @@ impl WaitingLine {
         self
     }
 
+    /// Also prints this warning, if there is a wait of more than a moment.
+    pub(crate) fn with_warning(mut self, warning: Option<String>) -> WaitingLine {
+        self.warning = warning;
+        self
+    }
+
+    /// Erases the line, and returns its warning unless that was printed.
+    pub(crate) fn finish(mut self) -> Option<String> {
+        self.warning.take()
+    }
+
     /// The cell that the waiting acquire sets.
     pub(crate) fn ahead(&self) -> Ahead {
         self.ahead.clone()
@@ -97,8 +118,13 @@ impl WaitingLine {
     /// Writes the line, or writes it anew.
     pub(crate) fn draw(&mut self) {
         let Some(by) = self.ahead.now() else { return };
-        let was = if by.vacant { "was " } else { "" };
-        let text = output::escape(&format!("waiting for {}: {was}held by {by}", self.names));
+        if let Some(warning) = self.warning.take_if(|_| self.since.elapsed() >= Self::MIN_WAIT) {
+            self.erase();
+            output::print_warning(&format!("warning: {warning}"));
+        }
+        let obstacle = by.obstacle();
+        let obstacle = obstacle.strip_prefix("is ").unwrap_or(&obstacle);
+        let text = output::escape(&format!("waiting for {}: {obstacle}", self.names));
         match self.style {
             Style::Quiet => {}
             Style::Once if self.drawn || self.since.elapsed() < Self::MIN_WAIT => return,
@@ -112,13 +138,17 @@ impl WaitingLine {
         }
         self.drawn = true;
     }
+
+    fn erase(&self) {
+        if self.drawn && self.style == Style::Live {
+            let _ = write!(io::stderr(), "\r\x1b[K");
+        }
+    }
 }
 
 impl Drop for WaitingLine {
     fn drop(&mut self) {
-        if self.drawn && self.style == Style::Live {
-            let _ = write!(io::stderr(), "\r\x1b[K");
-        }
+        self.erase();
     }
 }
 

@@ -52,7 +52,7 @@ impl Terms {
 
 #[derive(Debug, Args)]
 pub(crate) struct Run {
-    /// Do not wait; exit with code 75 if the lock is held
+    /// Do not wait; exit with code 75 if the lock is held or reserved for a waiter
     #[arg(short = 'n', long = "try", aliases = ["nonblock", "nonblocking", "nb"], conflicts_with = "wait")]
     pub(crate) try_once: bool,
     /// Exit code if the lock is not acquired in time (default: 75); with --schedule, if another host has the run
@@ -100,7 +100,7 @@ pub(crate) struct Run {
     flock: Flock,
 }
 
-const FLOCK: &str = "As in flock(1), with -n, -s and -E";
+const FLOCK: &str = "Other flock(1) options";
 
 /// The options of flock(1) that are not just another name for one of ours.
 #[derive(Debug, Args)]

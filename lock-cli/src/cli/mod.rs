@@ -22,7 +22,7 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::fence::{FenceAdopt, FenceCommand, FenceRaise, FenceRun, FenceShow, TokenArg};
-pub(crate) use self::generate::Generate;
+pub(crate) use self::generate::{Completions, Generate};
 pub(crate) use self::hold::{Elect, OnFailure, Run, Terms};
 pub(crate) use self::once::{Clear, Jobs, Once};
 pub(crate) use self::operators::{Break, Doctor, Init, Leader, List, Prune, Realm, Status, Stores, Wait};
@@ -68,7 +68,7 @@ pub(crate) enum Command {
     Leader(Leader),
     /// Show a lock's holders and waiters, and a job's last runs
     Status(Status),
-    /// List held locks
+    /// List held locks and their waiters
     List(List),
     /// List scheduled jobs, or check that they ran
     Jobs(Jobs),
@@ -80,7 +80,7 @@ pub(crate) enum Command {
     Extend(Extend),
     /// Release a lock taken with `acquire`
     Release(Release),
-    /// Evict the holder of a lock
+    /// Evict the holder of a lock, or a waiter
     Break(Break),
     /// Delete the record of a job's period, so that it can run again, or those of an unused schedule
     Clear(Clear),
@@ -100,6 +100,9 @@ pub(crate) enum Command {
     /// Protect a resource from stale lock holders with fencing tokens
     #[command(subcommand)]
     Fence(FenceCommand),
+    /// Print a shell's completion script
+    #[command(after_help = COMPLETIONS_EXAMPLES)]
+    Completions(Completions),
     /// Write man pages and shell completions to a directory
     #[command(hide = true)]
     Generate(Generate),
@@ -116,17 +119,28 @@ Examples:
   leasehold run --wait 5m nightly -- ./report.sh
   leasehold run --try --store redis://10.0.0.1 nightly -- ./report.sh
   leasehold run --schedule '0 3 * * *' --store redis://10.0.0.1 nightly -- /opt/report.sh
+  leasehold run --once-per 1d --store redis://10.0.0.1 nightly -- /opt/report.sh";
 
-A job gets LEASEHOLD_PERIOD, LEASEHOLD_SCHEDULED_TIME and LEASEHOLD_ATTEMPT.";
+const COMPLETIONS_EXAMPLES: &str = "\
+Examples:
+  source <(leasehold completions bash)   complete in this shell
+  leasehold generate DIRECTORY           write the scripts and the man pages";
 
 /// What stands below the options of a command that runs another one.
 const RUN_NOTES: &str = "\
 TIME is a number with a unit, such as 500ms, 30s, 5m, 1h30m or 2d.
 
+Environment:
+  LEASEHOLD_STORE, LEASEHOLD_CONFIG and LEASEHOLD_PROFILE select the store.
+  The command gets LEASEHOLD_NAME, LEASEHOLD_HOLDER, LEASEHOLD_TOKEN,
+  LEASEHOLD_REALM, LEASEHOLD_SEQUENCER and LEASEHOLD_HELD. A job also gets
+  LEASEHOLD_PERIOD, LEASEHOLD_SCHEDULED_TIME and LEASEHOLD_ATTEMPT.
+
 Exit codes:
   the command's exit code, or 128 + n if it was killed by signal n
   69  the store is unreachable
-  75  the lock was not acquired in time, or --once-per found its period started
+  75  the lock was not acquired in time, the waiter was evicted, or
+      --once-per found its period started
   76  the lease was lost, and the command was stopped
   78  the configuration is invalid, or the store lacks a required guarantee";
 

@@ -60,7 +60,7 @@ pub(crate) struct Break {
     /// unless a fence stops it
     #[arg(long)]
     pub(crate) now: bool,
-    /// Evict only this holder, as shown by `status`; required if there are several
+    /// Evict only this holder or waiter, as shown by `status`; required if there are several holders
     #[arg(long, value_name = "HEX")]
     pub(crate) holder: Option<Holder>,
     /// Print a JSON object

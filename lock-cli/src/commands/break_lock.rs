@@ -1,9 +1,9 @@
-//! `leasehold break`: takes a lock away from its holder.
+//! `leasehold break`: takes a lock away from its holder, or a waiter out of its queue.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
-use leasehold::{BreakMode, Eviction, FencingToken, HeldBy, Holder, LockName};
+use leasehold::{BreakMode, Eviction, FencingToken, HeldBy, Holder, LockName, Locks};
 use serde_json::json;
 
 use super::holders;
@@ -15,7 +15,10 @@ use crate::{output, store};
 pub(crate) async fn run(args: Break, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
-    let seen = choose(&name, holders::inspect(&locks, &name).await?, args.holder)?;
+    let seen = match choose(&name, holders::inspect(&locks, &name).await?, args.holder) {
+        Ok(seen) => seen,
+        Err(refusal) => return evict_waiter(&locks, &name, &args, refusal).await,
+    };
     if seen.vacant && !args.now {
         let free_in = seen.remaining.map(|time| format!(" and becomes free in {}", output::format_duration(time)));
         let text = format!("\"{name}\" is already vacant{}; use --now to free it", free_in.unwrap_or_default());
@@ -34,6 +37,40 @@ pub(crate) async fn run(args: Break, store_args: &StoreArgs) -> Result<ExitCode,
         false => as_text(&name, &broken, &after, args.now),
     };
     output::print(&text)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Evicts the waiter that `--holder` names. Without one, fails with `refusal`, which is about the holders.
+async fn evict_waiter(locks: &Locks, name: &LockName, args: &Break, refusal: Failure) -> Result<ExitCode, Failure> {
+    let nothing = |why: String| Err(Failure::new(status::NOTHING_DONE, why));
+    let waiters = match holders::waiters(locks, name).await {
+        Ok(waiters) => waiters,
+        Err(error) if args.holder.is_some() => {
+            return nothing(format!("{}; {}", refusal.message(), holders::unreadable_queue(&error)));
+        }
+        Err(_) => return Err(refusal),
+    };
+    let is_named = |by: &HeldBy| args.holder.is_some() && by.holder == args.holder;
+    let Some(seen) = waiters.iter().find(|by| is_named(by)) else {
+        let hint = if waiters.is_empty() { "" } else { "; to evict a waiter, pass its ID from `status` as --holder" };
+        return nothing(format!("{}{hint}", refusal.message()));
+    };
+    let mut who = seen.clone();
+    (who.held_for, who.ahead, who.waiting) = (None, None, false);
+    let Some(eviction) = locks.break_lock(name, seen, BreakMode::Revoke).await? else {
+        let why = if holders::inspect(locks, name).await?.iter().any(is_named) {
+            "it holds the lock now; repeat this command to evict it as a holder"
+        } else if holders::waiters(locks, name).await?.iter().any(is_named) {
+            "this store cannot remove it; stop its process instead"
+        } else {
+            "it no longer waits"
+        };
+        return nothing(format!("{who} was not evicted from the queue of \"{name}\": {why}"));
+    };
+    output::print(&match args.json {
+        true => as_json(name, &eviction, &[]),
+        false => output::escape(&format!("evicted the waiter {who} from the queue of \"{name}\"")),
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 

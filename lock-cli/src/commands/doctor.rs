@@ -62,7 +62,8 @@ pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode
 impl Diagnosis {
     /// Opens the store, and looks at it for leases of this TTL.
     async fn make(store_args: &StoreArgs, ttl: Duration, is_read_only: bool) -> Result<Diagnosis, Failure> {
-        let locks = super::locks(store_args).await?;
+        let locks =
+            if is_read_only { super::locks(store_args).await? } else { super::prepared_locks(store_args).await? };
         let mut findings: Vec<_> = locks.diagnose().await?.into_iter().map(|finding| finding.for_ttl(ttl)).collect();
         let name = match locks.inspect(RESERVED_NAME).await {
             Err(error) if error.kind() == ErrorKind::InvalidConfig => RESERVED_NUMBER,

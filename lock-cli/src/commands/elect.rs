@@ -3,11 +3,12 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use leasehold::{Error, ErrorKind, HolderInfo, Leader, LockName, Locks};
+use leasehold::{Error, ErrorKind, HolderInfo, Leader, LockName, Locks, Share};
 
 use super::acquire::{grace, with_terms};
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
+use super::obstacle;
 use crate::cli::{Elect, OnFailure, StoreArgs};
 use crate::failure::{self, Failure};
 use crate::holding::Holding;
@@ -57,7 +58,12 @@ async fn lead(
         let value = args.value.clone().unwrap_or_else(|| HolderInfo::of_this_process("").host);
         let ahead = line.ahead();
         let was_admitted = move || has_led || ahead.is_known();
-        let leader = lifecycle.wait(campaign(&election, &value, was_admitted), &mut line).await??;
+        let leader = match lifecycle.wait(campaign(&election, &value, was_admitted), &mut line).await? {
+            Ok(leader) => leader,
+            Err(error) => {
+                return Err(obstacle::identify(locks, std::slice::from_ref(name), Share::Lock, error).await.into());
+            }
+        };
         has_led = true;
         drop(line);
         match command.run(Holding::one(leader), lifecycle).await {

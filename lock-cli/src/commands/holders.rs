@@ -2,9 +2,7 @@
 
 use leasehold::{Error, HeldBy, LockName, Locks, Space};
 
-use crate::cli::Run;
-use crate::failure::{Failure, status};
-use crate::output;
+use crate::failure;
 
 /// The spaces of names: operators see a lock and a semaphore of one name beside each other.
 const SPACES: [Space; 2] = [Space::Locks, Space::Permits];
@@ -30,6 +28,11 @@ pub(super) async fn waiters(locks: &Locks, name: &LockName) -> Result<Vec<HeldBy
     Ok(waiters)
 }
 
+/// The notice for a queue that could not be read.
+pub(super) fn unreadable_queue(error: &Error) -> String {
+    format!("cannot read the waiters, so none are shown: {}", failure::with_causes(error))
+}
+
 /// The holders of all names, in the byte order of the names.
 pub(super) async fn list(locks: &Locks) -> Result<Vec<(LockName, HeldBy)>, Error> {
     let mut all = Vec::new();
@@ -47,15 +50,4 @@ pub(super) async fn list(locks: &Locks) -> Result<Vec<(LockName, HeldBy)>, Error
     }
     all.sort_by(|(name, _), (other, _)| name.as_str().cmp(other.as_str()));
     Ok(all)
-}
-
-/// The failure of a try: names the holder, if it can be read.
-pub(super) async fn contended(locks: &Locks, names: &[LockName], args: &Run) -> Failure {
-    for name in names {
-        let holders = locks.inspect_in(args.share().space(), name).await.unwrap_or_default();
-        if !holders.is_empty() {
-            return Failure::new(status::NOT_FREE, format!("\"{name}\" {}", output::held_by(&holders)));
-        }
-    }
-    Failure::new(status::NOT_FREE, format!("{} is held", output::quote(names, args.conjunction())))
 }

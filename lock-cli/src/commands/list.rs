@@ -1,9 +1,10 @@
-//! `leasehold list`: lists the names that are held.
+//! `leasehold list`: lists the names that are held, and their waiters.
 
+use std::collections::HashMap;
 use std::io::{self, IsTerminal as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use leasehold::{HeldBy, LockName};
+use leasehold::{HeldBy, LockName, Locks, Space};
 use serde_json::Value;
 
 use super::holders;
@@ -13,25 +14,82 @@ use crate::{output, store};
 
 const HEADER: [&str; 6] = ["NAME", "SHARE", "HOLDER", "SINCE", "ENDS IN", "TOKEN"];
 
+/// Each queue takes one more call, so only this many are read, and only for this long.
+const MAX_QUEUES: usize = 1_000;
+const MAX_QUEUE_TIME: Duration = Duration::from_secs(5);
+
+/// The queues of the listed names, as far as they could be read.
+#[derive(Default)]
+struct Queues<'a> {
+    waiters: HashMap<(&'a LockName, Space), Vec<HeldBy>>,
+    /// Why the other queues are unknown.
+    notice: Option<String>,
+}
+
+impl<'a> Queues<'a> {
+    /// The calls are sequential, so that a listing takes no connections from a busy server's holders.
+    async fn read(locks: &Locks, held: &'a [(LockName, HeldBy)]) -> Queues<'a> {
+        let (mut queues, started) = (Queues::default(), Instant::now());
+        for (name, space) in held.iter().map(|(name, by)| (name, by.share.space())) {
+            if queues.waiters.contains_key(&(name, space)) {
+                continue;
+            }
+            if queues.waiters.len() == MAX_QUEUES || started.elapsed() > MAX_QUEUE_TIME {
+                queues.notice =
+                    Some(format!("waiters are not shown from \"{name}\" on; pass a PREFIX to list fewer names"));
+                break;
+            }
+            match locks.waiters_in(space, name).await {
+                Ok(waiters) => _ = queues.waiters.insert((name, space), waiters),
+                Err(error) => {
+                    queues.notice = Some(holders::unreadable_queue(&error));
+                    break;
+                }
+            }
+        }
+        queues
+    }
+
+    fn of(&self, name: &'a LockName, holder: &HeldBy) -> Option<&[HeldBy]> {
+        self.waiters.get(&(name, holder.share.space())).map(Vec::as_slice)
+    }
+}
+
 /// Lists the holders of all names, or of those with a prefix, in the byte order of the names.
 pub(crate) async fn run(args: List, store_args: &StoreArgs) -> Result<(), Failure> {
-    let mut held = holders::list(&super::locks(store_args).await?).await?;
+    let locks = super::locks(store_args).await?;
+    let mut held = holders::list(&locks).await?;
     held.retain(|(name, _)| name.as_str().starts_with(&args.prefix));
     if args.json {
-        let all = held.iter().map(|(name, by)| output::json_of(name, Some(by)));
+        let queues = Queues::read(&locks, &held).await;
+        let all = held.iter().map(|(name, by)| {
+            let mut value = output::json_of(name, Some(by));
+            value["waiters"] = output::json_of_waiters(name, queues.of(name, by));
+            value
+        });
         return output::print(&Value::Array(all.collect()).to_string());
     }
     let rows: Vec<_> = held.iter().map(|(name, by)| row(name, by)).collect();
-    match io::stdout().is_terminal() {
-        true if rows.is_empty() => {
-            let matching = if args.prefix.is_empty() { "" } else { " with this prefix" };
-            let store = store::describe(&store::chosen(store_args)?);
-            output::print_notice(&format!("no lock{matching} is held in {store}"));
-            Ok(())
-        }
-        true => output::print(&output::table(&with_header(rows))),
-        false => rows.iter().try_for_each(|row| output::print(&row.join("\t"))),
+    if !io::stdout().is_terminal() {
+        return rows.iter().try_for_each(|row| output::print(&row.join("\t")));
     }
+    if rows.is_empty() {
+        let matching = if args.prefix.is_empty() { "" } else { " with this prefix" };
+        let store = store::describe(&store::chosen(store_args)?);
+        output::print_notice(&format!("no lock{matching} is held in {store}"));
+        return Ok(());
+    }
+    let (queues, mut table) = (Queues::read(&locks, &held).await, with_header(rows));
+    let counts: Vec<_> = held.iter().map(|(name, by)| queues.of(name, by).map(<[HeldBy]>::len)).collect();
+    if counts.iter().any(|count| *count != Some(0)) {
+        let cells = counts.iter().map(|count| count.map_or_else(|| "?".to_owned(), |count| count.to_string()));
+        table.iter_mut().zip(std::iter::once("WAITERS".to_owned()).chain(cells)).for_each(|(row, cell)| row.push(cell));
+    }
+    output::print(&output::table(&table))?;
+    if let Some(notice) = &queues.notice {
+        output::print_notice(notice);
+    }
+    Ok(())
 }
 
 /// One holder: name, share, who it is, since when, for how much longer, token.

@@ -16,6 +16,7 @@ mod leader;
 mod lifecycle;
 mod list;
 mod name_status;
+mod obstacle;
 mod outage;
 mod prune;
 mod realm;
@@ -70,6 +71,7 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Acquire(args) => steps::acquire(args, store).await?,
         Command::Extend(args) => steps::extend(args, store).await?,
         Command::Release(args) => steps::release(args, store).await?,
+        Command::Completions(args) => generate::completions(&args)?,
         Command::Generate(args) => generate::run(&args)?,
         Command::Break(args) => return break_lock::run(args, store).await,
         Command::Clear(args) => return runs::clear(args, store).await,
@@ -87,16 +89,26 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
 
 /// The locks of the store that the command line names, for operators.
 async fn locks(store: &StoreArgs) -> Result<Locks, Failure> {
-    locks_within(store, &mut None).await
+    locks_within(store, &mut Some(Duration::ZERO)).await
 }
 
 /// Like [`locks`], but waits for a store that is unavailable.
 async fn locks_within(store: &StoreArgs, wait: &mut Option<Duration>) -> Result<Locks, Failure> {
+    // A mistyped path would make an empty store, where every lock is free. The default one cannot be mistyped.
+    open(store, wait, store::named(store)?.is_some()).await
+}
+
+/// Like [`locks`], but an unused bucket or namespace gets its realm and its test of conditional writes.
+async fn prepared_locks(store: &StoreArgs) -> Result<Locks, Failure> {
+    let scheme = store::chosen(store)?.store_url()?.scheme().to_owned();
+    if scheme == "sqlite" { locks(store).await } else { open(store, &mut Some(Duration::ZERO), false).await }
+}
+
+async fn open(store: &StoreArgs, wait: &mut Option<Duration>, must_exist: bool) -> Result<Locks, Failure> {
     let (named, chosen) = (store::named(store)?, store::chosen(store)?);
     let locks = outage::retry(wait, async || {
         let connect = chosen.connect(&leasehold::registry())?;
-        // A mistyped path would make an empty store, where every lock is free. The default one cannot be mistyped.
-        if named.is_some() { connect.existing() } else { connect }.await
+        if must_exist { connect.existing() } else { connect }.await
     })
     .await?;
     if let Some(named) = named {

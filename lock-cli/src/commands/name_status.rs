@@ -1,7 +1,6 @@
 //! [`NameStatus`]: who holds a name, and who waits for it.
 
 use leasehold::{Error, HeldBy, LockName, Locks, RunRecord, Share};
-use serde_json::Value;
 
 use super::{holders, runs};
 use crate::output;
@@ -10,15 +9,25 @@ use crate::output;
 pub(super) struct NameStatus {
     name: LockName,
     held: Vec<HeldBy>,
-    waiting: Vec<HeldBy>,
+    /// An error if this user can read the holders, but not the queue.
+    waiting: Result<Vec<HeldBy>, Error>,
     runs: Vec<RunRecord>,
 }
 
 impl NameStatus {
     /// Asks the store.
     pub(super) async fn read(locks: &Locks, name: &LockName) -> Result<NameStatus, Error> {
-        let (held, waiting) = (holders::inspect(locks, name).await?, holders::waiters(locks, name).await?);
+        let (held, waiting) = (holders::inspect(locks, name).await?, holders::waiters(locks, name).await);
+        let waiting = match waiting {
+            Err(error) if error.is_retryable() => return Err(error),
+            waiting => waiting,
+        };
         Ok(NameStatus { name: name.clone(), held, waiting, runs: runs::read(locks, name).await? })
+    }
+
+    /// Says why no waiters are shown, if they could not be read.
+    pub(super) fn notice(&self) -> Option<String> {
+        self.waiting.as_ref().err().map(holders::unreadable_queue)
     }
 
     /// True if somebody else holds it or waits, or shows another value. Times are no news.
@@ -28,24 +37,23 @@ impl NameStatus {
             (by.held_for, by.remaining) = (None, None);
             by
         };
-        let all =
-            |status: &NameStatus| [&status.held, &status.waiting].map(|by| by.iter().map(timeless).collect::<Vec<_>>());
+        let list = |by: &[HeldBy]| by.iter().map(timeless).collect::<Vec<_>>();
+        let all = |status: &NameStatus| (list(&status.held), status.waiting.as_deref().ok().map(list));
         all(self) != all(seen)
     }
 
     /// One JSON object, with the fields that `docs/reference/command.md` lists.
     pub(super) fn json(&self) -> String {
         let mut value = output::json_of(&self.name, self.held.first());
-        let all = |by: &[HeldBy]| Value::Array(by.iter().map(|by| output::json_of(&self.name, Some(by))).collect());
-        value["holders"] = all(&self.held);
-        value["waiters"] = all(&self.waiting);
+        value["holders"] = self.held.iter().map(|by| output::json_of(&self.name, Some(by))).collect();
+        value["waiters"] = output::json_of_waiters(&self.name, self.waiting.as_deref().ok());
         value["runs"] = self.runs.iter().map(runs::json).collect();
         value.to_string()
     }
 
     /// One line.
     pub(super) fn line(&self) -> String {
-        let waiting = match self.waiting.len() {
+        let waiting = match self.waiting.as_ref().map_or(0, Vec::len) {
             0 => String::new(),
             1 => "; 1 waits".to_owned(),
             number => format!("; {number} wait"),
@@ -59,9 +67,8 @@ impl NameStatus {
         if parts.is_empty() {
             parts.push("free".to_owned());
         }
-        let waiter = |by: &HeldBy| format!("waiting    {}{}", output::escape(&by.to_string()), suffix(by.share));
-        if !self.waiting.is_empty() {
-            parts.push(self.waiting.iter().map(waiter).collect::<Vec<_>>().join("\n"));
+        if let Ok(waiting @ [_, ..]) = self.waiting.as_deref() {
+            parts.push(waiting.iter().cloned().map(describe_waiter).collect::<Vec<_>>().join("\n"));
         }
         if !self.runs.is_empty() {
             parts.push(runs::table(&self.runs));
@@ -102,8 +109,13 @@ fn describe(mut by: HeldBy) -> String {
     lines.join("\n")
 }
 
-fn suffix(share: Share) -> String {
-    if share == Share::Lock { String::new() } else { format!(", for {share}") }
+/// A waiter, in one line that ends with the ID for `break --holder`.
+fn describe_waiter(mut by: HeldBy) -> String {
+    // The label already says so.
+    by.waiting = false;
+    let share = if by.share == Share::Lock { String::new() } else { format!(", for {}", by.share) };
+    let id = by.holder.map(|holder| format!("; ID {holder}")).unwrap_or_default();
+    format!("waiting    {}{share}{id}", output::escape(&by.to_string()))
 }
 
 #[cfg(test)]
@@ -116,7 +128,7 @@ mod tests {
 
     fn status(held: &[u128], waiting: &[u128]) -> NameStatus {
         let by = |numbers: &[u128]| numbers.iter().map(|number| HeldBy::holder(Holder::from_u128(*number))).collect();
-        NameStatus { name: LockName::new("demo").unwrap(), held: by(held), waiting: by(waiting), runs: Vec::new() }
+        NameStatus { name: LockName::new("demo").unwrap(), held: by(held), waiting: Ok(by(waiting)), runs: Vec::new() }
     }
 
     #[test]

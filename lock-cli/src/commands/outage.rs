@@ -3,38 +3,64 @@
 use std::time::{Duration, Instant};
 
 use leasehold::Error;
+use leasehold::internal::{Backoff, SERVER_FULL};
 
 use crate::{failure, output};
 
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-
 /// Repeats `attempt` after retryable errors for as long as `wait` allows, and takes the time spent off `wait`.
-/// Without a limit it tries once, so that a wrong address fails at once.
+/// Without a limit it waits only for a server that is full, so that a wrong address fails at once.
 pub(super) async fn retry<T>(
     wait: &mut Option<Duration>,
     attempt: impl AsyncFn() -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let (started, limit) = (Instant::now(), wait.unwrap_or_default());
-    let mut pause = FIRST_PAUSE;
+    let (started, mut has_failed) = (Instant::now(), false);
+    let mut outage = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+    // Each refused login costs a full server a process or thread.
+    let mut full = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
     loop {
         let result = attempt().await;
-        let left = limit.saturating_sub(started.elapsed());
+        let is_full = result.as_ref().is_err_and(|error| error.to_string().contains(SERVER_FULL));
+        let unlimited = if is_full { Duration::MAX } else { Duration::ZERO };
+        let left = wait.unwrap_or(unlimited).saturating_sub(started.elapsed());
         let error = match result {
             Err(error) if error.is_retryable() && !left.is_zero() => failure::with_causes(&error),
             result => {
-                if pause != FIRST_PAUSE {
-                    *wait = Some(left);
+                if has_failed {
+                    *wait = wait.and(Some(left));
                 }
                 return result;
             }
         };
         tracing::debug!(error, "waiting for the store");
         // A script gets one line, with the outcome.
-        if pause == FIRST_PAUSE {
+        if !std::mem::replace(&mut has_failed, true) {
             output::print_advice(&format!("waiting for the store: {error}"));
         }
+        let pause = if is_full { full.next_jittered() } else { outage.next_jittered() };
         tokio::time::sleep(pause.min(left)).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use leasehold::ErrorKind;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn unlimited_wait_covers_only_a_full_server() {
+        for (limit, message, is_repeated) in
+            [(None, SERVER_FULL, true), (None, "connection refused", false), (Some(Duration::ZERO), SERVER_FULL, false)]
+        {
+            let (mut wait, has_failed) = (limit, Cell::new(false));
+            let attempt = async || match has_failed.replace(true) {
+                false => Err(Error::refused(ErrorKind::Unavailable, message)),
+                true => Ok(()),
+            };
+            let result = retry(&mut wait, attempt).await;
+            assert_eq!((result.is_ok(), wait), (is_repeated, limit), "{message}");
+        }
     }
 }

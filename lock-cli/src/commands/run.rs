@@ -3,15 +3,16 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use leasehold::{Error, LockName, Locks, Share};
+use leasehold::{Error, LockName, Locks, Share, Space};
 
 use super::acquire::{grace, with_times};
 use super::held_command::{HeldCommand, Outcome};
-use super::holders;
 use super::lifecycle::Lifecycle;
+use super::obstacle;
 use crate::cli::{Run, StoreArgs};
-use crate::failure::Failure;
+use crate::failure::{Failure, status};
 use crate::holding::Holding;
 use crate::supervise::{Job, Leases, StopPolicy};
 use crate::waiting_line::{Ahead, WaitingLine};
@@ -28,7 +29,7 @@ pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCod
     args.terms.complete(&store);
     if args.try_once {
         // The profile's wait would apply to connecting.
-        args.terms.wait = None;
+        args.terms.wait = Some(Duration::ZERO);
     }
     let grace = grace(&args.terms, args.at_most)?;
     let (mut lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await?;
@@ -56,14 +57,52 @@ async fn hold(
              scheduled job use --schedule",
         );
     }
-    let mut line = WaitingLine::new(output::quote(names, args.conjunction())).up_to(args.terms.wait);
-    let holding = lifecycle.wait(acquire(locks, names, args, &line.ahead()), &mut line).await??;
-    let Some(holding) = holding else { return Err(holders::contended(locks, names, args).await) };
-    drop(line);
+    let warning = lifecycle.or_signal(nesting_warning(locks, names, args)).await?;
+    let line = WaitingLine::new(output::quote(names, args.conjunction()));
+    let mut line = line.up_to(args.terms.wait).with_warning(warning);
+    let acquired = lifecycle.wait(acquire(locks, names, args, &line.ahead()), &mut line).await?;
+    let warning = line.finish();
+    let acquired = match acquired {
+        Ok(Some(holding)) => Ok(holding),
+        Ok(None) => Err(obstacle::of_try(locks, names, args).await),
+        Err(error) => Err(obstacle::identify(locks, names, args.share(), error).await.into()),
+    };
+    let holding = acquired.map_err(|failure: Failure| match warning {
+        Some(warning) if failure.code() == status::NOT_FREE => {
+            Failure::new(failure.code(), format!("{}; {warning}", failure.message()))
+        }
+        _ => failure,
+    })?;
     match held.run(holding, lifecycle).await {
         Outcome::Ended(ended) => ended,
         Outcome::Lost(failure) => Err(failure),
     }
+}
+
+/// The share with which an enclosing run holds this name. It may hold the same name in another store instead.
+async fn enclosing_share(locks: &Locks, name: &LockName, space: Space) -> Result<Option<Share>, Error> {
+    let around = environment::holders(name);
+    if around.is_empty() {
+        return Ok(None);
+    }
+    let holders = locks.inspect_in(space, name).await?;
+    let is_around = |holder| around.contains(&holder);
+    Ok(holders.iter().find(|by| !by.vacant && by.holder.is_some_and(is_around)).map(|by| by.share))
+}
+
+/// The warning for a wait that may depend on an enclosing run, which in turn waits for this one.
+async fn nesting_warning(locks: &Locks, names: &[LockName], args: &Run) -> Option<String> {
+    // With --or, another name can end the wait.
+    for name in names.iter().filter(|_| args.or.is_empty()) {
+        let Ok(Some(share)) = enclosing_share(locks, name, args.share().space()).await else { continue };
+        let remedy = match share.limit() <= args.share().limit() {
+            true if names.len() == 1 => "pass --reentrant to run under its lock",
+            true => "leave that name out here, or take it in a separate run with --reentrant",
+            false => "take the stronger lock there, and pass --reentrant here",
+        };
+        return Some(format!("the enclosing run holds \"{name}\", so waiting for it can deadlock; {remedy}"));
+    }
+    None
 }
 
 /// Asks the store if a command around this one holds the name, and no less of it than is wanted.
@@ -73,21 +112,16 @@ async fn is_held_around(
     wanted: Share,
     lifecycle: &mut Lifecycle,
 ) -> Result<bool, Failure> {
-    let around = environment::holders(name);
-    if around.is_empty() {
+    let Some(share) = lifecycle.or_signal(enclosing_share(locks, name, wanted.space())).await?? else {
         return Ok(false);
-    }
-    let holders = lifecycle.or_signal(locks.inspect_in(wanted.space(), name)).await??;
-    let is_around = |holder| around.contains(&holder);
-    let Some(by) = holders.iter().find(|by| !by.vacant && by.holder.is_some_and(is_around)) else { return Ok(false) };
-    if by.share.limit() <= wanted.limit() {
+    };
+    if share.limit() <= wanted.limit() {
         return Ok(true);
     }
     // Waiting would never end: the command around this one waits for it.
     Err(Failure::usage(format!(
-        "cannot use --reentrant: the enclosing run holds \"{name}\" as \"{}\", which is weaker than \"{wanted}\"; \
-         take a stronger lock there or a weaker one here",
-        by.share
+        "cannot use --reentrant: the enclosing run holds \"{name}\" as \"{share}\", which is weaker than \"{wanted}\"; \
+         take a stronger lock there or a weaker one here"
     )))
 }
 

@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Start};
+use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Share, Start};
 
 use super::acquire::with_times;
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
-use super::{holders, runs};
+use super::{obstacle, runs};
 use crate::cli::{Once, Run, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::holding::Holding;
@@ -25,8 +25,8 @@ struct Runner<'a> {
     locks: Locks,
     lifecycle: Lifecycle,
     ahead: Ahead,
-    /// Whether a start was refused for a reason that no later start can overcome.
-    is_misconfigured: bool,
+    /// Whether `--repeat` must end, because the job is misconfigured or an operator evicted it from the queue.
+    must_end: bool,
 }
 
 /// Runs the command for the period of this start, or with `--repeat` for each planned time.
@@ -63,7 +63,7 @@ pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArg
     }
     let command = HeldCommand::of_run(&args, &store, grace);
     let (args, ahead) = (&args, Ahead::default());
-    let mut runner = Runner { args, names, command, schedule, locks, lifecycle, ahead, is_misconfigured: false };
+    let mut runner = Runner { args, names, command, schedule, locks, lifecycle, ahead, must_end: false };
     let ended = runner.run(started).await;
     runner.lifecycle.close(&runner.locks, &names[0], args.terms.ttl()).await;
     ended
@@ -130,7 +130,7 @@ impl Runner<'_> {
                 Ok(()) => self.run_planned(&job).await,
                 Err(failure) => Err(failure),
             };
-            if self.lifecycle.stop_request().is_some() || self.is_misconfigured {
+            if self.lifecycle.stop_request().is_some() || self.must_end {
                 return ended;
             }
             match ended {
@@ -184,7 +184,7 @@ impl Runner<'_> {
                     runs::skipped(&self.names[0], &runs::refreshed(&self.locks, &self.names[0], run.clone()).await);
                 Err(Failure::new(status::NOT_FREE, text + &self.zone_hint(&run, started).unwrap_or_default()))
             }
-            None => Err(holders::contended(&self.locks, self.names, self.args).await),
+            None => Err(obstacle::of_try(&self.locks, self.names, self.args).await),
         }
     }
 
@@ -193,9 +193,10 @@ impl Runner<'_> {
         let mut line = if self.schedule.is_some() { line.only_on_terminal() } else { line };
         let starting = async {
             let start = if is_try { job.try_start().await } else { job.start().await.map(Some) };
-            let kind = start.as_ref().err().map(Error::kind);
-            self.is_misconfigured = matches!(kind, Some(ErrorKind::InvalidConfig | ErrorKind::TooWeak));
-            start
+            let Err(error) = start else { return start };
+            let is_evicted = error.kind() == ErrorKind::Contended && !error.is_retryable();
+            self.must_end = is_evicted || matches!(error.kind(), ErrorKind::InvalidConfig | ErrorKind::TooWeak);
+            Err(obstacle::identify(&self.locks, self.names, Share::Lock, error).await)
         };
         self.lifecycle.wait_for_start(starting, (&self.locks, &self.names[0]), &mut line).await
     }

@@ -21,6 +21,9 @@ pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Fail
         return watch(&locks, &name, &store, args.json).await;
     }
     let status = NameStatus::read(&locks, &name).await?;
+    if let Some(notice) = status.notice().filter(|_| !args.json) {
+        output::print_notice(&notice);
+    }
     output::print(&match args.json {
         true => status.json(),
         false if io::stdout().is_terminal() => format!("store      {store}\n{}", status.text()),
@@ -38,6 +41,10 @@ async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Resul
             Ok(status) => {
                 is_away = false;
                 let is_new = seen.as_ref().is_none_or(|seen| status.differs(seen));
+                let was_readable = seen.as_ref().and_then(NameStatus::notice).is_none();
+                if let Some(notice) = status.notice().filter(|_| was_readable && !json) {
+                    output::print_notice(&notice);
+                }
                 match is_live {
                     true => {
                         let before = if is_new && seen.is_some() { "\n" } else { "" };

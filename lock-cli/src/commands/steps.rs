@@ -1,10 +1,10 @@
 //! `leasehold acquire`, `extend` and `release`: a lock for the steps of a pipeline between them.
 
-use leasehold::{BreakMode, ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockName, Locks, LossReason};
+use leasehold::{BreakMode, ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockName, Locks, LossReason, Share};
 
 use super::acquire::with_terms;
-use super::holders;
 use super::lifecycle::Lifecycle;
+use super::{holders, obstacle};
 use crate::cli::{Acquire, Extend, Release, StoreArgs, Terms};
 use crate::failure::{Failure, status};
 use crate::waiting_line::WaitingLine;
@@ -37,7 +37,12 @@ async fn detach(
     }
     let mut line = WaitingLine::new(format!("\"{name}\""));
     let lock = with_terms!(locks.lock(name), terms, line.ahead()).fixed();
-    let guard = lifecycle.wait(lock.acquire(), &mut line).await??;
+    let guard = match lifecycle.wait(lock.acquire(), &mut line).await? {
+        Ok(guard) => guard,
+        Err(error) => {
+            return Err(obstacle::identify(locks, std::slice::from_ref(name), Share::Lock, error).await.into());
+        }
+    };
     drop(line);
     let printed = print(locks, &guard, json).await;
     match printed {

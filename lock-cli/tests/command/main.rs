@@ -67,4 +67,5 @@ mod terminal;
 mod tls;
 #[cfg(all(feature = "redis", feature = "torture"))]
 mod torture;
+mod waiters;
 mod warnings;

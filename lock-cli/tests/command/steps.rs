@@ -92,3 +92,30 @@ fn man_pages_and_completions_are_written_into_a_folder() {
     let help = place.say(&["run", "--help"]);
     assert!(help.out.contains("Exit codes:") && !place.say(&["--help"]).out.contains("generate"), "{help:?}");
 }
+
+#[test]
+fn man_pages_have_their_sections_and_none_is_about_help() {
+    let place = Place::new();
+    assert_eq!(place.say(&["generate", "."]).code, Some(0));
+    let page = place.read("leasehold-run.1").replace('"', "");
+    for part in [".SH EXAMPLES", ".SH ENVIRONMENT", "LEASEHOLD_PERIOD", ".SH EXIT CODES", "[OPTIONS] <NAME>"] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+    assert!(place.path("leasehold-fence-run.1").exists() && !place.path("leasehold-help.1").exists());
+}
+
+#[test]
+fn bash_completes_options_and_the_command_but_no_file_as_a_period() {
+    let place = Place::new();
+    std::fs::write(place.path("script"), place.say(&["completions", "bash"]).out).unwrap();
+    let complete = |words: &str| {
+        let script = format!(
+            r#"source script; COMP_WORDS=(leasehold {words}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
+            _leasehold_or_command leasehold "${{COMP_WORDS[-1]}}" "${{COMP_WORDS[-2]}}"; echo "${{COMPREPLY[0]}}""#
+        );
+        let output = std::process::Command::new("bash").args(["-c", &script]).current_dir(place.path("")).output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    let lines = ["run --reent", "run --once-per scr", "run --config scr", "run job -- compge"];
+    assert_eq!(lines.map(complete), ["--reentrant\n", "scr\n", "script\n", "compgen\n"]);
+}
