@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use etcd_client::{Client as Etcd, ConnectOptions};
-use lock_core::kit::ConcurrencyLimit;
+use lock_core::kit::{ConcurrencyLimit, locked};
 use lock_core::{Result, Tls};
 use tokio::sync::{Mutex, OnceCell};
 
@@ -34,9 +34,17 @@ pub(crate) enum CallKind {
 
 /// The connections and concurrency limits of one runtime. A connection works only while its runtime is driven.
 pub(super) struct Connections {
-    for_calls: Vec<Connection>,
-    for_heartbeats: Vec<Connection>,
+    for_calls: Vec<Arc<Connection>>,
+    for_heartbeats: std::sync::Mutex<HeartbeatConnections>,
+    /// The application's client cannot be replaced.
+    is_borrowed: bool,
     limits: [ConcurrencyLimit; 3],
+}
+
+struct HeartbeatConnections {
+    members: Vec<Arc<Connection>>,
+    /// When one was last replaced.
+    replaced: Option<Instant>,
 }
 
 /// The connection to one member.
@@ -51,14 +59,32 @@ pub(super) struct Connection {
 impl Connections {
     /// Connections are opened on first use, unless the application supplies its `own` client.
     pub(super) fn new(members: usize, own: Option<&Arc<Etcd>>) -> Connections {
-        let connection = |_| Connection { etcd: OnceCell::new_with(own.cloned()), ..Connection::default() };
+        let connection = |_| Arc::new(Connection { etcd: OnceCell::new_with(own.cloned()), ..Connection::default() });
         let all = || (0..members).map(connection).collect();
         let limits = std::array::from_fn(|_| ConcurrencyLimit::new(MAX_IN_FLIGHT));
-        Connections { for_calls: all(), for_heartbeats: all(), limits }
+        let for_heartbeats = HeartbeatConnections { members: all(), replaced: None }.into();
+        Connections { for_calls: all(), for_heartbeats, is_borrowed: own.is_some(), limits }
     }
 
-    pub(super) fn member(&self, kind: CallKind, index: usize) -> &Connection {
-        if kind == CallKind::Heartbeat { &self.for_heartbeats[index] } else { &self.for_calls[index] }
+    pub(super) fn member(&self, kind: CallKind, index: usize) -> Arc<Connection> {
+        match kind {
+            CallKind::Heartbeat => locked(&self.for_heartbeats).members[index].clone(),
+            _ => self.for_calls[index].clone(),
+        }
+    }
+
+    /// Gives later renewals a new connection to a silent member, since pings find a dead one too late for a short
+    /// TTL. Calls in flight keep the old one. It is done rarely, because the member may only be slow.
+    pub(super) fn replace_for_heartbeats(&self, index: usize) {
+        let mut connections = locked(&self.for_heartbeats);
+        if !self.is_borrowed && connections.replaced.is_none_or(|replaced| replaced.elapsed() >= PING_INTERVAL) {
+            (connections.members[index], connections.replaced) = (Arc::default(), Some(Instant::now()));
+        }
+    }
+
+    /// When a connection for renewals was last replaced.
+    pub(super) fn last_replacement(&self) -> Option<Instant> {
+        locked(&self.for_heartbeats).replaced
     }
 
     pub(super) fn limit(&self, kind: CallKind) -> &ConcurrencyLimit {

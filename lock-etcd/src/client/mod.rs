@@ -258,6 +258,9 @@ impl Client {
             Ok((_, Err(failure))) => (failure, false),
             Err(_) => (no_answer(action, &self.endpoints[first], self.timeout), true),
         };
+        if is_in_flight && permit.kind == CallKind::Heartbeat {
+            permit.connections.replace_for_heartbeats(first);
+        }
         let limits = Limits {
             members: self.endpoints.len(),
             member_timeout: self.timeout,
@@ -293,7 +296,7 @@ impl Client {
         action: &str,
         call: &(impl Fn(Arc<Etcd>) -> F + Sync),
     ) -> Result<T, Failure> {
-        let (member, endpoint) = (permit.connections.member(permit.kind, index), &self.endpoints[index]);
+        let (member, endpoint) = (&*permit.connections.member(permit.kind, index), &self.endpoints[index]);
         let classify = |failure| classify(action, endpoint, &failure);
         let connect = || async move {
             let options = match self.login().await? {

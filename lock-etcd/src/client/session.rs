@@ -94,6 +94,7 @@ pub(crate) struct KeepAliveStream {
     member: usize,
     keeper: LeaseKeeper,
     replies: LeaseKeepAliveStream,
+    opened: std::time::Instant,
     permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -185,6 +186,7 @@ impl Heartbeat {
         let is_usable = |stream: &KeepAliveStream| {
             std::ptr::eq(stream.connections.as_ptr(), Arc::as_ptr(&connections))
                 && stream.member == self.client.preferred()
+                && connections.last_replacement().is_none_or(|replaced| replaced < stream.opened)
         };
         if let Some(mut stream) = stream.filter(is_usable) {
             let reply = tokio::time::timeout(self.client.timeout, stream.keep_alive()).await;
@@ -207,6 +209,7 @@ impl Heartbeat {
         connections: Weak<Connections>,
         lease_id: i64,
     ) -> Result<Opened, etcd_client::Error> {
+        let opened = std::time::Instant::now();
         let (keeper, replies) = match etcd.lease_client().keep_alive(lease_id).await {
             // The client reports a TTL of 0 so. A proxy may send it for a lease with less than a second left.
             Err(etcd_client::Error::LeaseKeepAliveError(_)) if !self.client.is_proxied() => return Ok(Opened::Gone),
@@ -216,7 +219,7 @@ impl Heartbeat {
         if self.client.is_proxied() {
             return Ok(Opened::Unconfirmed);
         }
-        let mut stream = KeepAliveStream { connections, member: usize::MAX, keeper, replies, permit: None };
+        let mut stream = KeepAliveStream { connections, member: usize::MAX, keeper, replies, opened, permit: None };
         // A proxy that passes on the real member list shows only by not answering.
         match tokio::time::timeout(self.client.timeout / 2, stream.keep_alive()).await {
             Ok(reply) => Ok(Opened::Confirmed(Box::new(stream), reply?)),

@@ -3,8 +3,10 @@
 use std::time::{Duration, Instant};
 
 use leasehold::Result;
-use lock_testkit::{Inconclusive, bounded, conclude_async};
-use store_tests::fixture::{Fixture, Needs};
+use lock_testkit::{Inconclusive, Proxy, bounded, conclude_async};
+use store_tests::fixture::{Fixture, Needs, answered};
+
+use crate::wait::assert_valid_during;
 
 /// The shortest default timeout of any store, which is that of a Redlock member.
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(500);
@@ -42,4 +44,20 @@ async fn hand_over(url: &str, name: &str) -> Result<()> {
     let second = waiter.await.unwrap()?;
     assert!(second.token_if_any() > token.as_ref(), "{:?} after {token:?}", second.token_if_any());
     second.release().await
+}
+
+per_store!(#[ignore = "full tier"] silent_connection_costs_no_lease: consul, etcd, redis, zk);
+
+/// A balancer or NAT forgets the open connections without resetting them, and serves new ones.
+async fn silent_connection_costs_no_lease(store: &str) {
+    const TTL: Duration = Duration::from_secs(6);
+    let deployment = Fixture::of(store).make(Needs::Nothing).with_default_timeouts();
+    answered(async || leasehold::registry().init(&deployment.url().unwrap().parse()?).await).await;
+    let (url, proxies) = deployment.proxied();
+    let locks = answered(async || leasehold::connect(&url).ttl(TTL).await).await;
+    let guard = locks.lock("job").acquire().await.unwrap();
+    // Renewals may have dedicated connections, which the first one opens.
+    assert_valid_during(&guard, tokio::time::sleep(TTL / 2)).await;
+    proxies.iter().for_each(Proxy::drop_traffic);
+    assert_valid_during(&guard, tokio::time::sleep(TTL * 2)).await;
 }
