@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 pub use self::retry::with_retry_after;
 use self::retry::{Call, Health};
-pub(crate) use self::retry::{Policy, in_doubt};
+pub(crate) use self::retry::{Policy, as_outage, in_doubt};
 use crate::backend::{Backend, Read, Stamp, Update};
 
 /// How long waiters poll after a watch has failed.

@@ -73,9 +73,7 @@ impl Policy {
             ErrorKind::Unavailable => Some(error.clone()),
             ErrorKind::Denied if self.retries_refusals => Some(error.clone()),
             // The configuration has worked, so the caller should treat this as an outage.
-            ErrorKind::InvalidConfig if self.retries_refusals => {
-                Some(Error::new(ErrorKind::Unavailable, effect_of(error), error.to_string()))
-            }
+            ErrorKind::InvalidConfig if self.retries_refusals => Some(as_outage(error)),
             _ => None,
         }
     }
@@ -173,8 +171,10 @@ impl<B: Backend> Call<B> {
     }
 }
 
-fn effect_of(error: &Error) -> Effect {
-    if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None }
+/// Makes a refusal retryable.
+pub(crate) fn as_outage(error: &Error) -> Error {
+    let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
+    Error::new(ErrorKind::Unavailable, effect, error.to_string())
 }
 
 /// Marks the error of an operation whose earlier write may have been applied.

@@ -1,5 +1,6 @@
 //! [`Slot`]: the steps that one handle has pending for a name.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use lock_core::kit::locked;
@@ -40,6 +41,8 @@ pub(super) struct Slot<V> {
     pub(super) pending: Mutex<Vec<Box<dyn Step<V>>>>,
     /// Locked for the whole of a transaction.
     pub(super) memory: tokio::sync::Mutex<Memory<V>>,
+    /// This handle has written the record, so it has the privileges for this name.
+    pub(super) is_writable: AtomicBool,
     /// Notified when a holder's step is added.
     pub(super) hurry: Arc<Notify>,
     /// The waiters whose turn has come, as of the last transaction. Those of this handle need not poll to learn it.
@@ -49,7 +52,16 @@ pub(super) struct Slot<V> {
 impl<V: Clone + Send + 'static> Slot<V> {
     pub(super) fn new(name: LockName, space: Space, now: Moment) -> Slot<V> {
         let (key, memory, turns) = (key(&name, space), Memory::new(now).into(), watch::Sender::new(Vec::new()));
-        Slot { name, space, key, pending: Mutex::default(), memory, hurry: Arc::default(), turns }
+        Slot {
+            name,
+            space,
+            key,
+            pending: Mutex::default(),
+            memory,
+            is_writable: AtomicBool::new(false),
+            hurry: Arc::default(),
+            turns,
+        }
     }
 
     /// Adds a step, and returns the receiver of its result. Dropping that abandons the step.

@@ -4,6 +4,7 @@
 //! exponentially, so that a crowd of arrivals cannot starve renewals and releases.
 
 use std::sync::Mutex;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use lock_core::internal::Backoff;
@@ -16,7 +17,7 @@ use super::slot::{Access, Slot, Step};
 use super::snapshot::{Memory, Snapshot};
 use super::{queue, realm};
 use crate::backend::{Backend, MAX_TOKENS_PER_WRITE, Occupancy, Update};
-use crate::client::{Client, Policy, in_doubt};
+use crate::client::{Client, Policy, as_outage, in_doubt};
 use crate::config::CasConfig;
 use crate::layout::record::{Kind, Record, encode, millis, random_id, unix_millis};
 
@@ -67,8 +68,13 @@ impl<'a, B: Backend> Transaction<'a, B> {
                 self.slot.turns.send_replace(queue::turns(&draft).iter().map(|ticket| ticket.holder).collect());
                 Ok(memory.keep(snapshot, now))
             }
-            Err(error) if write.is_some() => Err(in_doubt(error)),
-            Err(error) => Err(error),
+            Err(mut error) => {
+                // A server that is starting can refuse everybody for minutes, which must end no wait or release.
+                if error.kind() == ErrorKind::Denied && self.slot.is_writable.load(Ordering::Relaxed) {
+                    error = as_outage(&error);
+                }
+                Err(if write.is_some() { in_doubt(error) } else { error })
+            }
         };
         steps.into_iter().for_each(|step| step.finish(committed.clone()));
     }
@@ -279,6 +285,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
         stored.entries.retain(|entry| entry.kind != Kind::Rival);
         let update = Update { body: encode(&stored), occupancy };
         let written = self.client.write(&self.slot.key, before.version, update, policy).await?;
+        self.slot.is_writable.store(true, Ordering::Relaxed);
         Ok(written.map(|(version, stamp)| Snapshot { version: Some(version), record, stamp, sent }))
     }
 }
