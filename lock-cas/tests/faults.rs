@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
+#[allow(dead_code, reason = "other test programs use the rest")]
 mod memory;
 
 use std::num::NonZeroU32;
@@ -76,7 +77,8 @@ async fn a_duplicated_release_reports_that_the_lock_was_held() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writers_exclude_everyone_and_tokens_rise_whatever_happens_to_writes() {
-    const ALL: &[Mishap] = &[Mishap::LostRequest, Mishap::LostReply, Mishap::Late, Mishap::Duplicated];
+    const ALL: &[Mishap] =
+        &[Mishap::LostRequest, Mishap::LostReply, Mishap::Late, Mishap::Duplicated, Mishap::AppliedWithError];
     for seed in 0..4 {
         let memory = Memory::new(true);
         let mut handles = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use lock_cas::{Backend, CasConfig, CasStore, MAX_TOKENS_PER_WRITE, Read, Rival, Stamp, Stored, Update};
 use lock_conformance::Random;
@@ -20,6 +20,10 @@ pub(crate) enum Mishap {
     Late,
     /// The write is sent twice, and the caller gets the second reply.
     Duplicated,
+    /// The write is applied, and the server answers with a temporary error.
+    AppliedWithError,
+    /// The write gets no reply.
+    Silent,
 }
 
 #[derive(Clone, Debug)]
@@ -35,6 +39,14 @@ pub(crate) struct State {
     pub(crate) records: BTreeMap<String, (u64, String)>,
     pub(crate) rival: Option<(String, Rival)>,
     pub(crate) ignores_conditions: bool,
+    pub(crate) refuses_replacements: bool,
+    /// A write checks its condition, waits for this long, and then stores the body.
+    pub(crate) write_gap: Option<Duration>,
+    /// The time that each call takes.
+    pub(crate) latency: Duration,
+    pub(crate) clock_step: Duration,
+    /// Every call fails with this error until this time.
+    pub(crate) outage: Option<(Error, Instant)>,
     /// What happens to the next writes.
     pub(crate) planned: VecDeque<Mishap>,
     /// After those, one write in four meets one of these.
@@ -42,6 +54,7 @@ pub(crate) struct State {
     pub(crate) late: VecDeque<(String, Option<u64>, String)>,
     pub(crate) reads: usize,
     pub(crate) writes: usize,
+    pub(crate) resets: usize,
     revision: u64,
 }
 
@@ -50,9 +63,16 @@ impl State {
         if self.records.get(key).map(|record| record.0) != before && !self.ignores_conditions {
             return None;
         }
+        if self.refuses_replacements && before.is_some() {
+            return None;
+        }
+        Some(self.store(key, body))
+    }
+
+    fn store(&mut self, key: &str, body: &str) -> u64 {
         self.revision += 1;
         self.records.insert(key.to_owned(), (self.revision, body.to_owned()));
-        Some(self.revision)
+        self.revision
     }
 
     fn mishap(&mut self) -> Option<Mishap> {
@@ -73,15 +93,44 @@ impl Memory {
     }
 
     pub(crate) async fn open(&self) -> Result<CasStore<Memory>> {
+        CasStore::open(self.clone(), self.config(), &Clock::system()).await
+    }
+
+    pub(crate) fn config(&self) -> CasConfig {
         let mut config = CasConfig::new("test");
         config.poll_interval = PollInterval::new(Duration::from_millis(5), Duration::from_millis(50));
         (config.is_notified, config.clock_resolution, config.clock_skew) =
             (self.is_rich, CLOCK_RESOLUTION, CLOCK_RESOLUTION);
-        CasStore::open(self.clone(), config, &Clock::system()).await
+        config
+    }
+
+    async fn arrive(&self) -> Result<()> {
+        let latency = self.state().latency;
+        match latency.is_zero() {
+            true => tokio::task::yield_now().await,
+            false => tokio::time::sleep(latency).await,
+        }
+        let outage = self.state().outage.clone().filter(|(_, until)| Instant::now() < *until);
+        outage.map_or(Ok(()), |(error, _)| Err(error))
+    }
+
+    async fn write_in_two_steps(
+        &self,
+        key: &str,
+        before: Option<u64>,
+        body: &str,
+        gap: Duration,
+    ) -> Option<(u64, Stamp)> {
+        if self.state().records.get(key).map(|record| record.0) != before {
+            return None;
+        }
+        tokio::time::sleep(gap).await;
+        let mut state = self.state();
+        Some((state.store(key, body), self.stamp(&state)))
     }
 
     fn stamp(&self, state: &State) -> Stamp {
-        let now = SystemTime::now();
+        let now = SystemTime::now() + state.clock_step;
         let excess = now.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos() % CLOCK_RESOLUTION.as_nanos();
         let date = self.is_rich.then(|| now - Duration::from_nanos(excess as u64));
         Stamp { date, token_floor: state.revision * MAX_TOKENS_PER_WRITE }
@@ -93,9 +142,9 @@ impl Backend for Memory {
     type Version = u64;
 
     async fn read(&self, key: &str) -> Result<Read<u64>> {
-        tokio::task::yield_now().await;
-        let mut state = self.state();
-        state.reads += 1;
+        self.state().reads += 1;
+        self.arrive().await?;
+        let state = self.state();
         let stored = state.records.get(key).map(|(version, body)| {
             let mut stored = Stored::new(*version, Some(body.clone()));
             stored.rival = state.rival.clone().filter(|rival| rival.0 == key).map(|rival| rival.1);
@@ -105,11 +154,17 @@ impl Backend for Memory {
     }
 
     async fn write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
-        tokio::task::yield_now().await;
-        let (mut state, before) = (self.state(), before.copied());
-        state.writes += 1;
-        let mishap = state.mishap();
-        let mut version = None;
+        self.state().writes += 1;
+        self.arrive().await?;
+        let (before, gap) = (before.copied(), self.state().write_gap);
+        if let Some(gap) = gap {
+            return Ok(self.write_in_two_steps(key, before, &update.body, gap).await);
+        }
+        let mishap = self.state().mishap();
+        if mishap == Some(Mishap::Silent) {
+            return std::future::pending().await;
+        }
+        let (mut state, mut version) = (self.state(), None);
         match mishap {
             Some(Mishap::LostRequest) => {}
             Some(Mishap::Late) => state.late.push_back((key.to_owned(), before, update.body.clone())),
@@ -119,6 +174,7 @@ impl Backend for Memory {
         match mishap {
             None => Ok(version.map(|version| (version, self.stamp(&state)))),
             Some(Mishap::Duplicated) => Ok(None),
+            Some(Mishap::AppliedWithError) => Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, "500")),
             Some(_) => Err(Error::new(ErrorKind::TimedOut, Effect::Unknown, "the write timed out")),
         }
     }
@@ -130,6 +186,10 @@ impl Backend for Memory {
     async fn delete(&self, key: &str, version: &u64) -> Result<bool> {
         let records = &mut self.state().records;
         Ok(records.get(key).is_some_and(|record| record.0 == *version) && records.remove(key).is_some())
+    }
+
+    fn reset_connections(&self) {
+        self.state().resets += 1;
     }
 
     async fn changed(&self, key: &str, version: &u64) -> Result<()> {

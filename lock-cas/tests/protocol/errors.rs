@@ -1,0 +1,128 @@
+//! Which failures are retried, and how.
+
+use std::time::{Duration, Instant};
+
+use lock_cas::{CasStore, with_retry_after};
+use lock_conformance::steps::{grant, name};
+use lock_core::{Claim, Clock, Error, ErrorKind, LockStore, ReleaseOutcome, RenewalBatch, Space};
+use lock_testkit::{bounded, eventually};
+
+use crate::memory::{Memory, Mishap};
+use crate::{LONG, claim};
+
+async fn open(memory: &Memory, timeout: Duration) -> CasStore<Memory> {
+    let mut config = memory.config();
+    config.response_timeout = timeout;
+    CasStore::open(memory.clone(), config, &Clock::system()).await.unwrap()
+}
+
+fn fail(memory: &Memory, kind: ErrorKind, time: Duration) {
+    memory.state().outage = Some((Error::refused(kind, "refused"), Instant::now() + time));
+}
+
+#[tokio::test]
+async fn brief_failures_are_retried_within_the_call() {
+    let memory = Memory::new(true);
+    let store = open(&memory, LONG).await;
+    for kind in [ErrorKind::Unavailable, ErrorKind::Denied, ErrorKind::InvalidConfig] {
+        let claim = claim();
+        fail(&memory, kind, Duration::from_millis(100));
+        store.request(&claim).await.unwrap();
+        fail(&memory, kind, Duration::from_millis(100));
+        assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn refusal_at_connect_is_final() {
+    for kind in [ErrorKind::Denied, ErrorKind::InvalidConfig] {
+        let (memory, clock) = (Memory::new(true), Clock::system());
+        fail(&memory, kind, LONG);
+        assert_eq!(CasStore::open_lazy(memory.clone(), memory.config(), &clock).await.unwrap_err().kind(), kind);
+        assert_eq!(memory.state().reads, 1);
+    }
+}
+
+#[tokio::test]
+async fn lasting_refusal_is_an_outage_only_for_a_name_that_has_worked() {
+    let (memory, claim) = (Memory::new(true), claim());
+    let store = open(&memory, LONG).await;
+    grant(&store, &claim).await;
+    fail(&memory, ErrorKind::Denied, LONG);
+    let other = Claim::new(name("other"), LONG);
+    let (released, requested) = tokio::join!(store.release(&claim, Duration::ZERO), store.request(&other));
+    assert_eq!(released.unwrap_err().kind(), ErrorKind::Unavailable);
+    assert_eq!(requested.unwrap_err().kind(), ErrorKind::Denied);
+}
+
+#[tokio::test]
+async fn release_that_was_applied_before_an_error_reports_the_lease() {
+    let (memory, claim) = (Memory::new(true), claim());
+    let store = open(&memory, LONG).await;
+    grant(&store, &claim).await;
+    memory.state().planned.push_back(Mishap::AppliedWithError);
+    assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+}
+
+#[tokio::test]
+async fn retry_after_delays_the_next_attempt() {
+    let memory = Memory::new(true);
+    let store = open(&memory, LONG).await;
+    let (throttled, reads) =
+        (with_retry_after(Error::refused(ErrorKind::Unavailable, "429"), Some("1")), memory.state().reads);
+    let (job, started) = (name("job"), Instant::now());
+    memory.state().outage = Some((throttled, started + LONG));
+    let recover = async {
+        eventually("a second attempt", async || memory.state().reads >= reads + 2).await;
+        memory.state().outage = None;
+        started.elapsed()
+    };
+    let (inspected, retried_after) = tokio::join!(store.inspect(&job, Space::Locks), recover);
+    inspected.unwrap();
+    assert!(retried_after >= Duration::from_secs(1), "{retried_after:?}");
+}
+
+#[tokio::test]
+async fn long_retry_after_stops_later_calls_except_those_of_holders() {
+    let (memory, claim) = (Memory::new(true), claim());
+    let store = open(&memory, Duration::from_secs(20)).await;
+    grant(&store, &claim).await;
+    let throttled = with_retry_after(Error::refused(ErrorKind::Unavailable, "429"), Some("60"));
+    memory.state().outage = Some((throttled, Instant::now() + LONG));
+    store.inspect(&name("job"), Space::Locks).await.unwrap_err();
+    memory.state().outage = None;
+    let reads = memory.state().reads;
+    assert!(store.inspect(&name("job"), Space::Locks).await.unwrap_err().is_retryable());
+    assert_eq!(memory.state().reads, reads);
+    assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+}
+
+#[tokio::test]
+async fn silent_write_is_sent_again_on_a_new_connection() {
+    let (memory, claim) = (Memory::new(true), claim());
+    let store = memory.open().await.unwrap();
+    grant(&store, &claim).await;
+    memory.state().planned.push_back(Mishap::Silent);
+    assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+    assert!(memory.state().resets > 0);
+}
+
+#[tokio::test]
+async fn next_renewal_does_not_wait_for_a_silent_one() {
+    let (memory, claim, clock) = (Memory::new(true), claim(), Clock::system());
+    let store = open(&memory, LONG * 10).await;
+    grant(&store, &claim).await;
+    memory.state().planned.push_back(Mishap::Silent);
+    let renew = async || store.renew(&RenewalBatch::new(&clock, [claim.clone()])).await;
+    let later_renewals = async {
+        loop {
+            let _ = tokio::time::timeout(Duration::from_millis(100), renew()).await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        renewed = bounded("the first renewal", renew()) => renewed.unwrap(),
+        () = later_renewals => {}
+    }
+}

@@ -1,0 +1,30 @@
+//! The queue, the error policy, expiry and the tests of a server, on an in-memory backend.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
+
+#[allow(dead_code, reason = "other test programs use the rest")]
+#[path = "../memory/mod.rs"]
+mod memory;
+
+mod errors;
+mod expiry;
+mod probe;
+mod queue;
+
+use std::time::Duration;
+
+use lock_conformance::steps::name;
+use lock_core::{Attempt, Claim, Contention, LockStore};
+
+const LONG: Duration = Duration::from_secs(600);
+
+fn claim() -> Claim {
+    Claim::new(name("job"), LONG)
+}
+
+async fn refusal(store: &dyn LockStore, claim: &Claim) -> Contention {
+    match store.request(claim).await.unwrap() {
+        Attempt::Held(held) => held,
+        Attempt::Granted(lease) => panic!("expected a refusal, and got {lease:?}"),
+    }
+}

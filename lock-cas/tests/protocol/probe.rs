@@ -1,0 +1,135 @@
+//! Servers whose conditional writes are broken, and handles that must not write.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Stored, Update};
+use lock_conformance::steps::{codes, grant, name, warnings};
+use lock_conformance::{Deployment, Factory, Failure, Suite, async_trait};
+use lock_core::{Clock, ErrorKind, Fact, Fault, Faults, LockStore, Locks, Result, Severity, Space};
+
+use crate::memory::Memory;
+use crate::{LONG, claim};
+
+fn durable(memory: &Memory) -> CasConfig {
+    let mut config = memory.config();
+    config.facts.push(Fact::documented("durability", "it is durable").protects(Faults::of(&Fault::ALL)));
+    config.response_timeout = LONG;
+    config
+}
+
+fn not_atomic() -> Memory {
+    let memory = Memory::new(true);
+    memory.state().write_gap = Some(Duration::from_millis(20));
+    memory
+}
+
+#[tokio::test]
+async fn server_that_loses_the_race_is_not_used_for_correctness() {
+    for (memory, is_atomic) in [(Memory::new(true), true), (not_atomic(), false)] {
+        let locks = Locks::new(CasStore::open(memory.clone(), durable(&memory), &Clock::system()).await.unwrap());
+        let refusal = locks.for_correctness().err().map(|error| error.to_string());
+        assert_eq!(refusal.is_some_and(|text| text.contains("not atomic")), !is_atomic);
+        locks.lock("job").run(async |_| ()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn diagnosis_races_although_connecting_did_not() {
+    let findings = warnings(&not_atomic().open().await.unwrap()).await;
+    assert_eq!((codes(&findings), findings[0].severity), (vec!["conditional-writes"], Severity::Error));
+}
+
+#[tokio::test]
+async fn server_that_refuses_every_replacement_is_refused() {
+    let memory = Memory::new(true);
+    memory.state().refuses_replacements = true;
+    let error = memory.open().await.unwrap_err();
+    assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("current version"), "{error}");
+}
+
+#[tokio::test]
+async fn simultaneous_tests_do_not_fail_each_other() {
+    let (memory, clock) = (Memory::new(true), Clock::system());
+    memory.state().latency = Duration::from_millis(1);
+    let opening = (0..16).map(|_| CasStore::open(memory.clone(), durable(&memory), &clock));
+    for store in futures_util::future::join_all(opening).await {
+        Locks::new(store.unwrap()).for_correctness().unwrap();
+    }
+}
+
+#[tokio::test]
+async fn lazy_handle_writes_nothing_before_its_first_request() {
+    let memory = Memory::new(true);
+    let store = CasStore::open_lazy(memory.clone(), durable(&memory), &Clock::system()).await.unwrap();
+    assert_eq!(store.inspect(&name("job"), Space::Locks).await.unwrap(), []);
+    assert_eq!(store.list(Space::Locks, None, 10).await.unwrap(), []);
+    assert_eq!(store.run_store().unwrap().read_runs(&name("job")).await.unwrap(), None);
+    assert_eq!(codes(&warnings(&store).await), ["conditional-writes"]);
+    assert_eq!(memory.state().writes, 0);
+    let token = grant(&store, &claim()).await;
+    assert_eq!(token.realm(), &memory.open().await.unwrap().realm());
+    assert_eq!(warnings(&store).await, []);
+}
+
+#[tokio::test]
+async fn lazy_handle_grants_nothing_after_losing_the_race() {
+    let memory = not_atomic();
+    let store = CasStore::open_lazy(memory.clone(), durable(&memory), &Clock::system()).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(store.request(&claim()).await.unwrap_err().kind(), ErrorKind::TooWeak);
+    }
+}
+
+/// It checks and writes in two blocking steps, so its calls overlap only if they come from different threads.
+#[derive(Clone, Debug, Default)]
+struct Blocking(Arc<Mutex<HashMap<String, String>>>);
+
+#[async_trait]
+impl Backend for Blocking {
+    type Version = String;
+
+    async fn read(&self, key: &str) -> Result<Read<String>> {
+        let stored = self.0.lock().unwrap().get(key).map(|body| Stored::new(body.clone(), Some(body.clone())));
+        Ok(Read { stored, stamp: Stamp::default() })
+    }
+
+    async fn write(&self, key: &str, before: Option<&String>, update: &Update) -> Result<Option<(String, Stamp)>> {
+        if self.0.lock().unwrap().get(key) != before {
+            return Ok(None);
+        }
+        std::thread::sleep(Duration::from_millis(1));
+        self.0.lock().unwrap().insert(key.to_owned(), update.body.clone());
+        Ok(Some((update.body.clone(), Stamp::default())))
+    }
+
+    async fn keys(&self) -> Result<Vec<String>> {
+        Ok(self.0.lock().unwrap().keys().cloned().collect())
+    }
+}
+
+#[async_trait]
+impl Deployment for Blocking {
+    async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
+        Ok(Arc::new(CasStore::open(self.clone(), CasConfig::new("blocking"), &Clock::system()).await?))
+    }
+}
+
+#[async_trait]
+impl Factory for Blocking {
+    async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
+        Ok(Arc::new(Blocking::default()))
+    }
+
+    fn ttl(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}
+
+#[test]
+fn conformance_suite_rejects_a_blocking_backend_that_is_not_atomic() {
+    let report = Suite::new(Blocking::default()).only("diagnosis::of_a_healthy_store").run().unwrap();
+    assert!(format!("{report:?}").contains("not atomic"), "{report:?}");
+    assert_eq!(report.failed().len(), 1);
+}

@@ -1,0 +1,146 @@
+//! What the conformance suite cannot see of the queue: its cost, its bounds and its recovery.
+
+use std::time::Duration;
+
+use lock_conformance::steps::{grant, grant_eventually, name};
+use lock_core::{Attempt, Claim, Contention, Holder, LockName, LockStore, Locks, Share, Space};
+use lock_testkit::{bounded, eventually};
+use serde_json::Value;
+use tokio::task::JoinSet;
+
+use crate::memory::Memory;
+use crate::{LONG, claim, refusal};
+
+/// A name whose waiters are not passed on a slow machine.
+fn patient_name() -> LockName {
+    name(Contention::LONG_ENTRY_MARKER)
+}
+
+/// Takes the lock, and queues this many waiters behind it.
+async fn fill(store: &dyn LockStore, name: &LockName, waiters: usize) -> (Claim, Vec<Claim>) {
+    let holder = Claim::new(name.clone(), LONG);
+    grant(store, &holder).await;
+    let waiters: Vec<_> = (0..waiters).map(|_| Claim::queueing(name.clone(), LONG)).collect();
+    for waiter in &waiters {
+        refusal(store, waiter).await;
+    }
+    (holder, waiters)
+}
+
+async fn queued(store: &dyn LockStore, name: &LockName) -> Vec<Holder> {
+    store.waiters(name, Space::Locks).await.unwrap().iter().filter_map(|by| by.holder).collect()
+}
+
+fn holders(claims: &[Claim]) -> Vec<Holder> {
+    claims.iter().map(Claim::holder).collect()
+}
+
+#[tokio::test]
+async fn polls_only_read() {
+    let memory = Memory::new(true);
+    let store = memory.open().await.unwrap();
+    let (_, waiters) = fill(&store, &name("job"), 5).await;
+    memory.state().clock_step = LONG / 2;
+    let writes = memory.state().writes;
+    for waiter in &waiters {
+        refusal(&store, waiter).await;
+    }
+    assert_eq!(memory.state().writes, writes);
+    assert_eq!(queued(&store, &name("job")).await, holders(&waiters));
+}
+
+#[tokio::test]
+async fn waiters_beyond_the_limit_write_nothing_and_enter_when_there_is_room() {
+    let (memory, job) = (Memory::new(true), patient_name());
+    let store = memory.open().await.unwrap();
+    let (_, waiters) = fill(&store, &job, 128).await;
+    let (late, writes) = (Claim::queueing(job.clone(), LONG), memory.state().writes);
+    refusal(&store, &late).await;
+    assert_eq!(memory.state().writes, writes);
+    store.release(&waiters[0], Duration::ZERO).await.unwrap();
+    refusal(&store, &late).await;
+    assert_eq!(queued(&store, &job).await.last(), Some(&late.holder()));
+}
+
+#[tokio::test]
+async fn waiters_restore_their_order_after_an_older_version_dropped_the_queue() {
+    let (memory, job) = (Memory::new(true), name("job"));
+    let store = memory.open().await.unwrap();
+    let (_, waiters) = fill(&store, &job, 4).await;
+    let mut record: Value = serde_json::from_str(&memory.state().records["job"].1).unwrap();
+    record.as_object_mut().unwrap().remove("queue").unwrap();
+    memory.state().records.get_mut("job").unwrap().1 = record.to_string();
+    for waiter in waiters.iter().rev() {
+        refusal(&store, waiter).await;
+    }
+    assert_eq!(queued(&store, &job).await, holders(&waiters));
+}
+
+#[tokio::test]
+async fn one_roll_call_removes_all_dead_waiters_and_keeps_the_order_of_the_others() {
+    let (memory, job) = (Memory::new(true), patient_name());
+    let store = memory.open().await.unwrap();
+    let (holder, waiters) = fill(&store, &job, 20).await;
+    store.release(&holder, Duration::ZERO).await.unwrap();
+    let alive = [waiters[7].clone(), waiters[8].clone(), waiters[19].clone()];
+    // The first waiter's turn ends, and the others are called.
+    memory.state().clock_step = Duration::from_secs(61);
+    for waiter in alive.iter().rev() {
+        refusal(&store, waiter).await;
+    }
+    memory.state().clock_step = Duration::from_secs(125);
+    refusal(&store, &alive[2]).await;
+    assert_eq!(queued(&store, &job).await, holders(&alive));
+    grant(&store, &alive[0]).await;
+}
+
+#[tokio::test]
+async fn single_try_succeeds_long_after_the_holder_and_its_waiters_died() {
+    let memory = Memory::new(true);
+    fill(&memory.open().await.unwrap(), &name("job"), 5).await;
+    memory.state().clock_step = LONG * 2;
+    grant(&memory.open().await.unwrap(), &claim()).await;
+}
+
+#[tokio::test]
+async fn tries_pass_dead_waiters_without_a_clock() {
+    let store = Memory::new(false).open().await.unwrap();
+    let (holder, _) = fill(&store, &name("job"), 3).await;
+    store.release(&holder, Duration::ZERO).await.unwrap();
+    grant_eventually(&store, &claim()).await;
+}
+
+#[tokio::test]
+async fn live_writer_keeps_readers_out_beyond_its_ttl() {
+    let (memory, job) = (Memory::new(true), name("job"));
+    let store = memory.open().await.unwrap();
+    let reader = || Claim::new(job.clone(), LONG * 100).with_share(Share::Read);
+    let writer = Claim::queueing(job.clone(), LONG).with_share(Share::Write);
+    grant(&store, &reader()).await;
+    for step in 0..6 {
+        refusal(&store, &writer).await;
+        memory.state().clock_step = LONG / 2 * (step + 1);
+        assert!(refusal(&store, &reader()).await.by.waiting);
+    }
+    memory.state().clock_step = LONG * 5;
+    assert!(matches!(store.request(&reader()).await.unwrap(), Attempt::Granted(_)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn arrivals_back_off_instead_of_flooding_the_record() {
+    const ARRIVALS: usize = 64;
+    let (memory, job) = (Memory::new(false), patient_name());
+    let (store, mut handles) = (memory.open().await.unwrap(), Vec::new());
+    fill(&store, &job, 0).await;
+    for _ in 0..ARRIVALS {
+        handles.push(Locks::builder(memory.open().await.unwrap()).ttl(LONG).build());
+    }
+    memory.state().latency = Duration::from_millis(10);
+    let writes = memory.state().writes;
+    let mut waiters: JoinSet<_> = handles.iter().map(|locks| locks.lock(&job).acquire()).collect();
+    eventually("every ticket", async || queued(&store, &job).await.len() == ARRIVALS).await;
+    // Retrying at once would take half of the square of their number.
+    let writes = memory.state().writes - writes;
+    assert!(writes < ARRIVALS * 10, "{writes} writes");
+    bounded("the end of the waiters", waiters.shutdown()).await;
+}
