@@ -3,8 +3,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use lock_core::kit::sql::row_name_of;
-use lock_core::{Claim, HeldBy, Holder, Share};
+use lock_core::kit::sql::{name_of_row, row_name_of};
+use lock_core::{Claim, HeldBy, Holder, LockName, Share};
 use lock_sql::{Description, to_micros};
 use sqlx::Row as _;
 use sqlx::mysql::MySqlRow;
@@ -14,6 +14,8 @@ use crate::layout::statement::Value;
 /// The row of one name or share, as a statement returned it.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
+    /// The name of the lock or semaphore.
+    pub(crate) name: LockName,
     pub(crate) state: State,
     /// The last holder.
     pub(crate) holder: Holder,
@@ -46,6 +48,7 @@ impl Row {
         let holder = <[u8; 16]>::try_from(bytes(row, "holder")??).ok()?;
         let micros = |column| Some(Duration::from_micros(u64::try_from(number::<i64>(row, column)?).unwrap_or(0)));
         Some(Some(Row {
+            name: name_of_row(text(row, "name")??)?,
             state: State::parse(state),
             holder: Holder::from_u128(u128::from_be_bytes(holder)),
             token: number(row, "token")?,
@@ -129,16 +132,20 @@ pub(crate) fn lease_of(claim: &Claim) -> (String, Holder) {
     (row_name_of(claim), claim.holder())
 }
 
-/// The name, holder, TTL, description and published value of a claim, and the sixth parameter of a grant.
-pub(crate) fn grant_values(claim: &Claim, last: Value) -> Vec<Value> {
-    vec![
+/// The name, holder, TTL, description and published value of a claim.
+pub(crate) fn claim_values(claim: &Claim) -> [Value; 5] {
+    [
         row_name_of(claim).into(),
         claim.holder().into(),
         to_micros(claim.ttl()).into(),
         Description::with(claim, claim.share(), None).into(),
         claim.value().map_or(Value::Null, |value| Value::Bytes(value.to_vec())),
-        last,
     ]
+}
+
+/// The [`claim_values`], and the sixth parameter of a statement that grants a lease.
+pub(crate) fn grant_values(claim: &Claim, last: Value) -> Vec<Value> {
+    claim_values(claim).into_iter().chain([last]).collect()
 }
 
 /// The name, holder and highest token of the lease that a claim may end.

@@ -112,6 +112,11 @@ impl Statement {
     }
 }
 
+/// The places of values in a list, as `$1, $2, $3`.
+pub(crate) fn places(numbers: impl Iterator<Item = usize>) -> String {
+    numbers.map(|number| format!("${number}")).collect::<Vec<_>>().join(", ")
+}
+
 impl Prepared {
     fn of(sql: &str) -> Prepared {
         let mut parameters = Vec::new();

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use lock_core::kit::has_news;
+use lock_core::kit::{Batcher, has_news};
 use lock_core::{Claim, Contention, HeldBy, Lease, LockName, Realm, Result, Share, Space};
 use lock_sql::{
     Answer, CommonStatements, Dialect, Entry, Leases, Obstacle, Pruner, Queue, Request, Round, Usage, Waits,
@@ -22,7 +22,9 @@ use crate::layout::statements::emptied::Marks;
 use crate::protocol::named_locks::NamedLocks;
 use crate::protocol::outcome::RowDecoder;
 use crate::protocol::wait::Poller;
-use crate::protocol::{Context, acquire, convert, release, renew};
+use crate::protocol::{Batches, Context, acquire, convert, release, renew};
+
+const MAX_BATCH_CLAIMS: usize = 128;
 
 pub(crate) fn context(
     client: &Arc<Client>,
@@ -30,7 +32,7 @@ pub(crate) fn context(
     variables: &Variables,
     has_queue: bool,
 ) -> Arc<Context> {
-    Arc::new(Context {
+    Arc::new_cyclic(|cx| Context {
         client: client.clone(),
         statements: Statements::new(variables.catch_up_setting(), variables.logs_statements(), Marks { has_queue }),
         queue: Queue::new(queue::statements(variables.logs_statements()), has_queue, client.config().poll_interval),
@@ -40,7 +42,23 @@ pub(crate) fn context(
         is_removing_shares: Arc::default(),
         poller: Poller::new(client),
         last_awaited: Mutex::default(),
+        requests: Arc::new(Batches {
+            batcher: batcher(client),
+            context: cx.clone(),
+            execute: |cx, batch| Box::pin(acquire::batch::execute(cx, batch)),
+        }),
+        releases: Arc::new(Batches {
+            batcher: batcher(client),
+            context: cx.clone(),
+            execute: |cx, batch| Box::pin(release::execute(cx, batch)),
+        }),
     })
+}
+
+/// With one batch in flight, the next gathers the most. Further connections are for full batches, and for calls that
+/// hang.
+fn batcher<Op: Send + 'static, Reply: Send + 'static>(client: &Client) -> Batcher<Op, Reply> {
+    Batcher::new(Context::NAME, MAX_BATCH_CLAIMS).with_in_flight(1, client.config().connections).in_background()
 }
 
 impl Dialect for Context {
@@ -96,7 +114,7 @@ impl Leases for Context {
     }
 
     async fn release_name(&self, claim: &Claim) -> Result<bool> {
-        Ok(self.run(&self.statements.release, &lease_values(claim)).await?.changed())
+        release::release_name(self, claim).await
     }
 
     async fn release_share(&self, claim: &Claim, linger: Duration) -> Result<bool> {

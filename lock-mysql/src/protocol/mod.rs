@@ -4,6 +4,7 @@
 //! their renewals do not contend. The name's row then has the state `shared`, until it is next held exclusively.
 
 pub(crate) mod acquire;
+pub(crate) mod batch;
 pub(crate) mod convert;
 pub(crate) mod dialect;
 pub(crate) mod named_locks;
@@ -14,10 +15,12 @@ pub(crate) mod renew;
 pub(crate) mod wait;
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
-use lock_core::LockName;
-use lock_sql::{Pruner, Queue};
+use futures_util::future::BoxFuture;
+use lock_core::kit::{BatchExecutor, Batcher, PendingOp};
+use lock_core::{Claim, LockName};
+use lock_sql::{Answer, Pruner, Queue, Turn};
 
 use crate::client::Client;
 use crate::layout::statement::Statement;
@@ -39,4 +42,31 @@ pub(crate) struct Context {
     poller: Poller,
     /// The name for which this store waited last. It has a row, and is probably contended.
     last_awaited: Mutex<Option<LockName>>,
+    requests: Arc<Batches<(Claim, Turn), Answer>>,
+    releases: Arc<Batches<Claim, bool>>,
+}
+
+/// Batches one kind of operation. The reply `None` tells the caller to send its own statement.
+struct Batches<Op, Reply> {
+    batcher: Batcher<Op, Option<Reply>>,
+    context: Weak<Context>,
+    execute: Execute<Op, Option<Reply>>,
+}
+
+type Execute<Op, Reply> = fn(Arc<Context>, Vec<PendingOp<Op, Reply>>) -> BoxFuture<'static, ()>;
+
+impl<Op: Send + 'static, Reply: Send + 'static> BatchExecutor for Batches<Op, Reply> {
+    type Op = Op;
+    type Reply = Option<Reply>;
+
+    fn batcher(&self) -> &Batcher<Op, Option<Reply>> {
+        &self.batcher
+    }
+
+    async fn execute(self: Arc<Self>, batch: Vec<PendingOp<Op, Option<Reply>>>) {
+        // Without the context, no caller is left.
+        if let Some(context) = self.context.upgrade() {
+            (self.execute)(context, batch).await;
+        }
+    }
 }

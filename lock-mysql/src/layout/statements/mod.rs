@@ -6,6 +6,7 @@
 //! never later than now, so that no lease seems ended that has not. It is the server's own clock in
 //! UTC, whatever the time zone of the session is, and replicates under every format of the log.
 
+pub(crate) mod batches;
 pub(crate) mod emptied;
 mod grants;
 pub(crate) mod runs;
@@ -16,7 +17,7 @@ use lock_sql::{ByTurn, CommonStatements, LeaseStatements, Turn};
 use self::emptied::Marks;
 use crate::layout::queue::{admit, for_turn, is_reserved};
 use crate::layout::record::row_columns;
-use crate::layout::statement::Statement;
+use crate::layout::statement::{Statement, places};
 
 /// The statements of a store.
 pub(crate) struct Statements {
@@ -77,8 +78,8 @@ const LOOK: &str = concat!(
     ", {is_reserved} as reserved from {m} m left join {t} l on l.name = $1 where m.id = 1"
 );
 
-/// Inserts the first row of the name `$1`, which nobody holds.
-/// Its token is that of the floor, below which are those of all rows that were removed. The floor is
+/// Inserts the first rows of these `{names}`, which nobody holds; `{wanted}` selects the same ones.
+/// Their token is that of the floor, below which are those of all rows that were removed. The floor is
 /// read under a lock that pruning waits for. If another process inserts the same row, that is as good.
 ///
 /// If the table was [`emptied`] by `TRUNCATE` or `DELETE`, the floor jumps past its lost tokens.
@@ -93,10 +94,17 @@ const INSERT_FREE: &str =
         select name, holder, 'free', token, utc_timestamp(6), utc_timestamp(6) from {tf} where @was_emptied;
     insert ignore into {t} (name, holder, state, token, since, expires_at)
         select w.name, x'00000000000000000000000000000000', 'free', floor, utc_timestamp(6), utc_timestamp(6)
-        from {m} join (select $1 as name) w
+        from {m} join ({wanted}) w
         where id = 1 and not exists (select 1 from {t} l where l.name = w.name) lock in share mode;
-    insert ignore into {tf} (name, token, holder) select name, token, holder from {t} where name = $1;
+    insert ignore into {tf} (name, token, holder) select name, token, holder from {t} where name in ({names});
     commit";
+
+/// The SQL that inserts the first rows of this number of names, which are its values.
+pub(crate) fn insert_free(count: usize, marks: Marks) -> String {
+    let others: String = (2..=count).map(|number| format!(" union all select ${number}")).collect();
+    let wanted = format!("select $1 as name{others}");
+    marks.expand(INSERT_FREE).replace("{wanted}", &wanted).replace("{names}", &places(1..=count))
+}
 
 /// Releases a lock that is held, unless its token is above `$3`.
 const RELEASE: &str = "update {t} set state = 'free', value = null
@@ -212,10 +220,10 @@ impl Statements {
             request: ByTurn::new(|turn| make("acquiring a lock", &request(turn)).followed_by_read()),
             look: ByTurn::new(|turn| make("acquiring a lock", &LOOK.replace("{is_reserved}", &is_reserved(turn)))),
             commit_probe: make("acquiring a lock", &marks.expand(COMMIT_PROBE)),
-            insert_free: make("acquiring a shared lock", &marks.expand(INSERT_FREE)),
+            insert_free: make("acquiring a shared lock", &insert_free(1, marks)),
             insert_and_request: make(
                 "acquiring a lock",
-                &format!("{};{}", marks.expand(INSERT_FREE), request(Turn::Unqueued)),
+                &format!("{};{}", insert_free(1, marks), request(Turn::Unqueued)),
             ),
             grant: ByTurn::new(|turn| grants::expand("acquiring a shared lock", &for_turn(grants::GRANT, turn))),
             take_over: ByTurn::new(|turn| grants::expand("acquiring a lock", &for_turn(grants::TAKE_OVER, turn))),

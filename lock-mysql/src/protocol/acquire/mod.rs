@@ -1,11 +1,12 @@
 //! Requesting a lease.
 
+pub(crate) mod batch;
 pub(crate) mod shared;
 
 use std::sync::atomic::Ordering;
 
-use lock_core::kit::locked;
 use lock_core::kit::sql::{Home, row_name_of};
+use lock_core::kit::{Batcher, Submission, locked};
 use lock_core::{Claim, Effect, Error, Result, Share};
 use lock_sql::{Answer, Request, Turn};
 
@@ -41,10 +42,16 @@ pub(super) async fn request(cx: &Context, request: Request<'_>) -> Result<Answer
 
 async fn request_lock(cx: &Context, request: Request<'_>) -> Result<Answer> {
     let Request { claim, turn, .. } = request;
+    let permit = match Batcher::submit(&cx.requests, || (claim.clone(), turn)).await? {
+        Submission::Alone(permit) => Some(permit),
+        Submission::Batched(Some(answer)) => return Ok(answer),
+        Submission::Batched(None) => None,
+    };
     let statement = cx.statements.request.get(turn);
     if let Some(answer) = grant_lock(cx, statement, claim, statement.statements - 1).await? {
         return Ok(answer);
     }
+    drop(permit);
     // The claim enters the queue next, which reads who is in the way.
     if turn == Turn::Newcomer
         && claim.queues()
