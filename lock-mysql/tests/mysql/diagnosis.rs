@@ -13,7 +13,9 @@ async fn found(store: &dyn LockStore) -> Vec<(Severity, &'static str)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_as_it_should_be_has_a_finding_for_each_fact() {
-    let findings = Table::new().await.open().await.diagnose().await.unwrap();
+    let table = Table::new().await;
+    table.server.sql(&format!("grant select, insert, update, delete on {0}_queue to {0}@'127.0.0.1'", table.name));
+    let findings = table.open().await.diagnose().await.unwrap();
     assert_eq!(codes(&findings), MySqlStore::FINDING_CODES);
     assert!(findings.iter().all(|finding| finding.severity == Severity::Info), "{findings:?}");
 }

@@ -88,7 +88,7 @@ async fn a_managed_server_without_performance_schema_is_probed_too() {
         "--require-secure-transport=on",
     ];
     let table = table_on(start(Release::MySql84, &managed)).await;
-    assert_eq!(codes(&warnings(&*table.open().await).await), [""; 0]);
+    assert_eq!(codes(&warnings(&*table.open().await).await), ["queue"]);
     crate::blocking::nothing_waits_for_a_fenced_transaction(&table).await;
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{Claim, ErrorKind, LockStore, Space};
 
-use crate::fixture::{LONG, Table, grant, name, warnings};
+use crate::fixture::{LONG, Table, codes, grant, name, warnings};
 
 /// Creates, changes and reads the record of a name as its holder.
 pub(crate) async fn keep_record(store: &dyn LockStore, job: &str) {
@@ -23,7 +23,7 @@ async fn a_record_is_no_lease_and_outlives_pruning() {
     let table = Table::new().await;
     let store = table.open().await;
     keep_record(&*store, "job").await;
-    assert_eq!(warnings(&*store).await, []);
+    assert_eq!(codes(&warnings(&*store).await), ["queue"], "the user lacks only those privileges");
     for space in [Space::Locks, Space::Permits] {
         assert!(store.list(space, None, 10).await.unwrap().is_empty());
     }

@@ -89,7 +89,7 @@ async fn fence_rows_that_an_inconsistent_dump_left_are_found_and_repaired() {
          update {t}_fence set token = token + 7; update {t}_shares_fence set token = token + 7"
     );
     table.server.sql(&spoil);
-    assert_eq!(codes(&warnings(&*store).await), ["table"]);
+    assert_eq!(codes(&warnings(&*store).await), ["table", "queue"]);
     store.release(&lock, Duration::ZERO).await.unwrap();
     grant(&*store, &Claim::new(name("job"), LONG)).await;
     let owner = open(&table.url_of("root", "")).await;

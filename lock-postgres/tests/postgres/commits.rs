@@ -120,3 +120,22 @@ async fn a_request_that_timed_out_ends_on_the_server() {
         server.set("synchronous_standby_names", "");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_release_of_a_short_known_lease_skips_the_standby() {
+    let server = PostgresServer::start(&[]);
+    init(&server.url()).await.unwrap();
+    let (before, minute) = (open(&server.url()).await, Duration::from_secs(60));
+    let claims = [("short", minute), ("long", LONG), ("unseen", minute)].map(|(job, ttl)| Claim::new(name(job), ttl));
+    for claim in &claims {
+        let token = grant(&*before, claim).await.number();
+        claim.set_token(Some(token).filter(|_| claim.name().as_str() != "unseen"));
+    }
+    server.set("synchronous_standby_names", "absent");
+    open(&server.url()).await.release(&claims[0], Duration::ZERO).await.unwrap();
+    let store = open(&format!("{}?response_timeout=1s", server.url())).await;
+    for claim in &claims[1..] {
+        let release = store.release(claim, Duration::ZERO);
+        assert_unknown("a release", cancelled(&server, usize::MAX, release).await);
+    }
+}

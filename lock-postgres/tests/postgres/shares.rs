@@ -25,7 +25,7 @@ async fn a_table_of_an_earlier_version_keeps_its_locks_and_has_readers_after_ini
     let early = table.open().await;
     assert_eq!(early.guarantees().offers, Offers::of(&[Offer::Publish, Offer::Linger]));
     let found = warnings(&*early).await;
-    assert_eq!(codes(&found), ["table"]);
+    assert_eq!(codes(&found), ["table", "queue"]);
     assert!(found[0].text.contains("leasehold init"), "{}", found[0]);
     let refused = locks(&early).rw_lock("job").read().await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::TooWeak, "{refused}");
@@ -78,7 +78,7 @@ async fn without_rights_on_the_table_of_shares_there_are_locks_and_nothing_else(
     ));
     let store = open(&table.url("").replace("postgres@", &format!("{role}@"))).await;
     let found = warnings(&*store).await;
-    assert!(codes(&found) == ["table"] && found[0].text.contains("privileges"), "{found:?}");
+    assert!(codes(&found) == ["table", "queue"] && found[0].text.contains("privileges"), "{found:?}");
     assert!(!store.guarantees().offers.contains(Offer::Read.into()));
     let claim = claim_of(Share::Lock);
     grant(&*store, &claim).await;

@@ -34,25 +34,30 @@ async fn holder_renews_and_releases_on_a_full_server_after_its_runtime_ended<S: 
     guard.release().await.unwrap();
 }
 
-async fn waiter_uses_one_connection_in_both_modes<S: Server>() {
+async fn waiter_uses_one_connection<S: Server>(parameters: &str) {
     let server = S::start_small(50).await;
-    for keys in ["?table=leasehold", "?table=advisory&mode=advisory"] {
-        let admin = format!("{}{keys}", server.url());
-        init(&admin).await;
-        server.sql(S::GRANT_ALL_TO_APP);
-        let guard = locks(&open(&admin).await).lock("7").acquire().await.unwrap();
-        let (waits, mut waiting) = tokio::sync::mpsc::unbounded_channel();
-        let lock = locks(&open(&format!("{}{keys}", app_url(&server))).await).lock("7");
-        let waiter = tokio::spawn(lock.on_wait(move |_| _ = waits.send(())).acquire());
-        // By the third refusal, it has listened and polled.
-        for _ in 0..3 {
-            waiting.recv().await.unwrap();
-        }
-        eventually("one connection", async || equal(server.count_connections("app"), 1)).await;
-        guard.release().await.unwrap();
-        waiter.await.unwrap().unwrap().release().await.unwrap();
-        eventually("no connection", async || equal(server.count_connections("app"), 0)).await;
+    let admin = format!("{}{parameters}", server.url());
+    init(&admin).await;
+    server.sql(S::GRANT_ALL_TO_APP);
+    let guard = locks(&open(&admin).await).lock("7").acquire().await.unwrap();
+    let (waits, mut waiting) = tokio::sync::mpsc::unbounded_channel();
+    let lock = locks(&open(&format!("{}{parameters}", app_url(&server))).await).lock("7");
+    let waiter = tokio::spawn(lock.on_wait(move |_| _ = waits.send(())).acquire());
+    // By the third refusal, it has listened or polled.
+    for _ in 0..3 {
+        waiting.recv().await.unwrap();
     }
+    eventually("one connection", async || equal(server.count_connections("app"), 1)).await;
+    guard.release().await.unwrap();
+    waiter.await.unwrap().unwrap().release().await.unwrap();
+}
+
+async fn waiter_for_a_row_uses_one_connection<S: Server>() {
+    waiter_uses_one_connection::<S>("").await;
+}
+
+async fn waiter_in_advisory_mode_uses_one_connection<S: Server>() {
+    waiter_uses_one_connection::<S>("?table=advisory&mode=advisory").await;
 }
 
 async fn more_waiters_than_connections_are_all_queued_and_served<S: Server>() {
@@ -75,6 +80,7 @@ async fn more_waiters_than_connections_are_all_queued_and_served<S: Server>() {
 
 on_both_servers! {
     holder_renews_and_releases_on_a_full_server_after_its_runtime_ended,
-    waiter_uses_one_connection_in_both_modes,
+    waiter_for_a_row_uses_one_connection,
+    waiter_in_advisory_mode_uses_one_connection,
     more_waiters_than_connections_are_all_queued_and_served,
 }

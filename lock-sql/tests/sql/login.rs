@@ -13,7 +13,8 @@ use crate::server::Server;
 async fn a_password_changes_while_locks_are_held_and_nothing_is_lost<S: Server>() {
     let (first, second) = ("first password", "second password");
     let server = S::start_with_password(first).await;
-    let url = server.url().replace(&format!("{}@", S::ADMIN), "");
+    // Unoptimised, hashing a password can exceed the default timeout on a busy machine.
+    let url = server.url().replace(&format!("{}@", S::ADMIN), "") + "?connect_timeout=60s";
     let rotation = Rotation { url: &url, user: Some("app"), first, second, ttl: LONG };
     survive_rotation(&registry(), rotation, || server.change_password(second)).await;
 }
