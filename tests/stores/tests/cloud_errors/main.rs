@@ -96,6 +96,13 @@ async fn operations_survive_ordinary_errors_on_s3() {
     check_object_store(&server.url("app"), server.ports()[0]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn operations_survive_ordinary_errors_on_azure() {
+    let server = lock_testkit::Azurite::start();
+    check_object_store(&server.url("app"), server.ports()[0]).await;
+}
+
 #[cfg(feature = "kubernetes")]
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
