@@ -78,7 +78,9 @@ const EXTEND: &str =
 
 const LEAVE: &str = "delete from {q} where name in ($1, {marker}) and holder = $2";
 
+/// It also removes a waiting writer's mark.
 const EVICT: &str = "start transaction;
+    update {t} set wanted_by = null, wanted_until = null where name = $1 and wanted_by = $2;
     select count(*) into @found from {q} where name = $1 and holder = $2 and expires_at > utc_timestamp(6) for update;
     delete from {q} where name = {marker} and holder = $2 and @found;
     update {q} set name = {marker}, expires_at = utc_timestamp(6) where name = $1 and holder = $2 and @found;

@@ -91,9 +91,11 @@ const EXTEND: &str = "update {q} set expires_at = clock_timestamp() + $3 * inter
 
 const LEAVE: &str = "delete from {q} z where z.name in ($1, chr(4) || $1) and z.holder = $2 returning {notify}";
 
+/// It also removes a waiting writer's mark.
 const EVICT: &str = "with d as (
         delete from {q} z where z.name = $1 and z.holder = $2 and z.expires_at > clock_timestamp()
         returning z.*, {notify}),
+    k as (delete from {s} h using d where h.name = $1 and h.holder = d.holder and h.token = 0),
     i as (
         insert into {q} (name, holder, place, most, since, expires_at)
         select chr(4) || name, holder, place, most, since, clock_timestamp() from d on conflict do nothing)
