@@ -1,0 +1,118 @@
+//! Inspecting, breaking and pruning locks.
+
+use std::time::Duration;
+
+use lock_core::kit::sql::{Home, before_first, name_of_row, row_name};
+use lock_core::{BreakMode, ErrorKind, Eviction, FencingToken, HeldBy, Holder, LockName, Result, Share, Space};
+
+use crate::client::Response as _;
+use crate::layout::record::to_micros;
+use crate::protocol::dialect::Dialect;
+use crate::protocol::queue::{prune_entries, standing};
+use crate::protocol::standing::read_waiter;
+
+/// Returns the holders of a name.
+pub async fn inspect<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+    let reply = dialect.run(&dialect.statements().inspect, &[row_name(name, space).into()]).await?;
+    reply.rows().map(|row| dialect.held_by(&reply, row).ok_or_else(|| reply.unexpected())).collect()
+}
+
+/// Returns the waiters for a name, in order. Reading them needs only the `select` privilege.
+pub async fn waiters<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+    let values = [row_name(name, space).into(), Holder::fresh().into(), 1_u64.into()];
+    let statements = &dialect.queue().statements;
+    let reply = match dialect.run(&statements.waiters, &values[..1]).await {
+        // Without the table, nobody is queued.
+        Err(error) if error.kind() == ErrorKind::InvalidConfig => {
+            return Ok(Vec::new());
+        }
+        reply => reply?,
+    };
+    let waiters = reply.rows().map(|row| read_waiter(&reply, row)).collect::<Option<Vec<_>>>();
+    let mut waiters = waiters.ok_or_else(|| reply.unexpected())?;
+    if !waiters.is_empty() {
+        let holders = standing(dialect, &statements.look, &values, Share::Lock).await?.holders;
+        waiters.iter_mut().zip(holders..).for_each(|(by, ahead)| by.ahead = u32::try_from(ahead).ok());
+    }
+    Ok(waiters)
+}
+
+/// Returns the next held names, with their holders.
+pub async fn list<D: Dialect>(
+    dialect: &D,
+    space: Space,
+    after: Option<&LockName>,
+    limit: usize,
+) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+    let statement = match space {
+        Space::Locks => &dialect.statements().list_locks,
+        Space::Permits => &dialect.statements().list_permits,
+    };
+    let after = after.map_or_else(|| before_first(space), |after| row_name(after, space));
+    let reply = dialect.run(statement, &[after.into(), (limit as u64).into()]).await?;
+    let mut names: Vec<(LockName, Vec<HeldBy>)> = Vec::new();
+    for row in reply.rows() {
+        let name = reply.text(row, "name").and_then(name_of_row);
+        let (name, by) = name.zip(dialect.held_by(&reply, row)).ok_or_else(|| reply.unexpected())?;
+        match names.last_mut().filter(|(last, _)| *last == name) {
+            Some((_, holders)) => holders.push(by),
+            None => names.push((name, vec![by])),
+        }
+    }
+    Ok(names)
+}
+
+/// Ends the lease of the holder that was `seen`, if it still has one, or evicts such a waiter.
+pub async fn break_lock<D: Dialect>(
+    dialect: &D,
+    name: &LockName,
+    seen: &HeldBy,
+    how: BreakMode,
+) -> Result<Option<Eviction>> {
+    let Some(holder) = seen.holder else { return Ok(None) };
+    let homes = if dialect.shares_error().is_none() { Home::of_seen(seen.share) } else { &[Home::Name] };
+    let values = [row_name(name, seen.share.space()).into(), holder.into(), Holder::fresh().into()];
+    if seen.waiting {
+        let reply = dialect.run(&dialect.queue().statements.evict, &values[..2]).await?;
+        return Ok(reply.changed()?.then(|| Eviction::new(seen.clone(), None, Duration::ZERO)));
+    }
+    for home in homes {
+        let statements = dialect.statements().of(*home);
+        let statement = match how {
+            BreakMode::Revoke => &statements.revoke,
+            BreakMode::Now => &statements.free,
+        };
+        let reply = dialect.run(statement, &values).await?;
+        // The lease can end between the statement's read and its change.
+        let was_changed = reply.changed()?;
+        let Some(row) = reply.rows().next().filter(|_| was_changed) else { continue };
+        let by = dialect.held_by(&reply, row).ok_or_else(|| reply.unexpected())?;
+        let used = by.token.as_ref().map(|token| {
+            let number = reply.number(row, "used").map_or(token.number() + 1, i64::unsigned_abs);
+            FencingToken::new(token.realm().clone(), number)
+        });
+        let free_in = by.remaining.filter(|_| how == BreakMode::Revoke).unwrap_or_default();
+        return Ok(Some(Eviction::new(by, used, free_in)));
+    }
+    Ok(None)
+}
+
+/// Deletes, in small steps, the rows of all names that have been unused for `idle`, and returns their number.
+pub async fn prune<D: Dialect>(dialect: &D, idle: Duration) -> Result<u64> {
+    let (last, earlier) = dialect.statements().prune.split_last().expect("BUG: a dialect has a statement for pruning");
+    prune_entries(dialect, idle).await?;
+    let (mut after, mut removed) = (String::new(), 0);
+    loop {
+        let values = [to_micros(idle).into(), D::PRUNE_ROWS.into(), after.into()];
+        for statement in earlier {
+            dialect.run(statement, &values).await?;
+        }
+        let reply = dialect.run(last, &values).await?;
+        let row = reply.rows().next().ok_or_else(|| reply.unexpected())?;
+        removed += reply.number(row, "removed").ok_or_else(|| reply.unexpected())?.unsigned_abs();
+        after = reply.text(row, "last").unwrap_or_default().to_owned();
+        if after.is_empty() {
+            return Ok(removed);
+        }
+    }
+}
