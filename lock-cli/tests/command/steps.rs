@@ -110,7 +110,7 @@ fn bash_completes_options_and_the_command_but_no_file_as_a_period() {
     std::fs::write(place.path("script"), place.say(&["completions", "bash"]).out).unwrap();
     let complete = |words: &str| {
         let script = format!(
-            r#"source script; COMP_WORDS=(leasehold {words}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
+            r#"source ./script; COMP_WORDS=(leasehold {words}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
             _leasehold_or_command leasehold "${{COMP_WORDS[-1]}}" "${{COMP_WORDS[-2]}}"; echo "${{COMPREPLY[0]}}""#
         );
         let output = std::process::Command::new("bash").args(["-c", &script]).current_dir(place.path("")).output();
