@@ -53,13 +53,12 @@ fn kubernetes_plugin_has_its_own_time_limit() {
     host.assert_refused(&[], "the credential plugin \"sh\" did not finish within 1s");
 }
 
-/// The first certificate is valid for 20 s, and the lock is released after that.
+/// Each certificate is valid for 20 s, and the lock is held for longer.
 fn outlives_its_certificate(namespace: &str, expiry: &str) {
     let ((host, _), authority) = (host(namespace), CLUSTER.client_authority());
     let (ca, ca_key) = (authority.file("ca.pem"), authority.file("ca.key"));
     let script = format!(
-        r#"lifetime=$([ -e key ] && echo 3600 || echo 20)
-        faketime -f -$((86400 - lifetime)) openssl req -x509 -days 1 -CA {ca} -CAkey {ca_key} -nodes -keyout key -out cert \
+        r#"faketime -f -$((86400 - 20)) openssl req -x509 -days 1 -CA {ca} -CAkey {ca_key} -nodes -keyout key -out cert \
             -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -subj /CN=system:serviceaccount:{namespace}:leasehold
         pem() {{ awk '{{ printf "%s\\n", $0 }}' "$1"; }}
         status='"clientCertificateData": "'$(pem cert)'", "clientKeyData": "'$(pem key)'"'{expiry}"#
@@ -72,7 +71,7 @@ fn outlives_its_certificate(namespace: &str, expiry: &str) {
 
 #[test]
 fn kubernetes_certificate_is_renewed_before_it_expires() {
-    outlives_its_certificate("announced", ",$(expiry $lifetime)");
+    outlives_its_certificate("announced", ",$(expiry 20)");
 }
 
 #[test]
