@@ -41,6 +41,7 @@
 //! | `blocking/` | the same without async, for threads |
 //! | `memory/` | [`MemoryStore`], the reference model of the contract |
 //! | `quorum/` | [`Quorum`], a store over several stores |
+//! | `moving/` | two stores as one, while a fleet [moves](Connect::move_from) |
 //! | `fence/` | [`Fence`], in memory or in a file |
 //! | `testing/` | [`TestStore`](testing::TestStore), and faults between a program and any store |
 //! | `runtime.rs` | the background runtime, and one value per runtime |
@@ -100,6 +101,7 @@ mod jobs;
 pub mod kit;
 mod locks;
 mod memory;
+mod moving;
 mod observe;
 mod open;
 mod quorum;

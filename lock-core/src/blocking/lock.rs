@@ -25,6 +25,13 @@ impl<G: Guard> Description<crate::Lock<G>> {
         self.map(crate::Lock::fixed)
     }
 
+    /// Makes the guard report a previous holder that ended without a release, like
+    /// [`crate::Lock::detect_abandonment`].
+    #[must_use]
+    pub fn detect_abandonment(self) -> Self {
+        self.map(crate::Lock::detect_abandonment)
+    }
+
     /// Acquires with this holder ID, like [`crate::Lock::as_holder`].
     #[must_use]
     pub fn as_holder(self, holder: Holder) -> Self {

@@ -205,6 +205,24 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.extend_holder(name, holder, ttl))
     }
 
+    /// Returns the holder that abandoned this lock, if no later one has taken over.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::abandoned_by`].
+    pub fn abandoned_by(&self, name: impl AsRef<str>) -> Result<Option<HeldBy>> {
+        wait_for(self.0.abandoned_by(name))
+    }
+
+    /// Removes the mark of a holder that abandoned this lock.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::clear_abandoned`].
+    pub fn clear_abandoned(&self, name: impl AsRef<str>) -> Result<bool> {
+        wait_for(self.0.clear_abandoned(name))
+    }
+
     /// Returns the recent runs of a job, the latest first.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use super::deadline::Deadline;
 use crate::observe::{self, ClassMeter, LeaseMeter, Observed};
 use crate::sync::locked;
-use crate::types::{Clock, Holder, HolderInfo, LockName, LossReason, Moment, Share};
+use crate::types::{Clock, Holder, HolderInfo, LockName, LossReason, Moment, Result, Share};
 
 /// One holder's request for one name and TTL. The core passes it to the store, and reuses it for retries.
 ///
@@ -67,7 +68,11 @@ struct Extras {
     value: Mutex<Option<Arc<[u8]>>>,
     /// Moment until which the name is to stay blocked after a release; zero for none.
     held_until: AtomicU64,
+    before_release: OnceLock<BeforeRelease>,
 }
+
+/// A call that precedes each attempt to release a claim.
+pub(crate) type BeforeRelease = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<()>> + Send>> + Send + Sync>;
 
 impl Inner {
     fn extras(&self) -> &Extras {
@@ -91,14 +96,22 @@ impl Claim {
     /// its own. It enters no queue; if the member has none, it may `leave_mark` as the whole claim
     /// would. Its deadline is over from the start, since the loss is observed at the whole claim.
     pub fn for_member(&self, leave_mark: bool) -> Claim {
-        let inner = &self.0;
-        let queues = leave_mark && inner.queues;
-        let (name, info) = (inner.name.clone(), inner.info.clone());
-        let vote = Claim::of(inner.holder, name, inner.ttl, inner.fixed, queues, info, ClassMeter::none())
-            .with_share(self.share())
-            .described(|vote| vote.waits = inner.waits);
+        let vote = self.for_other_store(leave_mark);
         vote.0.deadline.end(LossReason::Released);
         vote
+    }
+
+    /// The same holder's claim at one of two stores that must both grant it.
+    pub(crate) fn for_part(&self, may_queue: bool) -> Claim {
+        self.value().into_iter().fold(self.for_other_store(may_queue), Claim::with_value)
+    }
+
+    fn for_other_store(&self, may_queue: bool) -> Claim {
+        let inner = &self.0;
+        let (name, info) = (inner.name.clone(), inner.info.clone());
+        Claim::of(inner.holder, name, inner.ttl, inner.fixed, may_queue && inner.queues, info, ClassMeter::none())
+            .with_share(self.share())
+            .described(|other| other.waits = inner.waits)
     }
 
     pub(crate) fn of(
@@ -341,6 +354,14 @@ impl Claim {
     pub(crate) fn linger(&self, clock: &Clock) -> Duration {
         let until = |extras: &Extras| clock.until(Moment::from_nanos(extras.held_until.load(Ordering::Acquire)));
         self.0.extras.get().map(|extras| until(extras)).unwrap_or_default()
+    }
+
+    pub(crate) fn set_before_release(&self, call: BeforeRelease) {
+        self.0.extras().before_release.get_or_init(|| call);
+    }
+
+    pub(crate) fn before_release(&self) -> Option<BeforeRelease> {
+        self.0.extras.get()?.before_release.get().cloned()
     }
 
     /// Number of the shared session that carries it; zero if none does.

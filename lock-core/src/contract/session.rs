@@ -74,7 +74,11 @@ pub struct PendingSession {
 impl Session {
     /// Starts opening a session. Call this *before* sending the request.
     pub fn start(clock: &Clock) -> PendingSession {
-        PendingSession { clock: clock.clone(), sent: clock.now() }
+        Session::started_at(clock, clock.now())
+    }
+
+    pub(crate) fn started_at(clock: &Clock, sent: Moment) -> PendingSession {
+        PendingSession { clock: clock.clone(), sent }
     }
 
     /// The session of a lease with a TTL of its own.

@@ -163,7 +163,16 @@ impl Withdrawal {
             if linger.is_zero() && !claim.is_in_doubt() {
                 engine.queues.note_release(claim, &engine.clock);
             }
-            engine.store.clone().release_owned(claim.clone(), linger)
+            let (store, claim) = (engine.store.clone(), claim.clone());
+            let Some(before_release) = claim.before_release() else { return store.release_owned(claim, linger) };
+            Box::pin(async move {
+                match before_release().await {
+                    Err(error) if error.is_retryable() => return Err(error),
+                    Err(error) => tracing::warn!(name = %claim.name(), %error, "the lock will show as abandoned"),
+                    Ok(()) => {}
+                }
+                store.release(&claim, linger).await
+            })
         });
         let call = claim.meter().call(Verb::Release);
         let (limit, began) = (self.engine.call_timeout, self.state.began);

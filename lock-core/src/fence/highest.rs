@@ -46,6 +46,14 @@ impl Marks {
 impl HighestTokens {
     /// The record to store before this token is admitted; `None` if the token is already known.
     pub(super) fn admit(&self, name: &LockName, token: &FencingToken) -> Result<Option<Record>> {
+        // During a move, a later holder may have written before the fence changed its realm.
+        for token in token.in_each_store().filter(|_| token.in_new_store().is_some()) {
+            if let Some(marks) = self.numbers.get(token.realm()).and_then(|numbers| numbers.get(name)) {
+                marks.admit(&token, format_args!(" for {name:?}"))?;
+            }
+        }
+        let of_realm = self.realm.as_ref().and_then(|realm| token.in_realm(realm));
+        let token = of_realm.as_ref().unwrap_or(token);
         if let Some(realm) = self.realm.as_ref().filter(|realm| *realm != token.realm()) {
             let highest = match self.highest(name) {
                 Some(highest) => format!("has seen {highest}"),

@@ -9,6 +9,7 @@ pub use self::queue_poll::QueuePoll;
 pub use self::server_full::SERVER_FULL;
 pub(crate) use self::server_full::is_server_full;
 pub use crate::kit::sql::pools::shared_pools;
+pub use crate::moving::moving_store;
 pub use crate::open::login::{CredentialHelper, Login, Renewal};
 use crate::types::{Error, LockName};
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::calendar::Schedule;
 use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
@@ -11,6 +13,7 @@ use crate::observe::Verb;
 use crate::types::{ErrorKind, Guarantees, LockName, Result};
 
 const PAGE_SIZE: usize = 500;
+const MAX_CONCURRENT_READS: usize = 16;
 
 impl<G: Guard> Locks<G> {
     /// Returns the recent runs of the [`Job`](crate::Job) with this lock name, the latest first. The list is
@@ -41,6 +44,23 @@ impl<G: Guard> Locks<G> {
     ///
     /// This method is read-only and cancel safe.
     pub async fn jobs(&self) -> Result<Vec<LockName>> {
+        let mut jobs = Vec::new();
+        for names in self.stored_names().await?.chunks(MAX_CONCURRENT_READS) {
+            let logs: Vec<_> = names.iter().map(|name| self.run_log(name.clone())).collect();
+            let reads: Vec<_> = logs.iter().map(RunLog::read).collect();
+            for (name, runs) in names.iter().zip(join_all(reads).await) {
+                match runs {
+                    // It has only the mark of a lock that detects abandonment.
+                    Ok(runs) if runs.is_empty() => {}
+                    Err(error) if error.kind() != ErrorKind::Protocol => return Err(error),
+                    _ => jobs.push(name.clone()),
+                }
+            }
+        }
+        Ok(jobs)
+    }
+
+    async fn stored_names(&self) -> Result<Vec<LockName>> {
         self.require(&Guarantees::NONE.run_records(true))?;
         let mut names = Vec::new();
         while let Some(store) = self.engine().store.run_store() {
@@ -122,7 +142,7 @@ impl<G: Guard> Locks<G> {
         }
         let cutoff = record::unix_millis(self.engine().clock.wall_time()).saturating_sub(record::millis(idle));
         let mut pruned = 0;
-        for name in self.jobs().await? {
+        for name in self.stored_names().await? {
             match prune(&self.run_log(name), cutoff).await {
                 Ok(is_pruned) => pruned += u64::from(is_pruned),
                 Err(error) if error.kind() == ErrorKind::Protocol => tracing::warn!(%error, "not pruned"),
@@ -132,7 +152,7 @@ impl<G: Guard> Locks<G> {
         Ok(pruned)
     }
 
-    fn run_log(&self, name: LockName) -> RunLog {
+    pub(super) fn run_log(&self, name: LockName) -> RunLog {
         RunLog { engine: self.engine().clone(), name }
     }
 }

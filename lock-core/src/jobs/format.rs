@@ -1,13 +1,14 @@
 //! The stored text that lists a job's recent runs, and which of them it keeps.
 //!
-//! The text is JSON: `{"format":1,"runs":[…],"missed":[…]}`, with the runs in the order in which they started.
-//! Version 0.1.0 ignores `missed` and the fields of a record that it does not know, and drops them when it writes.
+//! The text is JSON: `{"format":1,"runs":[…],"missed":[…],"mark":{…}}`, with the runs in the order in which they started.
+//! Version 0.1.0 ignores `missed`, `mark` and the fields of a record that it does not know, and drops them when it writes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::mark::Mark;
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::StoredRuns;
 use crate::types::{Error, LockName, Result};
@@ -23,10 +24,54 @@ struct Stored<R> {
     /// Missed runs, each with its position among all records. In `runs`, version 0.1.0 would refuse their outcome.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     missed: Vec<(usize, R)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mark: Option<Mark>,
+}
+
+/// What the text of one name contains.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Contents {
+    pub(crate) runs: Vec<RunRecord>,
+    pub(crate) mark: Option<Mark>,
+}
+
+impl Contents {
+    /// Combines the contents of two stores. Of two records of one period, it keeps the more advanced.
+    pub(crate) fn merge(a: Contents, b: Contents) -> Contents {
+        let progress = |run: &RunRecord| {
+            let (outcome, has_schedule) = (run.outcome, run.schedule.is_some());
+            (
+                outcome == RunOutcome::Succeeded,
+                run.attempt,
+                run.started_ms,
+                outcome != RunOutcome::Running,
+                has_schedule,
+            )
+        };
+        let mut runs = a.runs;
+        for run in b.runs {
+            let is_same_period = |other: &&mut RunRecord| {
+                let schedules = run.schedule.as_ref().zip(other.schedule.as_ref());
+                (&run.period, run.period_end_ms) == (&other.period, other.period_end_ms)
+                    && schedules.is_none_or(|(one, other)| one == other)
+            };
+            match runs.iter_mut().find(is_same_period) {
+                Some(other) if progress(other) < progress(&run) => *other = run,
+                Some(_) => {}
+                None => runs.push(run),
+            }
+        }
+        runs.sort_by_key(|run| run.started_ms);
+        Contents { runs, mark: a.mark.into_iter().chain(b.mark).max_by_key(|mark| mark.written_ms) }
+    }
+}
+
+pub(crate) fn decode_stored(name: &LockName, stored: Option<&StoredRuns>) -> Result<Contents> {
+    stored.map_or(Ok(Contents::default()), |stored| decode(name, &stored.text))
 }
 
 /// Parses the text of the job `name`. A text that cannot be read never counts as "not run yet".
-pub(super) fn decode(name: &LockName, text: &str) -> Result<Vec<RunRecord>> {
+fn decode(name: &LockName, text: &str) -> Result<Contents> {
     #[derive(Deserialize)]
     struct Version {
         format: u32,
@@ -34,9 +79,9 @@ pub(super) fn decode(name: &LockName, text: &str) -> Result<Vec<RunRecord>> {
     let why = match serde_json::from_str(text) {
         Ok(Version { format }) if format != FORMAT => format!("they have format {format}; upgrade leasehold"),
         _ => match serde_json::from_str(text) {
-            Ok(Stored { mut runs, missed, .. }) => {
+            Ok(Stored { mut runs, missed, mark, .. }) => {
                 missed.into_iter().for_each(|(at, run)| runs.insert(at.min(runs.len()), run));
-                return Ok(runs);
+                return Ok(Contents { runs, mark });
             }
             Err(error) => format!("{error}; delete them in the store"),
         },
@@ -44,8 +89,8 @@ pub(super) fn decode(name: &LockName, text: &str) -> Result<Vec<RunRecord>> {
     Err(Error::unexpected_reply(format!("cannot read the run records of \"{name}\": {why}")))
 }
 
-/// Encodes the most recent runs that fit; `None` if there are none.
-pub(super) fn encode(runs: &[RunRecord]) -> Option<String> {
+/// Encodes the mark and the most recent runs that fit; `None` if there is nothing to store.
+pub(crate) fn encode(Contents { runs, mark }: &Contents) -> Option<String> {
     let mut runs: Vec<_> = runs.iter().collect();
     // Missed runs have their own limit, so that a long outage evicts no real run.
     for (missed, limit) in [(false, RunRecord::KEPT), (true, MISSED_KEPT)] {
@@ -53,11 +98,11 @@ pub(super) fn encode(runs: &[RunRecord]) -> Option<String> {
             evict(&mut runs, |run| is_missed(run) == missed);
         }
     }
-    while !runs.is_empty() {
+    while !runs.is_empty() || mark.is_some() {
         let missed = runs.iter().copied().enumerate().filter(|(_, run)| is_missed(run)).collect();
         let started = runs.iter().copied().filter(|run| !is_missed(run)).collect();
-        let text = serde_json::to_string(&Stored { format: FORMAT, runs: started, missed }).ok()?;
-        if text.len() <= StoredRuns::MAX_BYTES {
+        let text = serde_json::to_string(&Stored { format: FORMAT, runs: started, missed, mark: mark.clone() }).ok()?;
+        if text.len() <= StoredRuns::MAX_BYTES || runs.is_empty() {
             return Some(text);
         }
         evict(&mut runs, |_| true);
@@ -88,6 +133,30 @@ mod tests {
     use super::*;
 
     const TEXT: &str = r#"{"format":1,"runs":[{"period":"2026-03-29","attempt":2,"holder":"00000000000000000000000000000007","token":41,"host":"web-1","pid":9,"outcome":"failed","reason":"exit code 3","started_ms":1774749600000,"duration_ms":1500,"period_end_ms":1774828800000}]}"#;
+
+    fn decode(name: &LockName, text: &str) -> Result<Vec<RunRecord>> {
+        super::decode(name, text).map(|contents| contents.runs)
+    }
+
+    fn encode(runs: &[RunRecord]) -> Option<String> {
+        super::encode(&Contents { runs: runs.to_vec(), mark: None })
+    }
+
+    #[test]
+    fn merge_keeps_each_period_once_with_its_most_advanced_record() {
+        let failed = decode(&LockName::new("job").unwrap(), TEXT).unwrap().remove(0);
+        let running = RunRecord { outcome: RunOutcome::Running, ..failed.clone() };
+        let retried = RunRecord { attempt: 3, ..running.clone() };
+        let earlier = RunRecord { period: "2026-03-28".to_owned(), started_ms: 1, ..failed.clone() };
+        let of = |runs: &[&RunRecord]| Contents { runs: runs.iter().copied().cloned().collect(), mark: None };
+        for (a, b, merged) in [
+            (of(&[&running]), of(&[&failed]), of(&[&failed])),
+            (of(&[&failed]), of(&[&earlier, &retried]), of(&[&earlier, &retried])),
+        ] {
+            assert_eq!(Contents::merge(a.clone(), b.clone()), merged);
+            assert_eq!(Contents::merge(b, a), merged);
+        }
+    }
 
     #[test]
     fn the_stored_format_is_kept() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::format;
+use super::format::{self, Contents};
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::{RunStore, StoredRuns};
 use crate::engine::{Engine, is_temporary};
@@ -27,15 +27,19 @@ impl RunLog {
         self.engine.store.run_store().ok_or_else(refusal)
     }
 
-    async fn read_stored(&self) -> Result<(Option<StoredRuns>, Vec<RunRecord>)> {
+    async fn read_stored(&self) -> Result<(Option<StoredRuns>, Contents)> {
         let stored = self.engine.bounded(Verb::Runs, self.store()?.read_runs(&self.name)).await?;
-        let runs = stored.as_ref().map(|stored| format::decode(&self.name, &stored.text)).transpose()?;
-        Ok((stored, runs.unwrap_or_default()))
+        let contents = format::decode_stored(&self.name, stored.as_ref())?;
+        Ok((stored, contents))
+    }
+
+    pub(super) async fn read_contents(&self) -> Result<Contents> {
+        Ok(self.read_stored().await?.1)
     }
 
     /// The runs as stored, oldest first.
     pub(super) async fn read(&self) -> Result<Vec<RunRecord>> {
-        Ok(self.read_stored().await?.1)
+        Ok(self.read_contents().await?.runs)
     }
 
     /// The runs, with those that lost their lock without an outcome shown as abandoned.
@@ -65,6 +69,16 @@ impl RunLog {
         patience: Duration,
         mut change: impl FnMut(&mut Vec<RunRecord>) -> T,
     ) -> Result<T> {
+        self.update_contents(lease, patience, |contents: &mut Contents| change(&mut contents.runs)).await
+    }
+
+    /// Like [`update`](RunLog::update), for the runs and the mark.
+    pub(super) async fn update_contents<T>(
+        &self,
+        lease: Option<&Validity>,
+        patience: Duration,
+        mut change: impl FnMut(&mut Contents) -> T,
+    ) -> Result<T> {
         let mut retry = Retry::new(&self.engine.clock, lease).timeout(patience);
         loop {
             let error = match self.try_update(lease, &mut change).await {
@@ -91,15 +105,15 @@ impl RunLog {
     async fn try_update<T>(
         &self,
         lease: Option<&Validity>,
-        change: &mut impl FnMut(&mut Vec<RunRecord>) -> T,
+        change: &mut impl FnMut(&mut Contents) -> T,
     ) -> Result<Option<T>> {
         let (stored, before) = self.read_stored().await?;
-        let mut runs = before.clone();
-        let output = change(&mut runs);
-        if runs == before {
+        let mut contents = before.clone();
+        let output = change(&mut contents);
+        if contents == before {
             return Ok(Some(output));
         }
-        let text = format::encode(&runs);
+        let text = format::encode(&contents);
         let write =
             self.store()?.replace_runs(&self.name, lease.map(Validity::claim), stored.as_ref(), text.as_deref());
         Ok(self.engine.bounded(Verb::Runs, write).await?.then_some(output))

@@ -10,13 +10,16 @@
 //! | `start` | waits for the lock and records a run, or records that it was missed |
 //! | `job`, `work`, `repeat` | [`Job`]: its settings, its forms of `run`, and the loop over planned times |
 //! | `status`, `admin` | [`JobStatus`]; showing, clearing and pruning records |
+//! | `mark`, `abandonment` | the mark that tells the next holder of one that died; it is stored with the records |
 
+mod abandonment;
 mod admin;
 mod calendar;
-mod format;
+pub(crate) mod format;
 mod identity;
 mod job;
 mod log;
+mod mark;
 mod record;
 mod repeat;
 mod run;

@@ -12,7 +12,7 @@ use super::handle::EngineHandle;
 use super::held_lease::{HeldLease, check_value};
 use super::options::LockOptions;
 use crate::engine::{AcquireRequest, WaitLimit, acquire};
-use crate::types::{Error, Expiry, LockName, Offer, Offers, Result, Share};
+use crate::types::{Error, Expiry, Guarantees, LockName, Offer, Offers, Result, Share};
 use crate::{observe, runtime};
 
 /// A share of a name, as a description asks for it: what every kind of lock makes its acquisitions
@@ -41,8 +41,7 @@ impl Acquisition<'_> {
     fn start<T: Held>(&self, patience: WaitLimit) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
         let wanted = self.request(patience);
         let (owner, class) = (self.owner.clone(), self.options.class);
-        let (at_least, at_most) =
-            if self.options.starts_times { (self.options.hold_at_least, self.options.at_most) } else { (None, None) };
+        let LockOptions { starts_times, hold_at_least, at_most, write_mark, .. } = *self.options;
         async move {
             let wanted = wanted?;
             let span = tracing::debug_span!(
@@ -62,7 +61,13 @@ impl Acquisition<'_> {
             let Some(grant) = grant? else { return Ok(None) };
             observe::note_grant(&span, grant.claim.holder(), grant.token.as_ref());
             let lease = HeldLease::granted(owner.engine(), grant);
-            lease.start_times(at_least, at_most);
+            let lease = match write_mark {
+                Some(write_mark) => runtime::on_any_runtime(write_mark(lease)).await?,
+                None => lease,
+            };
+            if starts_times {
+                lease.start_times(hold_at_least, at_most);
+            }
             T::of(lease).map(Some)
         }
     }
@@ -71,6 +76,9 @@ impl Acquisition<'_> {
         let name = self.name.clone()?;
         let publish = if self.value.is_some() { Offer::Publish.into() } else { Offers::NONE };
         self.owner.require_offers(self.share.needs() | self.options.needs() | publish)?;
+        if self.options.write_mark.is_some() {
+            self.owner.require(&Guarantees::NONE.run_records(true))?;
+        }
         let engine = self.owner.engine();
         let guarantees = engine.store.guarantees();
         if self.options.holder.is_some() && !matches!(guarantees.expiry, Some(Expiry::Ttl(_))) {

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use super::held_lease::HeldLease;
 use super::validity::Validity;
-use crate::types::{FencingToken, Guarantees, LossReason, Result, Share};
+use crate::types::{FencingToken, Guarantees, HeldBy, LossReason, Result, Share};
 
 /// Declares a guard, with what every guard has.
 macro_rules! guard {
@@ -118,6 +118,12 @@ guard! {
 }
 
 impl LockGuard {
+    /// Returns the previous holder if it ended without a release. Always `None` unless the lock was acquired with
+    /// [`detect_abandonment`](crate::Lock::detect_abandonment).
+    pub fn abandoned_by(&self) -> Option<&HeldBy> {
+        self.0.marked.as_ref()?.abandoned_by.as_ref()
+    }
+
     /// Atomically downgrades the write lock to a read lock. No other writer can acquire it in between.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tracing::field::Empty;
 
+use super::marked::Marked;
 use super::retry::Retry;
 use super::upkeep::{Corrections, leave_time_for_hold};
 use super::validity::Validity;
@@ -27,6 +28,7 @@ pub struct HeldLease {
     /// Set by the first conversion or publication.
     corrections: OnceLock<Arc<Corrections>>,
     given_back: AtomicBool,
+    pub(crate) marked: Option<Box<Marked>>,
 }
 
 impl HeldLease {
@@ -38,11 +40,13 @@ impl HeldLease {
             token: grant.token,
             corrections: OnceLock::new(),
             given_back: AtomicBool::new(false),
+            marked: None,
         }
     }
 
-    /// Starts the minimum and the maximum hold time.
+    /// Starts the minimum and the maximum hold time, when the work can begin.
     pub(crate) fn start_times(&self, at_least: Option<Duration>, at_most: Option<Duration>) {
+        self.marked.iter().for_each(|marked| marked.set_restores_previous(false));
         if let Some(length) = at_least {
             self.claim().hold_until(self.engine.clock.now().after(length));
             if self.claim().is_fixed() {
@@ -53,6 +57,10 @@ impl HeldLease {
             self.validity.note_limit();
             self.engine.limit(self.claim(), self.engine.clock.now().after(length));
         }
+    }
+
+    pub(crate) fn engine(&self) -> &Arc<Engine> {
+        &self.engine
     }
 
     pub(crate) fn validity(&self) -> &Validity {
@@ -77,6 +85,7 @@ impl HeldLease {
     /// Waives the time for which it was to be held at least.
     pub(crate) fn waive_hold(&self) {
         self.claim().hold_until(self.engine.clock.now());
+        self.marked.iter().for_each(|marked| marked.set_restores_previous(true));
     }
 
     pub(crate) async fn renew(&self) -> Result<()> {
@@ -215,10 +224,12 @@ impl HeldLease {
         refusal::require(&*engine.store, &least, "this store", || "; keep the guard instead of detaching it".into())?;
         self.validity.require()?;
         let has_times = !claim.linger(&engine.clock).is_zero() || claim.has_limit();
-        if !claim.is_fixed() || has_times {
+        if !claim.is_fixed() || has_times || self.marked.is_some() {
             let name = claim.name();
-            let text =
-                format!("cannot detach \"{name}\": acquire it with fixed(), and without hold_at_least or at_most");
+            let text = format!(
+                "cannot detach \"{name}\": acquire it with fixed(), and without hold_at_least or at_most{}",
+                if self.marked.is_some() { " or detect_abandonment" } else { "" }
+            );
             return Err(Error::invalid_config(text));
         }
         self.end(engine.clock.now());
@@ -236,6 +247,9 @@ impl HeldLease {
         let lost = self.validity.loss_at(now);
         observe::given_back(self.claim().observed(), now, lost, || self.validity.remaining_at(now));
         self.given_back.store(true, Ordering::Release);
+        if let Some(marked) = self.marked.as_ref().filter(|_| lost.is_none()) {
+            marked.remove_at_release(self.claim());
+        }
         self.engine.unlimit(self.claim());
         self.claim().deadline().end(LossReason::Released);
         self.engine.forget(self.validity.session());

@@ -21,7 +21,9 @@ use super::settings::{Settings, settings_methods};
 use crate::contract::{BreakMode, Eviction, Finding, LockStore};
 use crate::engine::Engine;
 use crate::observe::Verb;
-use crate::types::{Error, ErrorKind, Guarantees, HeldBy, HolderInfo, LockName, Offer, Realm, Result, Space};
+use crate::types::{
+    Error, ErrorKind, FencingToken, Guarantees, HeldBy, HolderInfo, LockName, Offer, Realm, Result, Space,
+};
 use crate::{engine, observe, runtime};
 
 /// A handle to one store, from which locks are created. Clones are cheap and share the same state.
@@ -170,13 +172,12 @@ impl<G: Guard> Locks<G> {
     /// This method is read-only and cancel safe.
     pub async fn check(&self, sequencer: &Sequencer) -> Result<bool> {
         let (realm, token) = (self.realm(), sequencer.token());
-        if *token.realm() != realm {
-            let text = format!("token {token} does not belong to this store's realm, {realm}");
-            return Err(Error::refused(ErrorKind::Fenced, text));
-        }
+        // During a move, the store also has holders with a token of only its second realm.
+        let is_of_realm = token.in_realm(&realm).is_some();
+        let is_its_token = |held: &FencingToken| held.in_each_store().any(|it| token.in_realm(it.realm()) == Some(it));
         // A holder keeps its ID when it converts its lease or acquires again.
         let is_its_lease = |by: &HeldBy| {
-            let has_token = by.token.as_ref().is_none_or(|held| held.number() == token.number());
+            let has_token = by.token.as_ref().map_or(is_of_realm, is_its_token);
             by.holder == Some(sequencer.holder())
                 && !by.vacant
                 && has_token
@@ -187,6 +188,10 @@ impl<G: Guard> Locks<G> {
             if holders.iter().any(is_its_lease) {
                 return Ok(true);
             }
+        }
+        if !is_of_realm {
+            let text = format!("token {token} does not belong to this store's realm, {realm}");
+            return Err(Error::refused(ErrorKind::Fenced, text));
         }
         Ok(false)
     }

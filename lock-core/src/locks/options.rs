@@ -3,7 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::held_lease::HeldLease;
 use super::settings::Defaults;
+use crate::contract::StoreCall;
 use crate::engine::{AcquireRequest, OnWait, WaitLimit};
 use crate::observe::ClassMeter;
 use crate::types::{Error, Holder, LockName, Offer, Offers, Result, Share};
@@ -25,6 +27,8 @@ pub struct LockOptions {
     pub(super) holder: Option<Holder>,
     pub(crate) on_wait: Option<OnWait>,
     pub(crate) class: &'static str,
+    /// Set by [`detect_abandonment`](crate::Lock::detect_abandonment), and called after the grant.
+    pub(crate) write_mark: Option<fn(HeldLease) -> StoreCall<HeldLease>>,
 }
 
 impl LockOptions {
@@ -45,6 +49,7 @@ impl LockOptions {
             holder: None,
             on_wait: None,
             class: "default",
+            write_mark: None,
         }
     }
 

@@ -15,7 +15,7 @@ use crate::types::{Error, FencingToken, Holder, LockName, Result};
 ///
 /// Its text and JSON form is one ASCII word, such as `ls1.x.42.sqlite:6f0c….invoice%2F42.9d…`: the format
 /// version, the [token](FencingToken), the name and the holder. It is not a secret and does not authenticate
-/// the sender.
+/// the sender. During a [move](crate::Connect::move_from), a `+` and the new store's token follow the token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Sequencer {
@@ -53,7 +53,8 @@ impl Sequencer {
 impl fmt::Display for Sequencer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = utf8_percent_encode(self.name.as_str(), BETWEEN_DOTS);
-        write!(f, "{KIND}.{}.{name}.{}", self.token, self.holder)
+        let in_new_store = self.token.in_new_store().map(|token| format!("+{token}")).unwrap_or_default();
+        write!(f, "{KIND}.{}{in_new_store}.{name}.{}", self.token, self.holder)
     }
 }
 
@@ -74,7 +75,11 @@ fn parse(text: &str) -> Option<Sequencer> {
     let (rest, holder) = rest.rsplit_once('.')?;
     let (token, name) = rest.rsplit_once('.')?;
     let name = percent_decode_str(name).decode_utf8().ok()?;
-    Some(Sequencer { name: LockName::new(name).ok()?, token: token.parse().ok()?, holder: holder.parse().ok()? })
+    let token = match token.split_once('+') {
+        Some((old, new)) => old.parse::<FencingToken>().ok()?.with_new_store(&new.parse().ok()?),
+        None => token.parse().ok()?,
+    };
+    Some(Sequencer { name: LockName::new(name).ok()?, token, holder: holder.parse().ok()? })
 }
 
 impl TryFrom<String> for Sequencer {

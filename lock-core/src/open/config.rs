@@ -1,6 +1,7 @@
 //! [`Config`]: named profiles of stores, for a program's own configuration file.
 
 mod environment;
+mod nested;
 mod same_server;
 mod write;
 
@@ -51,6 +52,7 @@ use crate::types::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result
 /// An environment variable such as `LEASEHOLD_LOCKS_LEDGER_URL` overrides the store of the profile `ledger`.
 /// The profile name is uppercased, and characters other than letters and digits become `_`. The profile's
 /// `password-file` then applies only if the server is the same; `LEASEHOLD_LOCKS_LEDGER_PASSWORD_FILE` names another.
+/// `LEASEHOLD_LOCKS_LEDGER_MOVE_FROM` overrides `move-from`.
 ///
 /// An unknown key in a profile is a deserialization error. `Debug` hides passwords, but a deserialization
 /// error may quote the offending line. `Serialize` writes `***` for passwords and tokens; to include them,
@@ -80,6 +82,14 @@ pub struct Profile {
     pub url_env: Option<String>,
     /// The store's URL, in parts.
     pub store: Option<StoreParts>,
+    /// The members of a [`Quorum`](crate::Quorum), which is then the store. Each is a URL, or a table with the keys that
+    /// name a store. They share [`password_file`](Profile::password_file) unless they have their own. To set the
+    /// quorum's parameters, add a [`url`](Profile::url) such as `quorum:?longest_ttl=5m`.
+    #[serde(deserialize_with = "nested::members")]
+    pub members: Vec<Profile>,
+    /// The store to [move from](Connect::move_from): a URL, or a table with the keys that name a store.
+    #[serde(deserialize_with = "nested::old_store", alias = "move_from")]
+    pub move_from: Option<Box<Profile>>,
     /// A file that contains the password, such as a mounted secret, used if the URL has none. It is read
     /// when the store is opened, and a trailing newline is ignored.
     #[serde(alias = "password_file")]
@@ -202,7 +212,12 @@ impl Config {
             return Err(Error::invalid_config(format!("unknown lock profile {name:?}{known}")));
         };
         let password_file = environment::password_file_of(name);
-        let found = &Profile { password_file: password_file.clone().or(found.password_file.clone()), ..found.clone() };
+        let move_from = environment::old_store_of(name)?.map(|url| Box::new(Profile::at(url)));
+        let found = &Profile {
+            password_file: password_file.clone().or(found.password_file.clone()),
+            move_from: move_from.or(found.move_from.clone()),
+            ..found.clone()
+        };
         Ok(match environment::override_of(name)? {
             Some(url) => found.with_store(name, url, password_file.is_some()),
             None => {
@@ -231,6 +246,9 @@ impl Profile {
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the URL is missing, duplicated or invalid, or
     /// if a variable or file that it needs is missing.
     pub fn store_url(&self) -> Result<StoreUrl> {
+        if !self.members.is_empty() {
+            return self.quorum_url();
+        }
         let url = self.configured_url()?;
         match &self.password_file {
             Some(file) if url.password().is_none() => {
@@ -251,11 +269,11 @@ impl Profile {
 
     /// This profile with another store. `password_is_for_it` says that the password file came with that store.
     fn with_store(&self, name: &str, url: String, password_is_for_it: bool) -> Profile {
-        let mut profile = Profile { url: None, url_env: None, store: None, ..self.clone() };
+        let mut profile = Profile { url: None, url_env: None, store: None, members: Vec::new(), ..self.clone() };
         // An invalid URL is reported when it is used.
         if let (Some(file), Ok(new)) = (&self.password_file, url.parse::<StoreUrl>()) {
             let is_local = ["sqlite", "memory"].contains(&new.scheme());
-            let had_no_store = self.url.is_none() && self.url_env.is_none() && self.store.is_none();
+            let had_no_store = self.names_no_store() && self.members.is_empty();
             let is_same = || self.configured_url().is_ok_and(|old| is_same_server(&old, &new));
             if is_local || !(password_is_for_it || had_no_store || is_same()) {
                 profile.password_file = None;
@@ -270,6 +288,10 @@ impl Profile {
             }
         }
         Profile { url: Some(url), ..profile }
+    }
+
+    fn names_no_store(&self) -> bool {
+        self.url.is_none() && self.url_env.is_none() && self.store.is_none()
     }
 
     /// The store URL without the password file.
@@ -307,6 +329,10 @@ impl Profile {
         LockOptions::check_ttl(ttl)?;
         LockOptions::check_margin(self.margin.unwrap_or_default(), ttl)?;
         let mut connect = Connect::new(registry.clone(), Ok(self.store_url()?));
+        if let Some(old) = &self.move_from {
+            let url = old.store_url().map_err(|error| Error::invalid_config(format!("move-from: {error}")))?;
+            connect = connect.move_from_url(url);
+        }
         if self.purpose == Purpose::Correctness {
             connect = connect.require(Guarantees::FOR_CORRECTNESS);
         }
@@ -464,6 +490,8 @@ impl fmt::Debug for Profile {
             .field("url", &self.url.as_ref().map(|url| url.parse::<StoreUrl>()))
             .field("url_env", &self.url_env.as_deref().map(redact_value))
             .field("store", &self.store)
+            .field("members", &self.members)
+            .field("move_from", &self.move_from)
             .field("password_file", &self.password_file)
             .field("purpose", &self.purpose)
             .field("ttl", &self.ttl)

@@ -11,9 +11,11 @@ use super::credentials::CredentialsProvider;
 use super::login::timeout_except_login;
 use super::registry::Registry;
 use super::url::StoreUrl;
+use crate::contract::LockStore;
 use crate::engine::check_call_timeout;
 use crate::locks::settings::{Alternatives, Settings, settings_methods};
 use crate::locks::{FencedGuard, Guard, LockGuard, Locks, settings};
+use crate::moving::Moving;
 use crate::runtime;
 use crate::types::{Effect, Error, ErrorKind, Guarantees, Result};
 
@@ -43,6 +45,7 @@ use crate::types::{Effect, Error, ErrorKind, Guarantees, Result};
 pub struct Connect<G: Guard = LockGuard> {
     registry: Registry,
     url: Result<StoreUrl>,
+    old_url: Option<Result<StoreUrl>>,
     settings: Settings,
     least: Vec<Guarantees>,
     existing: bool,
@@ -51,14 +54,15 @@ pub struct Connect<G: Guard = LockGuard> {
 
 impl Connect {
     pub(crate) fn new(registry: Registry, url: Result<StoreUrl>) -> Connect {
-        Connect { registry, url, settings: Settings::default(), least: Vec::new(), existing: false, guard: PhantomData }
+        let (settings, least) = (Settings::default(), Vec::new());
+        Connect { registry, url, old_url: None, settings, least, existing: false, guard: PhantomData }
     }
 
     /// Makes the guards carry fencing tokens, and rejects a store that cannot keep them in order. Use it
     /// when two concurrent holders would be a bug.
     pub fn for_correctness(self) -> Connect<FencedGuard> {
-        let Connect { registry, url, settings, least, existing, .. } = self;
-        Connect { registry, url, settings, least, existing, guard: PhantomData }
+        let Connect { registry, url, old_url, settings, least, existing, .. } = self;
+        Connect { registry, url, old_url, settings, least, existing, guard: PhantomData }
     }
 }
 
@@ -83,28 +87,68 @@ impl<G: Guard> Connect<G> {
         self
     }
 
+    /// Also holds every lock in the store at `old_url`, so that a running fleet can change its store. Deploy the old
+    /// URL alone, then the new URL with this option, then the new URL alone, and finish each deployment before the next.
+    ///
+    /// The old store is acquired first. A lease is valid while it is valid in both, and the guarantees are those that
+    /// both have. Tokens are the old store's, and [carry the new store's](crate::FencingToken::in_new_store).
+    /// Connecting and closing copy the run records and minimum holds that only one store has, unless the connection is
+    /// to [`existing`](Connect::existing) stores. `docs/guides/changing-stores.md` has the whole procedure.
+    ///
+    /// Connecting fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if both stores have the same realm.
+    pub fn move_from(mut self, old_url: impl AsRef<str>) -> Self {
+        self.old_url = Some(old_url.as_ref().parse());
+        self
+    }
+
+    /// Like [`move_from`](Connect::move_from), for a URL that is already parsed or has a
+    /// [credentials provider](StoreUrl::with_credentials).
+    pub fn move_from_url(mut self, old_url: StoreUrl) -> Self {
+        self.old_url = Some(Ok(old_url));
+        self
+    }
+
     settings_methods!();
 
-    async fn connect(self) -> Result<Locks<G>> {
-        let Connect { registry, url, mut settings, least, existing, .. } = self;
+    async fn connect(mut self) -> Result<Locks<G>> {
         runtime::background()?;
-        let url = url?;
-        let limit = *settings.call_timeout.get_or_insert_with(|| default_call_timeout(&url));
+        let (url, old_url) = (self.url.clone()?, self.old_url.clone().transpose()?);
+        let needed = default_call_timeout(&url).max(old_url.as_ref().map(default_call_timeout).unwrap_or_default());
+        let limit = *self.settings.call_timeout.get_or_insert(needed);
         check_call_timeout(limit)?;
-        let opening = async {
-            match existing {
-                true => registry.open_existing(&url, &settings.clock).await,
-                false => registry.open(&url, &settings.clock).await,
+        let mut store = self.open(&url, limit).await?;
+        if let Some(old_url) = old_url {
+            let old = self.open(&old_url, limit).await?;
+            if old.realm() == store.realm() {
+                return Err(Error::invalid_config(format!(
+                    "cannot move from {old_url} to {url} because both have the realm {}; remove move-from if they are \
+                     one store, or run `leasehold realm --new` on the new one if it is a copy",
+                    old.realm()
+                )));
             }
-        };
-        let late = || Err(Error::no_answer(&url, limit, Effect::None));
-        let store = timeout_except_login(limit, opening).await.unwrap_or_else(late);
-        let store = store.map_err(|error| ask_for_kind(error, url.scheme()))?;
-        for least in std::iter::once(&G::LEAST).chain(&least) {
-            registry.require(url.scheme(), &*store, least)?;
+            let moving = Moving::new(old, store, self.settings.clock.clone(), limit, !self.existing);
+            moving.carry_over().await?;
+            store = Arc::new(moving);
         }
+        let Connect { registry, mut settings, .. } = self;
         settings.alternatives = Some(Alternatives(Arc::new(move |least| registry.able(least))));
         Ok(Locks::of(store, settings))
+    }
+
+    async fn open(&self, url: &StoreUrl, limit: Duration) -> Result<Arc<dyn LockStore>> {
+        let opening = async {
+            match self.existing {
+                true => self.registry.open_existing(url, &self.settings.clock).await,
+                false => self.registry.open(url, &self.settings.clock).await,
+            }
+        };
+        let late = || Err(Error::no_answer(url, limit, Effect::None));
+        let store = timeout_except_login(limit, opening).await.unwrap_or_else(late);
+        let store = store.map_err(|error| ask_for_kind(error, url.scheme()))?;
+        for least in std::iter::once(&G::LEAST).chain(&self.least) {
+            self.registry.require(url.scheme(), &*store, least)?;
+        }
+        Ok(store)
     }
 }
 
@@ -129,7 +173,7 @@ fn ask_for_kind(error: Error, scheme: &str) -> Error {
             Error::refused(ErrorKind::TimedOut, text)
         }
         // The URLs of these stores have no host and port.
-        ErrorKind::TimedOut if !["az", "kubernetes", "s3", "sqlite"].contains(&scheme) => {
+        ErrorKind::TimedOut if !["az", "kubernetes", "quorum", "s3", "sqlite"].contains(&scheme) => {
             let text = format!("{error}; check that a {scheme}: server is listening at this host and port");
             Error::refused(ErrorKind::TimedOut, text)
         }

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 
 use super::url::{StoreUrl, most_similar};
 use crate::contract::{LockStore, refusal};
+use crate::quorum::{Member, Quorum};
 use crate::types::{Clock, Error, Guarantees, Result};
 
 /// Opens stores for a set of URL schemes. Each store crate provides one.
@@ -143,8 +144,7 @@ impl Registry {
     /// As [`Driver::open`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an unknown scheme, with a
     /// message that lists the known ones.
     pub async fn open(&self, url: &StoreUrl, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        let (driver, url) = self.driver(url)?;
-        driver.open(&url, self, clock).await
+        self.open_any(url, clock, false).await
     }
 
     /// Like [`open`](Registry::open), but fails if the store does not exist instead of creating it.
@@ -153,8 +153,49 @@ impl Registry {
     ///
     /// As [`Driver::open_existing`].
     pub async fn open_existing(&self, url: &StoreUrl, clock: &Clock) -> Result<Arc<dyn LockStore>> {
+        self.open_any(url, clock, true).await
+    }
+
+    async fn open_any(&self, url: &StoreUrl, clock: &Clock, existing: bool) -> Result<Arc<dyn LockStore>> {
+        if url.members().is_empty() {
+            return self.open_one(url, clock, existing).await;
+        }
+        url.only_keys(&Quorum::PARAMETERS)?;
+        if url.members().len() < Quorum::MIN_MEMBERS {
+            let (count, least) = (url.members().len(), Quorum::MIN_MEMBERS);
+            let text = format!("`members` lists {count}, but a quorum needs at least {least} to survive a failure");
+            return Err(Error::invalid_config(text));
+        }
+        // A mistyped scheme must not count as a member that is down.
+        url.members().iter().try_for_each(|member| self.driver(member).map(drop))?;
+        self.open_quorum(url, url.members().to_vec(), clock, existing).await
+    }
+
+    async fn open_one(&self, url: &StoreUrl, clock: &Clock, existing: bool) -> Result<Arc<dyn LockStore>> {
         let (driver, url) = self.driver(url)?;
-        driver.open_existing(&url, self, clock).await
+        if existing { driver.open_existing(&url, self, clock).await } else { driver.open(&url, self, clock).await }
+    }
+
+    /// Opens the quorum of these members, with the parameters of `url`.
+    pub(crate) async fn open_quorum(
+        &self,
+        url: &StoreUrl,
+        members: Vec<StoreUrl>,
+        clock: &Clock,
+        existing: bool,
+    ) -> Result<Arc<dyn LockStore>> {
+        let [longest_ttl, member_timeout] = Quorum::PARAMETERS.map(|key| url.duration(key));
+        let (longest_ttl, member_timeout) = (longest_ttl?, member_timeout?);
+        let mut openers = Vec::new();
+        for member in members {
+            let (all, clock) = (self.clone(), clock.clone());
+            openers.push(Member::opened_by(member.to_string(), move || {
+                let (all, member, clock) = (all.clone(), member.clone(), clock.clone());
+                async move { all.open_one(&member, &clock, existing).await }
+            }));
+        }
+        let quorum = longest_ttl.into_iter().fold(Quorum::open(openers).await?, Quorum::longest_ttl);
+        Ok(Arc::new(member_timeout.into_iter().fold(quorum, Quorum::member_timeout)))
     }
 
     /// Returns the statements that initialize the store at this URL, or `None` if it needs none.
@@ -164,8 +205,12 @@ impl Registry {
     /// As [`Driver::init_script`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if no store has this
     /// scheme.
     pub fn init_script(&self, url: &StoreUrl) -> Result<Option<String>> {
-        let (driver, url) = self.driver(url)?;
-        driver.init_script(&url)
+        let mut scripts = Vec::new();
+        for url in servers(url) {
+            let (driver, url) = self.driver(url)?;
+            scripts.extend(driver.init_script(&url)?.filter(|script| !scripts.contains(script)));
+        }
+        Ok((!scripts.is_empty()).then(|| scripts.join("\n")))
     }
 
     /// Initialises the store at this URL. It is idempotent. Returns false if the store needs no
@@ -180,11 +225,15 @@ impl Registry {
     ///
     /// Depends on the store. A statement that was started may or may not take effect.
     pub async fn init(&self, url: &StoreUrl) -> Result<bool> {
-        let (driver, url) = self.driver(url)?;
-        if driver.init_script(&url)?.is_none() {
-            return Ok(false);
+        let mut was_needed = false;
+        for url in servers(url) {
+            let (driver, url) = self.driver(url)?;
+            if driver.init_script(&url)?.is_some() {
+                driver.init(&url).await?;
+                was_needed = true;
+            }
         }
-        driver.init(&url).await.map(|()| true)
+        Ok(was_needed)
     }
 
     /// Deletes the records of names that have been unused for `idle` (by default, the time set in the URL),
@@ -199,8 +248,14 @@ impl Registry {
     ///
     /// Records that were already deleted stay deleted.
     pub async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
-        let (driver, url) = self.driver(url)?;
-        driver.prune(&url, idle).await
+        let mut total = None;
+        for url in servers(url) {
+            let (driver, url) = self.driver(url)?;
+            if let Some(pruned) = driver.prune(&url, idle).await? {
+                *total.get_or_insert(0) += pruned;
+            }
+        }
+        Ok(total)
     }
 
     /// The driver for this URL, and the URL with one of that driver's schemes.
@@ -214,6 +269,9 @@ impl Registry {
         let text = match self.missing.iter().find(|missing| missing.schemes.contains(&scheme)) {
             Some(missing) => {
                 format!("the {scheme}: store is not compiled in; enable the feature `{}`", missing.feature)
+            }
+            None if scheme == StoreUrl::QUORUM => {
+                "a quorum needs `members` in its profile, and cannot be one".to_owned()
             }
             None => {
                 if let Some(text) = url.as_host_and_port() {
@@ -259,6 +317,11 @@ impl Registry {
             .collect();
         if able.is_empty() { "none in this build".to_owned() } else { able.join(", ") }
     }
+}
+
+/// The members of a listed quorum, or else the store itself.
+fn servers(url: &StoreUrl) -> &[StoreUrl] {
+    if url.members().is_empty() { std::slice::from_ref(url) } else { url.members() }
 }
 
 /// Checks that a provider of credentials would be asked, and that there is no password beside it.

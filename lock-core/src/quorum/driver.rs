@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use super::Quorum;
 use super::promises::OFFERS;
-use super::{Member, Quorum};
 use crate::contract::LockStore;
 use crate::open::{Driver, Registry, StoreKind, StoreUrl};
 use crate::types::{Clock, ClockKind, Error, Expiry, Fault, Faults, Guarantees, Result, WaitStyle};
@@ -20,10 +20,6 @@ pub struct QuorumDriver {
     kind: StoreKind,
     member: &'static str,
 }
-
-/// Fewest hosts. A quorum of fewer tolerates no failure, and is worse than one store.
-const FEWEST: usize = 3;
-const KEYS: [&str; 2] = ["longest_ttl", "member_timeout"];
 
 impl QuorumDriver {
     /// Creates a driver of this kind whose members use the given scheme.
@@ -59,8 +55,8 @@ impl QuorumDriver {
 
     fn members(&self, url: &StoreUrl) -> Result<Vec<StoreUrl>> {
         let refused = |why: String| Err(Error::invalid_config(format!("{url} is invalid: {why}")));
-        if url.hosts().len() < FEWEST {
-            return refused(format!("a quorum needs at least {FEWEST} hosts to survive a failure"));
+        if url.hosts().len() < Quorum::MIN_MEMBERS {
+            return refused(format!("a quorum needs at least {} hosts to survive a failure", Quorum::MIN_MEMBERS));
         }
         for (at, host) in url.hosts().iter().enumerate() {
             if url.hosts()[..at].contains(host) {
@@ -68,7 +64,7 @@ impl QuorumDriver {
                 return refused(format!("the host {}{port} is given twice", host.0));
             }
         }
-        Ok((0..url.hosts().len()).map(|at| url.for_member(self.member, at, &KEYS)).collect())
+        Ok((0..url.hosts().len()).map(|at| url.for_member(self.member, at, &Quorum::PARAMETERS)).collect())
     }
 }
 
@@ -84,21 +80,6 @@ impl Driver for QuorumDriver {
     }
 
     async fn open(&self, url: &StoreUrl, all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        let (longest_ttl, member_timeout) = (url.duration(KEYS[0])?, url.duration(KEYS[1])?);
-        let members = self.members(url)?.into_iter().map(|member| {
-            let (name, all, clock) = (member.to_string(), all.clone(), clock.clone());
-            Member::opened_by(name, move || {
-                let (all, member, clock) = (all.clone(), member.clone(), clock.clone());
-                async move { all.open(&member, &clock).await }
-            })
-        });
-        let mut quorum = Quorum::open(members).await?;
-        if let Some(ttl) = longest_ttl {
-            quorum = quorum.longest_ttl(ttl);
-        }
-        if let Some(limit) = member_timeout {
-            quorum = quorum.member_timeout(limit);
-        }
-        Ok(Arc::new(quorum))
+        all.open_quorum(url, self.members(url)?, clock, false).await
     }
 }

@@ -90,6 +90,11 @@ impl Quorum {
     /// cannot vote.
     pub const DEFAULT_LONGEST_TTL: Duration = Duration::from_secs(60);
 
+    /// The fewest members in a URL or profile. A smaller quorum tolerates no failure, and is worse than one store.
+    pub(crate) const MIN_MEMBERS: usize = 3;
+    /// The URL parameters that belong to the quorum and not to its members.
+    pub(crate) const PARAMETERS: [&'static str; 2] = ["longest_ttl", "member_timeout"];
+
     /// Opens the quorum, forming it first if necessary. A majority of the members must be up, and the others
     /// join later. If any member cannot store the membership record, all must be up.
     ///

@@ -92,6 +92,8 @@ pub struct FencingToken {
     number: u64,
     #[serde(default, skip_serializing_if = "is_false")]
     shared: bool,
+    #[serde(skip)]
+    in_new_store: Option<Arc<(Realm, u64)>>,
 }
 
 fn is_false(shared: &bool) -> bool {
@@ -101,7 +103,7 @@ fn is_false(shared: &bool) -> bool {
 impl FencingToken {
     /// Creates the token of an exclusive lease.
     pub fn new(realm: Realm, number: u64) -> FencingToken {
-        FencingToken { realm, number, shared: false }
+        FencingToken { realm, number, shared: false, in_new_store: None }
     }
 
     /// Marks the token as belonging to a lease in this mode.
@@ -125,6 +127,29 @@ impl FencingToken {
     /// The number, comparable within one realm only.
     pub fn number(&self) -> u64 {
         self.number
+    }
+
+    /// Returns the same lease's token in the new store, during a [move](crate::Connect::move_from). This token is
+    /// then the old store's.
+    ///
+    /// A [`Fence`](crate::Fence) checks both, and a [`Sequencer`](crate::Sequencer) carries both. This token's text,
+    /// serialized form and comparisons ignore the second one.
+    pub fn in_new_store(&self) -> Option<FencingToken> {
+        let (realm, number) = self.in_new_store.as_deref()?;
+        Some(FencingToken { shared: self.shared, ..FencingToken::new(realm.clone(), *number) })
+    }
+
+    pub(crate) fn with_new_store(self, token: &FencingToken) -> FencingToken {
+        FencingToken { in_new_store: Some(Arc::new((token.realm.clone(), token.number))), ..self }
+    }
+
+    /// The lease's token in each of its stores.
+    pub(crate) fn in_each_store(&self) -> impl Iterator<Item = FencingToken> + use<> {
+        [FencingToken { in_new_store: None, ..self.clone() }].into_iter().chain(self.in_new_store())
+    }
+
+    pub(crate) fn in_realm(&self, realm: &Realm) -> Option<FencingToken> {
+        self.in_each_store().find(|token| token.realm == *realm)
     }
 }
 

@@ -20,7 +20,21 @@ pub(super) fn override_of(profile: &str) -> Result<Option<String>> {
     }
 }
 
-/// The name of that variable.
+/// The store that the environment names for a profile to move from, if it does. An empty value may be a missing secret,
+/// and ignoring it would not exclude the processes on the old store.
+pub(super) fn old_store_of(profile: &str) -> Result<Option<String>> {
+    let variable = variable(profile, "MOVE_FROM");
+    match env::var(&variable) {
+        Ok(url) if url.trim().is_empty() => {
+            Err(Error::invalid_config(format!("{variable} is empty; give it a value, or unset it")))
+        }
+        Ok(url) => Ok(Some(url)),
+        Err(VarError::NotPresent) => Ok(None),
+        Err(VarError::NotUnicode(_)) => Err(no_text(&variable)),
+    }
+}
+
+/// The name of the variable that overrides the store.
 fn override_variable(profile: &str) -> String {
     variable(profile, "URL")
 }

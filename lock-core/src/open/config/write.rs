@@ -40,6 +40,8 @@ impl Profile {
         let mut profile = self.clone();
         profile.url = self.url.as_deref().map(url);
         profile.url_env = self.url_env.as_deref().map(redact_value);
+        profile.members = self.members.iter().map(Profile::redacted).collect();
+        profile.move_from = self.move_from.as_ref().map(|old| Box::new(old.redacted()));
         if let Some(store) = &mut profile.store {
             store.password = store.password.as_ref().map(|_| HIDDEN.to_owned());
             for (key, value) in &mut store.keys {
@@ -49,12 +51,14 @@ impl Profile {
         profile
     }
 
-    fn written(&self) -> Value {
+    pub(super) fn written(&self) -> Value {
         // No `..`, so that a new field cannot be forgotten.
         let Profile {
             url,
             url_env,
             store,
+            members,
+            move_from,
             password_file,
             purpose,
             ttl,
@@ -74,6 +78,8 @@ impl Profile {
             "url": url,
             "url-env": url_env,
             "store": store,
+            "members": (!members.is_empty()).then(|| members.iter().map(Profile::written).collect::<Vec<_>>()),
+            "move-from": move_from.as_deref().map(Profile::written),
             "password-file": password_file.as_ref().map(|file| file.to_string_lossy()),
             "purpose": purpose,
             "ttl": ttl,

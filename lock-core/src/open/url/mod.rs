@@ -45,6 +45,8 @@ pub struct StoreUrl {
     path: String,
     keys: BTreeMap<String, String>,
     credentials: Option<CredentialsProvider>,
+    /// The stores of a quorum that a profile lists. No text parses to them.
+    members: Vec<StoreUrl>,
 }
 
 /// Spellings of other programs, each with the key that means the same here.
@@ -71,6 +73,9 @@ const SCHEME_ALIASES: [(&str, &str); 10] = [
 ];
 
 impl StoreUrl {
+    /// The scheme of a quorum whose members a profile lists.
+    pub(crate) const QUORUM: &'static str = "quorum";
+
     /// Creates an empty URL with this scheme. Complete it with the `with_…` methods.
     pub fn new(scheme: impl Into<String>) -> StoreUrl {
         StoreUrl {
@@ -81,6 +86,7 @@ impl StoreUrl {
             path: String::new(),
             keys: BTreeMap::new(),
             credentials: None,
+            members: Vec::new(),
         }
     }
 
@@ -95,6 +101,7 @@ impl StoreUrl {
     /// Sets a credentials provider to use instead of a password. It is not part of the URL's text.
     #[must_use]
     pub fn with_credentials(mut self, provider: CredentialsProvider) -> StoreUrl {
+        self.members = self.members.into_iter().map(|member| member.with_credentials(provider.clone())).collect();
         self.credentials = Some(provider);
         self
     }
@@ -200,6 +207,14 @@ impl StoreUrl {
         Err(Error::invalid_config(format!("unknown parameter {key:?} in a {scheme}: URL; {hint}{keys}")))
     }
 
+    pub(crate) fn with_members(self, members: Vec<StoreUrl>) -> StoreUrl {
+        StoreUrl { members, ..self }
+    }
+
+    pub(crate) fn members(&self) -> &[StoreUrl] {
+        &self.members
+    }
+
     /// The URL of the member at the `at`-th host of a store over stores: of this scheme, without
     /// these keys.
     pub(crate) fn for_member(&self, scheme: &str, at: usize, without: &[&str]) -> StoreUrl {
@@ -223,6 +238,9 @@ pub(crate) fn most_similar<'a>(word: &str, known: impl Iterator<Item = &'a str>)
 impl fmt::Display for StoreUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:", self.scheme)?;
+        if !self.members.is_empty() {
+            write!(f, " ( {} )", self.members.iter().map(ToString::to_string).collect::<Vec<_>>().join(" | "))?;
+        }
         if !self.hosts.is_empty() || self.user.is_some() {
             f.write_str("//")?;
             if let Some(user) = &self.user {

@@ -20,7 +20,8 @@ fn is_ipv6(host: &str) -> bool {
 
 impl StoreUrl {
     /// Returns the full URL including secrets, for passing to another process. Do not log it. It parses back
-    /// to an equal URL, except for any [credentials provider](StoreUrl::with_credentials).
+    /// to an equal URL, except for any [credentials provider](StoreUrl::with_credentials) and the
+    /// [members](crate::Profile::members) of a quorum.
     pub fn reveal(&self) -> String {
         let encoded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
         let mut text = format!("{}:", self.scheme);

@@ -1,0 +1,122 @@
+//! Telling the next holder that the previous one ended without a release.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use super::format::Contents;
+use super::log::RunLog;
+use super::mark::Mark;
+use super::record;
+use crate::contract::StoreCall;
+use crate::locks::options::HasOptions as _;
+use crate::locks::{Guard, HeldLease, Lock, Locks, Marked};
+use crate::observe::Verb;
+use crate::types::{HeldBy, LockName, Result, Space};
+
+/// How long one attempt to release retries the removal of the mark.
+const REMOVAL_PATIENCE: Duration = Duration::from_secs(1);
+
+impl<G: Guard> Lock<G> {
+    /// Makes the guard [report](crate::LockGuard::abandoned_by) a previous holder that ended without a release, so
+    /// that the work can repair half-changed data first.
+    ///
+    /// The acquire stores a mark before it returns, and a release or drop of the guard removes it. The mark stays if the
+    /// process dies or the lease is lost. After [`waive_hold`](crate::LockGuard::waive_hold), which says that the work
+    /// failed, the next holder gets the same report as this one. Only locks with this option write or read marks.
+    ///
+    /// It costs a read and a write at the acquire and at the release. The store must keep
+    /// [run records](crate::Guarantees::run_records), and the guard cannot be detached.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// let guard = locks.lock("ledger").detect_abandonment().acquire().await?;
+    /// if let Some(holder) = guard.abandoned_by() {
+    ///     eprintln!("{holder} did not finish; checking the ledger");
+    /// }
+    /// # guard.release().await }
+    /// ```
+    #[must_use]
+    pub fn detect_abandonment(mut self) -> Self {
+        self.options_mut().write_mark = Some(|lease| Box::pin(write_mark(lease)));
+        self
+    }
+}
+
+async fn write_mark(mut lease: HeldLease) -> Result<HeldLease> {
+    let log = RunLog { engine: lease.engine().clone(), name: lease.claim().name().clone() };
+    let (holder, info, token) = (lease.claim().holder(), lease.claim().info().clone(), lease.token().cloned());
+    // The first read finds the previous mark. Later ones may find this holder's, after a lost reply.
+    let previous = Arc::new(OnceLock::<Option<Mark>>::new());
+    let remove = {
+        let (log, previous) = (log.clone(), previous.clone());
+        move |restores_previous: bool| -> StoreCall<()> {
+            let (log, restored) = (log.clone(), previous.get().cloned().flatten().filter(|_| restores_previous));
+            let change = move |contents: &mut Contents| {
+                if contents.mark.as_ref().is_some_and(|mark| mark.holder == holder) {
+                    contents.mark.clone_from(&restored);
+                }
+            };
+            Box::pin(async move { log.update_contents(None, REMOVAL_PATIENCE, change).await })
+        }
+    };
+    // Set before the write, so that dropping this future undoes it.
+    lease.marked = Some(Box::new(Marked::new(remove)));
+    let now_ms = record::unix_millis(log.engine.clock.wall_time());
+    // Each attempt changes the text, so only a confirmed write ends the retries.
+    let change = |contents: &mut Contents| {
+        previous.get_or_init(|| contents.mark.clone());
+        let written_ms = contents.mark.as_ref().map_or(0, |mark| mark.written_ms.wrapping_add(1)).max(now_ms);
+        contents.mark = Some(Mark { holder, info: info.clone(), token: token.clone(), written_ms });
+    };
+    log.update_contents(Some(lease.validity()), lease.validity().ttl(), change).await?;
+    lease.validity().require()?;
+    if let Some(marked) = &mut lease.marked {
+        marked.abandoned_by = previous.get().cloned().flatten().map(Mark::held_by);
+    }
+    Ok(lease)
+}
+
+impl<G: Guard> Locks<G> {
+    /// Returns the holder that [abandoned](Lock::detect_abandonment) this lock, if no later one has taken over.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect).
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn abandoned_by(&self, name: impl AsRef<str>) -> Result<Option<HeldBy>> {
+        Ok(abandoned_mark(&self.run_log(LockName::new(name)?)).await?.map(Mark::held_by))
+    }
+
+    /// Removes the mark of a holder that [abandoned](Lock::detect_abandonment) this lock, so that the next one is not
+    /// told. Returns false if there was none. The mark of a live holder stays.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the mark may or may not have been removed.
+    pub async fn clear_abandoned(&self, name: impl AsRef<str>) -> Result<bool> {
+        let log = self.run_log(LockName::new(name)?);
+        let Some(seen) = abandoned_mark(&log).await? else { return Ok(false) };
+        let change = |contents: &mut Contents| drop(contents.mark.take_if(|mark| *mark == seen));
+        log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;
+        Ok(true)
+    }
+}
+
+async fn abandoned_mark(log: &RunLog) -> Result<Option<Mark>> {
+    if log.engine.store.run_store().is_none() {
+        return Ok(None);
+    }
+    let Some(mark) = log.read_contents().await?.mark else { return Ok(None) };
+    let holders = log.engine.bounded(Verb::Inspect, log.engine.store.inspect(&log.name, Space::Locks)).await?;
+    // Its holder may have released the lock since the first read.
+    Ok(log.read_contents().await?.mark.filter(|now| *now == mark && !mark.is_among(&holders)))
+}

@@ -1,0 +1,160 @@
+//! The holders of two stores: showing them, their published values, and evicting them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::{select, try_join};
+
+use super::Moving;
+use super::parts::{NEW, OLD};
+use crate::contract::{BreakMode, Claim, Eviction, LockStore, Publisher};
+use crate::kit::has_news;
+use crate::types::{Effect, Error, ErrorKind, FencingToken, HeldBy, LockName, Result, Space};
+
+impl Moving {
+    pub(super) async fn holders(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        let [old, new] = self.both(|store| store.inspect(name, space)).await?;
+        self.without_waiters(name, space, old, new).await
+    }
+
+    /// Merges the holders, except for those that have the old store and still wait for the new one.
+    async fn without_waiters(
+        &self,
+        name: &LockName,
+        space: Space,
+        mut old: Vec<HeldBy>,
+        new: Vec<HeldBy>,
+    ) -> Result<Vec<HeldBy>> {
+        if !new.is_empty() && old.iter().any(|by| find(&new, by).is_none()) {
+            // This user may not be allowed to read the queue.
+            let waiters = self.stores[NEW].waiters(name, space).await.unwrap_or_default();
+            old.retain(|by| find(&waiters, by).is_none());
+        }
+        Ok(self.merge(old, new))
+    }
+
+    /// Those of only the new store come first, because the others may be waiting for them.
+    fn merge(&self, old: Vec<HeldBy>, new: Vec<HeldBy>) -> Vec<HeldBy> {
+        let mut all: Vec<_> = new.iter().filter(|by| find(&old, by).is_none()).cloned().collect();
+        all.extend(old.into_iter().map(|by| match find(&new, &by) {
+            Some(in_new) => joined(by, in_new),
+            None => by,
+        }));
+        if self.guarantees.tokens_survive.is_none() {
+            all.iter_mut().for_each(|by| by.token = None);
+        }
+        all
+    }
+
+    pub(super) async fn list_both(
+        &self,
+        space: Space,
+        after: Option<&LockName>,
+        limit: usize,
+    ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+        let names = self.list_sides(space, after, limit).await?;
+        Ok(names.into_iter().map(|(name, [old, new])| (name, self.merge(old, new))).collect())
+    }
+
+    /// Returns the next names that either store holds, with the holders in each.
+    pub(super) async fn list_sides(
+        &self,
+        space: Space,
+        after: Option<&LockName>,
+        limit: usize,
+    ) -> Result<Vec<(LockName, [Vec<HeldBy>; 2])>> {
+        let pages = self.both(|store| self.scan(store, store.list(space, after, limit))).await?;
+        let mut names = BTreeMap::<_, [Vec<HeldBy>; 2]>::new();
+        for (side, page) in pages.into_iter().enumerate() {
+            page.into_iter().for_each(|(name, holders)| names.entry(name).or_default()[side] = holders);
+        }
+        Ok(names.into_iter().take(limit).collect())
+    }
+
+    /// Applies the call timeout to a listing, unless its store limits each request.
+    pub(super) async fn scan<T>(&self, store: &dyn LockStore, call: impl Future<Output = Result<T>>) -> Result<T> {
+        let limit = if store.bounds_scans() { Duration::MAX } else { self.call_timeout };
+        tokio::time::timeout(limit, call).await.map_err(|_| Error::no_answer("listing", limit, Effect::None))?
+    }
+
+    pub(super) async fn evict(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
+        let new = self.evict_from(NEW, name, seen, how).await?;
+        Ok(match (self.evict_from(OLD, name, seen, how).await?, new) {
+            (Some(old), Some(new)) => Some(Eviction::new(
+                joined(old.evicted, &new.evicted),
+                paired(old.token, new.token.as_ref()),
+                old.free_in.max(new.free_in),
+            )),
+            (old, new) => old.or(new),
+        })
+    }
+
+    async fn evict_from(
+        &self,
+        side: usize,
+        name: &LockName,
+        seen: &HeldBy,
+        how: BreakMode,
+    ) -> Result<Option<Eviction>> {
+        let store = &self.stores[side];
+        if seen.waiting {
+            return store.break_lock(name, seen, how).await;
+        }
+        let holders = store.inspect(name, seen.share.space()).await?;
+        let Some(own) = holders.into_iter().find(|by| by.holder == seen.holder) else { return Ok(None) };
+        // The store compares what the operator saw, so that a later lease of the same holder stays.
+        let token = seen.token.as_ref().and_then(|token| token.in_realm(&store.realm())).or(own.token.clone());
+        store.break_lock(name, &HeldBy { token, vacant: own.vacant && seen.vacant, ..own }, how).await
+    }
+
+    fn publishers(&self) -> Result<(&dyn Publisher, &dyn Publisher)> {
+        let refusal = || Error::refused(ErrorKind::TooWeak, "one of the two stores does not support publishing values");
+        self.stores[OLD].publisher().zip(self.stores[NEW].publisher()).ok_or_else(refusal)
+    }
+}
+
+#[async_trait]
+impl Publisher for Moving {
+    async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
+        let (publishers, parts) = (self.publishers()?, self.parts(claim));
+        let [old, new] = [OLD, NEW].map(|side| parts.claim(side));
+        old.publishes(value);
+        new.publishes(value);
+        let held = try_join(publishers.0.publish(&old, value), publishers.1.publish(&new, value)).await;
+        let held = held.map_err(|error| Error::new(error.kind(), Effect::Unknown, error.to_string()))?;
+        if held.0 != held.1 {
+            // The guard must release the part that is left.
+            claim.set_in_doubt();
+        }
+        Ok(held.0 && held.1)
+    }
+
+    async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
+        let publishers = self.publishers()?;
+        let [old, new] = self.both(|store| store.inspect(name, Space::Locks)).await?;
+        if has_news(&self.without_waiters(name, Space::Locks, old.clone(), new.clone()).await?, seen) {
+            return Ok(());
+        }
+        select(publishers.0.changed(name, &old), publishers.1.changed(name, &new)).await.factor_first().0
+    }
+}
+
+/// Finds the entry of the same holder.
+pub(super) fn find<'h>(holders: &'h [HeldBy], by: &HeldBy) -> Option<&'h HeldBy> {
+    holders.iter().find(|other| by.holder.is_some() && other.holder == by.holder)
+}
+
+/// One holder's entries in both stores, as one. Its lease ends with the first, and a vacancy with the last.
+fn joined(old: HeldBy, new: &HeldBy) -> HeldBy {
+    let (vacant, times) = (old.vacant || new.vacant, old.remaining.into_iter().chain(new.remaining));
+    let remaining = if vacant { times.max() } else { times.min() };
+    HeldBy { vacant, remaining, token: paired(old.token.clone(), new.token.as_ref()), ..old }
+}
+
+fn paired(old: Option<FencingToken>, new: Option<&FencingToken>) -> Option<FencingToken> {
+    match (old, new) {
+        (Some(old), Some(new)) => Some(old.with_new_store(new)),
+        (old, _) => old,
+    }
+}

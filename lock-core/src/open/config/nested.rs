@@ -1,0 +1,90 @@
+//! The stores within a profile: the one that it moves from, and the members of its quorum.
+
+use std::fmt;
+
+use serde::{Deserialize, Deserializer, de};
+
+use super::Profile;
+use crate::open::url::StoreUrl;
+use crate::types::{Error, Result};
+
+/// The keys that name a store. The others are settings of locks.
+const STORE_KEYS: [&str; 5] = ["url", "url-env", "store", "password-file", "members"];
+
+/// A URL, or a table with the keys that name a store.
+pub(super) struct Nested(Profile);
+
+impl<'de> Deserialize<'de> for Nested {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Nested, D::Error> {
+        struct Visitor;
+
+        impl<'de> de::Visitor<'de> for Visitor {
+            type Value = Nested;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a store URL, or a table with `url` and `password-file`")
+            }
+
+            fn visit_str<E>(self, url: &str) -> Result<Nested, E> {
+                Ok(Nested(Profile::at(url)))
+            }
+
+            fn visit_map<M: de::MapAccess<'de>>(self, map: M) -> Result<Nested, M::Error> {
+                let profile = Profile::deserialize(de::value::MapAccessDeserializer::new(map))?;
+                let (written, default) = (profile.written(), Profile::default().written());
+                let mut set = written.as_object().into_iter().flatten().filter(|(key, value)| default[key] != **value);
+                match set.find(|(key, _)| !STORE_KEYS.contains(&key.as_str())) {
+                    Some((key, _)) => Err(de::Error::custom(format!("`{key}` belongs in the profile itself"))),
+                    None => Ok(Nested(profile)),
+                }
+            }
+        }
+
+        deserializer.deserialize_any(Visitor)
+    }
+}
+
+pub(super) fn old_store<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Profile>>, D::Error> {
+    Ok(Option::deserialize(deserializer)?.map(|Nested(profile)| Box::new(profile)))
+}
+
+pub(super) fn members<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Profile>, D::Error> {
+    struct Visitor;
+
+    impl<'de> de::Visitor<'de> for Visitor {
+        type Value = Vec<Profile>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a list of stores")
+        }
+
+        // The deserializer's own error would quote the text, which may have a password.
+        fn visit_str<E: de::Error>(self, _: &str) -> Result<Vec<Profile>, E> {
+            Err(E::custom("`members` must be a list, as in [\"URL\", \"URL\", \"URL\"]"))
+        }
+
+        fn visit_seq<S: de::SeqAccess<'de>>(self, mut list: S) -> Result<Vec<Profile>, S::Error> {
+            std::iter::from_fn(|| list.next_element().transpose()).map(|it| it.map(|Nested(it)| it)).collect()
+        }
+    }
+
+    deserializer.deserialize_any(Visitor)
+}
+
+impl Profile {
+    /// The URL of the quorum of this profile's members. Its own URL, if it has one, gives the parameters.
+    pub(super) fn quorum_url(&self) -> Result<StoreUrl> {
+        let url = if self.names_no_store() { StoreUrl::new(StoreUrl::QUORUM) } else { self.configured_url()? };
+        if url.scheme() != StoreUrl::QUORUM || !url.hosts().is_empty() || !url.path().is_empty() {
+            return Err(Error::invalid_config(format!(
+                "both `members` and the store {url} are configured; beside `members`, a URL can only set parameters, \
+                 as in quorum:?longest_ttl=5m"
+            )));
+        }
+        let member_url = |member: &Profile| {
+            let password_file = member.password_file.clone().or_else(|| self.password_file.clone());
+            Profile { password_file, ..member.clone() }.store_url()
+        };
+        Ok(url.with_members(self.members.iter().map(member_url).collect::<Result<_>>()?))
+    }
+}
