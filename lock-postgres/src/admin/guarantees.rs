@@ -142,8 +142,8 @@ impl ServerStatus {
                  `leasehold init URL` to add them"
             }
             SharesTable::Denied => {
-                "read locks, semaphores and run records are unavailable; grant this user select, insert, update \
-                 and delete on the table that ends in _shares"
+                "read locks, semaphores and run records are unavailable; grant this user the privileges select, \
+                 insert, update and delete on the table that ends in _shares"
             }
         };
         Some(Finding::warning("table", text))
