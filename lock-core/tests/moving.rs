@@ -1,0 +1,315 @@
+//! Processes on the old store, on both and on the new one, and what they leave for each other.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::internal::moving_store;
+use lock_core::testing::{Call, Disturbance, Faulty};
+use lock_core::{
+    BreakMode, Clock, Config, ErrorKind, Fence, FencingToken, LockName, LockStore, Locks, LossReason, MemoryDriver,
+    MemoryStore, Registry, Sequencer, Severity, Space,
+};
+use tokio::time::{sleep, timeout};
+
+const TTL: Duration = Locks::DEFAULT_TTL;
+
+/// One process of each deployment.
+struct Fleet {
+    stores: [MemoryStore; 2],
+    old: Locks,
+    both: Locks,
+    new: Locks,
+}
+
+fn moving(old: &MemoryStore, new: &MemoryStore) -> Locks {
+    Locks::builder_of(moving_store(Arc::new(old.clone()), Arc::new(new.clone()))).build()
+}
+
+impl Fleet {
+    fn of(old: MemoryStore, new: MemoryStore) -> Fleet {
+        let both = moving(&old, &new);
+        Fleet { stores: [old.clone(), new.clone()], old: Locks::new(old), both, new: Locks::new(new) }
+    }
+
+    fn plain() -> Fleet {
+        Fleet::of(MemoryStore::new(), MemoryStore::new())
+    }
+
+    /// Every pair of a store with TTLs, one with sessions, and one without a queue.
+    fn all() -> impl Iterator<Item = Fleet> {
+        let kinds: [fn() -> MemoryStore; 3] =
+            [MemoryStore::new, || MemoryStore::with_sessions(Clock::system()), || MemoryStore::new().without_queue()];
+        kinds.into_iter().flat_map(move |old| kinds.map(|new| Fleet::of(old(), new())))
+    }
+}
+
+async fn runs(locks: &Locks, period: &str) -> bool {
+    let job = locks.lock("job").once_for(period);
+    job.run_once(async |_| Ok::<_, ()>(())).await.unwrap().into_option().is_some()
+}
+
+async fn token(locks: &Locks) -> FencingToken {
+    locks.lock("ledger").run(async |guard| guard.token_if_any().cloned().unwrap()).await.unwrap()
+}
+
+async fn has_backlog(locks: &Locks) -> bool {
+    let findings = locks.diagnose().await.unwrap();
+    findings.iter().find(|finding| finding.code == "carry-over").unwrap().severity != Severity::Info
+}
+
+#[tokio::test(start_paused = true)]
+async fn adjacent_deployments_exclude_each_other() {
+    for Fleet { old, both, new, .. } in Fleet::all() {
+        for (first, second) in [(&old, &both), (&both, &old), (&both, &new), (&new, &both)] {
+            let reader = first.rw_lock("data").read().await.unwrap();
+            second.rw_lock("data").try_read().await.unwrap().unwrap().release().await.unwrap();
+            assert!(second.rw_lock("data").try_write().await.unwrap().is_none());
+            let writer = tokio::spawn(second.rw_lock("data").write());
+            let permits = [first.semaphore("pool", 2).acquire().await, second.semaphore("pool", 2).acquire().await];
+            // Both leases and the wait outlast several renewals.
+            sleep(TTL * 3).await;
+            assert!(!writer.is_finished());
+            for locks in [first, second] {
+                assert!(locks.semaphore("pool", 2).try_acquire().await.unwrap().is_none());
+            }
+            reader.release().await.unwrap();
+            writer.await.unwrap().unwrap().release().await.unwrap();
+            for permit in permits {
+                permit.unwrap().release().await.unwrap();
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_for_the_new_store_leaves_nothing_in_the_old_one() {
+    for Fleet { old, both, new, .. } in Fleet::all() {
+        let holder = new.lock("job").acquire().await.unwrap();
+        assert!(both.lock("job").try_acquire().await.unwrap().is_none());
+        assert_eq!(old.inspect("job").await.unwrap(), []);
+
+        let waiter = tokio::spawn(both.lock("job").acquire());
+        sleep(TTL).await;
+        let shown: Vec<_> = both.inspect("job").await.unwrap().iter().map(|by| by.holder).collect();
+        assert_eq!(shown, [Some(holder.holder())], "a waiter is shown as a holder");
+        waiter.abort();
+        assert!(waiter.await.is_err());
+        both.close().await;
+        assert_eq!(old.inspect("job").await.unwrap(), []);
+        assert_eq!(new.waiters_in(Space::Locks, "job").await.unwrap(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn loss_in_either_store_ends_the_lease_and_frees_the_other() {
+    for Fleet { old, both, new, .. } in Fleet::all() {
+        for (broken, other) in [(&old, &new), (&new, &old)] {
+            let guard = both.lock("job").acquire().await.unwrap();
+            let seen = broken.inspect("job").await.unwrap().remove(0);
+            broken.break_lock("job", &seen, BreakMode::Now).await.unwrap().unwrap();
+            assert_eq!(timeout(TTL / 2, guard.lost()).await, Ok(LossReason::NotHeld));
+            assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::Lost);
+            assert_eq!(other.inspect("job").await.unwrap(), []);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn faults_between_the_two_grants_leave_no_lease() {
+    let late = Duration::from_secs(1);
+    for fault in [Disturbance::Fail, Disturbance::FailApplied, Disturbance::LoseReply, Disturbance::ApplyLate(late)] {
+        for side in [0, 1] {
+            let stores = [(); 2].map(|()| Faulty::new(Arc::new(MemoryStore::new())));
+            let both = Locks::builder_of(moving_store(stores[0].clone(), stores[1].clone())).build();
+            stores[side].script(Call::Request, [fault]);
+            assert!(both.lock("job").try_acquire().await.is_err());
+            sleep(TTL / 3).await;
+            assert_eq!(both.inspect("job").await.unwrap(), [], "{fault:?} in store {side}");
+
+            stores[side].script(Call::Request, [fault, fault]);
+            let guard = both.lock("job").acquire().await.unwrap();
+            sleep(TTL * 2).await;
+            for store in &stores {
+                let holders = store.inspect(guard.name(), Space::Locks).await.unwrap();
+                assert_eq!(holders[0].holder, Some(guard.holder()), "{fault:?} in store {side}");
+            }
+            guard.release().await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn moves_in_opposite_directions_do_not_deadlock() {
+    let Fleet { stores: [a, b], old, both: forward, new } = Fleet::plain();
+    let back = moving(&b, &a);
+    let holders = [old.lock("job").acquire().await.unwrap(), new.lock("job").acquire().await.unwrap()];
+    let waiters = [&forward, &back].map(|locks| tokio::spawn(locks.lock("job").run_owned(|_| sleep(TTL))));
+    sleep(TTL).await;
+    // Each waiter now gets its first store.
+    drop(holders);
+    for waiter in waiters {
+        timeout(TTL * 4, waiter).await.expect("deadlock").unwrap().unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn upgrade_that_one_store_refuses_changes_neither() {
+    let Fleet { old, both, new, .. } = Fleet::plain();
+    let mut reader = both.rw_lock("data").read().await.unwrap();
+    for single in [&old, &new] {
+        let other = single.rw_lock("data").read().await.unwrap();
+        reader = reader.try_upgrade().await.unwrap().unwrap_err();
+        other.release().await.unwrap();
+        for locks in [&old, &new] {
+            locks.rw_lock("data").try_read().await.unwrap().unwrap().release().await.unwrap();
+        }
+    }
+    let writer = reader.try_upgrade().await.unwrap().unwrap();
+    for locks in [&old, &new] {
+        assert!(locks.rw_lock("data").try_read().await.unwrap().is_none());
+    }
+    writer.downgrade().await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_and_its_value_are_visible_from_every_deployment() {
+    let Fleet { old, both, new, .. } = Fleet::plain();
+    for (leads, sees) in [(&old, &both), (&both, &old), (&both, &new), (&new, &both)] {
+        let leader = leads.election("scheduler").campaign("first").await.unwrap();
+        let standby = tokio::spawn(sees.election("scheduler").campaign("standby"));
+        leader.proclaim("second").await.unwrap();
+        sleep(TTL).await;
+        assert_eq!(sees.election("scheduler").leader().await.unwrap().unwrap().value.unwrap(), b"second");
+        leader.resign().await.unwrap();
+        standby.await.unwrap().unwrap().resign().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_period_runs_twice_in_either_direction() {
+    let Fleet { old, both, new, .. } = Fleet::plain();
+    let order = [&old, &both, &new, &both, &old];
+    for (step, locks) in order.into_iter().enumerate() {
+        assert!(runs(locks, &step.to_string()).await);
+        for earlier in 0..=step {
+            assert!(!runs(locks, &earlier.to_string()).await, "period {earlier} ran again in step {step}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn connecting_and_closing_carry_over_what_the_middle_step_never_touches() {
+    let registry = Registry::new().with(MemoryDriver);
+    let (old, new) = (registry.connect("memory:old").await.unwrap(), registry.connect("memory:new").await.unwrap());
+    let connect = || registry.connect("memory:new").move_from("memory:old");
+    let hold = Duration::from_secs(3600);
+    assert!(runs(&old, "monday").await);
+    old.lock("report").hold_at_least(hold).run(async |_| ()).await.unwrap();
+
+    assert!(has_backlog(&connect().existing().await.unwrap()).await);
+    assert_eq!(new.runs("job").await.unwrap(), [], "a read-only connection copied records");
+
+    let both = connect().await.unwrap();
+    assert!(!has_backlog(&both).await && !runs(&new, "monday").await);
+    assert!(new.lock("report").try_acquire().await.unwrap().is_none());
+
+    let holder = old.lock("straggler").acquire().await.unwrap();
+    assert!(has_backlog(&both).await);
+    holder.release().await.unwrap();
+    assert!(runs(&old, "tuesday").await);
+    both.close().await;
+    assert!(!runs(&new, "tuesday").await);
+    sleep(hold + Duration::from_secs(1)).await;
+    assert!(new.lock("report").try_acquire().await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn fence_adopts_the_new_realm_without_admitting_a_stale_write() {
+    let (Fleet { old, both, new, .. }, directory) = (Fleet::plain(), tempfile::tempdir().unwrap());
+    let name = LockName::new("ledger").unwrap();
+    for fence in [Fence::in_memory(), Fence::open(directory.path().join("fence")).unwrap()] {
+        let mut stale = Vec::new();
+        let steps = [&old, &both, &old, &both, &both, &new, &both, &new, &both, &both, &old, &both];
+        for (step, locks) in steps.into_iter().enumerate() {
+            // This holder is paused before its first write.
+            stale.push(token(locks).await);
+            let current = token(locks).await;
+            drop(fence.enter(&name, &current).await.unwrap());
+            match step {
+                3 => fence.adopt(&new.realm()).unwrap(),
+                8 => fence.adopt(&old.realm()).unwrap(),
+                _ => {}
+            }
+            for token in &stale {
+                assert_eq!(fence.enter(&name, token).await.unwrap_err().kind(), ErrorKind::Fenced, "step {step}");
+            }
+            stale.push(current);
+        }
+    }
+}
+
+#[tokio::test]
+async fn sequencer_carries_both_tokens() {
+    let Fleet { old, both, new, .. } = Fleet::plain();
+    let guard = both.lock("a.b+c").acquire().await.unwrap();
+    let token = guard.token_if_any().cloned().unwrap();
+    let sent = Sequencer::new(guard.name().clone(), token.clone(), guard.holder()).to_string();
+    let received: Sequencer = sent.parse().unwrap();
+    assert_eq!((received.token().realm(), received.name()), (&old.realm(), guard.name()));
+    assert_eq!(received.token().in_new_store().unwrap().realm(), &new.realm());
+    assert_eq!(token.to_string(), format!("x.{}.{}", token.number(), old.realm()));
+    for locks in [&old, &both, &new] {
+        assert!(locks.check(&received).await.unwrap());
+    }
+    guard.release().await.unwrap();
+    assert!(!both.check(&received).await.unwrap());
+}
+
+#[tokio::test]
+async fn same_store_on_both_sides_is_refused_by_its_realm() {
+    let registry = Registry::new().with(MemoryDriver);
+    let refusal = registry.connect("memory:same").move_from("memory:s%61me").await.unwrap_err();
+    assert!(refusal.kind() == ErrorKind::InvalidConfig && refusal.to_string().contains("realm"), "{refusal}");
+}
+
+#[tokio::test]
+async fn profile_names_the_old_store_and_the_members_of_a_quorum() {
+    let text = r#"
+        [locks.a]
+        members = ["memory:m1", { url = "memory:m2" }, "memory:m3"]
+        url = "quorum:?longest_ttl=5m"
+        move-from = "memory:before"
+    "#;
+    let (config, registry) = (toml::from_str::<Config>(text).unwrap(), Registry::new().with(MemoryDriver));
+    let config: Config = toml::from_str(&toml::to_string(&config.reveal()).unwrap()).unwrap();
+    let locks = config.connect(&registry, "a").unwrap().await.unwrap();
+    let guard = locks.lock("job").ttl(Duration::from_secs(200)).acquire().await.unwrap();
+    for url in ["memory:before", "memory:m1", "memory:m2"] {
+        let holders = registry.connect(url).await.unwrap().inspect("job").await.unwrap();
+        assert_eq!(holders[0].holder, Some(guard.holder()), "{url}");
+    }
+}
+
+#[tokio::test]
+async fn mistakes_in_nested_stores_are_explained_without_secrets() {
+    let registry = Registry::new().with(MemoryDriver);
+    for (keys, expected) in [
+        (r#"members = "redis://:S3cret@a""#, "must be a list"),
+        (r#"members = ["memory:a", "memory:b"]"#, "at least 3"),
+        (r#"members = ["memory:a", "memory:b", "memroy://:S3cret@c"]"#, "did you mean memory"),
+        ("url = \"redis://:S3cret@a\"\nmembers = [\"memory:\"]", "both `members` and"),
+        ("url = \"memory:\"\nmove-from = { url = \"redis://:S3cret@a\", ttl = \"1s\" }", "`ttl` belongs"),
+        ("url = \"memory:\"\nmove-from = \"redis://:S3cret@a\"", "unknown store redis"),
+    ] {
+        let refusal = match toml::from_str::<Config>(&format!("[locks.a]\n{keys}")) {
+            Err(error) => error.message().to_owned(),
+            Ok(config) => {
+                let error = async { config.connect(&registry, "a")?.await }.await.unwrap_err();
+                format!("{error} {config:?} {}", toml::to_string(&config).unwrap())
+            }
+        };
+        assert!(refusal.contains(expected) && !refusal.contains("S3cret"), "{refusal}");
+    }
+}
