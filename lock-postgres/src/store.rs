@@ -105,7 +105,7 @@ impl PostgresStore {
             poll_interval: client.config().poll_interval,
         };
         let shares_error = table.shares_error(client.config());
-        let context = dialect::context(client, decoder, shares_error, server.has_queue);
+        let context = dialect::context(client, decoder, shares_error, table.may_read_shares, server.has_queue);
         Ok(PostgresStore { context, guarantees, facts: server.facts })
     }
 

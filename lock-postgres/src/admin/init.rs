@@ -25,6 +25,7 @@ const META: &str = "select m.version, m.mode, m.realm, to_jsonb(m) ->> 'standby_
      where n.nspname = $1 and c.relname = $3) as may_share,
     (select bool_and(has_table_privilege(to_regclass('{q}'), p))
      from unnest(array['select', 'insert', 'update', 'delete']) as p) is true as may_queue,
+    has_table_privilege(to_regclass('{s}'), 'select') is true as may_read_shares,
     coalesce((select c.relpersistence = 'p' from pg_class c join pg_namespace n on n.oid = c.relnamespace
      where n.nspname = $1 and c.relname = $3), true) as shares_logged,
     (row_security_active(to_regclass('{t}')) or row_security_active(to_regclass('{m}'))
@@ -47,6 +48,7 @@ pub(crate) struct TableInfo {
     pub(crate) shares: SharesTable,
     /// The queue table exists, and this user may use it.
     pub(crate) may_queue: bool,
+    pub(crate) may_read_shares: bool,
 }
 
 impl TableInfo {
@@ -139,6 +141,7 @@ pub(crate) async fn read(client: &Client) -> Result<TableInfo> {
         system: reply.system.to_string(),
         origin,
         may_queue: reply.get(row, "may_queue")?,
+        may_read_shares: reply.get(row, "may_read_shares")?,
         has_seen_standby: reply.get(row, "standby_seen")?,
         is_logged: persistence == "p" && reply.get(row, "shares_logged")?,
         shares: match (mode, reply.get::<Option<bool>>(row, "may_share")?) {

@@ -35,13 +35,14 @@ pub(crate) fn context(
     client: Client,
     decoder: RowDecoder,
     shares_error: Option<Error>,
+    may_read_shares: bool,
     has_queue: bool,
 ) -> Arc<Context> {
     let client = Arc::new(client);
     let config = client.config();
     let share_slots = config.connections.div_ceil(2);
     Arc::new_cyclic(|cx| Context {
-        statements: Statements::new(&config.table, shares_error.is_none()),
+        statements: Statements::new(&config.table, shares_error.is_none(), may_read_shares),
         queue: Queue::new(queue::statements(&config.table), has_queue, config.poll_interval),
         decoder,
         shares_error,

@@ -258,3 +258,18 @@ async fn a_writer_becomes_a_reader_only_after_its_fenced_transaction() {
     grant(&*store, &claim_of(Share::Read)).await;
     reader.release().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn role_with_only_select_sees_readers() {
+    let table = Table::new().await;
+    let reader = claim_of(Share::Read);
+    grant(&*table.open().await, &reader).await;
+    let schema = table.name.split('.').next().unwrap();
+    table.server.psql(&format!(
+        "create role {schema}_monitor login; grant usage on schema {schema} to {schema}_monitor;
+         grant select on all tables in schema {schema} to {schema}_monitor"
+    ));
+    let monitor = open(&table.url("").replace("postgres@", &format!("{schema}_monitor@"))).await;
+    let holders = monitor.inspect(reader.name(), Space::Locks).await.unwrap();
+    assert_eq!(holders[0].holder, Some(reader.holder()));
+}

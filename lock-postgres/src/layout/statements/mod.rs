@@ -292,8 +292,8 @@ const PRUNE: &str = "with w as materialized (
     select s.last, (select count(*) from d) as removed from s";
 
 impl Statements {
-    /// Without `has_shares`, inspection and pruning leave the shares table out.
-    pub(crate) fn new(table: &Table, has_shares: bool) -> Statements {
+    /// Pruning leaves the shares table out without `has_shares`, and inspection without `may_read_shares`.
+    pub(crate) fn new(table: &Table, has_shares: bool, may_read_shares: bool) -> Statements {
         let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
         let write = |action, sql: &str| Statement::write(action, table, sql);
         let of_claims = |sql: &str| {
@@ -304,7 +304,7 @@ impl Statements {
         let releases =
             |make: &dyn Fn(&str) -> Statement| SingleOrBatch { single: make(RELEASE), batch: make(RELEASE_BATCH) };
         Statements {
-            common: common(table, has_shares),
+            common: common(table, has_shares, may_read_shares),
             request: ByTurn::new(|turn| of_claims(&for_turn(REQUEST, turn, "w.name", "", true))),
             insert: of_claims(INSERT),
             admit: write("acquiring a lock", &for_turn(ADMIT, Turn::Admitted, "$1", "select holder from u", true)),
@@ -334,7 +334,7 @@ impl Statements {
     }
 }
 
-fn common(table: &Table, has_shares: bool) -> CommonStatements<Statement> {
+fn common(table: &Table, has_shares: bool, may_read_shares: bool) -> CommonStatements<Statement> {
     const READING: &str = "reading run records";
     let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
     let write = |action, sql: &str| Statement::write(action, table, sql);
@@ -345,7 +345,7 @@ fn common(table: &Table, has_shares: bool) -> CommonStatements<Statement> {
         free: write("breaking a lock", free),
     };
     let list = |of_space| {
-        make("listing locks", &(if has_shares { shares::LIST } else { LIST }).replace("{of_space}", of_space))
+        make("listing locks", &(if may_read_shares { shares::LIST } else { LIST }).replace("{of_space}", of_space))
     };
     let write_runs = |sql: &str| {
         let sql = sql.replace("{may_write}", runs::MAY_WRITE);
@@ -355,7 +355,7 @@ fn common(table: &Table, has_shares: bool) -> CommonStatements<Statement> {
         name: of_lease([PUBLISH, RAISE, REVOKE, FREE]),
         share: of_lease([shares::PUBLISH, shares::RAISE, shares::REVOKE, shares::FREE]),
         release_lingering: write("releasing a lock", RELEASE_LINGERING),
-        inspect: make("inspecting a lock", if has_shares { shares::INSPECT } else { INSPECT }),
+        inspect: make("inspecting a lock", if may_read_shares { shares::INSPECT } else { INSPECT }),
         list_locks: list("l.name >= ' '"),
         list_permits: list("l.name < ' '"),
         prune: prune(table, has_shares, ["$3", "m.pruned_to", "exists (select from c)"]),
