@@ -24,6 +24,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) must_write: bool,
     /// The write is a holder's or the first waiter's, so it is retried sooner than others after a conflict.
     pub(crate) is_urgent: bool,
+    /// The least time that is left to a lease that the write renews.
+    pub(crate) renews_within: Option<Duration>,
     /// After repeated conflicts: a waiter should change nothing, and return after this pause.
     pub(crate) yield_for: Option<Duration>,
     /// The stored tickets lack changes that the passing of time has caused.

@@ -101,7 +101,12 @@ impl<V: Clone> Memory<V> {
         self.observe(&snapshot.record, now);
         let version = snapshot.version.clone();
         self.last = Some(snapshot);
-        Seen { version, quiet_for: now.since(self.counter.1) }
+        Seen { version, quiet_for: self.quiet_for(now) }
+    }
+
+    /// How long this process has seen no new token.
+    pub(super) fn quiet_for(&self, now: Moment) -> Duration {
+        now.since(self.counter.1)
     }
 
     pub(super) fn is_useful(&self, now: Moment) -> bool {

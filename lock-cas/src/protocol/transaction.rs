@@ -31,6 +31,8 @@ const MAX_CACHE_AGE: Duration = Duration::from_secs(60);
 const MIN_CYCLE: Duration = Duration::from_millis(1);
 const MAX_CYCLE: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// Beside a moving queue, a pause lasts for at most one cycle per ticket, or this many.
+const MIN_CYCLE_LIMIT: usize = 8;
 
 pub(super) struct Transaction<'a, B: Backend> {
     pub(super) client: &'a Client<B>,
@@ -98,9 +100,10 @@ impl<'a, B: Backend> Transaction<'a, B> {
     ) -> Result<Snapshot<B::Version>> {
         let (started, mut yield_for) = (self.clock.now(), None);
         let may_skip_read = steps.iter().all(|step| step.access().is_for_holder());
-        // Waiters have probably changed the record since.
-        let is_likely_current =
-            |last: &Snapshot<_>| last.record.queue.is_empty() && started.since(last.sent) < MAX_CACHE_AGE;
+        // Waiters and other holders have probably changed the record since.
+        let is_likely_current = |last: &Snapshot<_>| {
+            last.record.queue.is_empty() && last.record.entries.len() <= 1 && started.since(last.sent) < MAX_CACHE_AGE
+        };
         let mut cached = memory.last.take().filter(|last| may_skip_read && is_likely_current(last));
         for round in 0..MAX_ROUNDS {
             // A write that succeeds proves that a cached record is still current.
@@ -119,7 +122,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
             let now = self.clock.now();
             memory.observe(&snapshot.record, now);
             let mut draft = self.draft(&snapshot, memory, if is_cached { now } else { snapshot.sent }, now);
-            let before = draft.record.clone();
+            let (before, tickets) = (draft.record.clone(), draft.record.queue.tickets.len());
             draft.yield_for = yield_for;
             steps.iter_mut().for_each(|step| step.apply(&mut draft));
             if draft.record == before && !(draft.must_write && snapshot.version.is_some()) {
@@ -134,6 +137,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
             let beats = draft.record.entries.iter().map(|entry| entry.term.beat).filter(is_new).collect();
             let write = Write { id: random_id(), beats, latest_date: draft.times.latest_date(), drafted: now };
             let (is_urgent, has_late_renewal) = (draft.is_urgent, has_late_renewal(&draft));
+            let time_left = draft.renews_within.filter(|_| steps.iter().all(|step| step.access() == Access::Renewal));
             // A new record starts empty, so that a late create can never grant anything.
             let (is_create, read_at, policy) = (snapshot.version.is_none(), snapshot.sent, self.policy(steps));
             let (occupancy, record) =
@@ -152,17 +156,29 @@ impl<'a, B: Backend> Transaction<'a, B> {
                 continue;
             }
             let cycle = self.clock.now().since(read_at).clamp(MIN_CYCLE, MAX_CYCLE);
+            if let Some(time_left) = time_left {
+                // Many holders must also yield to each other, so the one whose lease ends first retries most often.
+                let longest = memory.backoff.get_or_insert(Backoff::new(cycle, MAX_BACKOFF)).next_delay();
+                self.pause(jittered(longest.min(time_left / 4)), |access| access == Access::Holder).await;
+                continue;
+            }
             let longest = match is_urgent {
                 true => cycle * round.min(16),
                 false => {
                     let longest = memory.backoff.get_or_insert(Backoff::new(cycle * 2, MAX_BACKOFF)).next_delay();
-                    if has_late_renewal { (longest * 4).min(MAX_BACKOFF) } else { longest }
+                    // While the queue moves, a long pause would let its members overtake a newcomer again and again.
+                    let turns = cycle * tickets.max(MIN_CYCLE_LIMIT) as u32;
+                    match (has_late_renewal, tickets > 0 && memory.quiet_for(now) < turns) {
+                        (true, _) => (longest * 4).min(MAX_BACKOFF),
+                        (false, true) => longest.min(turns),
+                        (false, false) => longest,
+                    }
                 }
             };
             // A longer pause would use up the caller's time limit, so a waiter takes it between two requests.
-            let (pause, limit) = (longest * u32::from(write.id as u8) / 256, self.config.response_timeout / 5);
+            let (pause, limit) = (jittered(longest), self.config.response_timeout / 5);
             yield_for = (!is_urgent && self.clock.now().since(started) + pause > limit).then_some(pause);
-            self.pause(pause.min(limit)).await;
+            self.pause(pause.min(limit), Access::is_for_holder).await;
         }
         let text = format!(
             "too many processes are changing \"{}\" at once; retry, or spread the work over more names",
@@ -171,11 +187,14 @@ impl<'a, B: Backend> Transaction<'a, B> {
         Err(Error::refused(ErrorKind::Unavailable, text))
     }
 
-    /// Sleeps, unless a holder's step is or becomes pending.
-    async fn pause(&self, pause: Duration) {
-        let hurry = self.slot.hurry.notified();
-        if !pause.is_zero() && !self.slot.has_pending(Access::is_for_holder) {
-            let _ = tokio::time::timeout(pause, hurry).await;
+    /// Sleeps, unless a holder's step that `interrupts` is or becomes pending.
+    async fn pause(&self, pause: Duration, interrupts: fn(Access) -> bool) {
+        let until = tokio::time::Instant::now() + pause;
+        loop {
+            let hurry = self.slot.hurry.notified();
+            if self.slot.has_pending(interrupts) || tokio::time::timeout_at(until, hurry).await.is_err() {
+                return;
+            }
         }
     }
 
@@ -231,6 +250,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
             token_floor: snapshot.stamp.token_floor,
             must_write: false,
             is_urgent: false,
+            renews_within: None,
             yield_for: None,
             is_queue_stale: false,
         };
@@ -294,4 +314,8 @@ impl<'a, B: Backend> Transaction<'a, B> {
 fn has_late_renewal(draft: &Draft<'_>) -> bool {
     let mut leases = draft.holders().filter(|entry| entry.kind == Kind::Lease);
     leases.any(|lease| millis(draft.times.remaining(&lease.term)) < lease.term.ttl_ms / 2)
+}
+
+fn jittered(longest: Duration) -> Duration {
+    longest * u32::from(random_id() as u8) / 256
 }
