@@ -4,7 +4,7 @@
 
 use std::process::Command;
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use lock_cas::Backend as _;
@@ -144,17 +144,14 @@ async fn watch_of_an_unchanged_lease_works_after_a_restart() {
     let version = store.backend().read("job").await.unwrap().stored.unwrap().version;
     cluster.create_namespace("later");
     cluster.restart();
-    let quiet_watch = async {
-        loop {
-            let mut watch = store.backend().changed("job", &version);
-            match tokio::time::timeout(Duration::from_secs(3), &mut watch).await {
-                Err(_) => return watch,
-                Ok(ended) => assert!(ended.is_err(), "an unchanged Lease was reported as changed"),
-            }
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+    let started = Instant::now();
+    let watch = loop {
+        let mut watch = store.backend().changed("job", &version);
+        let Ok(ended) = tokio::time::timeout(Duration::from_secs(3), &mut watch).await else { break watch };
+        let error = ended.expect_err("an unchanged Lease was reported as changed");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "{error}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
     };
-    let watch = tokio::time::timeout(WAIT_TIMEOUT, quiet_watch).await.unwrap();
     let label = r#"{"metadata": {"labels": {"team": "a"}}}"#;
     assert_eq!(cluster.request("PATCH", &Kubernetes::lease_path("restart", "job"), label).unwrap().0, 200);
     tokio::time::timeout(WAIT_TIMEOUT, watch).await.unwrap().unwrap();
