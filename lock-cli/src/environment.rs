@@ -27,6 +27,8 @@ pub(crate) const OUTER_STORE: &str = "LEASEHOLD_OUTER_STORE";
 const PERIOD: &str = "LEASEHOLD_PERIOD";
 const SCHEDULED_TIME: &str = "LEASEHOLD_SCHEDULED_TIME";
 const ATTEMPT: &str = "LEASEHOLD_ATTEMPT";
+/// The previous holder, if it ended without a release; of several names the first that has one.
+const ABANDONED_BY: &str = "LEASEHOLD_ABANDONED_BY";
 /// The proofs of all leases that the command runs under, also those of the commands around it, with
 /// spaces between.
 const HELD: &str = "LEASEHOLD_HELD";
@@ -45,6 +47,7 @@ pub(crate) fn describe(holding: &Holding, job: Job) -> Job {
         (TOKEN, exclusive.map(|token| token.number().to_string())),
         (REALM, exclusive.map(|token| token.realm().as_str().to_owned())),
         (SEQUENCER, first.map(Sequencer::to_string)),
+        (ABANDONED_BY, holding.abandoned().first().map(|(_, by)| output::escape(&by.to_string()))),
         (HELD, Some(join(own.iter().chain(&held())))),
     ];
     // Without a value they are removed: an outer command may have set them, for another name.

@@ -14,6 +14,8 @@ pub(crate) mod status {
     pub(crate) const CHECK_FAILED: u8 = 1;
     /// The command line is not accepted.
     pub(crate) const USAGE: u8 = 64;
+    /// The previous holder ended without a release, and `--on-abandoned fail` refused to start.
+    pub(crate) const ABANDONED: u8 = 65;
     /// The store cannot be reached.
     pub(crate) const UNAVAILABLE: u8 = 69;
     /// The operating system refused something that this command needs.

@@ -3,7 +3,9 @@
 use std::future::Future;
 use std::pin::Pin;
 
-use leasehold::{Error, FencingToken, Leader, LockGuard, Permit, ReadGuard, Run, Sequencer, Validity};
+use leasehold::{
+    Error, FencingToken, HeldBy, Leader, LockGuard, LockName, Permit, ReadGuard, Run, Sequencer, Validity,
+};
 use tokio::task::JoinSet;
 
 use crate::supervise::Leases;
@@ -30,6 +32,11 @@ pub(crate) trait AnyGuard {
     /// Waives the time for which the name is to be held at least.
     fn free_at_once(&self);
 
+    /// The previous holder, if it ended without a release and the lock detects that.
+    fn dead_holder(&self) -> Option<&HeldBy> {
+        None
+    }
+
     /// Itself, if this is the run of a scheduled job.
     fn as_run(&self) -> Option<&Run> {
         None
@@ -40,8 +47,12 @@ pub(crate) trait AnyGuard {
 }
 
 macro_rules! any_guard {
-    ($($guard:ty: $release:ident),*) => { $(
+    ($($guard:ty: $release:ident $(and $abandoned_by:ident)?),*) => { $(
         impl AnyGuard for $guard {
+            $(fn dead_holder(&self) -> Option<&HeldBy> {
+                self.$abandoned_by()
+            })?
+
             fn lease(&self) -> Validity {
                 self.validity()
             }
@@ -61,7 +72,7 @@ macro_rules! any_guard {
     )* };
 }
 
-any_guard!(LockGuard: release, ReadGuard: release, Permit: release, Leader: resign);
+any_guard!(LockGuard: release and abandoned_by, ReadGuard: release, Permit: release, Leader: resign);
 
 impl AnyGuard for Run {
     fn lease(&self) -> Validity {
@@ -74,6 +85,10 @@ impl AnyGuard for Run {
 
     fn free_at_once(&self) {
         self.guard().free_at_once();
+    }
+
+    fn dead_holder(&self) -> Option<&HeldBy> {
+        self.guard().dead_holder()
     }
 
     fn as_run(&self) -> Option<&Run> {
@@ -132,6 +147,11 @@ impl Holding {
             Some(Sequencer::new(lease.name().clone(), guard.fencing_token()?.clone(), lease.holder()))
         };
         self.guards().filter_map(proof).collect()
+    }
+
+    /// The names whose previous holder ended without a release, with that holder.
+    pub(crate) fn abandoned(&self) -> Vec<(LockName, HeldBy)> {
+        self.guards().filter_map(|guard| Some((guard.lease().name().clone(), guard.dead_holder()?.clone()))).collect()
     }
 
     /// Waives the time for which the names are to be held at least.

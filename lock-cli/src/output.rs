@@ -197,6 +197,7 @@ pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
         "info": info.map(|info| info.text.as_str()),
         "token": by.and_then(|by| by.token.as_ref()).map(FencingToken::number),
         "realm": by.and_then(|by| by.token.as_ref()).map(|token| token.realm().as_str()),
+        "new_token": by.and_then(|by| by.token.as_ref()?.in_new_store()).map(|token| token.to_string()),
         "waiting_for_ms": by.filter(|by| by.waiting).and_then(|by| by.held_for).map(millis),
         // For a waiter, earlier releases had its waiting time only here.
         "held_for_ms": by.and_then(|by| by.held_for).map(millis),

@@ -24,7 +24,7 @@ pub(crate) fn chosen(args: &StoreArgs) -> Result<Profile, Failure> {
     match named(args)? {
         Some(profile) => Ok(profile),
         None => {
-            let default = Profile::at(default_url()?);
+            let default = with_old_store(Profile::at(default_url()?), args)?;
             if let Some(ignored) = ignored_choice(&default) {
                 output::print_mistake(&Mistake::MayNotExclude(format!(
                     "{ignored}, so this command uses a local SQLite file; set --store or LEASEHOLD_STORE"
@@ -65,8 +65,32 @@ pub(crate) fn describe(store: &Profile) -> String {
     store.store_url().map(|url| url.to_string()).unwrap_or_default()
 }
 
+/// The URL of the store that this one is moving from, without its secrets.
+pub(crate) fn describe_old(store: &Profile) -> Option<String> {
+    store.move_from.as_deref().map(describe)
+}
+
 /// The store that the user has named, if there is one: on the command line, else in the environment.
 pub(crate) fn named(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
+    selected(args)?.map(|store| with_old_store(store, args)).transpose()
+}
+
+/// Applies `--move-from` or `LEASEHOLD_MOVE_FROM`, however the store was selected.
+fn with_old_store(mut store: Profile, args: &StoreArgs) -> Result<Profile, Failure> {
+    if args.ignores_old_store {
+        store.move_from = None;
+        return Ok(store);
+    }
+    let not_text = |_| Failure::config("LEASEHOLD_MOVE_FROM is not valid UTF-8; percent-encode the URL");
+    let url = match &args.move_from {
+        Some(url) => Some(url.clone()),
+        None => variable("LEASEHOLD_MOVE_FROM", false)?.map(OsString::into_string).transpose().map_err(not_text)?,
+    };
+    store.move_from = url.map(|url| Box::new(Profile::at(url))).or(store.move_from);
+    Ok(store)
+}
+
+fn selected(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
     if let Some(url) = &args.url {
         return Ok(Some(Profile::at(url)));
     }
@@ -191,7 +215,7 @@ pub(crate) fn require_persistent(store: &Profile) -> Result<(), Failure> {
             "the memory: store is private to one process and cannot exclude other commands; use another, such as sqlite:/PATH",
         ));
     }
-    Ok(())
+    store.move_from.as_deref().into_iter().chain(&store.members).try_for_each(require_persistent)
 }
 
 /// The lock's name from the command line.

@@ -85,6 +85,9 @@ pub(crate) struct Run {
     /// Stop the command and release the lock after this time
     #[arg(long, value_name = "TIME", value_parser = hold)]
     pub(crate) at_most: Option<Duration>,
+    /// Record this run, and react if the previous such run ended without a release, as after a crash
+    #[arg(long, value_name = "WHAT", value_enum, conflicts_with_all = ["read", "slots", "reentrant"])]
+    pub(crate) on_abandoned: Option<OnAbandoned>,
     /// Run the command directly if an enclosing `leasehold run` already holds the lock
     #[arg(long, conflicts_with_all = ["hold_at_least", "at_most"])]
     pub(crate) reentrant: bool,
@@ -133,7 +136,8 @@ impl Run {
         match self.slots {
             Some(slots) => Share::Permit(slots),
             None if self.read => Share::Read,
-            None if self.write => Share::Write,
+            // Only a plain lock detects abandonment. It excludes the same holders as a write lock.
+            None if self.write && self.on_abandoned.is_none() => Share::Write,
             None => Share::Lock,
         }
     }
@@ -155,6 +159,15 @@ pub(crate) enum OnFailure {
     Keep,
     /// Release the lock immediately, so that another host can retry
     Free,
+}
+
+/// What a run does if the previous holder ended without a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum OnAbandoned {
+    /// Print a warning, and run the command with LEASEHOLD_ABANDONED_BY set
+    Warn,
+    /// Exit with code 65 until `leasehold clear --abandoned NAME` is run
+    Fail,
 }
 
 #[derive(Debug, Args)]

@@ -23,7 +23,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::fence::{FenceAdopt, FenceCommand, FenceRaise, FenceRun, FenceShow, TokenArg};
 pub(crate) use self::generate::{Completions, Generate};
-pub(crate) use self::hold::{Elect, OnFailure, Run, Terms};
+pub(crate) use self::hold::{Elect, OnAbandoned, OnFailure, Run, Terms};
 pub(crate) use self::once::{Clear, Jobs, Once};
 pub(crate) use self::operators::{Break, Doctor, Init, Leader, List, Prune, Realm, Status, Stores, Wait};
 pub(crate) use self::steps::{Acquire, Extend, Release};
@@ -82,7 +82,7 @@ pub(crate) enum Command {
     Release(Release),
     /// Evict the holder of a lock, or a waiter
     Break(Break),
-    /// Delete the record of a job's period, so that it can run again, or those of an unused schedule
+    /// Delete the record of a job's period, so that it can run again; or an unused schedule, or a dead holder's mark
     Clear(Clear),
     /// Show the supported stores and their guarantees
     Stores(Stores),
@@ -138,6 +138,7 @@ Environment:
 
 Exit codes:
   the command's exit code, or 128 + n if it was killed by signal n
+  65  --on-abandoned fail found that the previous holder died
   69  the store is unreachable
   75  the lock was not acquired in time, the waiter was evicted, or
       --once-per found its period started

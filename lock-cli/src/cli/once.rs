@@ -83,11 +83,14 @@ pub(crate) struct Clear {
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,
     /// The period, as shown by `status`
-    #[arg(value_name = "PERIOD", required_unless_present = "schedule")]
+    #[arg(value_name = "PERIOD", required_unless_present_any = ["schedule", "abandoned"])]
     pub(crate) period: Option<String>,
     /// Instead, delete all records of a schedule that is no longer used
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, conflicts_with = "period")]
     pub(crate) schedule: Option<Schedule>,
+    /// Instead, delete the mark of a holder that died, so that `run --on-abandoned fail` starts again
+    #[arg(long, conflicts_with_all = ["period", "schedule"])]
+    pub(crate) abandoned: bool,
 }
 
 fn parse<T: FromStr<Err = leasehold::Error>>(text: &str) -> Result<T, String> {

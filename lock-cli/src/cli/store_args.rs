@@ -18,13 +18,19 @@ pub(crate) struct StoreArgs {
     /// Profile to use from the config file (default: LEASEHOLD_PROFILE, or the only profile)
     #[arg(long, global = true, help_heading = GLOBAL, value_name = "NAME", conflicts_with = "url")]
     pub(crate) profile: Option<String>,
+    /// Also hold every lock in this store, while a fleet moves away from it (default: LEASEHOLD_MOVE_FROM)
+    #[arg(long, global = true, help_heading = GLOBAL, value_name = "URL")]
+    pub(crate) move_from: Option<String>,
+    /// True for a command that concerns only the new store of a move.
+    #[arg(skip)]
+    pub(crate) ignores_old_store: bool,
 }
 
 impl StoreArgs {
     /// The same, unless the command has a URL of its own.
     pub(crate) fn or_at(&self, url: Option<&String>) -> StoreArgs {
         match url {
-            Some(url) => StoreArgs { url: Some(url.clone()), ..StoreArgs::default() },
+            Some(url) => StoreArgs { url: Some(url.clone()), config: None, profile: None, ..self.clone() },
             None => self.clone(),
         }
     }

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use crate::cli::Terms;
+use leasehold::Lock;
+
+use crate::cli::{Run, Terms};
 use crate::failure::Failure;
 use crate::output;
+use crate::waiting_line::Ahead;
 
 /// Sets the terms of any description of the library: of a lock, a semaphore or an election.
 macro_rules! with_terms {
@@ -40,6 +43,12 @@ macro_rules! with_times {
 }
 
 pub(super) use {with_terms, with_times};
+
+/// Sets all options of `run` on a plain lock.
+pub(super) fn with_options(lock: Lock, args: &Run, ahead: &Ahead) -> Lock {
+    let lock = with_times!(lock, args, ahead);
+    if args.on_abandoned.is_some() { lock.detect_abandonment() } else { lock }
+}
 
 /// The time between SIGTERM and SIGKILL. With more than half of the TTL the command would get
 /// SIGTERM although the first renewals may still succeed.

@@ -119,7 +119,8 @@ fn as_text(name: &LockName, broken: &Eviction, after: &[HeldBy], is_now: bool) -
         format!("evicted {}", output::escape(&broken.evicted.to_string()))
     }];
     lines.push(describe_after(name, broken.free_in, after));
-    if let Some(token) = &broken.token {
+    // During a move, each store uses up a token, and a fence takes the one of its realm.
+    for token in broken.token.iter().flat_map(|token| [Some(token.clone()), token.in_new_store()]).flatten() {
         lines.push(format!(
             "the token {} was used up: raise the fence to it to reject the evicted holder",
             output::escape(&token.to_string())

@@ -39,19 +39,21 @@ struct Diagnosis {
 /// has one finding, for programs, and its own exit status.
 pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let store_args = store_args.or_at(args.url.as_ref());
-    let url = store::chosen(&store_args)?.store_url()?;
+    let store = store::chosen(&store_args)?;
+    let (url, old_url) = (store.store_url()?, store::describe_old(&store));
+    let old_url = old_url.as_deref();
     let diagnosis = match Diagnosis::make(&store_args, args.ttl, args.read_only).await {
         Ok(diagnosis) => diagnosis,
         Err(failure) => {
             if args.json {
-                output::print(&Diagnosis::unopened(&failure).json(&url).to_string())?;
+                output::print(&Diagnosis::unopened(&failure).json(&url, old_url).to_string())?;
             }
             return Err(failure);
         }
     };
     output::print(&match args.json {
-        true => diagnosis.json(&url).to_string(),
-        false => diagnosis.text(&url),
+        true => diagnosis.json(&url, old_url).to_string(),
+        false => diagnosis.text(&url, old_url),
     })?;
     if store::named(&store_args)?.is_none() {
         output::print_notice("this default store excludes only this user's commands on this machine; see --store");
@@ -94,7 +96,7 @@ impl Diagnosis {
         self.is_for_correctness() && self.findings.iter().all(|finding| finding.severity == Severity::Info)
     }
 
-    fn text(&self, url: &StoreUrl) -> String {
+    fn text(&self, url: &StoreUrl, old_url: Option<&str>) -> String {
         let purpose = match &self.shortfalls[..] {
             [] => "good enough for correctness, with fencing tokens".to_owned(),
             shortfalls => format!("for efficiency only: {}", shortfalls.join("; ")),
@@ -108,10 +110,11 @@ impl Diagnosis {
             format!("{style}{severity:7}{style:#}  {code:width$}  {text}")
         });
         let purpose = layout::paragraph(&purpose, 0, layout::available());
-        format!("{url}\n{purpose}\n\n{}", lines.collect::<Vec<_>>().join("\n"))
+        let moving = old_url.map(|old| format!("\nmoving from {}", output::escape(old))).unwrap_or_default();
+        format!("{url}{moving}\n{purpose}\n\n{}", lines.collect::<Vec<_>>().join("\n"))
     }
 
-    fn json(&self, url: &StoreUrl) -> Value {
+    fn json(&self, url: &StoreUrl, old_url: Option<&str>) -> Value {
         let finding = |finding: &Finding| {
             json!({
                 "severity": finding.severity.to_string(),
@@ -123,6 +126,7 @@ impl Diagnosis {
         };
         json!({
             "store": url.to_string(),
+            "move_from": old_url,
             "guarantees": self.promises,
             "for_correctness": self.is_for_correctness(),
             "shortfalls": self.shortfalls,

@@ -34,6 +34,7 @@ pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitC
         grace: grace(&args.terms, None)?,
         at_most: None,
         on_failure: OnFailure::Keep,
+        on_abandoned: None,
     };
     let (mut lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await?;
     // A standby that ended at the profile's wait could not succeed the leader.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use leasehold::{Error, ErrorKind, LockName, LossReason, Profile, Validity};
 
 use super::lifecycle::Lifecycle;
-use crate::cli::{OnFailure, Run};
+use crate::cli::{OnAbandoned, OnFailure, Run};
 use crate::failure::{self, Failure, status};
 use crate::holding::{Holding, Work};
 use crate::supervise::{Ending, Job, StopPolicy, StopReason};
@@ -24,6 +24,7 @@ pub(super) struct HeldCommand<'a> {
     pub(super) at_most: Option<Duration>,
     /// What a failure does to the time for which the names are to be held at least.
     pub(super) on_failure: OnFailure,
+    pub(super) on_abandoned: Option<OnAbandoned>,
 }
 
 /// The end of a command, after the names were given back.
@@ -45,12 +46,18 @@ struct Lease {
 impl<'a> HeldCommand<'a> {
     /// The command of `leasehold run`.
     pub(super) fn of_run(args: &'a Run, store: &Profile, grace: Duration) -> HeldCommand<'a> {
-        let (at_most, on_failure) = (args.at_most, args.on_failure);
-        HeldCommand { command: &args.command, store: store::describe(store), grace, at_most, on_failure }
+        let (at_most, on_failure, on_abandoned) = (args.at_most, args.on_failure, args.on_abandoned);
+        HeldCommand { command: &args.command, store: store::describe(store), grace, at_most, on_failure, on_abandoned }
     }
 
     /// Runs it, and releases the names. Before running it again, check [`Lifecycle::stop_request`].
     pub(super) async fn run(&self, holding: Holding, lifecycle: &mut Lifecycle) -> Outcome {
+        if let Err(refusal) = self.check_abandoned(&holding) {
+            // This keeps the dead holder's mark. So does a release that fails.
+            holding.waive_hold();
+            let _ = lifecycle.release(holding, Work::NotStarted).await;
+            return Outcome::Ended(Err(refusal));
+        }
         let began = Instant::now();
         let leases = holding.leases();
         let job = environment::describe(&holding, Job::new(self.command).env(environment::OUTER_STORE, &self.store));
@@ -83,6 +90,19 @@ impl<'a> HeldCommand<'a> {
             Ok(Ending::Stopped(why)) => Outcome::Lost(lease.lost(why)),
             Ok(ending) => Outcome::Ended(lease.check_release(released, is_job).and_then(|()| ending.code())),
         }
+    }
+
+    /// Warns of previous holders that ended without a release, or refuses to start after them.
+    fn check_abandoned(&self, holding: &Holding) -> Result<(), Failure> {
+        for (name, by) in holding.abandoned() {
+            let text = format!("\"{name}\" was abandoned by {by}, which ended without a release");
+            if self.on_abandoned == Some(OnAbandoned::Fail) {
+                let remedy = "check the protected data, then run `leasehold clear --abandoned` with this name";
+                return Err(Failure::new(status::ABANDONED, format!("{text}; {remedy}")));
+            }
+            output::print_warning(&format!("warning: {text}"));
+        }
+        Ok(())
     }
 
     /// True if the names are free at once although they were to be held for longer. What never began

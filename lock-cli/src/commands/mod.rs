@@ -100,8 +100,13 @@ async fn locks_within(store: &StoreArgs, wait: &mut Option<Duration>) -> Result<
 
 /// Like [`locks`], but an unused bucket or namespace gets its realm and its test of conditional writes.
 async fn prepared_locks(store: &StoreArgs) -> Result<Locks, Failure> {
-    let scheme = store::chosen(store)?.store_url()?.scheme().to_owned();
-    if scheme == "sqlite" { locks(store).await } else { open(store, &mut Some(Duration::ZERO), false).await }
+    let chosen = store::chosen(store)?;
+    // Only a connection that may write carries over the records of a move.
+    if chosen.store_url()?.scheme() == "sqlite" && chosen.move_from.is_none() {
+        locks(store).await
+    } else {
+        open(store, &mut Some(Duration::ZERO), false).await
+    }
 }
 
 async fn open(store: &StoreArgs, wait: &mut Option<Duration>, must_exist: bool) -> Result<Locks, Failure> {

@@ -1,6 +1,7 @@
 //! [`NameStatus`]: who holds a name, and who waits for it.
 
-use leasehold::{Error, HeldBy, LockName, Locks, RunRecord, Share};
+use leasehold::{Error, ErrorKind, FencingToken, HeldBy, LockName, Locks, RunRecord, Share};
+use serde_json::Value;
 
 use super::{holders, runs};
 use crate::output;
@@ -12,6 +13,7 @@ pub(super) struct NameStatus {
     /// An error if this user can read the holders, but not the queue.
     waiting: Result<Vec<HeldBy>, Error>,
     runs: Vec<RunRecord>,
+    abandoned_by: Option<HeldBy>,
 }
 
 impl NameStatus {
@@ -22,7 +24,13 @@ impl NameStatus {
             Err(error) if error.is_retryable() => return Err(error),
             waiting => waiting,
         };
-        Ok(NameStatus { name: name.clone(), held, waiting, runs: runs::read(locks, name).await? })
+        let (runs, abandoned_by) = tokio::join!(runs::read(locks, name), locks.abandoned_by(name));
+        let abandoned_by = match abandoned_by {
+            // The mark is stored with the run records, which this user may not be allowed to read.
+            Err(error) if error.kind() == ErrorKind::Denied => None,
+            abandoned_by => abandoned_by?,
+        };
+        Ok(NameStatus { name: name.clone(), held, waiting, runs: runs?, abandoned_by })
     }
 
     /// Says why no waiters are shown, if they could not be read.
@@ -43,12 +51,18 @@ impl NameStatus {
     }
 
     /// One JSON object, with the fields that `docs/reference/command.md` lists.
-    pub(super) fn json(&self) -> String {
+    pub(super) fn json(&self) -> Value {
         let mut value = output::json_of(&self.name, self.held.first());
         value["holders"] = self.held.iter().map(|by| output::json_of(&self.name, Some(by))).collect();
         value["waiters"] = output::json_of_waiters(&self.name, self.waiting.as_deref().ok());
         value["runs"] = self.runs.iter().map(runs::json).collect();
-        value.to_string()
+        let dead = |by: &HeldBy| {
+            let mut value = output::json_of(&self.name, Some(by));
+            value["held"] = false.into();
+            value
+        };
+        value["abandoned_by"] = self.abandoned_by.as_ref().map(dead).into();
+        value
     }
 
     /// One line.
@@ -69,6 +83,9 @@ impl NameStatus {
         }
         if let Ok(waiting @ [_, ..]) = self.waiting.as_deref() {
             parts.push(waiting.iter().cloned().map(describe_waiter).collect::<Vec<_>>().join("\n"));
+        }
+        if let Some(by) = &self.abandoned_by {
+            parts.push(format!("abandoned  by {}, which ended without a release", output::escape(&by.to_string())));
         }
         if !self.runs.is_empty() {
             parts.push(runs::table(&self.runs));
@@ -100,6 +117,9 @@ fn describe(mut by: HeldBy) -> String {
     if let Some(token) = &by.token {
         lines.push(format!("token      {}", output::escape(&token.to_string())));
     }
+    if let Some(token) = by.token.as_ref().and_then(FencingToken::in_new_store) {
+        lines.push(format!("new token  {}", output::escape(&token.to_string())));
+    }
     if let Some(remaining) = by.remaining.map(output::format_duration) {
         lines.push(match vacant {
             true => format!("free in    {remaining}"),
@@ -128,7 +148,13 @@ mod tests {
 
     fn status(held: &[u128], waiting: &[u128]) -> NameStatus {
         let by = |numbers: &[u128]| numbers.iter().map(|number| HeldBy::holder(Holder::from_u128(*number))).collect();
-        NameStatus { name: LockName::new("demo").unwrap(), held: by(held), waiting: Ok(by(waiting)), runs: Vec::new() }
+        NameStatus {
+            name: LockName::new("demo").unwrap(),
+            held: by(held),
+            waiting: Ok(by(waiting)),
+            runs: Vec::new(),
+            abandoned_by: None,
+        }
     }
 
     #[test]

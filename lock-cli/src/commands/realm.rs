@@ -8,7 +8,8 @@ use crate::output;
 
 /// Shows the realm of the store's tokens; with `--new`, begins a new one first.
 pub(crate) async fn run(args: Realm, store_args: &StoreArgs) -> Result<(), Failure> {
-    let locks = super::prepared_locks(store_args).await?;
+    // During a move, this is the realm that fences adopt.
+    let locks = super::prepared_locks(&StoreArgs { ignores_old_store: true, ..store_args.clone() }).await?;
     let before = locks.realm();
     let realm = if args.new { locks.new_realm().await? } else { before.clone() };
     if args.json {

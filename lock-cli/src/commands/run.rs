@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leasehold::{Error, LockName, Locks, Share, Space};
 
-use super::acquire::{grace, with_times};
+use super::acquire::{grace, with_options, with_times};
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
 use super::obstacle;
@@ -146,14 +146,14 @@ fn acquire(locks: &Locks, names: &[LockName], args: &Run, ahead: &Ahead) -> Acqu
         Share::Read => acquire!(with_times!(locks.rw_lock(name), args, ahead), read or try_read, Holding::one),
         Share::Write => acquire!(with_times!(locks.rw_lock(name), args, ahead), write or try_write, Holding::one),
         _ if names.len() == 1 => {
-            acquire!(with_times!(locks.lock(name), args, ahead), acquire or try_acquire, Holding::one)
+            acquire!(with_options(locks.lock(name), args, ahead), acquire or try_acquire, Holding::one)
         }
         _ if !args.or.is_empty() => {
-            let any = locks.any_of(names).each(|lock| with_times!(lock, args, ahead));
+            let any = locks.any_of(names).each(|lock| with_options(lock, args, ahead));
             acquire!(any, acquire or try_acquire, Holding::one)
         }
         _ => {
-            let all = locks.all(names).each(|lock| with_times!(lock, args, ahead));
+            let all = locks.all(names).each(|lock| with_options(lock, args, ahead));
             let name = name.to_owned();
             let several = move |all: leasehold::MultiGuard| Holding::several(all.into_guards(), &name);
             acquire!(all, acquire or try_acquire, several)

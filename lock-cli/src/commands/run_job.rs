@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Share, Start};
 
-use super::acquire::with_times;
+use super::acquire::with_options;
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
 use super::{obstacle, runs};
@@ -108,7 +108,7 @@ impl Runner<'_> {
 
     fn job(&self) -> Result<Job, Error> {
         let (args, once) = (self.args, &self.args.once);
-        let lock = |name: &LockName| with_times!(self.locks.lock(name), args, &self.ahead);
+        let lock = |name: &LockName| with_options(self.locks.lock(name), args, &self.ahead);
         let own = lock(&self.names[0]);
         let mut job =
             match (self.schedule.clone(), in_zone(once.once_per.clone(), once, leasehold::Period::in_time_zone)?) {

@@ -13,11 +13,16 @@ use crate::{output, store};
 /// The number of runs in the text of `status`. Its JSON has all of them.
 const SHOWN_RUNS: usize = 7;
 
-/// Deletes the record of one period, or those of a schedule.
+/// Deletes the record of one period, those of a schedule, or a dead holder's mark.
 pub(crate) async fn clear(args: Clear, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let (name, locks) = (store::name(&args.name)?, super::locks(store_args).await?);
     let before = locks.runs(&name).await?;
     let (is_cleared, done, missing) = match (&args.schedule, args.period.unwrap_or_default()) {
+        _ if args.abandoned => (
+            locks.clear_abandoned(&name).await?,
+            "is no longer marked as abandoned".to_owned(),
+            "is not marked as abandoned; a dead holder counts only after its lease has expired".to_owned(),
+        ),
         (Some(schedule), _) => (
             locks.clear_schedule(&name, schedule).await?,
             format!("no longer has the schedule '{schedule}'"),

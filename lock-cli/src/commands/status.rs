@@ -16,18 +16,27 @@ use crate::{live_line, output, store};
 pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
-    let store = output::escape(&store::describe(&store::chosen(store_args)?));
+    let chosen = store::chosen(store_args)?;
+    let (store, old_store) = (store::describe(&chosen), store::describe_old(&chosen));
     if args.watch {
+        let moving = old_store.map(|old| format!(", moving from {old}")).unwrap_or_default();
+        let store = output::escape(&(store + &moving));
         return watch(&locks, &name, &store, args.json).await;
     }
     let status = NameStatus::read(&locks, &name).await?;
     if let Some(notice) = status.notice().filter(|_| !args.json) {
         output::print_notice(&notice);
     }
-    output::print(&match args.json {
-        true => status.json(),
-        false if io::stdout().is_terminal() => format!("store      {store}\n{}", status.text()),
-        false => status.text(),
+    let mut json = status.json();
+    if old_store.is_some() {
+        (json["store"], json["move_from"]) = (store.as_str().into(), old_store.as_deref().into());
+    }
+    let store = output::escape(&store);
+    output::print(&match old_store {
+        _ if args.json => json.to_string(),
+        Some(old) => format!("store      {store}\nmove from  {}\n{}", output::escape(&old), status.text()),
+        None if io::stdout().is_terminal() => format!("store      {store}\n{}", status.text()),
+        None => status.text(),
     })
 }
 
@@ -51,7 +60,7 @@ async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Resul
                         live_line::redraw(io::stdout(), before, &format!("{}; store {store}", status.line()))
                             .map_err(|error| Failure::output(&error))?;
                     }
-                    false if is_new => output::print(&if json { status.json() } else { status.line() })?,
+                    false if is_new => output::print(&if json { status.json().to_string() } else { status.line() })?,
                     false => {}
                 }
                 seen = Some(status);

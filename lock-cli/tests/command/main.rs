@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
+mod abandoned;
 mod configuration;
 #[cfg(feature = "consul")]
 mod consul;
@@ -23,6 +24,8 @@ mod election;
 mod etcd;
 mod fence;
 mod file;
+#[cfg(all(feature = "etcd", feature = "postgres", feature = "redis"))]
+mod fleet_move;
 mod flock;
 #[cfg(all(
     feature = "consul",
@@ -37,6 +40,7 @@ mod init;
 mod input;
 mod loss;
 mod mistakes;
+mod moving;
 mod once;
 mod operators;
 mod outages;
@@ -51,6 +55,8 @@ mod outages;
 mod periods;
 mod phases;
 mod place;
+#[cfg(feature = "postgres")]
+mod quorum;
 mod recipes;
 #[cfg(feature = "redis")]
 mod redis;

@@ -30,7 +30,7 @@ impl Place {
     }
 
     /// A folder of its own, with the store at this URL.
-    #[cfg(any(feature = "consul", feature = "etcd", feature = "redis"))]
+    #[allow(dead_code, reason = "only the tests of some features use it")]
     pub(crate) fn at(store: String) -> Place {
         Place { store, ..Place::new() }
     }
@@ -47,7 +47,9 @@ impl Place {
     pub(crate) fn leasehold(&self, args: &[&str]) -> Command {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("leasehold"));
         command.args(args).current_dir(self.folder.path()).env("LEASEHOLD_STORE", self.store());
-        for name in ["NAME", "HOLDER", "TOKEN", "REALM", "SEQUENCER", "HELD", "DEADLINE", "LOG", "OUTER_STORE"] {
+        for name in
+            ["NAME", "HOLDER", "TOKEN", "REALM", "SEQUENCER", "HELD", "DEADLINE", "LOG", "OUTER_STORE", "MOVE_FROM"]
+        {
             command.env_remove(format!("LEASEHOLD_{name}"));
         }
         command.env("LEASEHOLD", assert_cmd::cargo::cargo_bin!("leasehold")).stdin(Stdio::null());
