@@ -4,55 +4,38 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
-use leasehold::locking::MultiGuard;
 use leasehold::{Locks, Result};
 use tokio::task::{JoinSet, yield_now};
 
 const WORKERS: usize = 4;
 static AT_WORK: AtomicU32 = AtomicU32::new(0);
 
-/// A version of the program: the stores whose lock it holds. Neighbours here exclude each other; `Old` and `New` do not.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Version {
-    Old,
-    Both,
-    New,
-}
-
-async fn work(old: Locks, new: Locks, version: Version) -> Result<()> {
+/// The work is the same in every deployment.
+async fn work(locks: Locks) -> Result<()> {
     for _ in 0..5 {
-        let mut guards = Vec::new();
-        // Everybody acquires the old lock first: otherwise two could wait for each other.
-        if version != Version::New {
-            guards.push(old.lock("ledger").acquire().await?);
-        }
-        if version != Version::Old {
-            guards.push(new.lock("ledger").acquire().await?);
-        }
-        let held = MultiGuard::join(guards);
-        let append = async {
+        let append = locks.lock("ledger").run_owned(|_guard| async {
             assert_eq!(AT_WORK.fetch_add(1, SeqCst), 0, "two workers at once");
             yield_now().await;
             AT_WORK.fetch_sub(1, SeqCst);
-        };
-        held.while_held(append).await?;
-        held.release().await?;
+        });
+        append.await?;
     }
     Ok(())
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let (old, new) = (leasehold::connect("memory:").await?, leasehold::connect("memory:").await?);
-    // Each step deploys the next version to one more worker, and `New` only when all have `Both`.
+    // Neighbours exclude each other; the first and the last do not.
+    let deployments = [
+        ("old", leasehold::connect("memory:old").await?),
+        ("both", leasehold::connect("memory:new").move_from("memory:old").await?),
+        ("new", leasehold::connect("memory:new").await?),
+    ];
+    // Each step updates one more worker, and one deployment ends before the next begins.
     for step in 0..=2 * WORKERS {
-        let versions =
-            [0, 1, 2, 3].map(|worker| [Version::Old, Version::Both, Version::New][(step + worker) / WORKERS]);
-        println!("{versions:?}");
-        let mut workers = JoinSet::new();
-        for version in versions {
-            workers.spawn(work(old.clone(), new.clone(), version));
-        }
+        let fleet = [0, 1, 2, 3].map(|worker| &deployments[(step + worker) / WORKERS]);
+        println!("{:?}", fleet.map(|(name, _)| name));
+        let workers: JoinSet<_> = fleet.into_iter().map(|(_, locks)| work(locks.clone())).collect();
         workers.join_all().await.into_iter().collect::<Result<()>>()?;
     }
     Ok(())

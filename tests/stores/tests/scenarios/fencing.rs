@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use leasehold::object_store::FencedObjects;
 use leasehold::testing::TestStore;
-use leasehold::{Error, ErrorKind, Fence, FenceMarks, FencedGuard, LossReason, Sequencer};
+use leasehold::{Error, ErrorKind, Fence, FenceMarks, FencedGuard, LockGuard, LossReason, Sequencer};
 use lock_testkit::{MariaDb, PostgresServer, RedisServer};
 use object_store::memory::InMemory;
 use object_store::{ObjectStore, ObjectStoreExt};
@@ -75,6 +75,16 @@ async fn send_mail(fence: &Fence, guard: &FencedGuard, call: impl Future<Output 
     fence.write_to_completion(guard.name(), guard.token(), call).await?
 }
 
+async fn add_fee(database: &mut PgConnection, guard: &LockGuard, fee: i32) -> Result {
+    let holder = guard.holder().to_string();
+    let claim = sqlx::query_scalar("update account set holder = $1 where id = 42 returning balance");
+    let balance: i32 = claim.bind(&holder).fetch_one(&mut *database).await?;
+    guard.check()?; // the ID was written while the lease was valid
+    let write = sqlx::query("update account set balance = $2 where id = 42 and holder = $1");
+    let written = write.bind(&holder).bind(balance - fee).execute(database).await?;
+    if written.rows_affected() == 1 { Ok(()) } else { Err("another holder has claimed the row".into()) }
+}
+
 /// Two holders of one lock, of which the first was paused past its lease.
 async fn holders(name: &str) -> Result<(FencedGuard, FencedGuard)> {
     let store = TestStore::new();
@@ -109,6 +119,31 @@ async fn postgres() -> Result {
     let refusal = pay(&mut database, &late).await.expect_err("a late holder wrote");
     assert!(refusal.to_string().contains("a later holder was here"), "{refusal}");
     assert_eq!(server.psql("select payments from invoice"), "1");
+    Ok(())
+}
+
+#[tokio::test]
+async fn postgres_check_and_set() -> Result {
+    let ((late, next), server) = (holders("account").await?, PostgresServer::start(&[]));
+    server.psql(
+        "create table account (id integer, holder text, balance integer); insert into account values (42, '', 100)",
+    );
+    let mut database = PgConnection::connect(&server.url()).await?;
+    add_fee(&mut database, &next, 10).await?;
+    assert!(add_fee(&mut database, &late, 1).await.is_err());
+    // The late claim did displace the current holder.
+    assert_eq!(server.psql("select balance, holder from account"), format!("90|{}", late.holder()));
+
+    // Another claim arrives between this holder's claim and its write.
+    server.psql(
+        "create function displace() returns trigger language plpgsql as
+             $$ begin update account set holder = 'other'; return null; end $$;
+         create trigger displace after update on account for each row when (new.holder <> 'other')
+             execute function displace()",
+    );
+    let refusal = add_fee(&mut database, &next, 10).await.expect_err("a displaced holder wrote");
+    assert!(refusal.to_string().contains("another holder"), "{refusal}");
+    assert_eq!(server.psql("select balance from account"), "90");
     Ok(())
 }
 
