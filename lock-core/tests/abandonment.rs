@@ -50,7 +50,7 @@ async fn next_holder_is_told_once_and_a_release_leaves_nothing() {
 #[tokio::test(start_paused = true)]
 async fn lease_that_reaches_its_time_limit_counts_as_abandoned() {
     let locks = Locks::new(MemoryStore::new());
-    let cut_off = ledger(&locks).at_most(Duration::from_secs(1)).run(async |_| std::future::pending::<()>().await);
+    let cut_off = ledger(&locks).at_most(Duration::from_secs(1)).run_owned(|_| std::future::pending::<()>());
     assert_eq!(cut_off.await.unwrap_err().kind(), ErrorKind::Lost);
     assert!(reported(&locks).await.is_some());
 }
