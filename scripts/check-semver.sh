@@ -29,10 +29,11 @@ out=$CARGO_TARGET_DIR/semver
 mkdir -p "$out"
 
 # JSON output is unstable. Enabling it for rustdoc alone keeps cargo from rebuilding the dependencies.
+# `semver_checks` unhides the released parts of lock_core::kit that the docs omit, so that they are still checked.
 cat >"$out/rustdoc" <<'WRAPPER'
 #!/bin/sh
 RUSTC_BOOTSTRAP=1 exec rustdoc -Zunstable-options --output-format=json --document-private-items \
-  --document-hidden-items --cap-lints=allow "$@"
+  --document-hidden-items --cap-lints=allow --cfg semver_checks "$@"
 WRAPPER
 chmod +x "$out/rustdoc"
 

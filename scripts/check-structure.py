@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Holds the structure of every crate: no import cycle between its files, and the layers of a store.
+"""Holds the structure of every crate: no import cycle between its files, and the layers of lock-core and of a store.
 
     scripts/check-structure.py            every crate of the workspace
     scripts/check-structure.py CRATE ...  only these folders
@@ -12,6 +12,7 @@ import collections
 import os
 import re
 import sys
+from collections.abc import Iterator
 
 # What each folder of a store must not import; ARCHITECTURE.md describes the layers.
 FORBIDDEN = {
@@ -20,6 +21,31 @@ FORBIDDEN = {
     "protocol": {"admin", "store"},
     "admin": {"store"},
 }
+
+# The top-level modules of lock-core, lowest first. Each may import only earlier ones.
+CORE_LAYERS = (
+    "sync",
+    "block_on",
+    "types",
+    "runtime",
+    "observe",
+    "input",
+    "contract",
+    "filesystem",
+    "internal",
+    "engine",
+    "locks",
+    "jobs",
+    "moving",
+    "quorum",
+    "open",
+    "kit",
+    "memory",
+    "blocking",
+    "fence",
+    "testing",
+    "compat",
+)
 
 
 def expand(tree):
@@ -130,6 +156,23 @@ class Crate:
                 visit(module)
         return found
 
+    def is_test_only(self, module: tuple[str, ...]) -> bool:
+        """True if the module is declared under `#[cfg(test)]`."""
+        declaration = rf"#\[cfg\(test\)\]\s*(?:#\[.*\]\s*)*mod {module[-1]};"
+        return re.search(declaration, self.text.get(module[:-1], "")) is not None
+
+    def core_layer_problems(self) -> Iterator[str]:
+        """The violations of `CORE_LAYERS`."""
+        rank = {name: index for index, name in enumerate(CORE_LAYERS)}
+        for name in sorted({module[0] for module in self.files if module} - rank.keys()):
+            yield f"{self.source}: {name} has no layer; add it to CORE_LAYERS and ARCHITECTURE.md"
+        for module, imported in sorted(self.dependencies().items()):
+            if not module or module[0] not in rank or self.is_test_only(module):
+                continue
+            for other in sorted(imported):
+                if other and rank.get(other[0], -1) > rank[module[0]]:
+                    yield f"{self.source}: {'::'.join(module)} must not import {'::'.join(other)}"
+
     def problems(self):
         def shown(module):
             return "::".join(module) or "lib"
@@ -138,6 +181,8 @@ class Crate:
             arrows = [f"{shown(a)} -> {shown(b)}" for a in sorted(component) for b in sorted(edges[a]) if b in component]
             yield f"{self.source}: a circle: {', '.join(arrows)}"
 
+        if os.path.normpath(self.source) == os.path.join("lock-core", "src"):
+            yield from self.core_layer_problems()
         if ("protocol",) not in self.files:
             return
         for module, imported in sorted(self.dependencies().items()):

@@ -26,29 +26,31 @@
 //!
 //! # The files, in reading order
 //!
-//! A folder imports only from folders above it in this table, and from the five helper files at its
-//! end. The exception is `kit/`, which re-exports helpers of `open/`.
+//! Each module uses only those listed before it. `kit/` and `internal/` also re-export items from other modules.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `types/` | names, holders, tokens, guarantees, errors, the clock |
-//! | `contract/` | [`LockStore`], and the types that pass between the core and a store: claims, sessions, batches of renewals |
-//! | `engine/` | the loop that acquires, and the task that renews and withdraws; the same for every store |
-//! | `kit/` | for stores: sessions driven by one protocol, batched operations, single flight, names and records in a server, checks of settings |
-//! | `locks/` | [`Locks`], [`Lock`], guards and [`Validity`] |
-//! | `jobs/` | [`Job`]: work that runs once per period, and its records |
-//! | `open/` | URLs, configuration, and the registry of stores |
-//! | `blocking/` | the same without async, for threads |
-//! | `memory/` | [`MemoryStore`], the reference model of the contract |
-//! | `quorum/` | [`Quorum`], a store over several stores |
-//! | `moving/` | two stores as one, while a fleet [moves](Connect::move_from) |
-//! | `fence/` | [`Fence`], in memory or in a file |
-//! | `testing/` | [`TestStore`](testing::TestStore), and faults between a program and any store |
-//! | `runtime.rs` | the background runtime, and one value per runtime |
-//! | `observe.rs`, `observe/` | tracing events and spans, and metrics |
 //! | `sync.rs` | locking a mutex without regard to poisoning |
 //! | `block_on.rs` | waiting for a future on a thread |
+//! | `types/` | names, holders, tokens, guarantees, errors, the clock |
+//! | `runtime.rs` | the background runtime, and one value per runtime |
+//! | `observe.rs`, `observe/` | tracing events and spans, and metrics |
+//! | `input/` | checks, warnings and redaction for user input |
+//! | `contract/` | [`LockStore`], and its arguments and results: claims, sessions, batches of renewals |
 //! | `filesystem.rs` | [`Filesystem`]: how durable a file is |
+//! | `internal/` | unstable helpers for this workspace's crates, such as backoff |
+//! | `engine/` | the acquire loop, and the task that renews and withdraws; the same for every store |
+//! | `locks/` | [`Locks`], [`Lock`], guards and [`Validity`] |
+//! | `jobs/` | [`Job`]: work that runs once per period, and its records |
+//! | `moving/` | two stores as one, while a fleet [moves](Connect::move_from) |
+//! | `quorum/` | [`Quorum`], a store over several stores |
+//! | `open/` | URLs, configuration, and the registry of stores |
+//! | `kit/` | building blocks for stores: sessions, batching, connection pools, encodings |
+//! | `memory/` | [`MemoryStore`], the reference model of the contract |
+//! | `blocking/` | the synchronous API |
+//! | `fence/` | [`Fence`], in memory or in a file |
+//! | `testing/` | [`TestStore`](testing::TestStore), and fault injection for any store |
+//! | `compat.rs` | deprecated names |
 //!
 //! # Glossary
 //!
@@ -74,6 +76,8 @@
 //! | **retired** | of a claim: no retry with it; the core continues with a fresh holder |
 //! | **retention** | how far back a store remembers its grants |
 //! | **fencing token** | a number, greater for every later acquisition of the same name |
+//! | **member** | one of the stores of a quorum |
+//! | **seat** | a member's right to vote, which belongs to its data; the *seat map* records who has one |
 //! | **realm** | the identity of the store's data; tokens compare only within one realm |
 //! | **fence** | the protected resource's memory of the highest token it has seen; it refuses a smaller one |
 //! | **fact** | a property of a deployment on which a guarantee depends: confirmed, declared, refuted or unknown |
@@ -95,6 +99,7 @@ mod contract;
 mod engine;
 mod fence;
 mod filesystem;
+mod input;
 #[doc(hidden)]
 pub mod internal;
 mod jobs;
@@ -134,9 +139,9 @@ pub use self::locks::{
 pub use self::memory::{MemoryDriver, MemoryStore};
 pub use self::open::{
     Config, Connect, Credentials, CredentialsProvider, Driver, KeyValue, MissingDriver, PemFile, Profile, Purpose,
-    Registry, Require, StoreKind, StoreParts, StoreUrl, Tls, TlsFiles,
+    QuorumDriver, Registry, Require, StoreKind, StoreParts, StoreUrl, Tls, TlsFiles,
 };
-pub use self::quorum::{Member, Quorum, QuorumDriver};
+pub use self::quorum::{Member, Quorum};
 pub use self::types::random;
 pub use self::types::{
     Clock, ClockKind, Effect, Error, ErrorKind, Expiry, Fault, Faults, FencingToken, Guarantees, HeldBy, Holder,

@@ -1,15 +1,14 @@
-//! What happens to leases, for those who watch: tracing events and spans, and metrics where the
-//! feature is on.
+//! Tracing events and spans for leases, and metrics if that feature is enabled.
 //!
-//! Names of locks are in events and spans, never in metrics: a label per lock could have one value
-//! per invoice. There, locks have a class.
+//! Lock names appear in events and spans but never in metrics, where their cardinality would be unbounded.
+//! Metrics are labelled by class instead.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `meter`, `unmetered` | metrics; the same without the feature |
-//! | `outage`, `burst` | events that thousands of leases may have at once, in a few lines |
-//! | `in_span` | a future whose polls are inside of a span |
-//! | `verb` | what a call to a store does |
+//! | `outage`, `burst` | rate limits for events that affect many leases at once |
+//! | `in_span` | polling a future inside a span |
+//! | `verb` | the kind of a store call |
 
 mod burst;
 mod in_span;
@@ -31,7 +30,7 @@ pub(crate) use self::outage::Outage;
 pub(crate) use self::verb::Verb;
 use crate::types::{Error, ErrorKind, FencingToken, HeldBy, Holder, LockName, LossReason, Moment, Realm};
 
-/// The lease, or the wish for one, that an event is about.
+/// The lease or pending acquisition that an event concerns.
 #[derive(Clone, Copy)]
 pub(crate) struct Observed<'a> {
     pub(crate) name: &'a LockName,
@@ -87,7 +86,7 @@ pub(crate) fn limit_reached(lease: Observed<'_>) {
 }
 
 /// A guard was released or dropped; `lost` is the reason if its lease was over before.
-pub(crate) fn given_back(
+pub(crate) fn guard_released(
     lease: Observed<'_>,
     now: Moment,
     lost: Option<LossReason>,
@@ -120,12 +119,12 @@ pub(crate) fn broken(meter: &Meter, name: &LockName, seen: &HeldBy) {
     meter.count_break();
 }
 
-/// A fence was made: its refusals are counted from zero on, so that the first one is an increase.
+/// Registers the refusal counter at zero, so that the first refusal shows as an increase.
 pub(crate) fn fence_made() {
     meter::count_fence_refusals(0);
 }
 
-/// A fence did not let a token in. What a resource remembers itself has no name.
+/// A fence rejected a token. There is no name if the resource stores the token itself.
 pub(crate) fn not_admitted(name: Option<&LockName>, error: &Error) {
     if error.kind() == ErrorKind::Fenced {
         tracing::debug!(name = name.map(display), %error, "refused by a fence");
@@ -133,7 +132,7 @@ pub(crate) fn not_admitted(name: Option<&LockName>, error: &Error) {
     }
 }
 
-/// Notes on the span of an operation why it failed, if it did, in the words of OpenTelemetry.
+/// Records an operation's failure on its span, following the OpenTelemetry conventions.
 pub(crate) fn note_failure(span: &Span, why: Option<impl fmt::Debug>) {
     if let Some(why) = why
         && !span.is_disabled()
@@ -142,7 +141,7 @@ pub(crate) fn note_failure(span: &Span, why: Option<impl fmt::Debug>) {
     }
 }
 
-/// Notes on the span of an acquisition who holds the lease, and with which token.
+/// Records the holder and token on an acquisition's span.
 pub(crate) fn note_grant(span: &Span, holder: Holder, token: Option<&FencingToken>) {
     if !span.is_disabled() {
         span.record("leasehold.holder", display(holder));

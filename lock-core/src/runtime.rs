@@ -161,7 +161,7 @@ fn is_complete(current: Id) -> bool {
 fn probe() -> bool {
     catch_unwind(AssertUnwindSafe(|| {
         drop(tokio::time::sleep(Duration::ZERO));
-        // A test with a clock of its own needs no sockets.
+        // A test with a simulated clock needs no sockets.
         #[cfg(feature = "net")]
         if !is_clock_of_test() {
             drop(socket());
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_a_runtime_without_timers_gets_the_value_of_the_background() {
+    fn runtime_without_timers_uses_the_background_value() {
         let values = counted();
         let outside = *values.get().expect("a value");
         let bare = Builder::new_current_thread().build().expect("a runtime");

@@ -185,7 +185,7 @@ impl Claim {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// This claim with a lock-delay: the part of its TTL in which the holder no longer believes.
+    /// This claim with a lock-delay: the final part of its TTL, during which the lease is no longer valid.
     pub(crate) fn with_lock_delay(self, delay: Duration) -> Claim {
         self.described(|inner| {
             inner.extras = OnceLock::from(Box::new(Extras { lock_delay: delay, ..Extras::default() }))

@@ -1,4 +1,4 @@
-//! [`Deadline`] of a belief, and the reason why it is over.
+//! [`Deadline`]: when a lease stops being valid, and why.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 
 use crate::types::{LossReason, Moment};
 
-/// The deadline of a belief. It can be extended until it has passed. Once over, it stays over.
+/// When a lease stops being valid. It can be extended until it has passed; after that it is final.
 ///
 /// It is one atomic word: a deadline in nanoseconds or, with the top bit set, the reason of the
 /// loss. So nobody can read a deadline that was already given up, and a late renewal cannot revive
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_belief_ends_at_its_deadline_and_cannot_be_moved_on_afterwards() {
+    fn passed_deadline_cannot_be_extended() {
         let deadline = Deadline::until(at(10));
         assert_eq!(deadline.loss(at(9), || ()), None);
         assert_eq!(deadline.loss(at(10), || ()), Some(LossReason::Expired));

@@ -29,7 +29,7 @@ pub struct Session(Arc<Inner>);
 struct Inner {
     kind: Kind,
     ttl: Duration,
-    /// The last part of the TTL, in which its holders no longer believe, in nanoseconds.
+    /// The final part of the TTL, during which its leases are no longer valid, in nanoseconds.
     lock_delay: AtomicU64,
     clock: Clock,
     deadline: Deadline,
@@ -81,7 +81,7 @@ impl Session {
         PendingSession { clock: clock.clone(), sent }
     }
 
-    /// The session of a lease with a TTL of its own.
+    /// The session of a lease with an individual TTL.
     pub(crate) fn single(claim: Claim, clock: &Clock, sent: Moment, ttl: Duration) -> Session {
         Session::new(Kind::Single(claim), clock, sent, ttl)
     }
@@ -123,8 +123,8 @@ impl Session {
         Duration::from_nanos(self.0.lock_delay.load(Ordering::Acquire))
     }
 
-    /// Ends the belief this much earlier than the store ends the session. Called before anybody
-    /// believes; the first delay stays.
+    /// Ends the validity this much earlier than the store ends the session. It is called before any holder
+    /// relies on the session; the first delay stays.
     pub(crate) fn delay_locks(&self, delay: Duration) {
         let delay = u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX);
         let set = |delay| self.0.lock_delay.compare_exchange(0, delay, Ordering::AcqRel, Ordering::Acquire);
@@ -203,7 +203,7 @@ impl Session {
         self.0.clock.now()
     }
 
-    /// Waits until `deadline`, for ever if that is [`Deadline::NEVER`].
+    /// Waits until `deadline`, forever if that is [`Deadline::NEVER`].
     pub(crate) async fn sleep_until(&self, deadline: Moment) {
         match deadline {
             Deadline::NEVER => std::future::pending().await,

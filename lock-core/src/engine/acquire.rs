@@ -1,4 +1,4 @@
-//! [`acquire`]: the loop of requests and waits, one for every store.
+//! [`acquire`]: the request-and-wait loop that all stores share.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use crate::internal::{Backoff, is_server_full};
 use crate::observe::{self, ClassMeter, Waiter};
 use crate::types::{Error, HeldBy, Holder, LockName, Moment, Result, Share};
 
-/// An acquisition as the caller requests it.
+/// The caller's parameters for an acquisition.
 pub(crate) struct AcquireRequest {
     pub(crate) name: LockName,
     pub(crate) share: Share,
@@ -118,11 +118,11 @@ struct WaitingAcquire<'e> {
     _counted: Waiter,
 }
 
-/// The delays of one waiter after failures.
+/// One waiter's backoff state.
 struct Retries {
     /// The store has answered a request for this name, so a refusal of access may be temporary.
     had_access: bool,
-    /// Since when requests have failed, and their delays.
+    /// When requests began to fail, and their backoff.
     outage: Option<(Moment, Backoff)>,
     /// For a failed `wait` and a full server, where each attempt may take a connection that a holder needs.
     slow: Backoff,
@@ -197,7 +197,7 @@ impl<'e> WaitingAcquire<'e> {
                 Err(error) => {
                     if let Some(ticket) = &ticket {
                         retries.had_access = true;
-                        // The outage counts from when an earlier head of the queue met it.
+                        // The outage began when an earlier head of the queue first saw it.
                         let since = ticket.note_failure(self.engine.clock.now(), &error).max(self.started);
                         retries.outage.get_or_insert((since, Backoff::default()));
                     }
@@ -226,8 +226,8 @@ impl<'e> WaitingAcquire<'e> {
         }
     }
 
-    /// Waits until `ticket` is the head of this process's queue, and the holder that the queue
-    /// served before has lost or released the lock.
+    /// Waits until `ticket` is the head of this process's queue, and the previous local holder has lost or
+    /// released the lock.
     async fn wait_for_turn(&self, ticket: &Ticket, claim: &Claim) -> Result<()> {
         let mut reported = false;
         loop {
@@ -236,7 +236,7 @@ impl<'e> WaitingAcquire<'e> {
             if holder.is_none() && held_back.is_none() && ticket.is_head() {
                 return Ok(());
             }
-            // Counts those ahead, which is only done where somebody wants to know.
+            // Lazy, because it counts the waiters ahead.
             let by = || ticket.obstacle(claim, holder.as_ref().map(|(holder, _)| holder));
             if !std::mem::replace(&mut reported, true) {
                 self.report_wait(by);
@@ -302,11 +302,10 @@ impl<'e> WaitingAcquire<'e> {
         Ok(held.session.as_ref().is_none_or(Session::is_valid))
     }
 
-    /// Pauses after a failure that is retryable. Returns the error if it is not, or if it has
-    /// lasted too long.
+    /// Pauses after a retryable failure. Returns the error if it is permanent or has lasted too long.
     async fn back_off(&self, retries: &mut Retries, claim: &Claim, error: Error) -> Result<()> {
         let now = self.engine.clock.now();
-        // A caller that waits without a limit still needs an error if there is no store. A full server is there.
+        // An unlimited wait must still fail if the store is unreachable. A full server counts as reachable.
         let (pause, patience) = if is_server_full(&error) {
             retries.outage = None;
             (retries.slow.next_jittered(), self.until)

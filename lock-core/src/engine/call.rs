@@ -1,4 +1,4 @@
-//! [`answer_within`]: bounds a call to the store, in time and in what a panic does.
+//! Timeouts and panic handling for store calls.
 
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,7 +10,7 @@ use tokio::task::coop::unconstrained;
 
 use crate::types::{Effect, Error, ErrorKind, Result};
 
-/// Answer of `call`; `None` if none comes within `limit`.
+/// Awaits `call`; `None` if it takes longer than `limit`.
 pub(crate) async fn answer_within<T>(
     limit: Duration,
     doing: &str,
@@ -24,7 +24,7 @@ pub(crate) async fn answer_within<T>(
             return Poll::Ready(Some(answer));
         }
         if timer.is_none() {
-            // A call that uses up the budget of its task must not delay its own end.
+            // A call that exhausts the task's cooperative budget must not delay its timeout.
             timer.set(Some(unconstrained(tokio::time::sleep(limit))));
         }
         timer.as_mut().as_pin_mut().map_or(Poll::Pending, |timer| timer.poll(context).map(|()| None))
@@ -32,8 +32,8 @@ pub(crate) async fn answer_within<T>(
     .await
 }
 
-/// Answer of `call`. A panic becomes an error whose effect is unknown, so that a store that panics
-/// does not end the engine. Only the call unwinds, never the store.
+/// Awaits `call`, turning a panic into an error with unknown effect so that it does not end the engine. Only
+/// the call unwinds, never the store.
 pub(crate) async fn catch_panic<T>(doing: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
     let mut call = pin!(call);
     poll_fn(|context| {

@@ -1,11 +1,11 @@
-//! [`Limits`]: leases that are given back at a moment of their own, however long they are renewed.
+//! [`Limits`]: leases that are released at a fixed deadline, regardless of renewals.
 
 use std::collections::BTreeMap;
 
 use crate::contract::Claim;
 use crate::types::{Holder, LockName, LossReason, Moment};
 
-/// Claims whose leases are given back at a moment of their own, in the order of these moments.
+/// Claims that are released at a fixed deadline, in deadline order.
 #[derive(Default)]
 pub(super) struct Limits {
     held: Claims,
@@ -44,7 +44,7 @@ impl Limits {
     pub(super) fn due(&mut self, now: Moment) -> Vec<Claim> {
         let pop = |claims: &mut Claims| Some(claims.first_entry().filter(|first| first.key().0 <= now)?.remove());
         while let Some(claim) = pop(&mut self.held) {
-            // One that was lost for another reason is given back by its guard.
+            // A lease that was lost for another reason is released by its guard.
             if claim.loss_at(now) == Some(LossReason::Expired) {
                 self.delay(claim, now);
             }

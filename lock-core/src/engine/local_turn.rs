@@ -1,33 +1,32 @@
-//! [`LocalTurn`]: how long the waiters of one process keep a lock among themselves.
+//! [`LocalTurn`]: fairness between processes on a store without a queue.
 
 use std::time::Duration;
 
 use crate::contract::PollInterval;
 use crate::types::Moment;
 
-/// How long the waiters of one process keep a lock among themselves, one after the other, before those
-/// of other processes have their turn.
+/// Limits how long the waiters of one process pass a lock among themselves before other processes get a turn.
 ///
-/// The next waiter of a process is always nearer than one of another process, which has to hear of the
-/// release first. So after a turn this process holds back, for long enough that another one gets the
-/// lock. If none came, the next turn is longer: a process that is alone loses almost nothing.
+/// A local waiter always beats a remote one, which must first learn of the release. So after each turn, this
+/// process holds back long enough for another to take the lock. If none does, the next turn is longer, so an
+/// uncontended process loses almost nothing.
 #[derive(Debug)]
 pub(super) struct LocalTurn {
     began: Option<Moment>,
-    /// Its length, as a multiple of the time for which the process holds back afterwards.
+    /// The turn's length, as a multiple of the pause that follows it.
     length: u32,
     /// How often others poll; zero if they are notified of a release.
     poll_interval: PollInterval,
-    /// The last release, which was a change for all who poll.
+    /// The last release, which every polling process sees as a change.
     last_release: Option<Moment>,
     held_back_until: Option<Moment>,
 }
 
-/// The first length, and the greatest. Who comes when a process was alone waits for the rest of its turn.
+/// The initial and maximum lengths. A newcomer waits for the rest of a previously uncontended turn.
 const LENGTHS: (u32, u32) = (4, 32);
-/// Time that others need at least after they learned of a release: timers count in milliseconds.
+/// The minimum time for other processes to react to a release, since timers count in milliseconds.
 const MIN_REACTION_TIME: Duration = Duration::from_millis(1);
-/// Time that others need at most: no store polls less often than every 50 ms.
+/// The maximum reaction time, since every store polls at least every 50 ms.
 const MAX_REACTION_TIME: Duration = Duration::from_millis(75);
 
 impl Default for LocalTurn {
@@ -46,7 +45,7 @@ impl LocalTurn {
     /// Notes a release while a waiter of this process is next, and ends the turn if it has lasted long enough.
     pub(super) fn note_release(&mut self, now: Moment) {
         let quiet = self.last_release.replace(now).map_or(Duration::ZERO, |last| now.since(last));
-        // Others learn of it, and ask.
+        // The time for other processes to notice the release and send a request.
         let reaction_time = self.poll_interval.after(quiet) * 6 / 5 + MIN_REACTION_TIME;
         let reaction_time = reaction_time.min(MAX_REACTION_TIME);
         let began = *self.began.get_or_insert(now);
@@ -88,21 +87,21 @@ mod tests {
     }
 
     #[test]
-    fn a_process_holds_back_after_a_turn_and_less_often_if_nobody_comes() {
+    fn turns_grow_longer_without_contention() {
         let mut turn = LocalTurn::default();
         assert!(turn.goes_on(at(0)) && turn.goes_on(at(3)));
         assert!(!turn.goes_on(at(4)));
         assert_eq!((turn.held_back_until(at(4)), turn.held_back_until(at(5))), (Some(at(5)), None));
-        // Nobody came.
+        // No other process took the lock.
         turn.note_answer(true);
         assert!(turn.goes_on(at(20)) && turn.goes_on(at(27)) && !turn.goes_on(at(28)));
-        // Somebody came.
+        // Another process took the lock.
         turn.note_answer(false);
         assert!(turn.goes_on(at(60)) && !turn.goes_on(at(64)));
     }
 
     #[test]
-    fn others_that_poll_have_more_time_and_less_if_they_poll_often() {
+    fn pause_follows_the_poll_interval() {
         let millis = Duration::from_millis;
         let mut turn = LocalTurn::default();
         turn.expect_polls_every(PollInterval::constant(millis(20)));

@@ -8,15 +8,15 @@
 //! | `acquire` | the loop of requests and waits |
 //! | `pending` | one claim while it is requested |
 //! | `wait_queue` | the waiting modes, and this process's own queue |
-//! | `local_turn` | how long they keep a lock among themselves, on a store without a queue |
+//! | `local_turn` | fairness between processes, on a store without a queue |
 //! | `task` | the background task: renewals, losses, withdrawals |
 //! | `timers` | the order in which sessions are due |
-//! | `limits` | leases that are given back at a moment of their own |
+//! | `limits` | leases that are released at a fixed deadline |
 //! | `renewal_round` | one renewal call, for one batch |
 //! | `withdrawal` | releasing whatever a claim may hold; `withdrawal_state`: a withdrawal that waits for the task |
 //! | `dropped` | releases that an acquire without a wait lets go first |
 //! | `reused_holders` | the order of the claims of a caller-supplied holder |
-//! | `call` | the limits of a call to the store |
+//! | `call` | timeouts and panic handling for store calls |
 //! | `progress` | the time limit of a call that waits behind others |
 
 mod acquire;
@@ -46,7 +46,7 @@ pub(crate) use self::withdrawal::Withdrawal;
 use crate::contract::LockStore;
 use crate::types::{Clock, HolderInfo};
 
-/// Makes the engine for the locks of this store. Its task starts with the first acquire.
+/// Creates the engine for this store. Its task starts with the first acquire.
 pub(crate) fn new(store: Arc<dyn LockStore>, clock: Clock, call_timeout: Duration, info: HolderInfo) -> Arc<Engine> {
     Engine::new(store, clock, call_timeout, info, task::run)
 }

@@ -1,4 +1,4 @@
-//! [`Pending`]: a claim while it is requested.
+//! [`Pending`]: a claim that is being requested.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ pub(crate) struct Grant {
 
 /// Outcome of a request.
 pub(super) enum RequestOutcome {
-    /// A lease, and the moment at which its answer came.
+    /// A lease, and the time of the response.
     Granted(Grant, Moment),
     Held(Box<Contention>),
     /// It was granted, but its validity is already over.
@@ -87,8 +87,8 @@ impl<'e> Pending<'e> {
         }
     }
 
-    /// Sends one request. `sent` was read from the clock before, so that the request cannot be sent
-    /// earlier.
+    /// Sends one request. The caller reads `sent` from the clock beforehand, so it is never later than the
+    /// actual send.
     pub(super) async fn request(&mut self, sent: Moment) -> Result<RequestOutcome> {
         let request = self.request.insert(self.engine.store.clone().request_owned(self.claim.clone()));
         let call = self.claim.meter().call(Verb::Request);
@@ -117,8 +117,8 @@ impl<'e> Pending<'e> {
         }
     }
 
-    /// True if a claim that waits has an entry in the store's queue, or may have left a mark against
-    /// the sharers in its way.
+    /// True if a waiting claim has an entry in the store's queue, or may have left a mark against the shared
+    /// holders that block it.
     fn leaves_trace(&self, held: &Contention) -> bool {
         self.engine.store.guarantees().waiting == WaitStyle::Queued || !held.by.share.is_exclusive()
     }

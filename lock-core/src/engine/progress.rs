@@ -1,4 +1,4 @@
-//! [`Progress`]: tells a call that waits behind others from one whose reply is lost.
+//! [`Progress`]: distinguishes a queued call from one whose response was lost.
 
 use std::future::Future;
 use std::pin::pin;
@@ -8,25 +8,24 @@ use std::time::Duration;
 use super::call::answer_within;
 use crate::types::{Moment, Result};
 
-/// The answers to the calls of one kind.
+/// Tracks the responses to one kind of call.
 ///
-/// Thousands of calls that begin at once wait for each other, in the store's client or at its
-/// server: the last of them for longer than one call may take. It is not lost while the store
-/// answers those before it.
+/// Thousands of simultaneous calls queue up in the client or the server, and the last may wait longer than the
+/// call timeout. It is not lost while the store is still responding to earlier calls.
 #[derive(Default)]
 pub(super) struct Progress {
     answers: AtomicU64,
-    /// The latest beginning of a call that was answered, in nanoseconds.
+    /// The latest start time of a completed call, in nanoseconds.
     newest_answered: AtomicU64,
 }
 
-/// While others are answered, a call gets this fraction of its time limit again and again: a quarter.
-/// Calls that begin within that time of each other may be answered in any order.
+/// While other calls complete, a call's timeout is repeatedly extended by a quarter. Calls that start within
+/// that time of each other may complete in any order.
 const EXTENSIONS_PER_LIMIT: u32 = 4;
 
 impl Progress {
-    /// Answer of `call`, which began at `began`. `None` if none comes within `limit`, and no other
-    /// call is answered any more, or one that began later was.
+    /// Awaits `call`, which started at `began`. Returns `None` if `limit` has passed and either no other call
+    /// is completing or a later one has completed.
     pub(super) async fn answer_within<T>(
         &self,
         limit: Duration,

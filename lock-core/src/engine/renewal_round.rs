@@ -31,7 +31,7 @@ impl RenewalRound {
     /// Makes the call. Every answer takes effect at once, even if this future is dropped before the
     /// call ends.
     pub(crate) async fn run(&mut self) {
-        // After the end of their validity an answer would come too late.
+        // A response is useless once their validity has ended.
         let valid = self.batch.iter().map(|entry| entry.session().remaining()).max().unwrap_or_default();
         let limit = self.engine.call_timeout.min(valid);
         let call = self.engine.meter.call(Verb::Renew);
@@ -42,7 +42,7 @@ impl RenewalRound {
         }
     }
 
-    /// Reason why an entry has no answer, if one has none.
+    /// The error, if any entry is unanswered.
     pub(crate) fn unanswered(&self) -> Option<Error> {
         self.batch
             .iter()

@@ -29,8 +29,7 @@ const MAX_BACKGROUND_RELEASES: usize = 256;
 /// Time for which closing waits for the store to close.
 const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The state that all locks of one `Locks` share: the store, and the one task that works in the
-/// background.
+/// The state that all locks of one `Locks` share: the store and the background task.
 ///
 /// The task belongs to no caller: it runs on the background runtime (see [`runtime`]). It starts at
 /// the first acquire, and ends when no new acquire is possible and no work is left.
@@ -64,7 +63,7 @@ pub(crate) struct Engine {
     pub(super) waiters: Mutex<HashMap<Holder, Claim>>,
     /// Notified when `withdrawing` or `acquiring` reaches zero.
     pub(super) settled: Notify,
-    /// The answers to releases.
+    /// Tracks the responses to releases.
     pub(super) releases: Progress,
     /// Permits for background releases.
     pub(super) turns: Semaphore,
@@ -78,8 +77,7 @@ pub(crate) struct Engine {
     task: Task,
 }
 
-/// The background task of an engine. It is a parameter, since the module of the task imports this
-/// one.
+/// An engine's background task. It is passed in to avoid an import cycle.
 pub(super) type Task = fn(Arc<Engine>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Counts one acquisition: closing waits until it is dropped.
@@ -153,8 +151,8 @@ impl Engine {
         }
     }
 
-    /// Refuses new acquisitions, ends those that wait, waits until everything that was dropped is
-    /// given back, and closes the store.
+    /// Refuses new acquisitions, cancels waiting ones, waits until all dropped guards are released, and closes
+    /// the store.
     pub(crate) async fn close(self: &Arc<Self>) {
         self.closed.store(true, Ordering::SeqCst);
         self.closing.notify_waiters();
@@ -178,8 +176,7 @@ impl Engine {
         }
     }
 
-    /// Withdraws the waiters whose future is neither polled nor dropped, since their runtime does
-    /// not run.
+    /// Withdraws waiters on idle runtimes, whose futures are neither polled nor dropped.
     fn withdraw_waiters(self: &Arc<Self>) {
         let waiters = std::mem::take(&mut *locked(&self.waiters));
         for (_, claim) in waiters {
@@ -203,7 +200,7 @@ impl Engine {
         self.ensure_running();
     }
 
-    /// Stops renewing the session of a lease that is given back. A shared session stays: other
+    /// Stops renewing the session of a lease that is released. A shared session stays: other
     /// claims may be on it.
     pub(crate) fn forget(&self, session: &Session) {
         if session.only_claim().is_some() {
@@ -211,7 +208,7 @@ impl Engine {
         }
     }
 
-    /// Gives the lease of this claim back at `end` at the latest, although it is renewed.
+    /// Releases this claim's lease no later than `end`, even if it is renewed.
     pub(crate) fn limit(self: &Arc<Self>, claim: &Claim, end: Moment) {
         claim.deadline().limit(end);
         if locked(&self.limits).add(claim) {
@@ -220,7 +217,7 @@ impl Engine {
         self.ensure_running();
     }
 
-    /// Forgets the limit of a lease that is given back.
+    /// Forgets the limit of a lease that is released.
     pub(crate) fn unlimit(&self, claim: &Claim) {
         locked(&self.limits).remove(claim);
     }
@@ -229,7 +226,7 @@ impl Engine {
         Error::no_answer(doing, self.call_timeout, Effect::Unknown)
     }
 
-    /// Makes one store call, within the call time-out, that leaves nothing to give back.
+    /// Makes one store call that leaves nothing to release, within the call timeout.
     pub(crate) async fn bounded<T>(&self, verb: Verb, call: impl Future<Output = Result<T>>) -> Result<T> {
         self.within(self.call_timeout, verb, call).await
     }
@@ -301,7 +298,7 @@ impl Engine {
     }
 }
 
-/// Refuses a call time-out of zero, in which no call could be answered.
+/// Rejects a call timeout of zero.
 pub(crate) fn check_call_timeout(limit: Duration) -> Result<()> {
     match limit.is_zero() {
         false => Ok(()),

@@ -16,8 +16,7 @@ use crate::contract::Session;
 use crate::sync::locked;
 use crate::types::{LossReason, Moment};
 
-/// Maximum number of sessions in one renewal call: few enough for one packet or script, and 10,000
-/// leases are 20 calls.
+/// Maximum sessions per renewal call. It fits one packet or script, and renews 10,000 leases in 20 calls.
 const MAX_BATCH_ENTRIES: usize = 512;
 
 /// Maximum number of calls into which unanswered renewals are split, to find the entry that blocks
@@ -65,7 +64,7 @@ impl EngineTask {
         }
     }
 
-    /// Gives back the leases that have reached a limit of their own.
+    /// Releases the leases that have reached their deadline.
     fn end_limited(&self) {
         let due = locked(&self.engine.limits).due(self.engine.clock.now());
         due.into_iter().filter(|claim| !claim.is_settled()).for_each(|claim| self.engine.withdraw(claim, None));
@@ -80,10 +79,9 @@ impl EngineTask {
         }
     }
 
-    /// Starts a renewal for every session that is due, in batches. A batch is smaller the more
-    /// calls in a row had no answer, so that one entry that hangs blocks fewer and fewer others.
-    /// There are at most [`MAX_BATCH_PARTS`] batches, or as many as full batches need: if no entry
-    /// gets an answer, the store is down.
+    /// Renews all due sessions, in batches. Batches shrink with each consecutive unanswered call, so that a
+    /// hanging entry blocks fewer and fewer others. There are at most [`MAX_BATCH_PARTS`] batches, or as many
+    /// as full batches require, because the store is down if no entry gets a response.
     fn start_renewals(&self, tasks: &mut JoinSet<()>) {
         let engine = &self.engine;
         let now = engine.clock.now();
@@ -108,7 +106,8 @@ impl EngineTask {
             locked(&engine.timers).remove(session);
             if let Some(claim) = session.only_claim().filter(|claim| claim.is_fixed() && reason == LossReason::Expired)
             {
-                // A fixed lease is given back at its end, a margin before the store would end it.
+                // A fixed lease is released when its validity ends, one margin before the store would expire
+                // it.
                 locked(&engine.limits).delay(claim.clone(), now);
             }
             return false;

@@ -12,8 +12,8 @@ type Tick = (Moment, u64);
 /// The sessions, ordered by their next check. A session that is removed leaves nothing behind.
 #[derive(Default)]
 pub(crate) struct Timers {
-    /// Sessions of one lease that were added since the task last ran and are not yet in `queue`.
-    /// The next wake-up is early enough for them, and most are released before it.
+    /// Single-lease sessions added since the task last ran, and not yet in `queue`. The next wake-up is early
+    /// enough for them, and most are released before it.
     unplanned: Vec<Session>,
     queue: BTreeMap<Tick, Session>,
     /// The tick of each session in the queue. It is not kept in the session, since engines that
@@ -106,9 +106,8 @@ impl Timers {
         due
     }
 
-    /// Moment of the next wake-up, which the engine's task must keep. If the queue is empty, the
-    /// planned wake-up stays: waking the task for every lease that comes and goes would cost more
-    /// than the leases do.
+    /// The next wake-up time, which the task must honour. It is kept even if the queue is empty, because waking
+    /// the task for every short-lived lease would cost more than the leases do.
     pub(crate) fn next(&mut self, now: Moment) -> Option<Moment> {
         self.plan_all();
         let first = self.queue.first_key_value().map(|((at, _), _)| *at);
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_is_told_of_the_first_lease_and_not_of_each_that_comes_and_goes() {
+    fn only_the_first_short_lease_wakes_the_task() {
         let (clock, mut timers) = (Clock::system(), Timers::default());
         let mut wakeups = 0;
         for _ in 0..100 {
@@ -150,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_is_told_of_a_lease_that_is_due_before_it_looks() {
+    fn lease_due_before_the_next_wakeup_wakes_the_task() {
         let (clock, mut timers) = (Clock::system(), Timers::default());
         let long = session(&clock, Duration::from_secs(30));
         assert!(timers.keep(&long));
@@ -161,13 +160,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_stays_is_looked_at_when_it_is_due_however_many_come_and_go() {
+    fn long_lease_is_checked_on_time_despite_churn() {
         let (clock, mut timers) = (Clock::system(), Timers::default());
         let first = session(&clock, Duration::from_secs(1));
         assert!(timers.keep(&first));
         let stay: Vec<_> = (0..3 * MAX_UNPLANNED).map(|_| session(&clock, Duration::from_secs(30))).collect();
         for session in &stay {
-            assert!(!timers.keep(session), "the engine looks before");
+            assert!(!timers.keep(session), "the task already wakes early enough");
         }
         timers.remove(&first);
         let (gone, stay) = stay.split_at(MAX_UNPLANNED / 2);
@@ -181,37 +180,37 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_was_just_granted_can_be_renewed_and_given_back() {
+    fn fresh_lease_can_be_renewed_and_released() {
         let (clock, mut timers) = (Clock::system(), Timers::default());
         timers.keep(&session(&clock, Duration::from_secs(1)));
         let unplanned = session(&clock, Duration::from_secs(30));
         timers.keep(&unplanned);
         unplanned.schedule().request_sent(clock.now());
         unplanned.schedule().request_ended(false, None);
-        assert!(!timers.replan(&unplanned), "the other is still looked at before");
+        assert!(!timers.replan(&unplanned), "the other session is due earlier");
         timers.remove(&unplanned);
-        assert!(!timers.replan(&unplanned), "it was let go");
+        assert!(!timers.replan(&unplanned), "the session was removed");
         assert_eq!(timers.due(clock.now().after(Duration::from_secs(60))).len(), 1);
     }
 
     #[test]
-    fn the_engine_is_told_of_a_fresh_lease_that_ended_before_it_looks() {
+    fn fresh_lease_that_ended_wakes_the_task() {
         let (clock, mut timers) = (Clock::system(), Timers::default());
         timers.keep(&session(&clock, Duration::from_secs(1)));
         let unplanned: Vec<_> = (0..MAX_UNPLANNED).map(|_| session(&clock, Duration::from_secs(30))).collect();
         assert!(unplanned.iter().all(|session| !timers.keep(session)));
         unplanned[0].end(crate::LossReason::NotHeld);
-        // It is planned, to make room, for a moment before the task's next wake-up.
+        // Making room queues it for a time before the task's next wake-up.
         assert!(timers.keep(&session(&clock, Duration::from_secs(30))));
     }
 
     #[test]
-    fn an_engine_with_nothing_to_do_does_not_look_for_ever() {
+    fn idle_engine_stops_waking() {
         let (clock, mut timers) = (Clock::system(), Timers::default());
         let last = session(&clock, Duration::from_secs(30));
         timers.keep(&last);
         timers.remove(&last);
-        let at = timers.next(clock.now()).expect("it was going to look");
+        let at = timers.next(clock.now()).expect("a wake-up was planned");
         assert_eq!(timers.next(at), None);
     }
 }

@@ -13,7 +13,7 @@ use crate::internal::is_server_full;
 use crate::sync::locked;
 use crate::types::{Clock, Error, HeldBy, LockName, Moment, Share, Space, WaitStyle};
 
-/// Where an acquire waits. Its first refusal decides, or the queue of this process that it finds and joins.
+/// Where an acquire waits, as determined by its first refusal or by the existing local queue that it joins.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitMode {
     /// In the store's queue, where an entry needs no requests.
@@ -21,7 +21,7 @@ pub(super) enum WaitMode {
     /// In the store's queue, with an entry that its requests keep alive. To bound these, only the first 64 waiters of
     /// this process have one.
     LeasedEntry,
-    /// In this process, because the store has no queue. The first waiter asks for all.
+    /// In this process, because the store has no queue. Only the first waiter sends requests.
     Local,
 }
 
@@ -52,14 +52,14 @@ pub(crate) struct WaitQueues(Mutex<HashMap<(Space, LockName), WaitQueue>>);
 struct WaitQueue {
     waiters: VecDeque<Arc<Waiter>>,
     heads: usize,
-    /// In [`WaitMode::Local`], the waiters that were granted the name and still hold it. While one of them is in the
-    /// way, no request is needed.
+    /// In [`WaitMode::Local`], former waiters that still hold the name. No request is needed while one of them
+    /// conflicts.
     holders: Vec<(Claim, Session)>,
     /// Present in [`WaitMode::Local`].
     turn: Option<LocalTurn>,
     /// The obstacle in the store's last refusal, and the head that was refused.
     last_refusal: Option<(HeldBy, HeldBy)>,
-    /// Since when the head's requests have failed, and the last error.
+    /// When the head's requests began to fail, and the last error.
     outage: Option<(Moment, Error)>,
 }
 
@@ -107,8 +107,7 @@ impl WaitQueues {
         }
     }
 
-    /// Wakes the head of the queue, since a holder of this process gave up its lease, or a part of
-    /// it.
+    /// Wakes the head of the queue after a local holder has released or downgraded its lease.
     pub(crate) fn wake_head(&self, name: &LockName, space: Space) {
         let queues = locked(&self.0);
         // Without a waiter there is nothing to look up, and no name to copy.
@@ -184,7 +183,7 @@ impl Ticket {
         }
     }
 
-    /// Notes that a request of this queue failed, and returns since when they have.
+    /// Records a failed request, and returns when the failures began.
     pub(super) fn note_failure(&self, now: Moment, error: &Error) -> Moment {
         let mut queues = locked(&self.queues.0);
         let Some(queue) = queues.get_mut(&self.key) else { return now };

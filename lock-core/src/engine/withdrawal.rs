@@ -21,8 +21,7 @@ use crate::types::{Error, Moment, Result};
 pub(crate) struct Withdrawal {
     engine: Arc<Engine>,
     state: WithdrawalState,
-    /// True if it runs on the engine's own runtime: then only the end of that runtime drops it
-    /// early.
+    /// True if it runs on the engine's runtime, where only a shutdown drops it early.
     in_background: bool,
     done: bool,
 }
@@ -73,11 +72,10 @@ impl Withdrawal {
 
     /// Retries until the store answers that nothing is held and no late request can be applied.
     ///
-    /// After a call that was cut off, that is never certain unless the store says so. The retries
-    /// then end after one TTL, since the lease of a late request ends by its own TTL. On a shared
-    /// session such a lease is an orphan from then on, and the next renewal round deletes it
-    /// without harm to the session's other leases. A release that was answered is repeated only
-    /// against late requests, and nobody waits for these repeats.
+    /// After an interrupted call, that is never certain unless the store confirms it. Retries then stop after
+    /// one TTL, when any late request's lease has expired. On a shared session such a lease becomes an orphan,
+    /// which the next renewal round deletes without affecting the other leases. A successful release is
+    /// repeated only to undo late requests, and no caller waits for the repeats.
     pub(crate) async fn finish(mut self) {
         self.finish_request().await;
         let mut backoff = Backoff::new(MIN_RETRY_DELAY, (self.state.claim.ttl() / 4).max(MIN_RETRY_DELAY));
@@ -184,8 +182,8 @@ impl Withdrawal {
             Ok(outcome) => {
                 observe::released(claim.observed());
                 self.engine.outage.store_answered();
-                // The waiter of a retired claim goes on with another one: woken by this, it would send requests
-                // without a pause.
+                // The waiter of a retired claim continues with a new one. Waking it here would make it send
+                // requests without a pause.
                 if *outcome == ReleaseOutcome::Held || !claim.is_retired() {
                     self.engine.queues.wake_head(claim.name(), claim.share().space());
                 }
@@ -206,7 +204,7 @@ impl Withdrawal {
     }
 }
 
-/// True if a retry is of no use, and the call certainly had no effect.
+/// True if a retry cannot help and the call certainly had no effect.
 fn is_final(error: &Error) -> bool {
     !error.is_retryable() && !error.may_have_taken_effect()
 }

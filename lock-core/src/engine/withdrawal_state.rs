@@ -1,16 +1,16 @@
-//! [`WithdrawalState`]: a withdrawal that waits in the engine.
+//! [`WithdrawalState`]: a withdrawal queued in the engine.
 
 use super::dropped::FirstAttempt;
 use super::reused_holders::Releasing;
 use crate::contract::{Attempt, Claim, ReleaseOutcome, StoreCall};
 use crate::types::{LockName, Moment};
 
-/// State of a withdrawal between two runs of it.
+/// The state of a suspended withdrawal.
 pub(crate) struct WithdrawalState {
     pub(super) claim: Claim,
     pub(super) calls: Calls,
     pub(super) began: Moment,
-    /// The store has answered, and nobody waits for it: repeats guard only against late requests.
+    /// The store has responded and no caller is waiting. Further attempts only guard against late requests.
     pub(super) settled: bool,
     /// Present while a new claim of the same holder must wait.
     pub(super) releasing: Option<Releasing>,

@@ -90,7 +90,7 @@ impl Journal {
             _ => {}
         }
         let file = fresh_file(&fresh).map_err(failed)?;
-        // A fence that root raises must stay the property of the user that enters it.
+        // The file must keep its owner when root raises the fence.
         if let Ok(before) = fs::metadata(path) {
             let now = file.metadata().map_err(failed)?;
             if (before.uid(), before.gid()) != (now.uid(), now.gid()) {
@@ -131,7 +131,7 @@ impl Journal {
         Ok(())
     }
 
-    /// True if a torn write of this record could be told from damage.
+    /// True if a torn write of this record can be distinguished from corruption.
     pub(super) fn can_append(&self, record: &Record) -> bool {
         self.clean && line(record).len() <= MAX_APPEND_BYTES
     }
@@ -139,8 +139,8 @@ impl Journal {
     /// Appends a record and syncs it to disk.
     pub(super) fn append(&mut self, record: Record) -> io::Result<()> {
         let line = line(&record);
-        // After a failed write or sync it is unknown what is behind `end`, and a second sync need
-        // not report it.
+        // After a failed write or sync, the contents beyond `end` are unknown, and a second sync may not report
+        // the failure.
         self.clean = false;
         self.file.write_all_at(line.as_bytes(), self.end)?;
         self.file.sync_data()?;
@@ -187,9 +187,9 @@ impl Journal {
             }
             left -= length;
             let text = line.strip_suffix(b"\n").unwrap_or(&line);
-            // A line has no NUL; a file that was extended before its data reached the disk has.
+            // Records contain no NUL, but a file that was extended before its data reached the disk does.
             let is_torn = left == 0 && (text.len() == line.len() || text.contains(&0));
-            // Only one record is in flight at a time, so zeros over more have destroyed synced data.
+            // Only one record is in flight at a time, so a longer run of zeros has destroyed synced data.
             let after_zeros = text.iter().rposition(|byte| *byte == 0).map_or(&text[..0], |last| &text[last + 1..]);
             if is_torn && (line.len() > MAX_APPEND_BYTES || parse(after_zeros).is_some()) {
                 return Err(unreadable(text, path, self.end));

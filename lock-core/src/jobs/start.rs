@@ -7,7 +7,7 @@ use super::identity::{self, RunId};
 use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
 use super::run::{Run, Start};
-use crate::kit::MISTAKE_TARGET;
+use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::locks::{AllOf, Guard, Lock, MultiGuard};
 use crate::runtime;
 use crate::types::{Effect, Error, ErrorKind, FencingToken, Holder, Moment, Result};

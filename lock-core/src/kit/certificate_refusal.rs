@@ -1,14 +1,14 @@
-//! [`certificate_refusal`]: tells a refused certificate from a server that is down.
+//! [`certificate_refusal`]: distinguishes a rejected certificate from a server that is down.
 
 use crate::types::Error;
 
-/// The beginnings of the names of alerts by which a server refuses a client's certificate (RFC 8446,
-/// section 6.2). `DecryptError` is that of a wrong signature.
+/// Name prefixes of the TLS alerts that reject a client certificate (RFC 8446, section 6.2). `DecryptError`
+/// means a bad signature.
 const ALERTS: [&str; 6] =
     ["AccessDenied", "BadCertificate", "Certificate", "DecryptError", "UnknownCA", "UnsupportedCertificate"];
 
-/// Says which side refused a certificate, and why, if `failure` has the text of such an error of
-/// `rustls`. A store reports that as [`Denied`](crate::ErrorKind::Denied): a retry is of no use.
+/// If `failure` contains a `rustls` certificate error, explains which side rejected the certificate and why. A
+/// store reports that as [`Denied`](crate::ErrorKind::Denied), since a retry cannot help.
 ///
 /// It reads the text, since some clients keep nothing else of the error.
 pub fn certificate_refusal(failure: &str) -> Option<String> {

@@ -4,22 +4,22 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::contract::Finding;
 
-/// How far a server's wall clock is from this machine's, at least: nobody knows when between question
-/// and answer the server looked at it.
+/// A lower bound on the offset between a server's wall clock and this machine's. The server may have read its
+/// clock at any point in the round trip.
 ///
-/// It matters where leases end by that clock. The offset itself harms none; setting the clock right
-/// ends leases early, or prolongs them. The default is a clock that agrees.
+/// It matters where that clock expires leases. The offset itself is harmless, but correcting it shortens or
+/// extends leases. The default is no offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClockOffset {
     distance: Duration,
     is_ahead: bool,
 }
 
-/// The greatest offset that a time service removes by degrees; it steps over a greater one.
+/// The largest offset that a time service slews; it steps the clock for a larger one.
 const MAX_SLEWED_OFFSET: Duration = Duration::from_millis(128);
 
 impl ClockOffset {
-    /// The offset of a clock that showed this time since 1970, after it was `asked`, and before now.
+    /// The offset of a clock that read `shown` (since the Unix epoch) between `asked` and now.
     pub fn of(shown: Duration, asked: SystemTime) -> ClockOffset {
         ClockOffset::between(shown, asked, SystemTime::now())
     }
@@ -53,7 +53,7 @@ mod tests {
     use crate::contract::Severity;
 
     #[test]
-    fn an_offset_is_what_the_way_of_the_question_does_not_explain() {
+    fn offset_excludes_the_round_trip() {
         let at = |milliseconds| UNIX_EPOCH + Duration::from_millis(milliseconds);
         let finding = |shown| {
             let finding = ClockOffset::between(Duration::from_millis(shown), at(10_000), at(15_000)).finding();

@@ -94,7 +94,7 @@ impl ConcurrencyLimit {
         let waiter = Arc::new(Waiter { deadline, woken: Notify::new(), handover: Mutex::new(Handover::Pending) });
         let ticket = Ticket(waiter.clone());
         locked(&self.0).enqueue(waiter, &self.0);
-        // After a time-out a permit may have been handed over all the same.
+        // After a timeout a permit may have been handed over all the same.
         _ = tokio::time::timeout(timeout, ticket.0.woken.notified()).await;
         ticket.abandon()
     }
@@ -125,7 +125,7 @@ impl State {
         ConcurrencyPermit { limit: limit.clone(), issued }
     }
 
-    /// Hands a permit that has ended over to the first that still waits.
+    /// Hands a freed permit to the first live waiter.
     fn hand_over(&mut self, limit: &Arc<Mutex<State>>) {
         let now = Instant::now();
         while let Some(waiter) = self.waiting.pop_front() {
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_permit_that_is_held_for_longer_than_any_call_is_reclaimed_and_others_are_not() {
+    async fn only_overdue_permits_are_reclaimed() {
         let limit = ConcurrencyLimit::new(MAX_IN_FLIGHT);
         let issued: Vec<_> = (0..MAX_IN_FLIGHT).map(|_| limit.try_acquire().expect("a free permit")).collect();
         assert!(limit.try_acquire().is_none());

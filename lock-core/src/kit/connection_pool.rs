@@ -28,15 +28,13 @@ pub trait Connector: Send + Sync + 'static {
     fn is_alive(&self, connection: &mut Self::Connection) -> impl Future<Output = bool> + Send;
 }
 
-/// A few connections, each used by one call at a time, first come first served. Urgent callers, such
-/// as renewals, pass by the others: with one connection they wait for the call in flight and at most
-/// one more, however many ask. A connection that is idle for long is closed. Where the server takes
-/// no more of them, those that are open serve all calls.
+/// A small FIFO pool of connections, each used by one call at a time. Urgent callers, such as renewals, bypass
+/// the queue: even with one connection, they wait for the call in flight and at most one more. Idle connections
+/// are eventually closed. If the server accepts no more connections, the open ones serve all calls.
 pub struct ConnectionPool<C: Connector> {
     connector: C,
     permits: Arc<Semaphore>,
-    /// The line of those that are not urgent. Only as many as there are connections leave it and wait
-    /// for a permit.
+    /// The queue of non-urgent callers. At most one per connection leaves it to wait for a permit.
     line: Arc<Semaphore>,
     /// Number of connections that callers have.
     in_use: AtomicUsize,
@@ -46,29 +44,29 @@ pub struct ConnectionPool<C: Connector> {
 /// One connection of a [`ConnectionPool`], for the calls of one caller. It returns to the pool when
 /// this is dropped, unless it was taken out.
 ///
-/// Whoever takes it out and does not put it back closes it: so a late reply cannot be taken for that
-/// to another call.
+/// A connection that is taken out and not put back is closed, so that a late reply cannot be mistaken for the
+/// reply to another call.
 pub struct PooledConnection<C: Connector> {
     pool: Arc<ConnectionPool<C>>,
     connection: Option<C::Connection>,
     is_reused: bool,
-    /// Dropped before the place in front of the line, so that an urgent caller is next.
+    /// Dropped before the queue slot, so that an urgent caller is next.
     _permit: OwnedSemaphorePermit,
     _turn: Option<OwnedSemaphorePermit>,
 }
 
-/// A connection that was idle for longer may have ended unnoticed, and is tried before it is used.
+/// A connection that was idle for longer may have closed unnoticed, and is checked before use.
 const MAX_UNCHECKED_IDLE: Duration = Duration::from_secs(1);
 
-/// Time for which a place in the pool is not used after the server refused a connection for it.
+/// How long a pool slot stays unused after the server refused a connection for it.
 const GROWTH_BACKOFF: Duration = Duration::from_secs(1);
 
 impl<C: Connector> ConnectionPool<C> {
-    /// 60 seconds: the time without use after which a connection of most pools is closed.
+    /// The idle timeout of most pools: 60 seconds.
     pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// A year, for connections that the program lent: given back, they would have to be asked for again
-    /// in the line of its queries, where a renewal must not stand.
+    /// The idle timeout of connections borrowed from the application: one year. Borrowing them again would make
+    /// a renewal queue behind the application's queries.
     pub const BORROWED_IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3_600);
 
     /// A pool of up to `size` connections.
@@ -92,7 +90,7 @@ impl<C: Connector> ConnectionPool<C> {
         })
     }
 
-    /// That which opens its connections.
+    /// Returns the connector.
     pub fn connector(&self) -> &C {
         &self.connector
     }
@@ -107,7 +105,7 @@ impl<C: Connector> ConnectionPool<C> {
         self.idle.clear();
     }
 
-    /// A connection, as soon as one is free. It has no time limit of its own.
+    /// Waits for a free connection, without a timeout.
     ///
     /// # Errors
     ///
@@ -141,7 +139,8 @@ impl<C: Connector> ConnectionPool<C> {
                 Some(connection) => Ok((connection, true)),
                 None => self.connector.connect().await.map(|connection| (connection, false)),
             };
-            // One that is not in use any more is idle by now: in this order none is overlooked.
+            // A connection is made idle before it stops counting as in use, so checking in this order misses
+            // none.
             let is_shared = self.in_use.load(Ordering::Acquire) > 0;
             let found = match found {
                 Err(error) => self.take_idle().await.map(|connection| (connection, true)).ok_or(error),
@@ -153,7 +152,7 @@ impl<C: Connector> ConnectionPool<C> {
                     let (pool, connection) = (self.clone(), Some(connection));
                     return Ok(PooledConnection { pool, connection, is_reused, _permit: permit, _turn: turn });
                 }
-                // The pool is smaller for a while, so that this caller waits for what is open.
+                // Shrink the pool temporarily, so that this caller waits for an open connection.
                 Err(_) if is_shared => drop(tokio::spawn(async move {
                     sleep(GROWTH_BACKOFF).await;
                     drop(permit);
@@ -163,9 +162,8 @@ impl<C: Connector> ConnectionPool<C> {
         }
     }
 
-    /// A connection for a batch. Operations whose callers have gone while it waited are left out:
-    /// nothing was sent for them, and nothing is. `None`: nobody waits any more, or all of them have
-    /// the error.
+    /// Acquires a connection for a batch, and drops the operations that were cancelled meanwhile, unsent.
+    /// Returns `None` if none remain, or if all were failed with the connection error.
     pub async fn acquire_for<Op, Reply>(
         self: &Arc<Self>,
         mut batch: Vec<PendingOp<Op, Reply>>,
@@ -198,7 +196,7 @@ async fn permit_of(semaphore: &Arc<Semaphore>) -> OwnedSemaphorePermit {
 }
 
 impl<C: Connector> PooledConnection<C> {
-    /// That which opens the connections of its pool.
+    /// Returns the pool's connector.
     pub fn connector(&self) -> &C {
         &self.pool.connector
     }
@@ -288,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_is_used_again_and_no_more_are_open_than_the_pool_has() {
+    async fn connections_are_reused_up_to_the_pool_size() {
         let pool = pool(2);
         let (first, second) = (pool.acquire().await.unwrap(), pool.acquire().await.unwrap());
         let third = tokio::time::timeout(Duration::from_secs(5), pool.acquire()).await;
@@ -302,7 +300,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_urgent_caller_passes_by_a_crowd() {
+    async fn urgent_caller_bypasses_the_queue() {
         let (pool, served) = (pool(1), AtomicU32::new(0));
         let first = pool.acquire().await.unwrap();
         let crowd = futures_util::future::join_all((0..100).map(|_| async {
@@ -312,7 +310,7 @@ mod tests {
             drop(connection);
         }));
         let urgent = async {
-            // The crowd stands in line by then.
+            // Let the other callers queue up.
             tokio::task::yield_now().await;
             let waits = pool.acquire_urgent();
             drop(first);
@@ -345,7 +343,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn callers_share_what_is_open_where_the_server_takes_no_more() {
+    async fn callers_share_connections_when_the_server_is_full() {
         let pool = pool(4);
         let first = pool.acquire().await.unwrap();
         pool.connector().is_full.store(true, Ordering::Relaxed);

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::contract::Claim;
 use crate::types::{Holder, HolderInfo};
 
-/// The holder of a lock as JSON, for a server that keeps a value with each entry of its queue. It
-/// decides nothing but what people see, and what a revocation leaves.
+/// A lock's holder as JSON, for servers that store a value with each queue entry. It affects only what is
+/// displayed, and what a revocation leaves behind.
 ///
-/// `Extra` are the store's own fields; they stand before `revoked`.
+/// `Extra` holds store-specific fields, which are serialised before `revoked`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HolderRecord<Extra> {
@@ -20,8 +20,8 @@ pub struct HolderRecord<Extra> {
     /// Its description.
     #[serde(flatten)]
     pub info: HolderInfo,
-    /// The time of the grant by the holder's wall clock, in seconds since 1970, for people; `None`
-    /// where the record was written before the grant.
+    /// The grant time by the holder's wall clock, in Unix seconds, for display. `None` if the record was
+    /// written before the grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
     /// The fields of the store.
@@ -39,8 +39,8 @@ impl<Extra> HolderRecord<Extra> {
         HolderRecord { holder: claim.holder(), info: claim.info().clone(), since, extra, revoked: false }
     }
 
-    /// The record that blocks a lock after a revocation. `blocker` is a holder that no claim has;
-    /// people see the description of the evicted one.
+    /// The record that blocks a lock after a revocation. `blocker` is a placeholder that no claim uses; the
+    /// evicted holder's description is displayed.
     pub fn blocker(blocker: Holder, evicted: Option<&HolderRecord<Extra>>, extra: Extra) -> HolderRecord<Extra> {
         let info = evicted.map(|record| record.info.clone()).unwrap_or_default();
         HolderRecord { holder: blocker, info, since: None, extra, revoked: true }
@@ -57,7 +57,7 @@ impl<Extra: Serialize + DeserializeOwned> HolderRecord<Extra> {
     ///
     /// # Panics
     ///
-    /// If `Extra` has no form in JSON, as a map has whose keys are no texts.
+    /// If `Extra` cannot be serialised as JSON, such as a map with non-string keys.
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("BUG: text and numbers are JSON")
     }
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fields_stand_in_one_order_and_those_without_a_value_are_left_out() {
+    fn fields_are_ordered_and_empty_ones_omitted() {
         let holder = format!("{:032x}", 0xab);
         for (record, json) in [
             (record("", None, false), format!(r#"{{"holder":"{holder}","host":"h","pid":7,"room":3}}"#)),

@@ -1,4 +1,4 @@
-//! [`IdleConnections`]: connections that no call uses, and that are closed after a while.
+//! [`IdleConnections`]: unused connections, closed after a timeout.
 //!
 //! The most recently used connection is reused first, so that the surplus expires under light load. The pool of
 //! `sqlx` rotates through its idle connections, which keeps them all open, and cannot hold HTTP connections.
@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::sync::locked;
 
-/// The connections of one runtime to one server that no call uses. One that is idle for long is
-/// closed: a server takes a limited number of them from all its clients.
+/// One runtime's unused connections to one server. They are closed after a timeout, because servers limit their
+/// total connections.
 pub struct IdleConnections<C> {
     shared: Arc<Mutex<Idle<C>>>,
     timeout: Duration,
@@ -22,7 +22,7 @@ pub struct IdleConnections<C> {
 struct Idle<C> {
     /// Each with the moment of its last use, in that order.
     connections: Vec<(C, Instant)>,
-    /// A task runs that closes those whose time is over.
+    /// True while a task that closes expired connections is running.
     has_closer: bool,
 }
 
@@ -63,7 +63,7 @@ impl<C: Send + 'static> IdleConnections<C> {
 }
 
 impl<C> Idle<C> {
-    /// Takes out the connections whose time is over; returns when that of the next one will be.
+    /// Removes the expired connections, and returns them with the next expiry time.
     fn take_expired(&mut self, timeout: Duration) -> (Vec<(C, Instant)>, Option<Instant>) {
         let expired = self.connections.partition_point(|(_, since)| since.elapsed() >= timeout);
         let closed = self.connections.drain(..expired).collect();
@@ -98,7 +98,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(60);
 
     #[tokio::test(start_paused = true)]
-    async fn the_connection_that_was_used_last_is_taken_first_and_the_others_are_closed_in_time() {
+    async fn newest_connection_is_reused_and_the_rest_expire() {
         let idle = IdleConnections::new(TIMEOUT);
         let connections = [(); 3].map(Arc::new);
         for connection in &connections {

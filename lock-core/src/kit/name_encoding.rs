@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use crate::types::LockName;
 
-/// The name with `%` and two upper-case hexadecimal digits for each byte of a character that is not
-/// plain. `%` never is, so that every name has its own encoding.
+/// Percent-encodes, in upper case, every character that is not plain. `%` is always encoded, so that distinct
+/// names have distinct encodings.
 ///
 /// `is_plain` gets the character and its byte offset in the name.
 pub fn encode_name(name: &LockName, is_plain: impl Fn(usize, char) -> bool) -> Cow<'_, str> {
@@ -26,10 +26,10 @@ pub fn encode_name(name: &LockName, is_plain: impl Fn(usize, char) -> bool) -> C
     Cow::Owned(encoded)
 }
 
-/// The name that this text is an encoding of, if it is one of a lock's name.
+/// Decodes a lock name; `None` if the text does not encode a valid one.
 ///
-/// It need not be the encoding that [`encode_name`] gives: where other programs write beside the
-/// store, encode the name again and compare.
+/// Encodings that [`encode_name`] would not produce are accepted too. If other programs write to the same
+/// keyspace, encode the name again and compare.
 pub fn decode_name(encoded: &str) -> Option<LockName> {
     let mut parts = encoded.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();

@@ -19,19 +19,18 @@ pub trait SessionHandle: Send + Sync + 'static {
     /// The core's side of the session.
     fn session(&self) -> &Session;
 
-    /// True if the session can carry another lease. [`Sessions`] asks besides that it is valid for
-    /// half of its TTL.
+    /// True if the session can carry another lease. [`Sessions`] also requires half of its TTL to remain.
     fn has_room(&self) -> bool;
 }
 
-/// What a store does for its sessions: it opens them, confirms that they last, lists what they have
-/// and deletes. The order of these is the protocol, and [`Sessions`] keeps it.
+/// The store operations behind sessions: opening, heartbeats, listing and deleting entries. [`Sessions`] calls
+/// them in the order that the protocol requires.
 #[async_trait]
 pub trait SessionBackend: Send + Sync + 'static {
     /// A session of this store.
     type Handle: SessionHandle;
 
-    /// What a session has at the server for a claim: a key, a node, a holder.
+    /// A claim's representation at the server, such as a key or a node.
     type Entry: Eq + Hash + Send + Sync + 'static;
 
     /// The TTL of the session that carries leases of this TTL.
@@ -41,19 +40,18 @@ pub trait SessionBackend: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Any; all that wait for it get the error.
+    /// Any error is delivered to all waiting claims.
     async fn open(&self, ttl: Duration) -> Result<Arc<Self::Handle>>;
 
     /// The entry of a claim on this session that was granted; `None` if it was not, or is elsewhere.
     fn granted_entry(&self, handle: &Arc<Self::Handle>, claim: &Claim) -> Option<Self::Entry>;
 
-    /// Confirms at the server that the session lasts, and *then* lists its entries. `granted` are
-    /// the claims that were granted before this call; they are returned with the list, so that
-    /// callers at the same time may share one heartbeat.
+    /// Confirms that the session is alive, and *then* lists its entries. `granted` holds the claims granted
+    /// before this call. They are returned with the list, so that concurrent callers can share one heartbeat.
     ///
     /// # Errors
     ///
-    /// Any: the session is then neither extended nor ended.
+    /// After an error, the session is neither extended nor ended.
     async fn heartbeat(
         &self,
         handle: &Arc<Self::Handle>,
@@ -61,38 +59,37 @@ pub trait SessionBackend: Send + Sync + 'static {
         granted: Vec<(Claim, Self::Entry)>,
     ) -> Result<Heartbeat<Self::Entry>>;
 
-    /// Of these claims, whose entries were not in the list, those that are lost. A loss is final: a
-    /// list that may lag is checked again.
+    /// Returns which of the claims missing from the list are really lost. A loss is final, so a list that may
+    /// be stale must be checked again.
     ///
     /// # Errors
     ///
-    /// Any: the renewal stays unanswered.
+    /// After an error, the renewal stays unanswered.
     async fn confirm_lost(&self, handle: &Arc<Self::Handle>, missing: Vec<(Claim, &Self::Entry)>)
     -> Result<Vec<Claim>>;
 
-    /// Renews a lease that no shared session carries: one with a TTL of its own, or a fixed one on a
-    /// session of its own.
+    /// Renews a lease outside the shared sessions: one with an individual TTL, or a fixed lease on a dedicated
+    /// session.
     ///
     /// # Errors
     ///
-    /// Any: the renewal stays unanswered.
+    /// After an error, the renewal stays unanswered.
     async fn renew_single(&self, clock: &Clock, claim: &Claim) -> Result<RenewalOutcome>;
 
-    /// Deletes the listed entries that belong to none of [`Session::claims`] as they are by now.
+    /// Deletes the listed entries that belong to none of the current [`Session::claims`].
     ///
     /// # Errors
     ///
-    /// Any: the next round deletes what is left.
+    /// After an error, the next round deletes the rest.
     async fn delete_orphans(&self, handle: &Arc<Self::Handle>, entries: &HashSet<Self::Entry>) -> Result<()>;
 }
 
 /// The outcome of a heartbeat.
 #[derive(Debug)]
 pub enum Heartbeat<E> {
-    /// The session lasts.
+    /// The session is alive.
     Alive {
-        /// The session is kept for `ttl` from here on: read from the clock before the heartbeat was
-        /// sent.
+        /// The start of the renewed `ttl`, read from the clock before the heartbeat was sent.
         since: Moment,
         /// The TTL at the server.
         ttl: Duration,
@@ -109,7 +106,7 @@ pub enum Heartbeat<E> {
 /// renewed while it carries claims. Cloning gives the same sessions.
 pub struct Sessions<B: SessionBackend>(Arc<Inner<B::Handle>>);
 
-/// The TTL, and the lock-delay, which shortens the belief of all leases on a session.
+/// The TTL, and the lock-delay, which shortens the validity of all leases on a session.
 type PoolKey = (Duration, Duration);
 
 struct Inner<H> {
@@ -147,7 +144,7 @@ impl<B: SessionBackend> Sessions<B> {
         let open = || {
             let (sessions, backend, slot) = (self.clone(), backend.clone(), slot.clone());
             async move {
-                // The one that was in flight just before may have brought it.
+                // A call that has just finished may have opened it.
                 if let Some(handle) = slot.usable() {
                     return Ok(handle);
                 }
@@ -171,11 +168,11 @@ impl<B: SessionBackend> Sessions<B> {
     ///
     /// # Errors
     ///
-    /// The first of the backend's; the entries that it concerns are unanswered.
+    /// The backend's first error. The affected entries stay unanswered.
     ///
     /// # Cancel safety
     ///
-    /// What was reported and answered stands.
+    /// Losses and renewals that were already reported remain in effect.
     pub async fn renew_batch(&self, backend: &B, batch: &RenewalBatch) -> Result<()> {
         let leases = batch.leases().map(|(renewal, claim)| async move {
             renewal.answer(backend.renew_single(batch.clock(), claim).await?);
@@ -193,7 +190,7 @@ impl<B: SessionBackend> Sessions<B> {
     ///    what it lists.
     /// 2. Confirm that the session lasts, and list its entries.
     /// 3. Report the listed claims whose entries are gone.
-    /// 4. Answer. Before the third step this would extend the belief in a lease that was broken.
+    /// 4. Answer. Doing so before step 3 would extend the validity of a broken lease.
     /// 5. Delete what belongs to none of its claims as they are by then.
     ///
     /// After an error of the backend the renewal is unanswered, unless the fourth step was done.
@@ -220,8 +217,7 @@ impl<B: SessionBackend> Sessions<B> {
         backend.delete_orphans(&handle, &entries).await
     }
 
-    /// Ends every session and forgets it: for a store that learns that its server, or its server's
-    /// data, is another one.
+    /// Ends and forgets every session. Use it when the server or its data has been replaced.
     pub fn end_all(&self, why: LossReason) {
         locked(&self.0.slots).clear();
         let ended: Vec<_> = locked(&self.0.handles).drain().map(|(session, _)| session).collect();

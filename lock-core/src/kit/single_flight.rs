@@ -1,4 +1,4 @@
-//! [`SingleFlight`]: one call for all who need its result at the same time.
+//! [`SingleFlight`]: shares one call among concurrent callers.
 //!
 //! This is a background task and a tokio `watch` channel. Tokio's `OnceCell` would cancel the call when its
 //! first caller is dropped, and would keep the result for later callers.
@@ -12,11 +12,9 @@ use crate::runtime;
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Result};
 
-/// One call for all who need its result at the same time: the first starts it, the others wait for
-/// its result.
+/// Shares one call among concurrent callers: the first starts it, and the others wait for its result.
 ///
-/// The call runs in the background and belongs to no caller, so that one whose future is dropped,
-/// or whose runtime stands still, delays nobody.
+/// The call runs in the background, so a caller that is dropped, or whose runtime is idle, delays no other.
 #[derive(Debug)]
 pub struct SingleFlight<T> {
     in_flight: Arc<Mutex<Option<Pending<T>>>>,
@@ -68,8 +66,8 @@ impl<T: Clone + Send + Sync + 'static> SingleFlight<T> {
         let (call, slot) = (call(), self.in_flight.clone());
         background.spawn(async move {
             let outcome = call.await;
-            // Before it is delivered: whoever comes later starts another call, and nothing of this
-            // one is kept.
+            // Clear the slot before delivering, so that later callers start a new call and this result is not
+            // retained.
             drop(locked(&slot).take());
             sender.send_replace(Some(outcome));
         });
@@ -85,7 +83,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn callers_at_the_same_time_share_one_call_and_a_later_one_starts_another() {
+    async fn only_concurrent_callers_share_a_call() {
         let (flight, calls) = (Arc::new(SingleFlight::default()), Arc::new(AtomicUsize::new(0)));
         let call = || {
             let calls = calls.clone();
@@ -120,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_panics_is_an_error_and_the_next_caller_starts_another() {
+    async fn panic_fails_one_call_only() {
         let flight = SingleFlight::<u8>::default();
         let broken = flight.run(|| async { panic!("BUG: on purpose") }).await;
         assert!(broken.expect_err("it panicked").may_have_taken_effect());

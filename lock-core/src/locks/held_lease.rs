@@ -19,7 +19,7 @@ use crate::types::{
 };
 use crate::{observe, runtime};
 
-/// A lease that is held until it is given back or lost. Every guard has one, and adds what its
+/// A lease that is held until it is released or lost. Every guard has one, and adds what its
 /// share allows.
 pub struct HeldLease {
     engine: Arc<Engine>,
@@ -27,7 +27,7 @@ pub struct HeldLease {
     token: Option<FencingToken>,
     /// Set by the first conversion or publication.
     corrections: OnceLock<Arc<Corrections>>,
-    given_back: AtomicBool,
+    is_released: AtomicBool,
     pub(crate) marked: Option<Box<Marked>>,
 }
 
@@ -39,7 +39,7 @@ impl HeldLease {
             validity,
             token: grant.token,
             corrections: OnceLock::new(),
-            given_back: AtomicBool::new(false),
+            is_released: AtomicBool::new(false),
             marked: None,
         }
     }
@@ -141,7 +141,7 @@ impl HeldLease {
         runtime::on_any_runtime(self.convert_here(to)).await
     }
 
-    /// Becomes a reader. Others cannot be in the way of that.
+    /// Downgrades to a reader, which no other holder can block.
     pub(crate) async fn downgrade(&mut self) -> Result<()> {
         match self.convert(Share::Read).await? {
             true => Ok(()),
@@ -241,12 +241,12 @@ impl HeldLease {
         Ok(claim.holder())
     }
 
-    /// Ends all belief in the lease, before the store may grant the name to another holder. Returns
+    /// Ends the validity of the lease, before the store may grant the name to another holder. Returns
     /// the reason if it was lost before.
     fn end(&self, now: Moment) -> Option<LossReason> {
         let lost = self.validity.loss_at(now);
-        observe::given_back(self.claim().observed(), now, lost, || self.validity.remaining_at(now));
-        self.given_back.store(true, Ordering::Release);
+        observe::guard_released(self.claim().observed(), now, lost, || self.validity.remaining_at(now));
+        self.is_released.store(true, Ordering::Release);
         if let Some(marked) = self.marked.as_ref().filter(|_| lost.is_none()) {
             marked.remove_at_release(self.claim());
         }
@@ -258,7 +258,7 @@ impl HeldLease {
 
     /// Releases the lease in the background, unless it was released before.
     pub(crate) fn abandon(&self) {
-        if self.given_back.load(Ordering::Acquire) {
+        if self.is_released.load(Ordering::Acquire) {
             return;
         }
         let lost = self.end(self.engine.clock.now());

@@ -10,9 +10,9 @@
 //! | `detached` | leases without a guard |
 //! | `retry` | backoff between attempts of an idempotent call |
 //! | `upkeep` | background work that only some leases need |
-//! | `validity`, `sequencer` | what a holder may believe, and can prove |
+//! | `validity`, `sequencer` | how long a lease is valid, and its proof |
 //! | `leases`, `scoped`, `lock_run`, `maybe_ran` | the forms of `run`: a lock around some work |
-//! | `observer` | who leads, and what it shows |
+//! | `observer` | the current leader and its published value |
 //! | `handle`, `settings` | what the locks of one store share |
 
 mod acquisition;

@@ -69,7 +69,7 @@ impl<G: Guard> AnyOf<G> {
         }
         let mut waiting: Vec<_> = self.0.iter().map(|lock| Box::pin(lock.acquire())).collect();
         loop {
-            // The others are given back when their futures are dropped, also one that is granted at
+            // The others are released when their futures are dropped, also one that is granted at
             // the same time.
             let (answer, _, left) = select_all(waiting).await;
             match answer {

@@ -1,4 +1,4 @@
-//! [`Observer`]: sees who holds a name, and what it publishes.
+//! [`Observer`]: watches a name's holders and their published values.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::handle::EngineHandle;
-use crate::kit::has_news;
+use crate::contract::has_news;
 use crate::observe::Verb;
 use crate::types::{HeldBy, LockName, Result, Space};
 
-/// Sees who holds a name, and what it publishes.
+/// Watches a name's holders and their published values.
 pub(super) struct Observer {
     owner: Arc<EngineHandle>,
     name: LockName,

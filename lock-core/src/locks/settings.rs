@@ -15,7 +15,7 @@ pub(crate) const DEFAULT_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) clock: Clock,
-    /// If it is not set, the default, or longer if the time-outs in the store's URL require it.
+    /// If it is not set, the default, or longer if the timeouts in the store's URL require it.
     pub(crate) call_timeout: Option<Duration>,
     pub(crate) holder_text: String,
     pub(crate) defaults: Defaults,

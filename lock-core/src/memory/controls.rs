@@ -1,4 +1,4 @@
-//! What tests do to a [`MemoryStore`].
+//! Test controls for a [`MemoryStore`].
 
 use super::MemoryStore;
 use super::state::State;

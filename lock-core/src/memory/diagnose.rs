@@ -12,9 +12,9 @@ impl MemoryStore {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let now = self.0.clock.now();
         let state = locked(&self.0.state);
-        let held = state.lines.values().flat_map(Queue::holders);
+        let held = state.queues.values().flat_map(Queue::holders);
         let held = held.filter(|entry| state.until(entry.until) > now).count();
-        let queued = state.lines.values().flat_map(Queue::waiters).count();
+        let queued = state.queues.values().flat_map(Queue::waiters).count();
         let retention = match state.forgot {
             None => Finding::info("retention", "no state has been lost; all state ends with the process"),
             Some(forgot) => {

@@ -94,15 +94,15 @@ impl MemoryStore {
         }
     }
 
-    /// The live part of a line, as `show` shows it; empty for a name without one.
+    /// Applies `show` to a name's queue. Returns an empty result if it has none.
     fn shown(&self, space: Space, name: &LockName, show: impl FnOnce(&State, &Queue) -> Vec<HeldBy>) -> Vec<HeldBy> {
         let key = (space, name.clone());
         let mut state = locked(&self.0.state);
         state.change(&key, self.0.clock.now(), |_, _| ());
-        state.lines.get(&key).map(|line| show(&state, line)).unwrap_or_default()
+        state.queues.get(&key).map(|queue| show(&state, queue)).unwrap_or_default()
     }
 
-    /// Changes the line of a name, and tells those who observe it.
+    /// Updates a name's queue and notifies its observers.
     fn change<T>(&self, key: &Key, change: impl FnOnce(&mut Queue, &mut u64) -> T) -> T {
         let changed = locked(&self.0.state).change(key, self.0.clock.now(), change);
         self.0.changes.notify_waiters();
@@ -189,12 +189,12 @@ impl LockStore for MemoryStore {
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        Ok(self.shown(space, name, |state, line| line.holders().map(|entry| self.held_by(state, entry)).collect()))
+        Ok(self.shown(space, name, |state, queue| queue.holders().map(|entry| self.held_by(state, entry)).collect()))
     }
 
     async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        Ok(self.shown(space, name, |state, line| {
-            let waiting = line.waiters().map(|(ahead, entry)| (ahead, self.held_by(state, entry)));
+        Ok(self.shown(space, name, |state, queue| {
+            let waiting = queue.waiters().map(|(ahead, entry)| (ahead, self.held_by(state, entry)));
             waiting.map(|(ahead, by)| HeldBy { ahead: Some(ahead as u32), ..by }).collect()
         }))
     }
@@ -203,9 +203,9 @@ impl LockStore for MemoryStore {
         let now = self.0.clock.now();
         let state = locked(&self.0.state);
         let from = after.map_or(Bound::Unbounded, |after| Bound::Excluded((space, after.clone())));
-        let of_space = state.lines.range((from, Bound::Unbounded)).filter(|((other, _), _)| *other == space);
-        let held = of_space.filter_map(|((_, name), line)| {
-            let live = line.holders().filter(|entry| state.until(entry.until) > now);
+        let of_space = state.queues.range((from, Bound::Unbounded)).filter(|((other, _), _)| *other == space);
+        let held = of_space.filter_map(|((_, name), queue)| {
+            let live = queue.holders().filter(|entry| state.until(entry.until) > now);
             let holders: Vec<_> = live.map(|entry| self.held_by(&state, entry)).collect();
             (!holders.is_empty()).then(|| (name.clone(), holders))
         });
@@ -218,19 +218,19 @@ impl LockStore for MemoryStore {
         let now = self.0.clock.now();
         let mut state = locked(&self.0.state);
         if seen.waiting {
-            let left = state.change(&key, now, |line, _| line.evict(holder));
+            let left = state.change(&key, now, |queue, _| queue.evict(holder));
             return Ok(left.map(|left| Eviction::new(self.held_by(&state, &left), None, Duration::ZERO)));
         }
-        let Some(until) = state.lines.get(&key).and_then(|line| {
-            let entry = line.holders().find(|entry| entry.holder == holder)?;
+        let Some(until) = state.queues.get(&key).and_then(|queue| {
+            let entry = queue.holders().find(|entry| entry.holder == holder)?;
             Some(state.until(entry.until)).filter(|until| *until > now)
         }) else {
             return Ok(None);
         };
         let lingers = (how == BreakMode::Revoke).then_some(until);
-        let (left, token) = state.change(&key, now, |line, last_token| {
+        let (left, token) = state.change(&key, now, |queue, last_token| {
             *last_token += 1;
-            (line.leave(holder, lingers), *last_token)
+            (queue.leave(holder, lingers), *last_token)
         });
         let mut evicted = left.map(|left| self.held_by(&state, &left)).unwrap_or_default();
         evicted.remaining = Some(until.since(now));
@@ -257,10 +257,10 @@ impl TokenRaiser for MemoryStore {
         if number == u64::MAX {
             return Err(Error::refused(ErrorKind::Protocol, "the fencing token counter is exhausted"));
         }
-        Ok(self.change(&key(claim), |line, last_token| {
+        Ok(self.change(&key(claim), |queue, last_token| {
             // The lease's own token is compared, not the counter, which grants of other names raise
             // too.
-            let Some(held) = line.held_mut(claim).filter(|held| held.token <= Some(number)) else {
+            let Some(held) = queue.held_mut(claim).filter(|held| held.token <= Some(number)) else {
                 return RaiseOutcome::Refused;
             };
             held.token = Some(number);
@@ -278,12 +278,12 @@ impl TokenRaiser for MemoryStore {
 impl Converter for MemoryStore {
     async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
         let yields = to.is_exclusive() && self.guarantees().upgrade_yields;
-        let converted = self.change(&key(claim), |line, last_token| {
-            let is_reader = line.held_mut(claim).is_some_and(|entry| !entry.share.is_exclusive());
-            if yields && is_reader && line.waiters().next().is_some() {
+        let converted = self.change(&key(claim), |queue, last_token| {
+            let is_reader = queue.held_mut(claim).is_some_and(|entry| !entry.share.is_exclusive());
+            if yields && is_reader && queue.waiters().next().is_some() {
                 return None;
             }
-            line.convert(claim, token, to, last_token)
+            queue.convert(claim, token, to, last_token)
         });
         Ok(converted.map(|number| Lease::new(claim.ttl(), Some(self.token(number)), Retention::Complete)))
     }
@@ -293,12 +293,12 @@ impl Converter for MemoryStore {
 impl Publisher for MemoryStore {
     async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
         let publish = |entry: &mut Entry| entry.value = Some(value.into());
-        Ok(self.change(&key(claim), |line, _| line.held_mut(claim).map(publish).is_some()))
+        Ok(self.change(&key(claim), |queue, _| queue.held_mut(claim).map(publish).is_some()))
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
         loop {
-            // Subscribed before the look, so that a change in between is not missed.
+            // Subscribe before reading, so that no change is missed.
             let change = self.0.changes.notified();
             if has_news(&self.inspect(name, Space::Locks).await?, seen) {
                 return Ok(());

@@ -1,4 +1,4 @@
-//! [`Queue`]: the holders of one name, and those that wait for it, in the order of their coming.
+//! [`Queue`]: the holders and waiters of one name.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,11 +8,11 @@ use tokio::sync::Notify;
 use crate::contract::Claim;
 use crate::types::{HeldBy, Holder, HolderInfo, Moment, Share};
 
-/// The holders of one name, and those that wait for it, in the order in which they came.
+/// The holders and waiters of one name, in arrival order.
 ///
-/// An entry is granted if fewer entries are before it than the smallest limit among its own share
-/// and theirs. So a name never has more holders than the smallest limit among them: all that hold
-/// beside the youngest holder were before it, since those before it can only leave.
+/// An entry is granted if the number of entries ahead is below the smallest limit among its share and theirs. A
+/// name therefore never has more holders than their smallest limit: all other holders were ahead of the newest
+/// one, and entries ahead can only leave.
 #[derive(Default)]
 pub(super) struct Queue {
     entries: Vec<Entry>,
@@ -20,9 +20,9 @@ pub(super) struct Queue {
     mark: Option<Box<Mark>>,
 }
 
-/// The mark of a waiting claim. While it lives, no other claim is granted a share that others can
-/// hold too: otherwise sharers that overlap would keep an exclusive claim out for ever. It holds
-/// back sharers also when nobody holds the name, since they would else always be first.
+/// A waiting exclusive claim's mark. While it lasts, no new shared lease is granted, so that overlapping shared
+/// holders cannot starve the claim. It applies even while the name is free, since shared claims would otherwise
+/// always win.
 struct Mark {
     holder: Holder,
     info: Arc<HolderInfo>,
@@ -30,7 +30,7 @@ struct Mark {
     until: Moment,
 }
 
-/// What the store tells a waiting claim.
+/// A notification for a waiting claim.
 #[derive(Default)]
 pub(super) struct Wakeup {
     pub(super) notify: Notify,
@@ -53,7 +53,7 @@ pub(super) struct Entry {
     wakeup: Option<Arc<Wakeup>>,
 }
 
-/// A claim that asks for its place, and until when its entry lasts.
+/// A request, with the expiry of its entry.
 pub(super) struct Ask<'a> {
     pub(super) claim: &'a Claim,
     pub(super) now: Moment,
@@ -67,7 +67,7 @@ pub(super) enum LeaseEnd {
 }
 
 impl Queue {
-    /// Grants the claim its share, if it has it or can have it. Returns the token.
+    /// Grants the claim its share if it already holds it or is admissible. Returns the token.
     pub(super) fn grant(&mut self, ask: &Ask<'_>, last_token: &mut u64) -> Option<u64> {
         let at = self.position(ask.claim.holder());
         if let Some(entry) = at.map(|at| &mut self.entries[at]).filter(|entry| entry.token.is_some()) {
@@ -95,8 +95,7 @@ impl Queue {
         !ask.claim.share().is_exclusive() && self.mark.as_deref().is_some_and(is_kept)
     }
 
-    /// Leaves the mark of a claim that waits, if it is exclusive, sharers are in its way, and there
-    /// is no other mark.
+    /// Leaves a mark for a waiting exclusive claim that shared holders block, unless there is one already.
     pub(super) fn mark(&mut self, ask: &Ask<'_>, until: Moment) {
         let (claim, is_free) = (ask.claim, self.mark.as_ref().is_none_or(|mark| mark.until <= ask.now));
         let is_shared = self.entries.iter().any(|entry| !entry.share.is_exclusive());
@@ -107,8 +106,8 @@ impl Queue {
         }
     }
 
-    /// Extends the claim's place in the line, or adds one if the claim queues; `wakeup` tells it that
-    /// it can be granted. Returns the number of entries ahead.
+    /// Extends the claim's queue entry, or adds one if the claim queues. `wakeup` fires when it can be granted.
+    /// Returns the number of entries ahead.
     pub(super) fn enqueue(&mut self, ask: &Ask<'_>, wakeup: &Arc<Wakeup>) -> Option<usize> {
         // A refused request must not extend a shared lease of its holder.
         let entry = self.position(ask.claim.holder()).map(|at| &self.entries[at]);
@@ -126,7 +125,7 @@ impl Queue {
             self.entries[at].until = ask.until;
             return at;
         }
-        // Most names have one holder and nobody who waits.
+        // Most names have one holder and no waiters.
         self.entries.reserve_exact(usize::from(self.entries.is_empty()));
         self.entries.push(Entry {
             holder: ask.claim.holder(),
@@ -148,8 +147,8 @@ impl Queue {
         ahead < limit as usize
     }
 
-    /// Converts the share of a holder that has it under `token`. Returns the token that it has from
-    /// then on; `None` if others are in the way, or it does not hold the name so.
+    /// Converts the share held under `token`, and returns the resulting token. Returns `None` if other holders
+    /// conflict, or the claim does not hold the name under that token.
     pub(super) fn convert(&mut self, claim: &Claim, token: u64, to: Share, last_token: &mut u64) -> Option<u64> {
         let at = self.position(claim.holder())?;
         let holders = self.holders().count();
@@ -180,8 +179,7 @@ impl Queue {
         self.entries.iter_mut().find(|entry| entry.holder == claim.holder() && entry.token.is_some())
     }
 
-    /// Removes the entry of this holder. If it held the name, the entry keeps it blocked while it
-    /// `lingers` until then.
+    /// Removes this holder's entry. If it held the name, the name stays blocked until `lingers`.
     pub(super) fn leave(&mut self, holder: Holder, lingers: Option<Moment>) -> Option<Entry> {
         self.mark.take_if(|mark| mark.holder == holder);
         let at = self.position(holder)?;
@@ -230,8 +228,8 @@ impl Queue {
         self.entries.iter().enumerate().filter(|(_, entry)| entry.token.is_none())
     }
 
-    /// Wakes every waiter that can be granted now: those before the first entry that cannot, since the
-    /// smallest limit only falls along the line.
+    /// Wakes the waiters that can be granted now. It stops at the first that cannot, since the smallest limit
+    /// only decreases along the queue.
     pub(super) fn wake_admitted(&self) {
         let mut limit = u32::MAX;
         let admitted = self.entries.iter().enumerate().take_while(|(ahead, entry)| {
@@ -265,7 +263,7 @@ impl Queue {
 }
 
 impl Entry {
-    /// What keeps the name blocked until then after this holder has gone.
+    /// A placeholder that blocks the name until `until`, after this holder has left.
     fn vacated(&self, until: Moment) -> Entry {
         Entry {
             holder: Holder::fresh(),

@@ -16,7 +16,7 @@ use crate::types::Result;
 impl HandOver for MemoryStore {}
 
 impl MemoryStore {
-    /// Grants the claim its share; if others are in the way, it gets a place in the line.
+    /// Grants the claim its share, or queues it if other holders conflict.
     pub(super) async fn grant_or_enqueue(&self, claim: &Claim) -> Result<Attempt> {
         let session = self.session_for(claim).await?;
         let now = self.0.clock.now();
@@ -31,15 +31,16 @@ impl MemoryStore {
         }
         let retention = state.retention(now);
         let ask = Ask { claim, now, until };
-        let (granted, ahead) = state.change(&key(claim), now, |line, last_token| match line.grant(&ask, last_token) {
-            Some(number) => (Some(number), None),
-            None if self.0.queues => (None, line.enqueue(&ask, &claim.store_state(ClaimState::default).wakeup)),
-            None => {
-                // Until it has asked again, and as long once more.
-                line.mark(&ask, now.after(2 * retry_interval(claim)));
-                (None, None)
-            }
-        });
+        let (granted, ahead) =
+            state.change(&key(claim), now, |queue, last_token| match queue.grant(&ask, last_token) {
+                Some(number) => (Some(number), None),
+                None if self.0.queues => (None, queue.enqueue(&ask, &claim.store_state(ClaimState::default).wakeup)),
+                None => {
+                    // The mark lasts for two retry intervals.
+                    queue.mark(&ask, now.after(2 * retry_interval(claim)));
+                    (None, None)
+                }
+            });
         if let Some(number) = granted {
             drop(state);
             self.0.changes.notify_waiters();
@@ -59,23 +60,22 @@ impl MemoryStore {
         }))
     }
 
-    /// Frees the share of this claim, and its place in the line.
+    /// Removes this claim's lease or queue entry.
     pub(super) fn free(&self, claim: &Claim, linger: Duration) -> ReleaseOutcome {
         let lingers = (!linger.is_zero()).then(|| self.0.clock.now().after(linger));
-        let left = self.change(&key(claim), |line, _| {
-            if line.has_newer_lease(claim) { None } else { line.leave(claim.holder(), lingers) }
+        let left = self.change(&key(claim), |queue, _| {
+            if queue.has_newer_lease(claim) { None } else { queue.leave(claim.holder(), lingers) }
         });
         let held = left.is_some_and(|left| left.token.is_some());
         if held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld }
     }
 
-    /// The session that carries this claim, with the claim on it; `None` for a lease with a TTL of
-    /// its own.
+    /// Attaches the claim to its session and returns that; `None` for a lease with an individual TTL.
     async fn session_for(&self, claim: &Claim) -> Result<Option<Arc<MemorySession>>> {
         let Some(sessions) = self.0.sessions.as_ref().filter(|_| !claim.is_fixed()) else { return Ok(None) };
         let own = claim.store_state(ClaimState::default);
-        // The holder's belief rests on this session: a retry or a late request must not move the
-        // claim to another.
+        // The holder's validity depends on this session, so a retry or late request must not move the claim to
+        // another.
         let carrying = locked(&own.session).clone().filter(|handle| handle.session.is_valid());
         let handle = match carrying {
             Some(handle) => handle,
@@ -87,9 +87,9 @@ impl MemoryStore {
     }
 
     fn contention(&self, state: &State, claim: &Claim, ahead: Option<usize>) -> Contention {
-        let line = state.lines.get(&key(claim));
-        let in_the_way = line.and_then(|line| line.obstacle(claim)).map(|entry| self.held_by(state, entry));
-        let mut by = in_the_way.or_else(|| line?.marked_by(self.0.clock.now())).unwrap_or_default();
+        let queue = state.queues.get(&key(claim));
+        let obstacle = queue.and_then(|queue| queue.obstacle(claim)).map(|entry| self.held_by(state, entry));
+        let mut by = obstacle.or_else(|| queue?.marked_by(self.0.clock.now())).unwrap_or_default();
         by.ahead = ahead.map(|ahead| ahead as u32);
         // An entry without a session lasts one TTL; each retry extends it.
         let retry_after = by.remaining.unwrap_or(claim.ttl()).min(retry_interval(claim));
@@ -97,7 +97,7 @@ impl MemoryStore {
     }
 }
 
-/// Time after which a claim that waits asks again without a hint.
+/// How long a waiting claim goes without a notification before it retries.
 fn retry_interval(claim: &Claim) -> Duration {
     claim.ttl() / 3
 }

@@ -1,4 +1,4 @@
-//! [`Memory`]: what the clones of a [`MemoryStore`](super::MemoryStore) share.
+//! [`Memory`]: the state shared by the clones of a [`MemoryStore`](super::MemoryStore).
 
 use std::sync::Mutex;
 
@@ -11,28 +11,28 @@ use crate::kit::Sessions;
 use crate::sync::locked;
 use crate::types::{Clock, Guarantees, Realm};
 
-/// What the clones of a store share.
+/// The state shared by the clones of a store.
 ///
 /// Lock order: `state`, then `realm`.
 pub(super) struct Memory {
     pub(super) clock: Clock,
     pub(super) realm: Mutex<Realm>,
     pub(super) state: Mutex<State>,
-    /// Notified at each change, for those who observe a name.
+    /// Notifies observers of every change.
     pub(super) changes: Notify,
     /// The guarantees of the store that it imitates in a test.
     pub(super) imitates: Option<Guarantees>,
-    /// True if claims that wait are in the line.
+    /// True if waiting claims are queued.
     pub(super) queues: bool,
     /// The sessions, if sessions carry the leases.
     pub(super) sessions: Option<Sessions<Memory>>,
 }
 
 impl Memory {
-    /// Renews a lease with a TTL of its own.
+    /// Renews a lease with an individual TTL.
     pub(super) fn renew_lease(&self, claim: &Claim) -> RenewalOutcome {
         let now = self.clock.now();
-        locked(&self.state).change(&key(claim), now, |line, _| match line.held_mut(claim) {
+        locked(&self.state).change(&key(claim), now, |queue, _| match queue.held_mut(claim) {
             Some(held) => {
                 held.until = LeaseEnd::Moment(now.after(claim.ttl()));
                 RenewalOutcome::HeldFor(claim.ttl())

@@ -10,15 +10,14 @@ use crate::types::{Holder, LockName, Moment, Space};
 #[derive(Default)]
 pub(super) struct State {
     /// The names that are held or waited for.
-    pub(super) lines: BTreeMap<Key, Queue>,
-    /// The line that was removed last: the next name takes its memory.
+    pub(super) queues: BTreeMap<Key, Queue>,
+    /// The most recently removed queue, whose allocation the next name reuses.
     pub(super) spare: Queue,
-    /// The number of lines at which those that have ended untouched are removed.
+    /// The number of queues at which expired ones are swept.
     pub(super) sweep_at: usize,
     /// End of each session, by its id.
     pub(super) sessions: HashMap<u64, Moment>,
-    /// The last token: one counter for all names, which rises with each grant and outlives every
-    /// line.
+    /// The last token. One counter serves all names, rises with each grant, and outlives every queue.
     pub(super) last_token: u64,
     pub(super) last_session: u64,
     /// Moment of the last [`forget`](super::MemoryStore::forget).
@@ -44,34 +43,33 @@ impl State {
         }
     }
 
-    /// Changes the line of a name, without the entries that have ended by `now`. The waiters that
-    /// can be granted afterwards are woken, and a line that is empty is removed.
+    /// Drops a name's expired entries and applies `change` to its queue. Then wakes the waiters that can be
+    /// granted, and removes the queue if it is empty.
     pub(super) fn change<T>(&mut self, key: &Key, now: Moment, change: impl FnOnce(&mut Queue, &mut u64) -> T) -> T {
-        let mut line = self.lines.remove(key).unwrap_or_else(|| std::mem::take(&mut self.spare));
-        line.retain(|entry| self.until(entry.until) > now);
-        let changed = change(&mut line, &mut self.last_token);
-        line.wake_admitted();
-        match line.is_over(now) {
-            true => self.spare = line,
-            false => drop(self.lines.insert(key.clone(), line)),
+        let mut queue = self.queues.remove(key).unwrap_or_else(|| std::mem::take(&mut self.spare));
+        queue.retain(|entry| self.until(entry.until) > now);
+        let changed = change(&mut queue, &mut self.last_token);
+        queue.wake_admitted();
+        match queue.is_over(now) {
+            true => self.spare = queue,
+            false => drop(self.queues.insert(key.clone(), queue)),
         }
-        if self.lines.len() > self.sweep_at {
+        if self.queues.len() > self.sweep_at {
             self.sweep(now);
         }
         changed
     }
 
     fn sweep(&mut self, now: Moment) {
-        let mut lines = std::mem::take(&mut self.lines);
-        lines.retain(|_, line| line.iter().any(|entry| self.until(entry.until) > now) || line.has_mark(now));
-        (self.sweep_at, self.lines) = ((2 * lines.len()).max(64), lines);
+        let mut queues = std::mem::take(&mut self.queues);
+        queues.retain(|_, queue| queue.iter().any(|entry| self.until(entry.until) > now) || queue.has_mark(now));
+        (self.sweep_at, self.queues) = ((2 * queues.len()).max(64), queues);
     }
 
     /// How far back it remembers its grants.
     pub(super) fn retention(&self, now: Moment) -> Retention {
         match self.forgot {
-            // The realm ends with the store, so that there is no grant of this realm that it could have
-            // forgotten.
+            // The realm ends with the store, so no grant in this realm can have been lost.
             None => Retention::Complete,
             Some(forgot) => Retention::Since(now.since(forgot)),
         }
@@ -94,19 +92,19 @@ impl State {
         self.sessions.contains_key(&id)
     }
 
-    /// The entries of a session: leases and places in lines, with their holders.
+    /// A session's leases and queue entries, with their holders.
     pub(super) fn entries(&self, id: u64) -> HashSet<(Key, Holder)> {
-        let of_line = |(key, line): (&Key, &Queue)| {
-            let own = line.iter().filter(|entry| entry.until.is_session(id));
+        let of_queue = |(key, queue): (&Key, &Queue)| {
+            let own = queue.iter().filter(|entry| entry.until.is_session(id));
             own.map(|entry| (key.clone(), entry.holder)).collect::<Vec<_>>()
         };
-        self.lines.iter().flat_map(of_line).collect()
+        self.queues.iter().flat_map(of_queue).collect()
     }
 
     /// Deletes the entry of this holder, if the session has it.
     pub(super) fn delete_entry(&mut self, key: &Key, holder: Holder, id: u64, now: Moment) {
         let is_own = |entry: &Entry| entry.until.is_session(id) && entry.holder == holder;
-        self.change(key, now, |line, _| line.retain(|entry| !is_own(entry)));
+        self.change(key, now, |queue, _| queue.retain(|entry| !is_own(entry)));
     }
 }
 
@@ -126,6 +124,6 @@ mod tests {
             lock.run(async |_| ()).await.unwrap();
             tokio::time::sleep(Duration::from_secs(2)).await;
         }
-        assert!(locked(&store.0.state).lines.len() < 100);
+        assert!(locked(&store.0.state).queues.len() < 100);
     }
 }

@@ -1,4 +1,4 @@
-//! [`Burst`]: limits an event that may happen to thousands of leases at once.
+//! [`Burst`]: rate-limits an event that may affect thousands of leases at once.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -8,12 +8,11 @@ use tracing::instrument::WithSubscriber as _;
 use crate::runtime;
 use crate::sync::locked;
 
-/// Interval of the reports about events of the same kind: one line with a count instead of ten
-/// thousand lines.
+/// How often suppressed events are summarised in one log line.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Limits an event that may happen to thousands of leases at once: in each ten seconds the first
-/// are reported by name, the others by their count.
+/// Rate-limits an event that may affect thousands of leases at once. In each ten-second interval, the first few
+/// are logged by name and the rest are counted.
 pub(super) struct Burst {
     more: &'static str,
     state: Mutex<BurstState>,
@@ -69,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_many_that_happen_at_once_the_first_are_named() {
+    fn only_the_first_events_of_a_burst_are_named() {
         static MANY: Burst = Burst::new("more");
         assert_eq!((0..1000).filter(|_| MANY.admits()).count(), Burst::MAX_NAMED);
     }

@@ -1,4 +1,4 @@
-//! [`in_span`]: polls a future inside of a span.
+//! [`in_span`]: polls a future inside a span.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use pin_project_lite::pin_project;
 use tracing::Span;
 
-/// Polls `future` inside of `span`, which stays with the caller. A span that nobody listens to costs one
-/// comparison for each poll, and nothing when it ends.
+/// Polls `future` inside `span`, which the caller keeps. A disabled span costs one comparison per poll, and
+/// nothing on completion.
 pub(crate) fn in_span<F: Future>(span: &Span, future: F) -> InSpan<'_, F> {
     InSpan { span, future }
 }

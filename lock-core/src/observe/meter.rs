@@ -10,18 +10,17 @@ use super::Verb;
 use crate::sync::locked;
 use crate::types::{Clock, LossReason, Moment, Result};
 
-/// Metrics of the locks of one store. Cloning gives the same.
+/// The lock metrics of one store. Clones share them.
 ///
-/// The handles of the store and of each class are made once, so that an event costs an atomic
-/// addition, and no allocation. They are made when there is a recorder: what would be counted before
-/// that is not, also not later.
+/// The handles for the store and each class are created once, so an event costs one atomic addition and no
+/// allocation. They are created only when a recorder is installed; earlier events are never counted.
 #[derive(Clone)]
 pub(crate) struct Meter(Arc<Inner>);
 
 struct Inner {
     labels: LabelSet,
     store: OnceLock<Arc<StoreMetrics>>,
-    /// They are few, and found sooner so than by a hash.
+    /// There are few classes, so a linear search beats hashing.
     classes: Mutex<Vec<(&'static str, ClassMeter)>>,
 }
 
@@ -109,8 +108,7 @@ impl Meter {
     }
 }
 
-/// True if there is a recorder. Without one the facade has a placeholder, which can be told only by
-/// having no data.
+/// True if a recorder is installed. The facade's no-op placeholder is recognisable only by having no data.
 fn has_recorder() -> bool {
     metrics::with_recorder(|recorder| size_of_val(recorder) > 0)
 }
@@ -304,7 +302,7 @@ impl Drop for Waiter {
     }
 }
 
-/// Metrics of one lease, or of the wish for one.
+/// The metrics of one lease or pending acquisition.
 pub(crate) struct LeaseMeter {
     class: ClassMeter,
     /// Moment of the grant, while the lease is held; otherwise zero.
@@ -343,7 +341,7 @@ impl LeaseMeter {
         }
     }
 
-    /// Notes that it was given back at `now`, with the validity that it still had.
+    /// Records a release at `now`, with the remaining validity.
     pub(super) fn end_released(&self, now: Moment, remaining: impl FnOnce() -> Duration) {
         if let Some(class) = self.end(now) {
             class.remaining.record(remaining());

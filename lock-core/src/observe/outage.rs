@@ -1,4 +1,4 @@
-//! [`Outage`]: calls that the store does not answer.
+//! [`Outage`]: rate-limited logging while the store is unresponsive.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,12 +12,11 @@ use super::meter::{Meter, count_renewal_round};
 use crate::sync::locked;
 use crate::types::Error;
 
-/// Time without a failure after which an outage is over: one answer does not end it while other
-/// calls have none.
+/// How long without a failure ends an outage. One response is not enough while other calls still fail.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
-/// An outage: calls that the store does not answer. It is reported when it begins, every ten
-/// seconds with counts, and when it ends.
+/// A period in which the store does not respond. It is logged when it begins, every ten seconds with counts,
+/// and when it ends.
 pub(crate) struct Outage {
     meter: Meter,
     is_ongoing: AtomicBool,
@@ -40,7 +39,7 @@ struct Counts {
 }
 
 impl Outage {
-    /// None so far, counted by this meter.
+    /// Creates a tracker that reports to `meter`.
     pub(crate) fn new(meter: Meter) -> Outage {
         Outage { meter, is_ongoing: AtomicBool::new(false), state: Mutex::default() }
     }

@@ -1,4 +1,4 @@
-//! What [`Meter`] is without the feature `metrics`: no data and no work, so that nobody pays for it.
+//! A no-op [`Meter`], used without the `metrics` feature.
 
 use std::time::Duration;
 

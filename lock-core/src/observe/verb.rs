@@ -1,6 +1,6 @@
-//! [`Verb`]: what a call to a store does.
+//! [`Verb`]: the kind of a store call.
 
-/// What a call to a store does.
+/// The kind of a store call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verb {
     Request,

@@ -14,10 +14,10 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 
 use self::same_server::is_same_server;
 use super::connect::Connect;
-use super::likely_mistake::{parse_duration, warn_of_mistake, warn_of_other_locks};
-use super::redact::redact_value;
 use super::registry::Registry;
 use super::url::{StoreUrl, parse_host};
+use crate::input::likely_mistake::{parse_duration, warn_of_mistake, warn_of_other_locks};
+use crate::input::redact::redact_value;
 use crate::locks::options::LockOptions;
 use crate::locks::settings::DEFAULT_TTL;
 use crate::types::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result, WaitStyle};
@@ -159,7 +159,7 @@ pub enum Purpose {
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 #[non_exhaustive]
 pub struct Require {
-    /// Faults that the record of a held lock must survive, such as `["crash", "fail-over"]`.
+    /// Faults that the record of a held lock must survive, such as `["crash", "failover"]`.
     #[serde(alias = "records_survive")]
     pub records_survive: Faults,
     /// Faults that the order of fencing tokens must survive; an empty list requires only that there
@@ -252,7 +252,8 @@ impl Profile {
         let url = self.configured_url()?;
         match &self.password_file {
             Some(file) if url.password().is_none() => {
-                let (user, password) = (url.user().unwrap_or_default().to_owned(), crate::kit::read_secret(file)?);
+                let (user, password) =
+                    (url.user().unwrap_or_default().to_owned(), crate::input::text_file::read_secret(file)?);
                 Ok(url.with_user(user, Some(password)))
             }
             Some(file) if url.password() == Some("") => {

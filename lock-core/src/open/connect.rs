@@ -181,7 +181,7 @@ fn ask_for_kind(error: Error, scheme: &str) -> Error {
     }
 }
 
-/// Default call time-out for this URL. It is not shorter than the sum of the time-outs in the URL,
+/// Default call timeout for this URL. It is not shorter than the sum of the timeouts in the URL,
 /// which would otherwise have no effect.
 fn default_call_timeout(url: &StoreUrl) -> Duration {
     const TIMEOUTS: [&str; 5] =

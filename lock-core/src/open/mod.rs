@@ -3,12 +3,11 @@
 pub(crate) mod config;
 pub(crate) mod connect;
 pub(crate) mod credentials;
-pub(crate) mod likely_mistake;
 pub(crate) mod login;
 #[cfg(test)]
 #[cfg(feature = "test-util")]
 mod properties;
-pub(crate) mod redact;
+mod quorum_driver;
 pub(crate) mod registry;
 pub(crate) mod tls;
 pub(crate) mod url;
@@ -16,6 +15,7 @@ pub(crate) mod url;
 pub use self::config::{Config, KeyValue, Profile, Purpose, Require, StoreParts};
 pub use self::connect::Connect;
 pub use self::credentials::{Credentials, CredentialsProvider};
+pub use self::quorum_driver::QuorumDriver;
 pub use self::registry::{Driver, MissingDriver, Registry, StoreKind};
 pub use self::tls::{PemFile, Tls, TlsFiles};
 pub use self::url::StoreUrl;

@@ -4,7 +4,7 @@ use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
 use super::StoreUrl;
-use super::redact::{redact, redact_value, resembles_store_url};
+use crate::input::redact::{redact, redact_value, resembles_store_url};
 use crate::kit::HolderRecord;
 use crate::testing::Random;
 use crate::{FenceMarks, FencingToken, Holder, HolderInfo, LockName, Realm, Sequencer, Share};

@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_store_that_needs_something_is_initialised_and_another_is_not_asked() {
+    async fn only_stores_that_need_it_are_initialised() {
         let registry = Registry::new().with(MemoryDriver).with(Tables);
         let url = |text: &str| text.parse::<StoreUrl>().unwrap();
         assert_eq!(registry.init_script(&url("memory:")).unwrap(), None);

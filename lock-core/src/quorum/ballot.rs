@@ -1,4 +1,4 @@
-//! [`Ballot`]: counts the votes of one attempt, without a store.
+//! [`Ballot`]: tallies the votes of one attempt. It does no I/O.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use super::rules::Rules;
 use crate::contract::{Attempt, Contention, Lease, RaiseOutcome, Retention};
 use crate::types::{Effect, Error, ErrorKind, FencingToken, HeldBy, Realm, Result};
 
-/// The count of one attempt.
+/// The vote tally of one attempt.
 pub(super) struct Ballot {
     rules: Rules,
-    /// Number of the token that was issued for this claim before.
+    /// The number of the token previously issued for this claim.
     issued: Option<u64>,
     granted: Vec<(usize, Lease)>,
     /// Members that granted the lock but have no vote.
@@ -25,8 +25,7 @@ impl Ballot {
         Ballot { rules, issued, granted, voteless, held, silent }
     }
 
-    /// Counts the answer of one member. Returns the realm of a member that has no place in the
-    /// quorum.
+    /// Counts one member's response. Returns the member's realm if it has no seat.
     pub(super) fn count(&mut self, at: usize, answer: Result<Attempt>) -> Option<Realm> {
         match answer {
             Ok(Attempt::Held(waiting)) => self.held.push(waiting.by),
@@ -57,7 +56,7 @@ impl Ballot {
     fn is_twin(&self, lease: &Lease) -> bool {
         let realm = |lease: &Lease| lease.token.as_ref().map(|token| token.realm().clone());
         let voted = |(_, other): &(usize, Lease)| realm(other) == realm(lease);
-        self.rules.membership.roll.is_some() && self.granted.iter().any(voted)
+        self.rules.membership.seat_map.is_some() && self.granted.iter().any(voted)
     }
 
     fn outstanding(&self) -> usize {
@@ -68,8 +67,8 @@ impl Ballot {
         self.granted.len() >= self.rules.majority
     }
 
-    /// True if no further answer can change the result. A claim that has a token waits for the
-    /// majority that acknowledged it, as long as that can still come together.
+    /// True if no further response can change the result. A claim that has a token waits for the majority that
+    /// acknowledged it, while that majority is still possible.
     pub(super) fn is_decided(&self) -> bool {
         let keeps_token = self.issued.is_none_or(|issued| {
             let acknowledged = self.acknowledged(issued).count();
@@ -84,7 +83,7 @@ impl Ballot {
         self.granted.iter().map(|(at, _)| *at).chain(self.voteless.iter().copied()).collect()
     }
 
-    /// The lease of a ballot that is won, with the token that a majority acknowledged.
+    /// The lease of a won ballot, with the token that a majority acknowledged.
     pub(super) fn lease(&self, token: Option<FencingToken>) -> Option<Lease> {
         let ttl = self.granted.iter().map(|(_, lease)| lease.ttl).min()?;
         let retentions = self.granted.iter().map(|(_, lease)| lease.retention);
@@ -93,12 +92,12 @@ impl Ballot {
 
     /// True if its lease has a token.
     pub(super) fn has_token(&self) -> bool {
-        self.rules.membership.roll.is_some()
+        self.rules.membership.seat_map.is_some()
     }
 
-    /// The token that a majority has to acknowledge, and the members whose own tokens are not
-    /// greater. It is the greatest token of the members that granted the lock. If a majority had no
-    /// other holder since a token was issued for this claim, it is still that one.
+    /// The token that a majority must acknowledge, and the members whose tokens do not exceed it. It is the
+    /// highest token among the granting members. A token previously issued for this claim is reused if a
+    /// majority has had no other holder since.
     pub(super) fn proposed_token(&self) -> Option<(FencingToken, Vec<usize>)> {
         let greatest = self.numbers().map(|(_, number)| number).max()?;
         let issued = self.issued.filter(|issued| self.acknowledged(*issued).count() >= self.rules.majority);
@@ -116,7 +115,7 @@ impl Ballot {
         self.numbers().filter(move |(_, number)| *number <= token).map(|(at, _)| at)
     }
 
-    /// Counts a raise that did not succeed, for the refusal.
+    /// Records a failed raise, for the refusal.
     pub(super) fn count_refused_raise(&mut self, answer: Result<RaiseOutcome>) {
         match answer {
             // Another holder acquired it in between.
@@ -125,7 +124,7 @@ impl Ballot {
         }
     }
 
-    /// The answer to a claim that was not granted. `in_doubt` says that a member may still hold it.
+    /// The result of a lost ballot. `in_doubt` means that a member may still hold the claim.
     pub(super) fn refusal(self, in_doubt: bool) -> Result<Contention> {
         let rules = self.rules;
         if self.silent.len() >= rules.too_many() || self.held.is_empty() {
@@ -134,7 +133,7 @@ impl Ballot {
         }
         let split = Duration::from_millis(4)..Duration::from_millis(40);
         let taken = Duration::from_millis(40)..Duration::from_millis(160);
-        // A writer whose mark keeps new readers out has only the last of them to wait for.
+        // A writer whose mark blocks new readers only waits for the current ones.
         let shared = Duration::from_millis(10)..Duration::from_millis(60);
         // "Retry after a random delay, to desynchronise multiple clients that try at the same
         // time."

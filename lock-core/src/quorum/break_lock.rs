@@ -9,7 +9,8 @@ use crate::types::{Effect, HeldBy, LockName, Result};
 impl Quorum {
     /// Evicts the holder that was seen from every member that has it; `None` if no majority had it.
     pub(super) async fn evict(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        // A quorum has no queue. A member that cannot evict waiters would end a lease that this one has got since.
+        // A quorum has no queue. A member that cannot evict waiters would end any lease that this waiter has
+        // since acquired.
         if seen.waiting {
             return Ok(None);
         }
@@ -35,13 +36,13 @@ impl Quorum {
         let rules = self.rules();
         let by = rules.shown(evicted.iter().map(|broken| broken.evicted.clone()), 1).into_iter().next();
         let by = by.unwrap_or_else(|| seen.clone());
-        // The smallest of the greatest tokens of a majority: every later majority shares a member
-        // with it, and so has a greater token.
+        // The minimum of a majority's highest tokens. Every later majority overlaps this one, and so issues a
+        // greater token.
         let mut used: Vec<_> = evicted.iter().filter_map(|broken| rules.number(broken.token.as_ref()?)).collect();
         used.sort_unstable_by(|a, b| b.cmp(a));
         let known = by.token.as_ref().or(seen.token.as_ref()).map(|token| token.number());
-        // If no majority shows the holder's token: a majority has acknowledged it, and of those at
-        // least so many were evicted here, each with that number or a greater one.
+        // Fallback if no majority reports the holder's token. A majority acknowledged it, and at least this
+        // many of those members evicted the holder, each with that number or a greater one.
         let acknowledged = evicted.len() + self.majority() - self.len();
         let mut shown: Vec<_> =
             evicted.iter().filter_map(|broken| rules.number(broken.evicted.token.as_ref()?)).collect();
@@ -56,7 +57,7 @@ async fn evict_from(store: &dyn LockStore, name: &LockName, seen: HeldBy, how: B
     if !seen.vacant {
         return store.break_lock(name, &seen, how).await;
     }
-    // Each member blocks a revoked lock with a holder of its own.
+    // Each member blocks a revoked lock with a different placeholder holder.
     match store.inspect(name, seen.share.space()).await?.into_iter().find(|by| by.vacant) {
         Some(seen) => store.break_lock(name, &seen, how).await,
         None => Ok(None),

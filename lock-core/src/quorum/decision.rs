@@ -1,4 +1,4 @@
-//! Decides on the members of a quorum, by Paxos over the records that its members keep.
+//! Assigns seats by running Paxos over the members' records.
 
 use std::time::Duration;
 
@@ -6,50 +6,50 @@ use tokio::task::JoinSet;
 
 use super::call::random_between;
 use super::forming::{FormingState, Next};
-use super::present::PresentMember;
+use super::reachable::ReachableMember;
 use super::record::Record;
-use super::roll::Roll;
+use super::seat_map::SeatMap;
 
 /// Maximum number of rounds before the caller continues without a decision.
 const MAX_ROUNDS: u32 = 12;
 
-/// Decisions of a quorum of this many members.
+/// Makes the membership decisions for a quorum of this size.
 #[derive(Clone, Copy)]
 pub(super) struct Decisions {
     pub(super) members: usize,
-    /// True if the tokens promise to survive a crash.
+    /// True if tokens are guaranteed to survive a crash.
     pub(super) is_durable: bool,
 }
 
 impl Decisions {
-    /// Makes all pending decisions, as far as that is possible now. Returns the members, and the
-    /// state of their quorum afterwards.
+    /// Makes every pending decision that is currently possible. Returns the members and the resulting quorum
+    /// state.
     pub(super) async fn decide_all(
         &self,
-        mut present: Vec<PresentMember>,
+        mut present: Vec<ReachableMember>,
         anew: bool,
-    ) -> (Vec<PresentMember>, FormingState) {
+    ) -> (Vec<ReachableMember>, FormingState) {
         let latest =
-            |present: &[PresentMember]| present.iter().map(|member| member.record.generation()).max().unwrap_or(0);
+            |present: &[ReachableMember]| present.iter().map(|member| member.record.generation()).max().unwrap_or(0);
         let before = latest(&present);
         for round in 0..MAX_ROUNDS {
             let mut state = self.classify(&present);
-            if anew && state.stands.as_ref().is_none_or(|roll| roll.generation <= before) {
-                state = FormingState { stands: None, next: Some(Next::Form(latest(&present) + 1)) };
+            if anew && state.active.as_ref().is_none_or(|seat_map| seat_map.generation <= before) {
+                state = FormingState { active: None, next: Some(Next::Form(latest(&present) + 1)) };
             }
             let Some(next) = state.next.clone() else {
-                present = match &state.stands {
-                    Some(roll) => self.distribute(present, roll).await,
+                present = match &state.active {
+                    Some(seat_map) => self.distribute(present, seat_map).await,
                     None => present,
                 };
                 return (present, state);
             };
-            let roll;
-            (present, roll) = self.decide(present, &next).await;
-            match roll {
-                Some(roll) => present = self.distribute(present, &roll).await,
-                // The quorum stands, and other clients that are deciding may continue.
-                None if state.stands.is_some() && round >= 2 => break,
+            let seat_map;
+            (present, seat_map) = self.decide(present, &next).await;
+            match seat_map {
+                Some(seat_map) => present = self.distribute(present, &seat_map).await,
+                // The quorum is usable, so leave the decision to the competing clients.
+                None if state.active.is_some() && round >= 2 => break,
                 None => {
                     let longest = Duration::from_millis(10) * (round + 1);
                     tokio::time::sleep(random_between(Duration::from_millis(1), longest)).await;
@@ -61,17 +61,16 @@ impl Decisions {
         (present, state)
     }
 
-    fn classify(&self, present: &[PresentMember]) -> FormingState {
-        if rolls(present).any(|roll| roll.of != self.members) {
+    fn classify(&self, present: &[ReachableMember]) -> FormingState {
+        if seat_maps(present).any(|seat_map| seat_map.of != self.members) {
             return FormingState::default();
         }
         let members: Vec<_> = present.iter().map(|member| (member.realm(), &member.record)).collect();
         FormingState::of(self.members, &members, self.is_durable)
     }
 
-    /// Makes one decision, as in Paxos: a majority promises, and then accepts; `None` if it does
-    /// not.
-    async fn decide(&self, present: Vec<PresentMember>, next: &Next) -> (Vec<PresentMember>, Option<Roll>) {
+    /// Runs one Paxos round: a majority promises, then accepts. Returns `None` if it does not.
+    async fn decide(&self, present: Vec<ReachableMember>, next: &Next) -> (Vec<ReachableMember>, Option<SeatMap>) {
         let proposal = Record::propose(present.iter().map(|member| &member.record));
         let asked: Vec<_> = present.iter().filter(|member| next.asks(member.realm())).map(|member| member.at).collect();
         let (present, promised) = {
@@ -83,40 +82,42 @@ impl Decisions {
         }
         let promising = present.iter().filter(|member| promised.contains(&member.at));
         let promising: Vec<_> = promising.map(|member| (member.realm(), &member.record)).collect();
-        let roll = next.roll(self.members, &promising);
+        let seat_map = next.seat_map(self.members, &promising);
         let (present, accepted) = {
-            let (next, roll) = (next.clone(), roll.clone());
-            let accept = move |record: &mut Record| next.part(record).is_some_and(|part| part.accept(&proposal, &roll));
+            let (next, seat_map) = (next.clone(), seat_map.clone());
+            let accept =
+                move |record: &mut Record| next.part(record).is_some_and(|part| part.accept(&proposal, &seat_map));
             changed(present, &promised, accept).await
         };
         let decided = next.is_decided_by(self.members, accepted.len());
-        (present, decided.then_some(roll))
+        (present, decided.then_some(seat_map))
     }
 
-    /// Distributes this roll to the members that have a place in it.
-    async fn distribute(&self, present: Vec<PresentMember>, roll: &Roll) -> Vec<PresentMember> {
-        let placed: Vec<_> = present.iter().filter(|member| roll.has(member.realm())).map(|member| member.at).collect();
-        let roll = roll.clone();
+    /// Distributes this seat map to the members that have a seat in it.
+    async fn distribute(&self, present: Vec<ReachableMember>, seat_map: &SeatMap) -> Vec<ReachableMember> {
+        let seated: Vec<_> =
+            present.iter().filter(|member| seat_map.has(member.realm())).map(|member| member.at).collect();
+        let seat_map = seat_map.clone();
         let learn = move |record: &mut Record| {
-            record.learn(&roll);
+            record.learn(&seat_map);
             true
         };
-        changed(present, &placed, learn).await.0
+        changed(present, &seated, learn).await.0
     }
 }
 
-/// The rolls that these members have learned.
-pub(super) fn rolls(present: &[PresentMember]) -> impl Iterator<Item = &Roll> {
-    present.iter().filter_map(|member| member.record.roll.as_ref())
+/// The seat maps that these members have learned.
+pub(super) fn seat_maps(present: &[ReachableMember]) -> impl Iterator<Item = &SeatMap> {
+    present.iter().filter_map(|member| member.record.seat_map.as_ref())
 }
 
 /// Changes the records of the members with these indices. Returns all members, and the indices at
 /// which the change was made.
 async fn changed(
-    present: Vec<PresentMember>,
+    present: Vec<ReachableMember>,
     which: &[usize],
     change: impl Fn(&mut Record) -> bool + Clone + Send + Sync + 'static,
-) -> (Vec<PresentMember>, Vec<usize>) {
+) -> (Vec<ReachableMember>, Vec<usize>) {
     let (asked, mut all): (Vec<_>, Vec<_>) = present.into_iter().partition(|member| which.contains(&member.at));
     let mut changing = JoinSet::new();
     for member in asked {
@@ -144,10 +145,10 @@ async fn changed(
 }
 
 /// Reads the records again. A member that does not answer keeps its last known record.
-async fn refreshed(present: Vec<PresentMember>) -> Vec<PresentMember> {
+async fn refreshed(present: Vec<ReachableMember>) -> Vec<ReachableMember> {
     let mut asking = JoinSet::new();
     for member in present {
-        asking.spawn(async move { PresentMember::ask(member.at, member.store.clone()).await.unwrap_or(member) });
+        asking.spawn(async move { ReachableMember::ask(member.at, member.store.clone()).await.unwrap_or(member) });
     }
     let mut all = Vec::new();
     while let Some(member) = asking.join_next().await {

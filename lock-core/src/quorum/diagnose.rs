@@ -10,13 +10,13 @@ use super::rules::Rules;
 use crate::contract::{Attempt, Claim, Finding, LockStore};
 use crate::types::{Error, ErrorKind, Fault, Faults, LockName, Result, random};
 
-/// Time limit for the diagnosis of one member. It is longer than that of a call about a lock, since
-/// no lease depends on it, and far shorter than the time for one call to the store.
+/// Timeout for diagnosing one member. It exceeds that of a lock call, since no lease depends on it, and is far
+/// below the store's call timeout.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Quorum {
-    /// The codes of its own findings. Every answer has each of them, and besides the findings of
-    /// the members, each about its member.
+    /// The finding codes that every diagnosis includes. Each member's findings are added, with that member as
+    /// their subject.
     pub const FINDING_CODES: &'static [&'static str] = &["majority", "realm", "longest-ttl", "vote"];
 
     pub(super) async fn findings(&self) -> Vec<Finding> {
@@ -41,7 +41,7 @@ impl Quorum {
                 "queue" => Finding::info("queue", "not relevant: a quorum does not use its members' queues"),
                 _ => finding,
             });
-            findings.extend(own.map(|finding| finding.about(self.roster.describe(at))));
+            findings.extend(own.map(|finding| finding.about(self.member_set.describe(at))));
         }
         findings.splice(0..0, [self.majority_finding(votes), self.realm_finding(), self.ttl_finding()]);
         findings
@@ -49,7 +49,7 @@ impl Quorum {
 
     /// The finding about the vote of one member: `Err` if it has none.
     fn vote_finding(&self, at: usize, answer: &Result<Vec<Finding>>, vote: Result<()>) -> Result<Finding, Finding> {
-        match answer.as_ref().err().cloned().or_else(|| self.roster.trouble(at)).or(vote.err()) {
+        match answer.as_ref().err().cloned().or_else(|| self.member_set.trouble(at)).or(vote.err()) {
             Some(error) => Err(Finding::warning("vote", format!("cannot vote: {error}"))),
             None => Ok(Finding::info("vote", "reachable and voting")),
         }
@@ -76,7 +76,7 @@ impl Quorum {
 
     fn realm_finding(&self) -> Finding {
         let rules = self.rules();
-        match rules.has_tokens && rules.membership.roll.is_none() {
+        match rules.has_tokens && rules.membership.seat_map.is_none() {
             true => Finding::error("realm", rules.membership.refusal().to_string()),
             false => Finding::info("realm", rules.membership.realm.to_string()),
         }

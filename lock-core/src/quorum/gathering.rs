@@ -1,4 +1,4 @@
-//! Gathers the records of all members at once.
+//! Reads the records of all members concurrently.
 
 use std::time::Duration;
 
@@ -6,22 +6,22 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::call::explained;
-use super::present::PresentMember;
-use super::roster::Roster;
+use super::member_set::MemberSet;
+use super::reachable::ReachableMember;
 use crate::types::{Effect, Error, ErrorKind};
 
-/// Time within which a majority has to answer when a quorum is opened. It is shorter than the
-/// core's time-out for connecting, whose error would not name the missing members.
+/// How long opening a quorum waits for a majority. It is shorter than the core's connect timeout, whose error
+/// would not name the missing members.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(4);
-/// Further time for the other members after a majority has answered; at least as long as the
-/// majority took.
+/// How long to wait for the rest once a majority has responded. The wait is at least as long as the majority
+/// took.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);
-/// The same if the quorum is not yet formed: a member that misses the forming has to join.
+/// The same for a quorum that is not yet formed, since a member that misses the forming must join later.
 const FORMING_STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Roster {
-    /// The members that answer, in their order, and for each other member the reason.
-    pub(super) async fn gather(&self) -> (Vec<PresentMember>, Vec<Option<Error>>) {
+impl MemberSet {
+    /// Returns the reachable members in order, and an error for each of the others.
+    pub(super) async fn gather(&self) -> (Vec<ReachableMember>, Vec<Option<Error>>) {
         let mut asked = JoinSet::new();
         for (at, slot) in self.members.iter().enumerate() {
             let (open, member, called) = (slot.store.get().cloned(), slot.member.clone(), self.describe(at));
@@ -31,14 +31,14 @@ impl Roster {
                         Some(store) => store,
                         None => member.open().await?,
                     };
-                    PresentMember::ask(at, store).await
+                    ReachableMember::ask(at, store).await
                 };
                 (at, answer.await.map_err(|error| explained(&called, &error)))
             });
         }
         let started = Instant::now();
         let mut until = started + OPEN_TIMEOUT;
-        let mut present: Vec<PresentMember> = Vec::new();
+        let mut present: Vec<ReachableMember> = Vec::new();
         let mut troubles: Vec<_> = (0..self.len())
             .map(|at| {
                 let text = format!("{} has not responded", self.describe(at));
@@ -51,7 +51,7 @@ impl Roster {
                     troubles[at] = None;
                     present.push(member);
                     if present.len() == self.majority {
-                        let formed = present.iter().any(|member| member.record.roll.is_some());
+                        let formed = present.iter().any(|member| member.record.seat_map.is_some());
                         let grace = if formed { STRAGGLER_TIMEOUT } else { FORMING_STRAGGLER_TIMEOUT };
                         until = until.min(Instant::now() + grace.max(started.elapsed()));
                     }

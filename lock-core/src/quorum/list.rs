@@ -37,8 +37,7 @@ impl Quorum {
         Ok(held)
     }
 
-    /// Adds the locks on the next page of every member. Returns the name up to which all members
-    /// are complete, if one of them may have more.
+    /// Adds the next page of every member. If any may have more, returns the name up to which all are complete.
     async fn page(
         &self,
         held: &mut Vec<(LockName, Vec<HeldBy>)>,

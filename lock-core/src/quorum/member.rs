@@ -49,7 +49,7 @@ impl Member {
         }
     }
 
-    /// Name of the member with this index, for people.
+    /// The display name of the member at this index.
     pub(super) fn called(&self, at: usize) -> String {
         match &self.name {
             Some(name) => format!("member {} ({name})", at + 1),

@@ -5,22 +5,21 @@ mod break_lock;
 mod call;
 mod decision;
 mod diagnose;
-mod driver;
 mod forming;
 mod gathering;
 mod late_releases;
 mod list;
 mod member;
+mod member_set;
 mod membership;
-mod present;
 mod promises;
+mod reachable;
 mod record;
 mod rejoin;
 mod release;
 mod renewal;
-mod roll;
-mod roster;
 mod rules;
+mod seat_map;
 mod shown;
 mod vote;
 
@@ -36,10 +35,10 @@ use tokio::task::unconstrained;
 
 use self::ballot::Ballot;
 use self::call::{bounded, too_few};
-pub use self::driver::QuorumDriver;
 use self::late_releases::LateReleases;
 pub use self::member::Member;
-use self::roster::Roster;
+use self::member_set::MemberSet;
+pub(crate) use self::promises::OFFERS;
 use self::rules::Rules;
 use self::vote::Votes;
 use crate::contract::{
@@ -69,7 +68,7 @@ use crate::types::{
 /// A quorum is formed once, by at least a majority of its members, and then has its own realm. The members
 /// store its membership ([`RecordStore`](crate::RecordStore)), and any majority of registered members can
 /// open it. A member that was down joins automatically. Registration belongs to a member's data: after
-/// losing its data, a member cannot vote until a place is free or a new realm is started
+/// losing its data, a member cannot vote until a seat is free or a new realm is started
 /// ([`LockStore::new_realm`]). Members whose tokens do not survive a crash lose their registration with
 /// their data, and then form a new quorum in a new realm automatically.
 ///
@@ -79,7 +78,7 @@ use crate::types::{
 ///
 /// A majority of n is n / 2 + 1, so 3 or 4 members tolerate one failure, and 5 tolerate two.
 pub struct Quorum {
-    roster: Arc<Roster>,
+    member_set: Arc<MemberSet>,
     longest_ttl: Duration,
     member_timeout: Option<Duration>,
     late_releases: Arc<LateReleases>,
@@ -109,9 +108,9 @@ impl Quorum {
     /// The quorum may have been formed, which is harmless.
     pub async fn open<M: Into<Member>>(members: impl IntoIterator<Item = M>) -> Result<Quorum> {
         let members = members.into_iter().map(Into::into).collect();
-        let roster = Roster::open(members).await?;
+        let member_set = MemberSet::open(members).await?;
         Ok(Quorum {
-            roster,
+            member_set,
             longest_ttl: Quorum::DEFAULT_LONGEST_TTL,
             member_timeout: None,
             late_releases: Arc::default(),
@@ -143,29 +142,29 @@ impl Quorum {
         Rules {
             members: self.len(),
             majority: self.majority(),
-            has_tokens: self.roster.has_tokens(),
+            has_tokens: self.member_set.has_tokens(),
             longest_ttl: self.longest_ttl,
-            membership: self.roster.membership(),
+            membership: self.member_set.membership(),
         }
     }
 
     fn len(&self) -> usize {
-        self.roster.len()
+        self.member_set.len()
     }
 
     fn majority(&self) -> usize {
-        self.roster.majority
+        self.member_set.majority
     }
 
-    /// A ballot of all members on the claim that has these votes.
+    /// Opens a ballot of all members for the claim that owns `votes`.
     ///
     /// # Errors
     ///
-    /// Unavailable while too few of the members answer that have a place in the quorum.
+    /// `Unavailable` while too few seated members respond.
     fn open_ballot(&self, votes: &Votes) -> Result<Ballot> {
         let rules = self.rules();
-        if rules.has_tokens && rules.membership.roll.is_none() {
-            self.roster.maintain();
+        if rules.has_tokens && rules.membership.seat_map.is_none() {
+            self.member_set.maintain();
             return Err(rules.membership.refusal());
         }
         let issued = votes.token(&rules.membership.realm);
@@ -210,13 +209,13 @@ impl Quorum {
     fn votes(&self, claim: &Claim) -> Arc<Votes> {
         claim
             .store_state(|| {
-                Arc::new(Votes::new(claim, self.len(), self.roster.takes_marks(), self.late_releases.clone()))
+                Arc::new(Votes::new(claim, self.len(), self.member_set.takes_marks(), self.late_releases.clone()))
             })
             .clone()
     }
 
-    /// Calls every member at once, each in a task that runs to its end even if its answer is no
-    /// longer awaited. Returns the answers as they come; `call` gets the error of one that is down.
+    /// Calls all members concurrently. Each call runs to completion in a task, even if its result is no longer
+    /// awaited. Yields the results as they arrive. For a member that is down, `call` receives the error.
     fn each<T, F>(&self, call: impl Fn(usize, Result<Arc<dyn LockStore>>) -> F) -> mpsc::UnboundedReceiver<(usize, T)>
     where
         T: Send + 'static,
@@ -234,16 +233,16 @@ impl Quorum {
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
-        self.roster.maintain();
+        self.member_set.maintain();
         let (answer, answers) = mpsc::unbounded_channel();
         for at in members {
-            let (answer, call) = (answer.clone(), call(at, self.roster.store(at)));
+            let (answer, call) = (answer.clone(), call(at, self.member_set.store(at)));
             let mut call = Box::pin(async move {
                 // The receiver is gone if the ballot was decided without this answer.
                 let _ = answer.send((at, call.await));
             });
-            // Polled here first: a member gets the calls in the order in which they were made, whichever
-            // task runs first. Otherwise a release could overtake the request that it undoes.
+            // Poll once here, so that a member receives calls in the order they were made, whichever task runs
+            // first. Otherwise a release could overtake the request that it undoes.
             if unconstrained(call.as_mut()).now_or_never().is_none() {
                 tokio::spawn(call);
             }
@@ -260,7 +259,7 @@ impl Quorum {
         self.all_unless_bounded(|_| false, call).await
     }
 
-    /// Like [`all`](Quorum::all), without a timeout for a member that `is_bounded` by its own.
+    /// Like [`all`](Quorum::all), but skips the timeout for a member that `is_bounded` already.
     async fn all_unless_bounded<T, F>(
         &self,
         is_bounded: impl Fn(&dyn LockStore) -> bool,
@@ -300,7 +299,7 @@ impl Quorum {
 
     /// The open members, with their indices.
     fn stores(&self) -> impl Iterator<Item = (usize, &Arc<dyn LockStore>)> {
-        self.roster.members.iter().enumerate().filter_map(|(at, slot)| Some((at, slot.store.get()?)))
+        self.member_set.members.iter().enumerate().filter_map(|(at, slot)| Some((at, slot.store.get()?)))
     }
 
     /// Replaces the error of a lost ballot if no retry can help, because too many members can lose leases at
@@ -310,13 +309,13 @@ impl Quorum {
         let causes = self.stores().filter_map(|(at, store)| Some((at, store.facts().into_iter().find(is_cause)?)));
         let causes: Vec<_> = causes.collect();
         let Some((at, fact)) = causes.first().filter(|_| causes.len() >= self.rules().too_many()) else { return error };
-        let (count, of, first) = (causes.len(), self.len(), self.roster.describe(*at));
+        let (count, of, first) = (causes.len(), self.len(), self.member_set.describe(*at));
         let text = format!("{count} of {of} members can never vote, such as {first}: {}", fact.finding().text);
         let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
         Error::new(ErrorKind::InvalidConfig, effect, text)
     }
 
-    /// Error of a step that too few members answered.
+    /// The error when too few members responded.
     fn too_few(&self, there: usize, failed: &[Error], effect: Effect) -> Error {
         too_few(there, self.len(), failed, effect)
     }
@@ -325,16 +324,16 @@ impl Quorum {
 #[async_trait]
 impl LockStore for Quorum {
     fn guarantees(&self) -> Guarantees {
-        self.roster.guarantees().limits(LeaseLimits::NONE.longest_ttl(self.longest_ttl))
+        self.member_set.guarantees().limits(LeaseLimits::NONE.longest_ttl(self.longest_ttl))
     }
 
     fn facts(&self) -> Vec<Fact> {
         let facts = self.stores().flat_map(|(at, store)| store.facts().into_iter().map(move |fact| (at, fact)));
-        facts.map(|(at, fact)| fact.about(self.roster.describe(at))).collect()
+        facts.map(|(at, fact)| fact.about(self.member_set.describe(at))).collect()
     }
 
     fn realm(&self) -> Realm {
-        self.roster.membership().realm.clone()
+        self.member_set.membership().realm.clone()
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
@@ -357,10 +356,10 @@ impl LockStore for Quorum {
         while !ballot.is_decided() {
             let Some((at, answer)) = answers.recv().await else { break };
             if let Some(realm) = ballot.count(at, answer) {
-                self.roster.suspect(at, &realm);
+                self.member_set.suspect(at, &realm);
             }
         }
-        // Later answers are no part of this decision: a retry finds the lease, or it is given back.
+        // Later responses do not count: a retry finds the lease, or it is released.
         drop(answers);
         if let Some(lease) = self.lease(&mut ballot, &votes, limit).await {
             return Ok(Attempt::Granted(lease));
@@ -415,7 +414,7 @@ impl LockStore for Quorum {
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        self.roster.begin_anew().await
+        self.member_set.begin_anew().await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
@@ -434,6 +433,6 @@ impl LockStore for Quorum {
 
 impl fmt::Debug for Quorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Quorum").field("members", &self.roster).field("longest_ttl", &self.longest_ttl).finish()
+        f.debug_struct("Quorum").field("members", &self.member_set).field("longest_ttl", &self.longest_ttl).finish()
     }
 }

@@ -5,16 +5,16 @@ use crate::types::{
     ClockKind, Error, ErrorKind, Expiry, Fault, Faults, Guarantees, Offer, Offers, Realm, Result, WaitStyle,
 };
 
-/// What a quorum can offer, if its members do. A conversion that half of the members made has no
-/// sound meaning, and counting permits over majorities is unsound: the model finds three holders of
-/// two permits over three members.
-pub(super) const OFFERS: Offers = Offers::of(&[Offer::Read, Offer::Linger]);
+/// The features that a quorum offers if its members do. A conversion applied by only half of the members has no
+/// sound meaning, and counting permits by majority is unsound: the model finds three holders of two permits
+/// over three members.
+pub(crate) const OFFERS: Offers = Offers::of(&[Offer::Read, Offer::Linger]);
 
 /// The guarantees of a quorum of `members` members, of which those in `present` are up.
 ///
-/// They are the guarantees that *every* member has, since a fault may affect all of them, and the
-/// loss of a minority, where there is one. The model of the fence finds equal tokens as soon as one
-/// member in three forgets its counter, so a majority of members that keep theirs is not enough.
+/// The quorum has only the guarantees that *every* member has, since a fault may affect all of them. It also
+/// survives the loss of a minority, if there is one. A majority of durable counters is not enough: the fence
+/// model finds duplicate tokens as soon as one member in three loses its counter.
 pub(super) fn of(present: &[(usize, &dyn LockStore)], members: usize) -> Result<Guarantees> {
     let minority = if members >= 3 { Fault::MinorityLoss.into() } else { Faults::NONE };
     let (mut records, mut tokens, mut clock) = (Faults::ALL, Some(Faults::ALL), ClockKind::BootTime);
@@ -37,8 +37,7 @@ pub(super) fn of(present: &[(usize, &dyn LockStore)], members: usize) -> Result<
     })
 }
 
-/// Checks that a member promises as much as the quorum, whose guarantees were computed when it was
-/// opened without this member.
+/// Checks that a late member's guarantees cover the quorum's, which were computed without it.
 pub(super) fn suffice(at: usize, member: &dyn LockStore, quorum: &Guarantees) -> Result<()> {
     let promised = member.guarantees();
     let minority = Faults::from(Fault::MinorityLoss);
@@ -55,7 +54,7 @@ pub(super) fn suffice(at: usize, member: &dyn LockStore, quorum: &Guarantees) ->
     Err(Error::refused(ErrorKind::TooWeak, text))
 }
 
-/// The clock by which the leases of a member end.
+/// The clock that expires a member's leases.
 fn ends(at: usize, promised: &Guarantees) -> Result<ClockKind> {
     match promised.expiry {
         Some(Expiry::Ttl(clock)) => Ok(clock),
@@ -84,13 +83,12 @@ fn weaker(a: ClockKind, b: ClockKind) -> ClockKind {
     }
 }
 
-/// The realm of a quorum whose members keep no roll and have these realms, in any order.
+/// The realm of a quorum whose members keep no seat map and have these realms, in any order.
 pub(super) fn realm(members: impl Iterator<Item = Realm>) -> Realm {
     let mut realms: Vec<_> = members.collect();
     realms.sort_by(|a, b| a.as_str().cmp(b.as_str()));
-    // FNV-1a in 128 bits: it prevents collisions by chance, and nobody gains by forging a realm. A
-    // byte that occurs in no UTF-8 text ends each realm, so that two different lists never have the
-    // same bytes.
+    // 128-bit FNV-1a prevents accidental collisions, and forging a realm gains nothing. Each realm is
+    // terminated by a byte that is invalid in UTF-8, so different lists never hash the same bytes.
     let bytes = realms.iter().flat_map(|realm| realm.as_str().bytes().chain([0xff]));
     let hash = bytes.fold(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d_u128, |hash, byte| {
         (hash ^ u128::from(byte)).wrapping_mul(0x0000_0000_0100_0000_0000_0000_0000_013b)

@@ -1,35 +1,35 @@
-//! [`Record`] of its quorum that each member keeps.
+//! [`Record`]: the quorum state that each member stores.
 
 use serde::{Deserialize, Serialize};
 
-use super::roll::Roll;
+use super::seat_map::SeatMap;
 use crate::types::{Error, ErrorKind, Result, random};
 
-/// Record that each member keeps of its quorum: the last roll that it learned, and its part in the
-/// next decisions. Members decide as in Paxos, with the clients as proposers.
+/// The quorum state that each member stores: the last seat map it learned, and its acceptor state for pending
+/// decisions. Members are Paxos acceptors, and clients are proposers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
-    /// The last decided roll that it learned.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) roll: Option<Roll>,
+    /// The last decided seat map that it learned.
+    #[serde(rename = "roll", default, skip_serializing_if = "Option::is_none")]
+    pub(super) seat_map: Option<SeatMap>,
     /// The decision on the founders of a quorum.
     #[serde(default)]
     pub(super) forming: Decision,
-    /// The decision on members that join the quorum of its roll.
+    /// The decision on members that join the quorum of its seat map.
     #[serde(default)]
     pub(super) joining: Decision,
 }
 
-/// A member's part in a decision.
+/// A member's acceptor state for one decision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Decision {
-    /// It accepts no proposal that is earlier than this.
+    /// Earlier proposals are rejected.
     promised: Proposal,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) accepted: Option<(Proposal, Roll)>,
+    pub(super) accepted: Option<(Proposal, SeatMap)>,
 }
 
-/// A proposal's place in the order of proposals: by round, and then by proposer.
+/// A proposal number, ordered by round and then by proposer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Proposal {
     round: u64,
@@ -56,16 +56,16 @@ impl Record {
         Proposal { round: round.unwrap_or(0) + 1, by: random::hex128() }
     }
 
-    /// Learns a decided roll. A member never goes back to an earlier quorum, so that its promises
+    /// Learns a decided seat map. A member never goes back to an earlier quorum, so that its promises
     /// and acceptances there can be forgotten.
-    pub(super) fn learn(&mut self, roll: &Roll) {
-        let same = self.roll.as_ref().is_some_and(|known| known.realm == roll.realm);
-        let later = self.roll.as_ref().is_none_or(|known| match same {
-            true => known.age(roll).is_lt(),
-            false => known.generation < roll.generation,
+    pub(super) fn learn(&mut self, seat_map: &SeatMap) {
+        let same = self.seat_map.as_ref().is_some_and(|known| known.realm == seat_map.realm);
+        let later = self.seat_map.as_ref().is_none_or(|known| match same {
+            true => known.age(seat_map).is_lt(),
+            false => known.generation < seat_map.generation,
         });
         if later {
-            self.roll = Some(roll.clone());
+            self.seat_map = Some(seat_map.clone());
             if !same {
                 self.joining = Decision::default();
             }
@@ -74,19 +74,19 @@ impl Record {
 
     /// Generation of the quorum that it belongs to; 0 for none.
     pub(super) fn generation(&self) -> u64 {
-        self.roll.as_ref().map_or(0, |roll| roll.generation)
+        self.seat_map.as_ref().map_or(0, |seat_map| seat_map.generation)
     }
 
-    /// Its part in the decision on the founders of this generation; `None` if it already belongs to
-    /// that generation or a later one.
+    /// The acceptor state for choosing this generation's founders; `None` if the member already belongs to that
+    /// generation or a later one.
     pub(super) fn forming(&mut self, generation: u64) -> Option<&mut Decision> {
         (self.generation() < generation).then_some(&mut self.forming)
     }
 
-    /// Its part in the decision on members that join this quorum; `None` if it belongs to another.
-    pub(super) fn joining(&mut self, roll: &Roll) -> Option<&mut Decision> {
-        self.learn(roll);
-        self.roll.as_ref().is_some_and(|known| known.realm == roll.realm).then_some(&mut self.joining)
+    /// The acceptor state for joins to this quorum; `None` if the member belongs to another.
+    pub(super) fn joining(&mut self, seat_map: &SeatMap) -> Option<&mut Decision> {
+        self.learn(seat_map);
+        self.seat_map.as_ref().is_some_and(|known| known.realm == seat_map.realm).then_some(&mut self.joining)
     }
 }
 
@@ -100,11 +100,11 @@ impl Decision {
         promises
     }
 
-    /// Accepts a roll. Returns false if it has promised a later proposal.
-    pub(super) fn accept(&mut self, proposal: &Proposal, roll: &Roll) -> bool {
+    /// Accepts a seat map. Returns false if it has promised a later proposal.
+    pub(super) fn accept(&mut self, proposal: &Proposal, seat_map: &SeatMap) -> bool {
         let accepts = self.promise(proposal);
         if accepts {
-            self.accepted = Some((proposal.clone(), roll.clone()));
+            self.accepted = Some((proposal.clone(), seat_map.clone()));
         }
         accepts
     }

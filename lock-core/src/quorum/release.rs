@@ -1,4 +1,4 @@
-//! Gives a lease back at every member.
+//! Releases a lease at every member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ impl Quorum {
     pub(super) async fn release_everywhere(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
         let (votes, limit) = (self.votes(claim), self.limit(claim.ttl()));
         let token = claim.token();
-        if token.zip(votes.token(&self.roster.membership().realm)).is_some_and(|(own, issued)| issued > own) {
+        if token.zip(votes.token(&self.member_set.membership().realm)).is_some_and(|(own, issued)| issued > own) {
             return Ok(ReleaseOutcome::NotHeld);
         }
         votes.set_wanted(false);
@@ -51,8 +51,8 @@ impl Quorum {
         if answered < self.majority() {
             return Err(self.too_few(answered, &failed, Effect::Unknown));
         }
-        // The lease is given back at a majority. Some of the members that granted it are away, and each
-        // of the others still had it. The core has checked that its TTL is not over, so it was held.
+        // A majority no longer has the lease. Some granting members are unreachable, and all the others still
+        // had it. The core has checked that its TTL has not expired, so it was held.
         if !forgotten {
             return Ok(ReleaseOutcome::Held);
         }
@@ -60,12 +60,12 @@ impl Quorum {
         Err(undecided(text, &failed, Effect::Unknown))
     }
 
-    /// Gives back what the claim may have at each member; returns when all `awaited` have answered.
+    /// Releases whatever the claim may hold at each member. Returns when all `awaited` members have responded.
     pub(super) async fn withdraw(&self, claim: &Claim, votes: &Arc<Votes>, awaited: &[usize], limit: Duration) {
         votes.set_wanted(false);
         let held: Vec<_> = (0..self.len()).filter(|at| votes.each[*at].may_hold()).collect();
         // A release without a token could end a later lease of this holder if it were applied again.
-        let is_retired = held.iter().any(|at| !self.roster.has_tokens() || votes.each[*at].claim().is_in_doubt());
+        let is_retired = held.iter().any(|at| !self.member_set.has_tokens() || votes.each[*at].claim().is_in_doubt());
         if is_retired {
             claim.retire();
         }
@@ -75,7 +75,7 @@ impl Quorum {
             async move {
                 let Ok(store) = store else { return };
                 votes.withdraw(at, &*store, is_retired, limit).await;
-                // A new claim gets this member's vote back.
+                // A new claim restores this member's vote.
                 if votes.each[at].is_stale() {
                     claim.retire();
                 }

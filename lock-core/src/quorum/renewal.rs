@@ -66,7 +66,7 @@ impl Quorum {
         for (tally, votes) in tallies.into_iter().zip(claims.iter()) {
             match tally.entry.outcome() {
                 None => undecided += 1,
-                // What a minority still has ends by its TTL.
+                // Leases left on a minority expire by their TTL.
                 Some(RenewalOutcome::NotHeld) => {}
                 Some(_) => self.rejoin(votes, tally.missing, limit),
             }
@@ -100,7 +100,7 @@ impl Tally<'_> {
     }
 }
 
-/// Answers of one member to these claims, in their order, and the reason why some have none.
+/// One member's outcomes for these claims, in order, and the error if any is missing.
 async fn renew_at(
     at: usize,
     store: &dyn LockStore,
@@ -120,7 +120,7 @@ async fn renew_at(
         .iter()
         .zip(&renewed)
         .filter(|(votes, renewed)| renewed.is_some_and(|renewed| votes.each[at].is_vote_unknown(renewed, rules)));
-    // The answers are noted with the votes.
+    // The results are recorded in the votes.
     join_all(unknown.map(|(votes, _)| votes.ask_again(at, store, rules, limit, limit))).await;
     let counted = claims.iter().zip(renewed).map(|(votes, renewed)| votes.each[at].count_renewal(renewed?, sent));
     (counted.collect(), failure)

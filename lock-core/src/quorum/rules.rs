@@ -1,4 +1,4 @@
-//! [`Rules`] of a vote, as a value.
+//! [`Rules`]: which votes count.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use super::membership::Membership;
 use crate::contract::{Lease, Retention};
 use crate::types::{FencingToken, Realm};
 
-/// The rules of one attempt, as a value: the number of members, and which of them count.
+/// The rules of one attempt: the number of members, and whose votes count.
 #[derive(Clone)]
 pub(super) struct Rules {
     pub(super) members: usize,
@@ -18,7 +18,7 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// Number of members without which there is no majority.
+    /// The smallest number of missing members that prevents a majority.
     pub(super) fn too_many(&self) -> usize {
         self.members - self.majority + 1
     }
@@ -28,14 +28,13 @@ impl Rules {
         FencingToken::new(self.membership.realm.clone(), number)
     }
 
-    /// The number of a member's token, if the member has a place in the quorum.
+    /// The number of a member's token, if the member has a seat in the quorum.
     pub(super) fn number(&self, token: &FencingToken) -> Option<u64> {
-        let has_place = self.membership.roll.as_ref().is_some_and(|roll| roll.has(token.realm()));
-        has_place.then(|| token.number())
+        let has_seat = self.membership.seat_map.as_ref().is_some_and(|seat_map| seat_map.has(token.realm()));
+        has_seat.then(|| token.number())
     }
 
-    /// Time until the lease of a member counts as a vote, zero for at once; the reason if it never
-    /// will.
+    /// The time until a member's lease counts as a vote (zero if it already does), or why it never will.
     pub(super) fn vote_in(&self, lease: &Lease) -> Result<Duration, &'static str> {
         // "An instance that restarted makes itself unavailable for a bit more than the maximum
         // TTL."
@@ -49,20 +48,20 @@ impl Rules {
         if lease.session.is_some() {
             return Err("its lease depends on a session");
         }
-        if self.membership.roll.is_some() && lease.token.is_none() {
+        if self.membership.seat_map.is_some() && lease.token.is_none() {
             return Err("it returned no token");
         }
-        // A place belongs to the data, which the realm of a token identifies: a member that lost its
-        // data, or was exchanged, does not know the tokens that were issued before.
+        // A seat belongs to the data, which the token's realm identifies. A member that lost its data or was
+        // replaced does not know the earlier tokens.
         if self.stranger(lease).is_some() {
             return Err("it does not have the data of a registered member");
         }
         Ok(wait)
     }
 
-    /// The realm of a lease whose member has no place in the quorum.
+    /// The realm of a lease whose member has no seat in the quorum.
     pub(super) fn stranger<'l>(&self, lease: &'l Lease) -> Option<&'l Realm> {
-        let roll = self.membership.roll.as_ref()?;
-        lease.token.as_ref().map(FencingToken::realm).filter(|realm| !roll.has(realm))
+        let seat_map = self.membership.seat_map.as_ref()?;
+        lease.token.as_ref().map(FencingToken::realm).filter(|realm| !seat_map.has(realm))
     }
 }

@@ -1,4 +1,4 @@
-//! The holders that a quorum shows, combined from its members.
+//! Combines the holders that the members report.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use super::rules::Rules;
 use crate::types::{HeldBy, Holder};
 
 impl Rules {
-    /// The holders that at least `least` members show, the one that most of them show first.
+    /// The holders that at least `least` members report, most widely reported first.
     pub(super) fn shown(&self, members: impl IntoIterator<Item = HeldBy>, least: usize) -> Vec<HeldBy> {
         let mut groups: Vec<(Option<Holder>, Vec<HeldBy>)> = Vec::new();
         for by in members {
-            // Each member blocks a vacant name with a made-up holder of its own.
+            // Each member blocks a vacant name with a different placeholder holder.
             let holder = by.holder.filter(|_| !by.vacant);
             match groups.iter_mut().find(|(other, group)| *other == holder && group[0].vacant == by.vacant) {
                 Some((_, group)) => group.push(by),
@@ -33,7 +33,7 @@ impl Rules {
         by
     }
 
-    /// The longest time that a majority of the members, or all of these, reach.
+    /// The longest duration reached by a majority of the members, or by all of `times` if there are fewer.
     fn of_majority(&self, mut times: Vec<Duration>) -> Option<Duration> {
         times.sort_unstable_by(|a, b| b.cmp(a));
         times.get(self.majority.min(times.len()).saturating_sub(1)).copied()

@@ -14,13 +14,13 @@ use crate::contract::{Attempt, Claim, Lease, LockStore, RaiseOutcome, ReleaseOut
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, FencingToken, Realm, Result};
 
-/// State that a quorum keeps with a claim.
+/// The quorum's per-claim state.
 pub(super) struct Votes {
-    /// By member.
+    /// Indexed by member.
     pub(super) each: Vec<Arc<Vote>>,
     /// The token that was issued for this claim.
     token: Mutex<Option<FencingToken>>,
-    /// False once the claim is given back: who has not been asked yet is then asked no more.
+    /// False once the claim is released, so that no further member is asked.
     wanted: AtomicBool,
     late_releases: Arc<LateReleases>,
 }
@@ -44,16 +44,16 @@ pub(super) struct Vote {
 /// What is known of a claim's lease at one member.
 #[derive(Clone, Copy)]
 enum Known {
-    /// Nothing: the member was not asked, has not answered, or has refused.
+    /// The member was not asked, has not responded, or has refused.
     Nothing,
-    /// It was granted. It counts as a vote from a moment on, or never.
+    /// Granted. It counts as a vote from `counts_from`, or never.
     Granted { answered: Instant, counts_from: Option<Instant> },
     /// No renewal has found it since this moment.
     Gone(Instant),
 }
 
-/// Minimum time for which a member is left alone after it has lost a lease. An operator may be breaking
-/// the lock: the holder must not take it back at one member before it is broken at the next.
+/// Minimum delay before a lost lease is requested from a member again. An operator may be breaking the lock,
+/// and the holder must not regain it at one member before it is broken at the next.
 const MIN_GONE: Duration = Duration::from_secs(1);
 
 /// Number of calls for one claim that may be waiting at one member.
@@ -75,14 +75,13 @@ impl Votes {
         Votes { each, token: Mutex::default(), wanted: AtomicBool::new(claim.reuses_holder()), late_releases }
     }
 
-    /// Notes that the claim is wanted, before members are asked, or no longer, before it is given
-    /// back.
+    /// Marks the claim as wanted before members are asked, or as unwanted before it is released.
     pub(super) fn set_wanted(&self, wanted: bool) {
         self.wanted.store(wanted, Ordering::SeqCst);
     }
 
-    /// Asks a member for its vote. A member that works on an earlier call for this claim until the
-    /// time-out gives none.
+    /// Requests a member's vote. A member that is busy with an earlier call for this claim until the timeout
+    /// does not vote.
     pub(super) async fn ask(
         &self,
         at: usize,
@@ -100,8 +99,8 @@ impl Votes {
         self.request(at, store, rules, limit.saturating_sub(asked.elapsed())).await
     }
 
-    /// Asks a member again while the lease is held, after its earlier calls, for which it waits for
-    /// `patience`. `None` if the member does not grant it, or has a vote for it already.
+    /// Asks a member again while the lease is held, waiting up to `patience` for its earlier calls. Returns
+    /// `None` if the member does not grant it, or has already voted.
     pub(super) async fn ask_again(
         &self,
         at: usize,
@@ -129,8 +128,7 @@ impl Votes {
         if vote.is_stale() || self.late_releases.is_pending(&claim, at) {
             return Err(silent(at, "an earlier release"));
         }
-        // Who gives the claim back says so first, and looks at this afterwards: one of the two sees
-        // the other.
+        // A release clears `wanted` before it reads `may_hold`, so one of the two sees the other's write.
         let before = vote.may_hold.swap(true, Ordering::SeqCst);
         if !self.wanted.load(Ordering::SeqCst) {
             vote.may_hold.store(before, Ordering::Release);
@@ -188,8 +186,8 @@ impl Votes {
         answer
     }
 
-    /// Releases what a lost ballot got at a member. Unless the claim `is_retired`, it will ask again, and the
-    /// member loses its vote if a duplicate of this release could end a later lease.
+    /// Releases what a lost ballot acquired at a member. Unless the claim `is_retired` it will be retried, so
+    /// the member loses its vote if a duplicate of this release could end a later lease.
     pub(super) async fn withdraw(&self, at: usize, store: &dyn LockStore, is_retired: bool, limit: Duration) {
         let vote = &self.each[at];
         let late = self.late_releases.begin(&vote.claim(), at, patience(limit));
@@ -206,8 +204,8 @@ impl Votes {
         self.late_releases.settled(late);
     }
 
-    /// The members that do not have this lease, and have answered so since they were last asked for
-    /// it: one that is silent is not asked again and again. `limit` is the time-out of one call.
+    /// The members that have reported the lease missing since it was last requested from them. This avoids
+    /// asking an unresponsive member repeatedly. `limit` is the timeout of one call.
     pub(super) fn missing(&self, limit: Duration) -> Vec<usize> {
         let break_time = limit.saturating_mul(2).max(MIN_GONE);
         let is_missing = |vote: &Vote| match *locked(&vote.known) {
@@ -244,8 +242,8 @@ impl Vote {
         self.spoiled.load(Ordering::Acquire)
     }
 
-    /// True if the member has this lease, by its answer to a renewal, and it is not known if it has a
-    /// vote: the answer to its request did not come, or its lease did not count some time ago.
+    /// True if a renewal found the lease at this member but its vote is unknown: the response to the request
+    /// was lost, or the lease did not count yet at that time.
     pub(super) fn is_vote_unknown(&self, renewed: RenewalOutcome, rules: &Rules) -> bool {
         let is_unknown = match *locked(&self.known) {
             Known::Granted { answered, counts_from: None } => answered.elapsed() >= rules.longest_ttl / 2,
@@ -255,11 +253,11 @@ impl Vote {
         renewed != RenewalOutcome::NotHeld && is_unknown
     }
 
-    /// What the member's answer to a renewal of the moment `sent` counts for; `None` if for nothing.
+    /// Interprets the member's response to a renewal sent at `sent`; `None` if it does not count.
     pub(super) fn count_renewal(&self, renewed: RenewalOutcome, sent: Instant) -> Option<RenewalOutcome> {
         let mut known = locked(&self.known);
         match (renewed, *known) {
-            // The member had looked before it granted.
+            // The member handled the renewal before the grant.
             (RenewalOutcome::NotHeld, Known::Granted { answered, .. }) if answered > sent => None,
             (RenewalOutcome::NotHeld, Known::Gone(_)) => Some(renewed),
             (RenewalOutcome::NotHeld, _) => {
@@ -273,9 +271,8 @@ impl Vote {
         }
     }
 
-    /// Waits for the earlier calls for this claim, for `patience` at most. A call whose runtime stands
-    /// still, between two calls of `block_on`, does not end: the next one goes on without it, and it
-    /// may still be applied.
+    /// Waits up to `patience` for this claim's earlier calls. A call on a runtime that is idle between two
+    /// `block_on` calls never finishes. The next call then proceeds, and the earlier one may still be applied.
     async fn turn(&self, patience: Duration) -> Option<MutexGuard<'_, ()>> {
         let turn = tokio::time::timeout(patience, self.turn.lock()).await.ok();
         if turn.is_none() {
@@ -332,7 +329,7 @@ impl Vote {
     }
 }
 
-/// Time in which all earlier calls for a claim at a member have ended, if their runtimes go on.
+/// How long a claim's earlier calls to a member can take, if their runtimes are running.
 pub(super) fn patience(limit: Duration) -> Duration {
     limit.saturating_mul(MAX_EARLIER_CALLS)
 }

@@ -1,4 +1,4 @@
-//! [`AskedClaims`]: the claims that a store was asked with.
+//! [`AskedClaims`]: the claims requested from a store.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use crate::contract::Claim;
 use crate::contract::claim::WeakClaim;
 use crate::types::Holder;
 
-/// The claims that a store was asked with, and that still live.
+/// The live claims that were requested from a store.
 #[derive(Default)]
 pub(super) struct AskedClaims {
     claims: HashMap<Holder, WeakClaim>,

@@ -75,7 +75,7 @@ impl Faulty {
         for space in [Space::Locks, Space::Permits] {
             for by in self.store.inspect(name, space).await?.into_iter().filter(|by| !by.vacant) {
                 let claim = by.holder.and_then(|holder| locked(&self.asked).of(holder));
-                // The belief ends before the store may grant the name to another holder.
+                // End the validity before the store can grant the name to another holder.
                 claim.into_iter().for_each(|claim| claim.lose(why));
                 self.store.break_lock(name, &by, BreakMode::Now).await?;
                 lost += 1;

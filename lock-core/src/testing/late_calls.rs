@@ -1,4 +1,4 @@
-//! [`LateCalls`]: calls that are made after their time.
+//! [`LateCalls`]: delayed and duplicated calls.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use tokio::time::Sleep;
 
 use crate::runtime;
 
-/// Calls that are made late, or once more, whether anybody waits for them or not.
+/// Delayed and duplicated calls, which run even if their caller is gone.
 #[derive(Debug, Default)]
 pub(super) struct LateCalls {
-    /// Number of those that have not ended.
+    /// The number of unfinished calls.
     count: watch::Sender<usize>,
 }
 
@@ -34,8 +34,7 @@ impl LateCalls {
     }
 }
 
-/// A sleep by the timers of the engine: a call may outlive the runtime of its caller, whose timers would
-/// panic.
+/// Sleeps on the engine's timers. A call may outlive its caller's runtime, whose timers would then panic.
 pub(super) fn sleep(time: Duration) -> Sleep {
     let runtime = runtime::for_engine().ok();
     let _inside = runtime.as_ref().map(Handle::enter);

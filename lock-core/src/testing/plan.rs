@@ -5,8 +5,8 @@ use std::collections::{HashMap, VecDeque};
 use super::disturbance::{Call, Disturbance, Mix};
 use super::random::Random;
 
-/// The disturbances to come, and the number of calls so far. A script goes first, then what is set
-/// for every call, then the random schedule.
+/// The upcoming disturbances, and the call counts. A script takes precedence, then a permanent disturbance,
+/// then the random schedule.
 #[derive(Default)]
 pub(super) struct Plan {
     script: HashMap<Call, VecDeque<Disturbance>>,

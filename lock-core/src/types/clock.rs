@@ -1,4 +1,4 @@
-//! [`Clock`]: the time by which a holder believes in its lease.
+//! [`Clock`]: the clock that measures a lease's validity.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};

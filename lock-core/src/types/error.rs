@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_answer_names_the_call_and_the_limit_and_takes_the_effect_of_its_caller() {
+    fn no_answer_error_has_the_call_limit_and_effect() {
         for effect in [Effect::None, Effect::Unknown] {
             let error = Error::no_answer("10.0.0.1: renewing", Duration::from_millis(1500), effect);
             assert_eq!(error.to_string(), "10.0.0.1: renewing timed out after 1.5s");
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unexpected_reply_leaves_the_effect_open_and_a_refused_setting_does_not() {
+    fn unexpected_reply_has_unknown_effect_unlike_bad_config() {
         let reply = Error::unexpected_reply("an answer without a header");
         assert_eq!((reply.kind(), reply.may_have_taken_effect()), (ErrorKind::Protocol, true));
         let setting = Error::invalid_config("wait=x is not accepted: it takes a whole number");

@@ -187,7 +187,7 @@ impl FromStr for FencingToken {
     type Err = ParseTokenError;
 
     fn from_str(text: &str) -> Result<FencingToken, ParseTokenError> {
-        // Another spelling of a token would be another text for whoever compares texts.
+        // Only the canonical spelling is accepted, because some resources compare tokens as text.
         parse(text).filter(|token| token.to_string() == text).ok_or_else(|| ParseTokenError(text.to_owned()))
     }
 }
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_token_is_refused_in_one_line_that_names_it_and_its_form() {
+    fn invalid_token_error_shows_the_text_and_the_format() {
         let wrong = [
             "",
             "42",

@@ -156,7 +156,7 @@ fn a_fence_that_was_removed_or_put_back_while_open_admits_nobody() {
 }
 
 #[test]
-fn a_file_of_outdated_marks_is_written_anew_and_other_handles_follow() {
+fn outdated_file_is_compacted_and_other_handles_follow() {
     let (_directory, path) = place();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     one.raise(&name("kept"), &token(3)).unwrap();
@@ -180,7 +180,7 @@ fn a_file_of_outdated_marks_is_written_anew_and_other_handles_follow() {
 }
 
 #[test]
-fn an_error_of_the_file_system_says_that_the_token_may_have_been_remembered() {
+fn io_error_reports_that_the_token_may_be_stored() {
     let (_directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     // After a torn write the file must be rewritten, and here it cannot.
@@ -235,7 +235,7 @@ fn nothing_that_is_removed_beside_a_fence_lets_two_in() {
 }
 
 #[test]
-fn a_file_that_is_written_anew_while_a_pass_is_out_lets_nobody_in() {
+fn rewrite_during_a_pass_admits_no_other_holder() {
     // In memory, since it takes a thousand records.
     let directory = tempfile::tempdir_in("/dev/shm").unwrap();
     let path = directory.path().join("fence");

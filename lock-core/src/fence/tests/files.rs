@@ -67,7 +67,7 @@ fn a_fence_with_two_names_is_refused_before_it_becomes_two() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_fence_that_is_mounted_by_itself_is_refused_before_it_becomes_two() {
+fn bind_mounted_fence_file_is_refused() {
     const INSIDE: &str = "LEASEHOLD_TEST_FENCE_MOUNTED";
     if let Ok(path) = std::env::var(INSIDE) {
         let error = Fence::open(path).unwrap_err();

@@ -87,7 +87,7 @@ fn a_refusal_names_both_tokens_and_what_to_do() {
 }
 
 #[test]
-fn a_foreign_realm_is_refused_until_it_is_adopted_and_then_the_old_one_is() {
+fn adopting_a_realm_admits_it_and_refuses_the_old_one() {
     on_both(|fence| {
         fence.raise(&name("a"), &token(8)).unwrap();
         for asked in ["a", "never seen"] {
@@ -264,7 +264,7 @@ fn what_another_handle_saw_counts() {
 }
 
 #[test]
-fn a_token_is_in_the_file_before_its_pass_is_given_out_and_a_known_one_costs_no_write() {
+fn token_is_written_once_and_before_its_pass() {
     let (_directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     let pass = fence.enter_blocking(&name("a"), &token(5)).unwrap();

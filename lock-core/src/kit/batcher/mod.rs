@@ -1,8 +1,7 @@
-//! [`Batcher`]: operations of the same time travel in one call.
+//! [`Batcher`]: combines concurrent operations into one call.
 //!
-//! `reply` answers each caller exactly once, and `op_queue` is the queue: these are also for a store
-//! whose batches are taken by a thread of its own. The batcher here is for batches that are sent by
-//! tasks.
+//! `reply` answers each caller exactly once, and `op_queue` holds the waiting operations. A store with a
+//! dedicated worker thread can use those two directly; [`Batcher`] sends batches from tasks.
 
 mod op_queue;
 mod pending_op;
@@ -27,7 +26,7 @@ use crate::runtime;
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Result};
 
-/// A store's side of a [`Batcher`]: what one call is.
+/// A store's side of a [`Batcher`], which defines the call.
 pub trait BatchExecutor: Send + Sync + Sized + 'static {
     /// An operation.
     type Op: Send + 'static;
@@ -35,31 +34,29 @@ pub trait BatchExecutor: Send + Sync + Sized + 'static {
     /// The reply to one operation.
     type Reply: Send + 'static;
 
-    /// The batcher that sends by this executor.
+    /// The batcher that uses this executor.
     fn batcher(&self) -> &Batcher<Self::Op, Self::Reply>;
 
-    /// Makes one call of a batch, which is not empty, and answers each operation. An operation that
-    /// is dropped without a reply has the error of a call that was cut off. The call must end: one
-    /// that is in flight for ever keeps others out for ever.
+    /// Sends a non-empty batch in one call, and replies to each operation. An operation dropped without a reply
+    /// fails as interrupted. The call must finish, or it blocks other operations forever.
     ///
     /// # Cancel safety
     ///
-    /// It runs in a task, whichever callers are polled or gone, and is dropped only with the
-    /// runtime.
+    /// It runs in a task, independently of its callers, and is dropped only with the runtime.
     fn execute(self: Arc<Self>, batch: Vec<PendingOp<Self::Op, Self::Reply>>) -> impl Future<Output = ()> + Send;
 }
 
-/// Operations of the same time travel in one call, which costs a server, a slow network and this
-/// process far less than a call for each.
+/// Combines concurrent operations into one call, which costs the server, the network and this process far less
+/// than one call each.
 ///
-/// While fewer calls than the target are in flight, an operation is sent at once. Otherwise it
-/// waits until a call has ended, and is sent with all that have come meanwhile. Where the limit is
-/// greater than the target, a full batch is sent at once, and what waits while nothing is sent for
-/// 20 ms is sent all the same. The latter is so whatever the limit is if callers make all calls in
-/// flight: their futures may not be polled. Calls above the target end as soon as no full batch waits.
+/// While fewer calls than the target are in flight, an operation is sent at once. Otherwise it waits for a call
+/// to finish, and is sent with all that arrived meanwhile. If the maximum exceeds the target, a full batch is
+/// sent at once, and waiting operations are flushed after 20 ms without progress. That flush ignores the
+/// maximum if every call in flight belongs to a caller, whose future may not be polled. Calls above the target
+/// end as soon as no full batch is waiting.
 ///
-/// Each operation has one answer, also if its call panics or its runtime ends: an error then says
-/// whether it may have been sent. An operation whose caller has gone before it is sent is left out.
+/// Every operation gets exactly one reply, even if its call panics or its runtime shuts down; the error then
+/// says whether it may have been sent. An operation that is cancelled before it is sent is skipped.
 pub struct Batcher<Op, Reply> {
     /// Name of the store in error texts.
     store: &'static str,
@@ -78,7 +75,7 @@ pub enum Submission<E: BatchExecutor> {
     Batched(E::Reply),
 }
 
-/// The right to one call. When it is dropped, what waits is sent.
+/// Permission for one call. Dropping it sends the waiting operations.
 pub struct Permit<E: BatchExecutor> {
     executor: Arc<E>,
 }
@@ -96,8 +93,8 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
         Batcher { store, limits, runtime, state }
     }
 
-    /// With `target` calls in flight before operations wait, and up to `max` where these do not
-    /// end or a batch is full. If all are of callers that [`submit`](Batcher::submit), there is one more.
+    /// Allows `target` calls in flight before operations wait, and up to `max` if those stall or a batch is
+    /// full. One more is allowed if all belong to callers of [`submit`](Batcher::submit).
     #[must_use]
     pub fn with_in_flight(mut self, target: usize, max: usize) -> Batcher<Op, Reply> {
         self.limits.target_in_flight = target.max(1);
@@ -105,16 +102,16 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
         self
     }
 
-    /// With tasks on the background runtime, and not on those of the callers: for a store whose
-    /// connections are there. What waits is then sent also while no caller's runtime is driven.
+    /// Runs the tasks on the background runtime, for a store whose connections live there. Waiting operations
+    /// are then sent even while no caller's runtime is driven.
     #[must_use]
     pub fn in_background(mut self) -> Batcher<Op, Reply> {
         self.runtime = runtime::background;
         self
     }
 
-    /// Sends an operation with others, by a task; alone if the target of calls in flight is not
-    /// reached.
+    /// Sends an operation from a task: alone if fewer calls than the target are in flight, otherwise in a
+    /// batch.
     ///
     /// # Errors
     ///
@@ -123,7 +120,7 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
     ///
     /// # Cancel safety
     ///
-    /// An operation that is not sent yet is left out; one that is sent goes on.
+    /// An unsent operation is skipped; a sent one continues.
     pub async fn run<E>(executor: &Arc<E>, op: Op, priority: Priority) -> Result<Reply>
     where
         E: BatchExecutor<Op = Op, Reply = Reply>,
@@ -132,9 +129,8 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
         executor.batcher().recv(reply).await
     }
 
-    /// Lets the caller send its operation by itself, if the target of calls in flight is not
-    /// reached: this costs no task and no channel. Otherwise sends the operation, which `op` makes,
-    /// with others.
+    /// Lets the caller send its operation directly if fewer calls than the target are in flight, which needs no
+    /// task or channel. Otherwise creates the operation with `op` and sends it in a batch.
     ///
     /// # Errors
     ///
@@ -142,7 +138,7 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
     ///
     /// # Cancel safety
     ///
-    /// As for [`run`](Batcher::run). A permit that is dropped is given back.
+    /// As for [`run`](Batcher::run). A dropped permit is released.
     pub async fn submit<E>(executor: &Arc<E>, op: impl FnOnce() -> Op) -> Result<Submission<E>>
     where
         E: BatchExecutor<Op = Op, Reply = Reply>,
@@ -224,27 +220,27 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
         locked(&self.state).end_call_above_target(&self.limits)
     }
 
-    /// The next batch for a call; `None` if nothing waits for it, and then the call has ended.
+    /// The next batch for a call. Returns `None`, and ends the call, if nothing is waiting.
     fn next_batch(&self, lane: Priority) -> Option<Vec<PendingOp<Op, Reply>>> {
         let Taken { batch, gone } = locked(&self.state).next_batch(lane, self.limits.batch);
-        // Not under the lock: it may be the last of what an operation refers to.
+        // Drop outside the lock, since an operation may own the last reference to something.
         drop(gone);
         (!batch.is_empty()).then_some(batch)
     }
 
-    /// Ends a call, or begins the next with what waits for it.
+    /// Ends a call, or starts the next one if operations are waiting.
     fn hand_over<E>(executor: &Arc<E>, lane: Priority)
     where
         E: BatchExecutor<Op = Op, Reply = Reply>,
     {
-        // Whoever ends a call may have no runtime; a pending operation has one.
+        // The current thread may have no runtime, but a pending operation has one.
         let runtime = locked(&executor.batcher().state).next_runtime(lane);
         if let Some(runtime) = runtime {
             Sender::spawn(executor.clone(), lane, &runtime);
         }
     }
 
-    /// Begins one more call with what waits, if the limit allows it.
+    /// Starts another call for the waiting operations, if the limit allows.
     fn flush<E>(executor: &Arc<E>)
     where
         E: BatchExecutor<Op = Op, Reply = Reply>,
@@ -280,7 +276,7 @@ impl<E: BatchExecutor> Sender<E> {
                 self.executor.clone().execute(batch).await;
                 Ok(())
             };
-            // After a panic, what had no reply has an error.
+            // After a panic, unanswered operations fail.
             let _ = catch_panic("a batch", call).await;
             if is_crowd {
                 // Lets callers that have their reply join the next batch.
@@ -299,14 +295,14 @@ impl<E: BatchExecutor> Drop for Sender<E> {
         if self.has_ended {
             return;
         }
-        // Its runtime has ended: nobody could send what came from there.
+        // The runtime has shut down, so its operations cannot be sent.
         let lost = locked(&self.executor.batcher().state).remove_of(self.runtime);
         drop(lost);
         Batcher::hand_over(&self.executor, self.lane);
     }
 }
 
-/// A task that sends what waits when no call ends in time.
+/// A task that sends the waiting operations when no call finishes in time.
 struct Flusher<E: BatchExecutor> {
     executor: Arc<E>,
 }

@@ -1,4 +1,4 @@
-//! [`OpQueue`]: operations that wait, and how they are cut into batches.
+//! [`OpQueue`]: waiting operations, and their division into batches.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -9,7 +9,7 @@ use std::fmt;
 pub enum Priority {
     /// First come, first served.
     Normal,
-    /// Before all normal operations: a renewal, so that no crowd of requests costs a held lock.
+    /// Ahead of all normal operations. Renewals use it, so that a flood of requests cannot lose a held lock.
     Urgent,
 }
 
@@ -24,7 +24,7 @@ pub struct OpQueue<T> {
 pub struct Taken<T> {
     /// The batch.
     pub batch: Vec<T>,
-    /// Operations whose callers have gone, for the caller to drop: not while it holds a lock.
+    /// Cancelled operations. Drop them outside any lock.
     pub gone: Vec<T>,
 }
 
@@ -52,15 +52,15 @@ impl<T> OpQueue<T> {
         }
     }
 
-    /// Takes the next batch: at most `max` operations. Those that are not wanted any more count for
-    /// nothing, so that the batch is empty only if nothing is left.
+    /// Takes the next batch of at most `max` operations. Cancelled ones do not count, so the batch is empty
+    /// only if the queue is.
     pub fn take_batch(&mut self, max: usize, is_wanted: impl Fn(&T) -> bool) -> Taken<T> {
         let mut taken = self.take_urgent(max, &is_wanted);
         take(&mut self.normal, max, is_wanted, &mut taken);
         taken
     }
 
-    /// As [`take_batch`](OpQueue::take_batch), of urgent operations alone.
+    /// Like [`take_batch`](OpQueue::take_batch), for urgent operations only.
     pub fn take_urgent(&mut self, max: usize, is_wanted: impl Fn(&T) -> bool) -> Taken<T> {
         let mut taken = Taken { batch: Vec::new(), gone: Vec::new() };
         take(&mut self.urgent, max, is_wanted, &mut taken);
@@ -77,7 +77,7 @@ impl<T> OpQueue<T> {
         self.urgent.front()
     }
 
-    /// Removes all operations of which `which` is true.
+    /// Removes all operations that match `which`.
     pub(super) fn remove_all(&mut self, which: impl Fn(&T) -> bool) -> Vec<T> {
         let mut removed = Vec::new();
         for lane in [&mut self.urgent, &mut self.normal] {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn urgent_operations_are_taken_first_and_each_kind_in_its_order() {
+    fn urgent_operations_go_first_in_fifo_order() {
         let mut queue = queue(&[1, 2], &[3, 4, 5]);
         assert_eq!(queue.take_batch(3, |_| true).batch, [1, 2, 3]);
         assert_eq!(queue.take_batch(3, |_| true).batch, [4, 5]);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_that_nobody_wants_take_no_place_in_a_batch() {
+    fn cancelled_operations_do_not_fill_a_batch() {
         let mut queue = queue(&[1, 2], &[3, 4, 5, 6, 8]);
         let taken = queue.take_batch(2, |op| op % 2 == 0);
         assert_eq!((taken.batch, taken.gone), (vec![2, 4], vec![1, 3]));

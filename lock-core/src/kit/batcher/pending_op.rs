@@ -16,7 +16,7 @@ pub struct PendingOp<Op, Reply> {
     pub op: Op,
     /// Answers its caller.
     pub reply: ReplySender<Reply>,
-    /// When it came.
+    /// When it was submitted.
     pub submitted_at: Instant,
     /// The runtime of its caller.
     pub(super) runtime: Handle,
@@ -28,8 +28,8 @@ impl<Op, Reply> PendingOp<Op, Reply> {
         (PendingOp { op, reply, submitted_at: Instant::now(), runtime: runtime.clone() }, received)
     }
 
-    /// Cuts a batch into as few as possible, of which none has two operations with the same key. Those
-    /// without a key may be in any.
+    /// Splits a batch into as few parts as possible without a duplicate key in any part. Operations without a
+    /// key may go in any part.
     pub fn split_by_key<K: Eq + Hash>(batch: Vec<Self>, key: impl Fn(&Op) -> Option<K>) -> Vec<Vec<Self>> {
         let (mut parts, mut next_parts) = (vec![Vec::new()], HashMap::<K, usize>::new());
         for pending in batch {

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::types::{Effect, Error, Result};
 
-/// The reply; or, if there is none, what the operation may have done.
+/// The reply or, without one, the operation's possible effect.
 type Delivery<T> = Result<Result<T>, Effect>;
 
 /// A channel for the reply to one operation.
@@ -24,8 +24,7 @@ pub struct ReplySender<T> {
 }
 
 impl<T> ReplySender<T> {
-    /// True while the caller waits for the reply. One that has gone was cancelled, and whoever
-    /// cancelled it asks again or withdraws.
+    /// True while the caller is waiting for the reply. A cancelled caller retries or withdraws by itself.
     pub fn is_wanted(&self) -> bool {
         self.sender.as_ref().is_some_and(|sender| !sender.is_closed())
     }
@@ -65,7 +64,7 @@ impl<T> ReplyReceiver<T> {
     ///
     /// # Cancel safety
     ///
-    /// An operation that is not sent yet is left out; one that is sent goes on.
+    /// An unsent operation is skipped; a sent one continues.
     pub async fn recv(self, no_reply: impl FnOnce(Effect) -> Error) -> Result<T> {
         match self.0.await {
             Ok(Ok(reply)) => reply,

@@ -1,4 +1,4 @@
-//! [`State`]: what waits, and the calls in flight.
+//! [`State`]: the waiting operations and the calls in flight.
 
 use tokio::runtime::{Handle, Id};
 
@@ -16,18 +16,18 @@ pub(super) struct Limits {
     pub(super) max_in_flight: usize,
 }
 
-/// What waits, and the calls in flight. If operations wait, then as many calls as the target, or
-/// more, are in flight.
+/// The waiting operations and the calls in flight. Operations wait only while at least the target number of
+/// calls is in flight.
 pub(super) struct State<Op, Reply> {
     pub(super) queue: OpQueue<PendingOp<Op, Reply>>,
     /// Calls in flight, besides one of urgent operations only.
     pub(super) in_flight: usize,
-    /// Those of them that callers make by themselves.
+    /// How many of those calls are made directly by callers.
     callers_in_flight: usize,
     has_urgent_call: bool,
     /// Number of batches sent, by which the flusher notices progress.
     batches_sent: u64,
-    /// A task runs that sends what waits when no call ends in time.
+    /// True while a flusher task is running.
     has_flusher: bool,
 }
 
@@ -43,8 +43,8 @@ impl<Op, Reply> State<Op, Reply> {
         }
     }
 
-    /// Begins a call for an operation that has come, if it need not wait; returns which operations
-    /// the call is for. Urgent ones have one call above the limit, for themselves.
+    /// Starts a call for a new operation unless it must wait, and returns the call's lane. Urgent operations
+    /// have one dedicated call above the limit.
     pub(super) fn begin_call(&mut self, priority: Priority, limits: &Limits) -> Option<Priority> {
         // A full batch gains nothing by waiting.
         let is_full = self.queue.len().is_multiple_of(limits.batch);
@@ -63,13 +63,13 @@ impl<Op, Reply> State<Op, Reply> {
         self.callers_in_flight += 1;
     }
 
-    /// The call of a caller has ended: it goes on as that of a task, if one is needed.
+    /// Ends a caller's direct call. A task takes over its slot if needed.
     pub(super) fn end_call_of_caller(&mut self) {
         self.callers_in_flight -= 1;
     }
 
-    /// Begins one more call with what waits, since none has ended for a while; returns whether it did. If
-    /// all are of callers, which may not be polled, the limit does not count.
+    /// Starts another call because none has finished recently, and returns whether it did. The limit is ignored
+    /// if all calls belong to callers, which may not be polled.
     pub(super) fn begin_overdue_call(&mut self, limits: &Limits) -> bool {
         let is_allowed = self.in_flight < limits.max_in_flight || self.in_flight == self.callers_in_flight;
         let begins = is_allowed && !self.queue.is_empty();
@@ -127,7 +127,7 @@ impl<Op, Reply> State<Op, Reply> {
         taken
     }
 
-    /// Removes what came from a runtime that has ended.
+    /// Removes the operations of a runtime that has shut down.
     pub(super) fn remove_of(&mut self, runtime: Id) -> Vec<PendingOp<Op, Reply>> {
         self.queue.remove_all(|pending| pending.runtime.id() == runtime)
     }

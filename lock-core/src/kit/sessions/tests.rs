@@ -111,7 +111,7 @@ async fn renew(sessions: &Sessions<Recorder>, server: &Arc<Recorder>, session: &
 }
 
 #[tokio::test(start_paused = true)]
-async fn losses_are_reported_before_the_answer_and_orphans_are_deleted_after_it() {
+async fn renewal_reports_losses_first_and_deletes_orphans_last() {
     let (server, sessions) = (Recorder::new(), Sessions::new());
     let handle = sessions.for_claim(&server, &claim()).await.expect("a session");
     let (held, broken, orphan) = (claim(), claim(), Holder::fresh());
@@ -155,7 +155,7 @@ async fn a_session_without_an_answer_delays_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_is_opened_once_for_all_that_wait_and_again_when_half_of_it_is_over() {
+async fn session_is_shared_until_half_its_ttl_is_over() {
     let (server, sessions) = (Recorder::new(), Sessions::new());
     let claims = (claim(), claim());
     let (one, other) = tokio::join!(sessions.for_claim(&server, &claims.0), sessions.for_claim(&server, &claims.1));

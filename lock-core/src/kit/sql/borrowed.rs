@@ -1,4 +1,4 @@
-//! What stores over the program's own pool of connections have in common.
+//! Helpers for stores that borrow from the application's connection pool.
 
 use std::future::Future;
 use std::pin::pin;
@@ -31,13 +31,13 @@ pub fn check_pool_size(max_connections: u32) -> Result<()> {
     )))
 }
 
-/// The error of a step over a pool that the program has closed: no later one succeeds.
+/// The permanent error after the application has closed its pool.
 pub fn pool_closed(server: &str) -> Error {
     Error::invalid_config(format!("{server}: the application closed its connection pool"))
 }
 
-/// Gives the store's connections back when the program closes the pool, which waits for them. `closed`
-/// ends then, and `close_idle` closes those that no step uses.
+/// Returns the store's connections when the application closes its pool, which waits for them. `closed`
+/// completes at that point, and `close_idle` closes the unused connections.
 pub async fn close_with_pool<T>(store: Weak<T>, closed: impl Future<Output = ()>, close_idle: fn(&T)) {
     const CHECK_INTERVAL: Duration = Duration::from_secs(60);
     const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
@@ -55,7 +55,7 @@ pub async fn close_with_pool<T>(store: Weak<T>, closed: impl Future<Output = ()>
     }
 }
 
-/// The finding `connections`: whose they are, and what depends on that.
+/// The `connections` finding: who owns them, and what that implies.
 pub fn connections_finding(max_connections: usize, is_borrowed: bool) -> Finding {
     let text = match is_borrowed {
         false => format!("up to {max_connections} and one for renewals, opened by the store"),

@@ -7,13 +7,13 @@ use tokio::runtime::Handle;
 
 use crate::runtime::background;
 
-/// The client's side of one connection, which the store opened or the program lent out of its own pool.
-/// Dropped, it is closed, so that a late reply cannot be taken for that to another statement.
+/// A connection that the store opened or borrowed from the application's pool. Dropping it closes it, so that a
+/// late reply cannot be mistaken for the reply to another statement.
 pub enum Client<C, L: DerefMut<Target = C>> {
     /// One that the store opened.
     Own(C),
-    /// One that the program lent. The pool must close it when it is dropped: the program must not get it
-    /// back with the store's settings.
+    /// Borrowed from the application. The pool must close it on drop, so that the application never reuses it
+    /// with the store's settings.
     Lent(Lent<L>),
 }
 

@@ -1,15 +1,15 @@
-//! [`FailOver`]: which server can take the place of another.
+//! [`FailOver`]: which servers can take over from the primary.
 
 use crate::contract::Fact;
 use crate::open::StoreUrl;
 use crate::types::{Error, Result};
 
-/// The kind of fail-over of a database.
+/// The kind of failover of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailOver {
     /// No other server ever takes the place of this one.
     None,
-    /// Only to a server that has every commit that was answered.
+    /// Only to a server that has every acknowledged commit.
     Synchronous,
     /// To a server that may lag, or to another writer of a cluster.
     Asynchronous,

@@ -1,21 +1,24 @@
-//! [`Home`]: the table that has a lease.
+//! [`LeaseTable`]: the table that stores a lease.
 
 use crate::contract::Claim;
 use crate::types::{Share, Space};
 
-/// The table that has a lease. A conversion moves the lease to the other one, in one step.
+/// The table that stores a lease. A conversion moves the lease to the other table atomically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Home {
-    /// The name's own row: its holder has the whole name.
+    /// The name's row, for an exclusive holder.
     Name,
-    /// A row of its own, beside those of other sharers.
+    /// One row per shared holder.
     Share,
 }
 
+/// The preferred name of [`Home`].
+pub type LeaseTable = Home;
+
 impl Home {
-    /// The tables in which to look for the lease of this claim, one after the other. Nearly every
-    /// lease is in the first. One that was converted without an answer is in the second, and one
-    /// that moves while we look may be in the first again.
+    /// The tables to search for this claim's lease, in order. Nearly every lease is in the first. After a
+    /// conversion whose response was lost it is in the second, and if it moves during the search it may be in
+    /// the first again.
     pub fn of(claim: &Claim) -> &'static [Home] {
         let share = claim.share();
         match share.space() {

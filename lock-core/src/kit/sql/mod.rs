@@ -1,5 +1,5 @@
-//! What stores in SQL databases share: a name has a row that says who holds it, and each sharer of
-//! it one more.
+//! Helpers for this workspace's SQL stores. Each name has a row that records its holder, plus one row per
+//! shared holder.
 
 mod borrowed;
 mod client;
@@ -15,7 +15,7 @@ mod tls_mode;
 pub use self::borrowed::{check_pool_size, close_with_pool, connections_finding, pool_closed};
 pub use self::client::{Client, Lent};
 pub use self::fail_over::FailOver;
-pub use self::home::Home;
+pub use self::home::{Home, LeaseTable};
 pub use self::parameters::with_literals;
 pub use self::pools::{Loan, Pools};
 pub use self::prune_trigger::PruneTrigger;

@@ -1,10 +1,8 @@
 //! [`with_literals`]: statements for a protocol without parameters.
 
-/// The statement with literals in place of its parameters `$1`, `$2`, …: `write` appends that of the
-/// parameter with this index, counted from 0.
+/// Replaces the parameters `$1`, `$2`, … with literals. `write` appends the literal for a zero-based index.
 ///
-/// One message with literals is one transaction, also where a pooler gives the next message to
-/// another session.
+/// A message with literals is one transaction, even if a pooler routes the next message to another session.
 ///
 /// # Panics
 ///

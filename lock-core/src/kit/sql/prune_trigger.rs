@@ -1,14 +1,14 @@
-//! [`PruneTrigger`]: when rows are removed whose names nobody locks any more.
+//! [`PruneTrigger`]: decides when to delete the rows of unused names.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::types::random;
 
-/// Triggers the removal of rows whose names nobody locks any more, and logs its failures.
+/// Triggers the deletion of unused names' rows, and logs its failures.
 ///
-/// Each new name triggers a small step by chance, so that a table does not grow with processes that
-/// live for one lock only, and nobody waits for a long removal.
+/// Each new name has a chance of triggering a small step. The table therefore stays bounded even if every
+/// process takes only one lock, and no caller waits for a long deletion.
 #[derive(Debug)]
 pub struct PruneTrigger {
     store: &'static str,
@@ -25,7 +25,7 @@ impl PruneTrigger {
         PruneTrigger { store, is_failing: AtomicBool::new(false) }
     }
 
-    /// True by chance, after this number of names got their first row.
+    /// Decides at random whether to prune, after `added` names got their first row.
     pub fn is_due(&self, added: usize) -> bool {
         (0..added).any(|_| random::bits128().is_multiple_of(NEW_NAMES_PER_STEP))
     }

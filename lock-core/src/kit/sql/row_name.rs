@@ -1,4 +1,4 @@
-//! The names of rows: a lock and a semaphore of one name have different ones.
+//! Row names, which keep a lock and a semaphore of the same name apart.
 
 use crate::contract::Claim;
 use crate::types::{LockName, Space};
@@ -19,7 +19,7 @@ pub fn row_name_of(claim: &Claim) -> String {
     row_name(claim.name(), claim.share().space())
 }
 
-/// A text after which the row names of a space begin, in their byte order.
+/// A string that sorts bytewise just before the row names of a space.
 pub fn before_first(space: Space) -> String {
     match space {
         // The last character that no name of a lock begins with.

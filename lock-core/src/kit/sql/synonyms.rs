@@ -1,10 +1,9 @@
-//! [`with_own_keys`]: the keys of other clients, which read the same URL.
+//! [`with_own_keys`]: accepts other clients' names for URL parameters.
 
 use crate::open::StoreUrl;
 use crate::types::{Error, Result};
 
-/// The URL with our keys in place of those of other clients; `synonyms` has each of theirs with ours
-/// of the same meaning.
+/// Renames other clients' URL parameters to ours. `synonyms` pairs each of their names with our equivalent.
 ///
 /// # Errors
 ///
@@ -32,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_other_clients_mean_ours() {
+    fn synonyms_are_translated() {
         let url = own("mysql://h/db?ssl-ca=/ca.pem&ssl-mode=REQUIRED&table=x").unwrap();
         assert_eq!(url, own("mysql://h/db?ca=/ca.pem&sslmode=REQUIRED&table=x").unwrap());
         assert_eq!(url.value("ssl-ca"), None);

@@ -1,4 +1,4 @@
-//! [`TlsMode`]: how far TLS is required.
+//! [`TlsMode`]: the required level of TLS.
 
 use crate::open::{StoreUrl, Tls};
 use crate::types::{Error, Result};
@@ -17,7 +17,7 @@ pub enum TlsMode {
     /// The server's certificate must be from a trusted CA. For MySQL, this mode installs a `rustls` crypto provider
     /// if the process has none.
     VerifyCa,
-    /// And be made out to this host.
+    /// The certificate must also match the host name.
     VerifyFull,
 }
 

@@ -3,7 +3,7 @@
 use std::env::{self, VarError};
 use std::path::PathBuf;
 
-use crate::open::likely_mistake::warn_of_other_locks;
+use crate::input::likely_mistake::warn_of_other_locks;
 use crate::types::{Error, Result};
 
 /// The store that the environment names for a profile, if it does.

@@ -4,7 +4,7 @@ use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::{Config, Profile, StoreParts};
-use crate::open::redact::{HIDDEN, is_secret, redact_parameters, redact_value};
+use crate::input::redact::{HIDDEN, is_secret, redact_parameters, redact_value};
 
 impl Config {
     /// Returns a value that serializes like this configuration, but includes its passwords and tokens. Use it

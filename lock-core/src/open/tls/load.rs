@@ -7,7 +7,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
 
 use super::{PemFile, Tls, TlsFiles};
-use crate::kit::text_file;
+use crate::input::text_file;
 use crate::types::Result;
 
 const CERTIFICATE: &str = "CERTIFICATE";

@@ -11,7 +11,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::url::StoreUrl;
-use crate::kit::text_file;
+use crate::input::text_file;
 use crate::types::{Error, Result};
 
 /// Five times the size of a bundle of all public CAs.
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_used_is_named_with_its_key_and_shows_no_contents() {
+    fn unusable_file_error_names_the_key_but_no_contents() {
         let missing = Tls::with_ca("/nowhere/ca.pem").read().unwrap_err().to_string();
         assert!(missing.starts_with("ca=/nowhere/ca.pem is invalid: cannot read the file: "), "{missing}");
         let folder = tempfile::tempdir().unwrap();

@@ -11,7 +11,7 @@ use std::fmt;
 
 pub(crate) use self::parse::parse_host;
 use super::credentials::CredentialsProvider;
-use super::redact::{HIDDEN, is_secret, redact_value};
+use crate::input::redact::{HIDDEN, is_secret, redact_value};
 use crate::types::{Error, Result};
 
 /// A store's address and settings: `scheme://user:password@host:port,host/path?key=value`, or `scheme:path`

@@ -8,8 +8,8 @@ use std::str::FromStr;
 use percent_encoding::percent_decode_str;
 
 use super::{StoreUrl, keywords, stray_text};
-use crate::open::likely_mistake::warn_of_other_locks;
-use crate::open::redact::{is_go_dsn, redact_value};
+use crate::input::likely_mistake::warn_of_other_locks;
+use crate::input::redact::{is_go_dsn, redact_value};
 use crate::types::{Error, Result};
 
 impl FromStr for StoreUrl {

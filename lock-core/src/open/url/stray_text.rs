@@ -1,7 +1,7 @@
 //! Stray text in a URL that parses. In a path or prefix it silently selects another set of locks.
 
 use super::StoreUrl;
-use crate::open::redact::is_secret;
+use crate::input::redact::is_secret;
 
 /// Describes the first likely mistake in `text`, which parsed as `url`. `path` and `query` are still
 /// percent-encoded, so encoding a character marks it as intended.

@@ -4,9 +4,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::StoreUrl;
-use crate::kit::duration::check_duration;
-use crate::open::likely_mistake::parse_duration;
-use crate::open::redact::redact_value;
+use crate::input::duration::check_duration;
+use crate::input::likely_mistake::parse_duration;
+use crate::input::redact::redact_value;
 use crate::types::{Error, Result};
 
 impl StoreUrl {

@@ -1,4 +1,4 @@
-//! Operations that travel together.
+//! Tests of batching.
 
 mod runtimes;
 
@@ -135,7 +135,7 @@ fn effect(error: &Error) -> Effect {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_caller_without_company_sends_by_itself_and_no_task_is_started() {
+async fn lone_caller_sends_directly_without_a_task() {
     let echo = Echo::new(MANY, two_to_eight());
     let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
     for _ in 0..10 {
@@ -147,7 +147,7 @@ async fn a_caller_without_company_sends_by_itself_and_no_task_is_started() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn operations_that_come_during_calls_travel_together_in_their_order() {
+async fn concurrent_operations_are_batched_in_order() {
     let echo = Echo::new(MANY, two_to_eight());
     let (first, second) = (echo.alone().await, echo.alone().await);
     let waiting: Vec<_> = (1..20).map(|op| start(echo.submit(op))).collect();
@@ -178,7 +178,7 @@ async fn a_full_batch_does_not_wait_for_a_call_to_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_above_the_target_end_with_the_crowd() {
+async fn extra_calls_end_when_the_load_drops() {
     let echo = Echo::new(0, two_to_eight());
     let crowd = start_all(&echo, 0..1_000);
     settle().await;
@@ -194,7 +194,7 @@ async fn calls_above_the_target_end_with_the_crowd() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn those_that_come_during_a_call_go_with_the_next() {
+async fn operations_during_a_call_join_the_next_batch() {
     let echo = Echo::new(0, one_by_one());
     let first = start(echo.run(0));
     settle().await;
@@ -209,7 +209,7 @@ async fn those_that_come_during_a_call_go_with_the_next() {
 }
 
 #[tokio::test]
-async fn a_batch_is_cut_into_parts_without_two_operations_of_one_key() {
+async fn batch_is_split_on_duplicate_keys() {
     let runtime = tokio::runtime::Handle::current();
     let (batch, _replies): (Vec<_>, Vec<_>) =
         [11, 21, 12, 0, 13, 22, 0].map(|op| PendingOp::<u32, u32>::new(op, &runtime)).into_iter().unzip();
@@ -219,7 +219,7 @@ async fn a_batch_is_cut_into_parts_without_two_operations_of_one_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crowd_at_a_server_that_does_not_answer_has_a_bounded_number_of_calls_in_flight() {
+async fn calls_to_a_hung_server_are_bounded() {
     let echo = Echo::new(0, two_to_eight());
     let crowd = start_all(&echo, 0..5_000);
     sleep(Duration::from_secs(60)).await;
@@ -233,7 +233,7 @@ async fn a_crowd_at_a_server_that_does_not_answer_has_a_bounded_number_of_calls_
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_that_are_not_polled_hold_others_up_for_two_intervals_at_most() {
+async fn unpolled_callers_delay_others_two_intervals_at_most() {
     for (batcher, target) in [(one_by_one(), 1), (two_to_eight(), 2)] {
         let echo = Echo::new(MANY, batcher);
         let mut unpolled = Vec::new();
@@ -252,7 +252,7 @@ async fn callers_that_are_not_polled_hold_others_up_for_two_intervals_at_most() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_does_not_look_keeps_nobody_waiting() {
+async fn unpolled_operation_blocks_no_other() {
     let echo = Echo::new(MANY, one_by_one());
     let first = start(echo.run(0));
     assert_eq!(echo.run(1).await.expect("an answer"), 1);
@@ -260,7 +260,7 @@ async fn who_does_not_look_keeps_nobody_waiting() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_urgent_operation_overtakes_calls_that_do_not_end_and_all_that_wait() {
+async fn urgent_operation_overtakes_hung_calls_and_waiters() {
     let echo = Echo::new(0, one_by_one());
     let first = start(echo.run(0));
     settle().await;
@@ -286,7 +286,7 @@ async fn an_urgent_operation_overtakes_calls_that_do_not_end_and_all_that_wait()
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operation_whose_caller_goes_before_it_is_sent_is_left_out() {
+async fn operation_cancelled_before_sending_is_skipped() {
     let echo = Echo::new(0, one_by_one());
     let first = start(echo.run(0));
     settle().await;
@@ -298,7 +298,7 @@ async fn an_operation_whose_caller_goes_before_it_is_sent_is_left_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_that_everybody_has_left_ends_the_call() {
+async fn fully_cancelled_queue_ends_the_call() {
     let echo = Echo::new(MANY, two_to_eight());
     let permits = (echo.alone().await, echo.alone().await);
     drop((1..10).map(|op| start(echo.submit(op))).collect::<Vec<_>>());
@@ -309,7 +309,7 @@ async fn a_queue_that_everybody_has_left_ends_the_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operation_whose_caller_goes_after_it_is_sent_goes_on_and_harms_no_other() {
+async fn operation_cancelled_after_sending_completes() {
     let echo = Echo::new(0, one_by_one());
     let first = start(echo.run(0));
     settle().await;
@@ -324,7 +324,7 @@ async fn an_operation_whose_caller_goes_after_it_is_sent_goes_on_and_harms_no_ot
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_never_ends_keeps_nobody_from_leaving() {
+async fn hung_call_does_not_block_cancellation() {
     let echo = Echo::new(0, one_by_one());
     let (first, second) = (start(echo.run(0)), start(echo.run(1)));
     assert!(timeout(Duration::from_secs(60), first).await.is_err());
@@ -347,7 +347,7 @@ async fn an_executor_that_panics_fails_its_batch_and_serves_the_next() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operation_that_the_executor_leaves_without_a_reply_has_an_error() {
+async fn unanswered_operation_fails() {
     let echo = Echo::new(MANY, one_by_one());
     let (without, with) = tokio::join!(echo.run(NO_REPLY), echo.run(1));
     assert_eq!(effect(&without.expect_err("no reply")), Effect::Unknown);
@@ -355,7 +355,7 @@ async fn an_operation_that_the_executor_leaves_without_a_reply_has_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn who_comes_as_the_task_ends_is_answered_by_the_next() {
+async fn operation_racing_with_task_exit_is_answered() {
     for (batcher, priority) in
         [(one_by_one(), Priority::Normal), (two_to_eight(), Priority::Normal), (one_by_one(), Priority::Urgent)]
     {
@@ -377,7 +377,7 @@ async fn who_comes_as_the_task_ends_is_answered_by_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_thousands_that_come_and_go_each_that_stays_has_its_own_answer() {
+async fn replies_reach_their_callers_under_churn() {
     let echo = Echo::new(MANY, two_to_eight());
     let run = |number: u32| {
         let echo = echo.clone();

@@ -12,7 +12,7 @@ fn inside<T>(runtime: &Runtime, work: impl FnOnce() -> T) -> T {
 }
 
 #[test]
-fn a_runtime_that_ends_after_sending_leaves_nobody_waiting_and_the_outcome_unknown() {
+fn shutdown_after_sending_has_unknown_effect() {
     let (runtime, echo) = (runtime(), Echo::new(0, one_by_one()));
     let (mut sent, mut waiting) = runtime.block_on(async {
         let sent = start(echo.run(0));
@@ -20,10 +20,14 @@ fn a_runtime_that_ends_after_sending_leaves_nobody_waiting_and_the_outcome_unkno
         (sent, start(echo.run(1)))
     });
     drop(runtime);
-    let Poll::Ready(answer) = poll(&mut sent) else { panic!("it waits for nobody") };
+    let Poll::Ready(answer) = poll(&mut sent) else {
+        panic!("the operation is still pending after its runtime shut down")
+    };
     let error = answer.expect_err("nobody answers");
     assert!(error.is_retryable() && error.may_have_taken_effect());
-    let Poll::Ready(answer) = poll(&mut waiting) else { panic!("it waits for nobody") };
+    let Poll::Ready(answer) = poll(&mut waiting) else {
+        panic!("the operation is still pending after its runtime shut down")
+    };
     assert_eq!(effect(&answer.expect_err("nobody answers")), Effect::None);
 }
 
@@ -34,7 +38,9 @@ fn a_runtime_that_ends_before_sending_certainly_sent_nothing() {
         let started = runtime.block_on(async { start_all(&echo, 0..10) });
         drop(runtime);
         for mut one in started {
-            let Poll::Ready(answer) = poll(&mut one) else { panic!("it waits for nobody") };
+            let Poll::Ready(answer) = poll(&mut one) else {
+                panic!("the operation is still pending after its runtime shut down")
+            };
             assert_eq!(effect(&answer.expect_err("nobody answers")), Effect::None);
         }
         assert!(echo.batches().is_empty());
@@ -44,25 +50,27 @@ fn a_runtime_that_ends_before_sending_certainly_sent_nothing() {
 }
 
 #[test]
-fn a_runtime_that_ends_keeps_the_operations_of_another_from_nothing() {
+fn shutdown_does_not_affect_other_runtimes() {
     let (ended, other, echo) = (runtime(), runtime(), Echo::new(MANY, one_by_one()));
     let mut of_ended = inside(&ended, || start(echo.run(0)));
     let of_other = inside(&other, || start(echo.run(1)));
     drop(ended);
     assert_eq!(other.block_on(of_other).expect("an answer"), 1);
-    let Poll::Ready(answer) = poll(&mut of_ended) else { panic!("it waits for nobody") };
+    let Poll::Ready(answer) = poll(&mut of_ended) else {
+        panic!("the operation is still pending after its runtime shut down")
+    };
     assert_eq!(effect(&answer.expect_err("nobody answers")), Effect::None);
     assert_eq!(echo.batches(), [[1]]);
 }
 
 #[test]
-fn in_the_background_operations_are_sent_while_the_runtime_of_their_callers_stands_still() {
+fn background_batcher_sends_while_callers_are_idle() {
     let (idle, echo) = (runtime(), Echo::new(MANY, two_to_eight().in_background()));
     let (mut waiting, permits) = idle.block_on(async {
         let permits = (echo.alone().await, echo.alone().await);
         (start(echo.submit(1)), permits)
     });
-    // Nobody drives `idle`, and the permits are never given back.
+    // Nobody drives `idle`, and the permits are never released.
     while echo.batches().is_empty() {
         std::thread::yield_now();
     }
@@ -73,7 +81,7 @@ fn in_the_background_operations_are_sent_while_the_runtime_of_their_callers_stan
 }
 
 #[test]
-fn callers_of_a_runtime_that_has_ended_wait_for_nobody() {
+fn callers_do_not_hang_after_shutdown() {
     let (echo, runtime, ended) = (Echo::new(MANY, two_to_eight()), runtime(), self::runtime());
     let permits = runtime.block_on(async { (echo.alone().await, echo.alone().await) });
     let mut waiting = inside(&ended, || start(echo.submit(1)));

@@ -1,4 +1,4 @@
-//! [`Roster`]: the members of a quorum, as one process knows them.
+//! [`MemberSet`]: this process's view of a quorum's members.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,25 +9,24 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::call::{explained, interrupted, random_between, too_few};
-use super::decision::{Decisions, rolls};
+use super::decision::{Decisions, seat_maps};
 use super::forming::majority;
 use super::member::Member;
 use super::membership::Membership;
-use super::present::{self, PresentMember};
 use super::promises;
-use super::roll::Roll;
+use super::reachable::{self, ReachableMember};
+use super::seat_map::SeatMap;
 use crate::contract::LockStore;
 use crate::internal::Backoff;
 use crate::runtime;
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Fault, Guarantees, Realm, Result, WaitStyle};
 
-/// The members of a quorum, as one process knows them: which of them are open, and the roll on
-/// which the quorum stands.
+/// This process's view of a quorum's members: which are open, and the active seat map.
 ///
-/// A member that is down, or has no place, is retried when the quorum is used: in the background,
-/// with a growing delay. No two of its mutexes are held together.
-pub(super) struct Roster {
+/// While the quorum is in use, a member that is down or has no seat is retried in the background, with backoff.
+/// No two of the mutexes are held together.
+pub(super) struct MemberSet {
     pub(super) members: Vec<Slot>,
     pub(super) majority: usize,
     guarantees: OnceLock<Guarantees>,
@@ -43,7 +42,7 @@ pub(super) struct Slot {
     pub(super) store: OnceLock<Arc<dyn LockStore>>,
     /// The realm of its data, when it was last read.
     seen: Mutex<Option<Realm>>,
-    /// Reason why it takes no part, if it does not.
+    /// Why the member is excluded, if it is.
     trouble: Mutex<Option<Error>>,
 }
 
@@ -59,9 +58,9 @@ fn retry_backoff() -> Backoff {
     Backoff::new(MIN_RETRY_DELAY, Duration::from_secs(30))
 }
 
-impl Roster {
+impl MemberSet {
     /// Opens at least a majority of these members.
-    pub(super) async fn open(members: Vec<Member>) -> Result<Arc<Roster>> {
+    pub(super) async fn open(members: Vec<Member>) -> Result<Arc<MemberSet>> {
         if members.is_empty() {
             return Err(Error::invalid_config("a quorum needs at least one member"));
         }
@@ -69,7 +68,7 @@ impl Roster {
             let store = member.store().map_or_else(OnceLock::new, OnceLock::from);
             Slot { member, store, seen: Mutex::default(), trouble: Mutex::default() }
         };
-        let roster = Arc::new(Roster {
+        let member_set = Arc::new(MemberSet {
             majority: majority(members.len()),
             members: members.into_iter().map(slot).collect(),
             guarantees: OnceLock::new(),
@@ -77,9 +76,9 @@ impl Roster {
             is_whole: AtomicBool::new(false),
             trying: Mutex::new(Retry { now: false, next: None, backoff: retry_backoff() }),
         });
-        roster.convene(false).await?;
-        roster.retry_ended();
-        Ok(roster)
+        member_set.convene(false).await?;
+        member_set.retry_ended();
+        Ok(member_set)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -94,8 +93,8 @@ impl Roster {
         self.guarantees().tokens_survive.is_some()
     }
 
-    /// True if no member has a queue, in which the claim of a lost vote would block others: a claim
-    /// that waits may leave its mark at each of them.
+    /// True if no member has a queue, where the claim of a lost ballot would block others. A waiting claim may
+    /// then leave its mark at every member.
     pub(super) fn takes_marks(&self) -> bool {
         let stores = self.members.iter().filter_map(|slot| slot.store.get());
         stores.into_iter().all(|store| store.guarantees().waiting != WaitStyle::Queued)
@@ -115,7 +114,7 @@ impl Roster {
         })
     }
 
-    /// The reason why a member takes no part, if it does not.
+    /// Why a member is excluded, if it is.
     pub(super) fn trouble(&self, at: usize) -> Option<Error> {
         locked(&self.members[at].trouble).clone()
     }
@@ -124,8 +123,7 @@ impl Roster {
         self.members[at].member.called(at)
     }
 
-    /// Notes a vote that does not count, of a member whose data have this realm. If the realm is
-    /// new, the members are examined again soon.
+    /// Records an uncounted vote from a member with this realm. A new realm triggers an early membership check.
     pub(super) fn suspect(self: &Arc<Self>, at: usize, realm: &Realm) {
         if locked(&self.members[at].seen).as_ref() == Some(realm) {
             return;
@@ -138,7 +136,7 @@ impl Roster {
         self.maintain();
     }
 
-    /// Retries to bring the members together, if a retry is due.
+    /// Refreshes the membership in the background, if a retry is due.
     pub(super) fn maintain(self: &Arc<Self>) {
         if self.is_whole.load(Ordering::Acquire) {
             return;
@@ -151,12 +149,12 @@ impl Roster {
         let Ok(background) = runtime::for_engine() else { return };
         trying.now = true;
         drop(trying);
-        let roster = self.clone();
+        let member_set = self.clone();
         background.spawn(async move {
-            if let Err(error) = roster.convene(false).await {
+            if let Err(error) = member_set.convene(false).await {
                 tracing::debug!(target: "leasehold", store = "quorum", %error, "could not establish quorum membership");
             }
-            roster.retry_ended();
+            member_set.retry_ended();
         });
     }
 
@@ -190,16 +188,16 @@ impl Roster {
         }
         self.convene(true).await?;
         let membership = self.membership();
-        match &membership.roll {
+        match &membership.seat_map {
             Some(_) => Ok(membership.realm.clone()),
             None => Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, membership.why.clone())),
         }
     }
 
-    /// Brings the members together: opens those that are not open, reads their records, and makes
-    /// the pending decisions.
+    /// Refreshes the membership: opens the remaining members, reads their records, and makes the pending
+    /// decisions.
     async fn convene(&self, anew: bool) -> Result<()> {
-        // A suspicion that arises from here on is examined by the next call.
+        // Anything suspected from here on is checked by the next call.
         self.is_whole.store(true, Ordering::Release);
         let (present, mut troubles) = self.gather().await;
         if present.len() < self.majority {
@@ -214,7 +212,7 @@ impl Roster {
         }
         let membership = if !self.has_tokens() {
             Membership::of(promises::realm(present.iter().map(|member| member.realm().clone())))
-        } else if present.iter().all(|member| present::keeps(&*member.store).is_some()) {
+        } else if present.iter().all(|member| reachable::keeps(&*member.store).is_some()) {
             self.membership_by_roll(present, anew, &mut troubles).await
         } else {
             self.membership_by_presence(&present, &troubles)?
@@ -227,10 +225,10 @@ impl Roster {
         Ok(())
     }
 
-    /// Adopts a membership. A roll stays true: only a later one replaces it.
+    /// Adopts a membership. A decided seat map stays valid until a later one replaces it.
     fn adopt(&self, new: Membership) {
         let mut membership = locked(&self.membership);
-        let stays = match (&membership.roll, &new.roll) {
+        let stays = match (&membership.seat_map, &new.seat_map) {
             (Some(_), None) => true,
             (Some(old), Some(new)) => new.generation < old.generation,
             (None, _) => false,
@@ -240,9 +238,9 @@ impl Roster {
         }
     }
 
-    /// Admits the members that promise as much as the quorum. The first time, the quorum's
-    /// guarantees are computed from the members that are present.
-    fn admit(&self, present: Vec<PresentMember>, troubles: &mut [Option<Error>]) -> Result<Vec<PresentMember>> {
+    /// Admits the members whose guarantees cover the quorum's. The first call computes the quorum's guarantees
+    /// from the reachable members.
+    fn admit(&self, present: Vec<ReachableMember>, troubles: &mut [Option<Error>]) -> Result<Vec<ReachableMember>> {
         let present = self.without_twins(present, troubles)?;
         let promised = match self.guarantees.get() {
             Some(promised) => *promised,
@@ -266,11 +264,14 @@ impl Roster {
         Ok(admitted)
     }
 
-    /// Refuses two members that are the same store. Once the quorum is open, the later one takes no
-    /// part.
-    fn without_twins(&self, present: Vec<PresentMember>, troubles: &mut [Option<Error>]) -> Result<Vec<PresentMember>> {
-        let mut different: Vec<PresentMember> = Vec::with_capacity(present.len());
-        let is_open = |member: &PresentMember| self.members[member.at].store.get().is_some();
+    /// Rejects two members that are the same store. Once the quorum is open, the later one is excluded instead.
+    fn without_twins(
+        &self,
+        present: Vec<ReachableMember>,
+        troubles: &mut [Option<Error>],
+    ) -> Result<Vec<ReachableMember>> {
+        let mut different: Vec<ReachableMember> = Vec::with_capacity(present.len());
+        let is_open = |member: &ReachableMember| self.members[member.at].store.get().is_some();
         let (open, new): (Vec<_>, Vec<_>) = present.into_iter().partition(is_open);
         for member in open.into_iter().chain(new) {
             let Some(twin) = different.iter().find(|twin| twin.realm() == member.realm()) else {
@@ -293,9 +294,9 @@ impl Roster {
         Ok(different)
     }
 
-    /// If members keep no roll, all of them must be known, so that any two majorities share a
+    /// If members keep no seat map, all of them must be known, so that any two majorities share a
     /// member.
-    fn membership_by_presence(&self, present: &[PresentMember], troubles: &[Option<Error>]) -> Result<Membership> {
+    fn membership_by_presence(&self, present: &[ReachableMember], troubles: &[Option<Error>]) -> Result<Membership> {
         if present.len() < self.len() {
             let missing: Vec<_> = troubles.iter().flatten().map(ToString::to_string).collect();
             let text = format!(
@@ -305,26 +306,26 @@ impl Roster {
             );
             return Err(Error::refused(ErrorKind::Unavailable, text));
         }
-        let places: Vec<_> = present.iter().map(|member| member.store.realm()).collect();
-        let realm = promises::realm(places.iter().cloned());
-        let roll = Roll { generation: 0, realm, of: self.len(), founders: places.len(), places };
-        Ok(Membership::by(roll))
+        let seats: Vec<_> = present.iter().map(|member| member.store.realm()).collect();
+        let realm = promises::realm(seats.iter().cloned());
+        let seat_map = SeatMap { generation: 0, realm, of: self.len(), founders: seats.len(), seats };
+        Ok(Membership::by(seat_map))
     }
 
     async fn membership_by_roll(
         &self,
-        present: Vec<PresentMember>,
+        present: Vec<ReachableMember>,
         anew: bool,
         troubles: &mut [Option<Error>],
     ) -> Membership {
         let is_durable = self.guarantees().tokens_survive.is_some_and(|faults| faults.contains(Fault::Crash.into()));
         let decisions = Decisions { members: self.len(), is_durable };
         let (present, state) = decisions.decide_all(present, anew).await;
-        let Some(roll) = state.stands else {
-            let has_place = |member: &&PresentMember| rolls(&present).any(|roll| roll.has(member.realm()));
-            let placed = present.iter().filter(has_place).count();
-            let missing = present.iter().filter(|member| !has_place(member)).map(|member| {
-                let joins = member.record.roll.is_none() && rolls(&present).any(|roll| roll.free() > 0);
+        let Some(seat_map) = state.active else {
+            let has_seat = |member: &&ReachableMember| seat_maps(&present).any(|seat_map| seat_map.has(member.realm()));
+            let seated = present.iter().filter(has_seat).count();
+            let missing = present.iter().filter(|member| !has_seat(member)).map(|member| {
+                let joins = member.record.seat_map.is_none() && seat_maps(&present).any(|seat_map| seat_map.free() > 0);
                 let why = match joins {
                     true => "will join once a majority of the original members responds",
                     false => "does not have the data of a registered member",
@@ -332,11 +333,11 @@ impl Roster {
                 format!("{} {why}", self.describe(member.at))
             });
             let missing: Vec<_> = troubles.iter().flatten().map(ToString::to_string).chain(missing).collect();
-            let other = rolls(&present).find(|roll| roll.of != self.len()).map(|roll| roll.of);
+            let other = seat_maps(&present).find(|seat_map| seat_map.of != self.len()).map(|seat_map| seat_map.of);
             let why = match other {
                 Some(of) => format!("the quorum was formed with {of} members but is being opened with {}", self.len()),
                 None => format!(
-                    "{placed} original members of the quorum responded, {} required: {}",
+                    "{seated} original members of the quorum responded, {} required: {}",
                     self.majority,
                     missing.join("; ")
                 ),
@@ -347,10 +348,10 @@ impl Roster {
             }
             return Membership::none(format!("{why}; {way}"));
         };
-        for member in present.iter().filter(|member| !roll.has(member.realm())) {
-            let why = if member.record.generation() >= roll.generation {
+        for member in present.iter().filter(|member| !seat_map.has(member.realm())) {
+            let why = if member.record.generation() >= seat_map.generation {
                 "it belongs to another quorum"
-            } else if roll.free() > 0 {
+            } else if seat_map.free() > 0 {
                 "it is not registered yet, and will join once a majority of the original members responds"
             } else {
                 "its data was lost or the server was replaced; start a new realm (`leasehold realm --new`) to \
@@ -359,10 +360,10 @@ impl Roster {
             let text = format!("{} cannot vote: {why}", self.describe(member.at));
             troubles[member.at] = Some(Error::refused(ErrorKind::Unavailable, text));
         }
-        Membership::by(roll)
+        Membership::by(seat_map)
     }
 
-    /// Stores the reasons why members take no part, and logs the changes.
+    /// Records why members are excluded, and logs the changes.
     fn report(&self, troubles: Vec<Option<Error>>) {
         for (at, trouble) in troubles.into_iter().enumerate() {
             let mut known = locked(&self.members[at].trouble);
@@ -381,7 +382,7 @@ impl Roster {
     }
 }
 
-impl fmt::Debug for Roster {
+impl fmt::Debug for MemberSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.members.iter().map(|slot| &slot.member)).finish()
     }

@@ -1,13 +1,13 @@
-//! [`QuorumDriver`].
+//! [`QuorumDriver`]: opens a quorum from a URL with several hosts.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::Quorum;
-use super::promises::OFFERS;
+use super::registry::{Driver, Registry, StoreKind};
+use super::url::StoreUrl;
 use crate::contract::LockStore;
-use crate::open::{Driver, Registry, StoreKind, StoreUrl};
+use crate::quorum::{OFFERS, Quorum};
 use crate::types::{Clock, ClockKind, Error, Expiry, Fault, Faults, Guarantees, Result, WaitStyle};
 
 /// Opens a [`Quorum`] with one member per host in the URL, using another driver of the same registry. The
@@ -74,7 +74,7 @@ impl Driver for QuorumDriver {
         self.kind
     }
 
-    /// Each member's driver says whether it asks.
+    /// Each member's driver decides whether it uses credentials.
     fn takes_credentials(&self) -> bool {
         true
     }

@@ -1,4 +1,4 @@
-//! [`PresentMember`]: a member that answers, with its record.
+//! [`ReachableMember`]: a member that responded, with its record.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,30 +7,29 @@ use super::record::Record;
 use crate::contract::{LockStore, RecordStore, StoredRecord};
 use crate::types::{Effect, Error, ErrorKind, Realm, Result};
 
-/// Time-out of one call about the quorum itself. It is longer than that of a call about a lock,
-/// since no lease depends on it.
+/// Timeout of a membership call. It exceeds that of a lock call, since no lease depends on it.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of attempts at a change that conflicts with changes of other clients.
+/// Maximum attempts at an update that conflicts with other clients.
 const MAX_CONFLICT_RETRIES: usize = 16;
 
-/// A member that answers, with its record.
+/// A member that responded, with its record.
 #[derive(Clone)]
-pub(super) struct PresentMember {
+pub(super) struct ReachableMember {
     pub(super) at: usize,
     pub(super) store: Arc<dyn LockStore>,
     kept: StoredRecord,
     pub(super) record: Record,
 }
 
-impl PresentMember {
-    /// Reads the record of a member. One that keeps no records has only the realm of its data.
-    pub(super) async fn ask(at: usize, store: Arc<dyn LockStore>) -> Result<PresentMember> {
+impl ReachableMember {
+    /// Reads a member's record. A member that cannot store records reports only its realm.
+    pub(super) async fn ask(at: usize, store: Arc<dyn LockStore>) -> Result<ReachableMember> {
         let kept = match keeps(&*store) {
             Some(keeps) => bounded(keeps.read_record()).await?,
             None => StoredRecord { realm: store.realm(), text: None },
         };
         let record = Record::read(kept.text.as_deref())?;
-        Ok(PresentMember { at, store, kept, record })
+        Ok(ReachableMember { at, store, kept, record })
     }
 
     /// The realm of its data.

@@ -1,4 +1,4 @@
-//! [`check_duration`]: times of a configuration in their range.
+//! [`check_duration`]: range checks for configured durations.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::types::{Error, Result};
 /// `response_timeout`: 1 millisecond to 60 seconds.
 pub const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(60);
 
-/// Checks that a time of a configuration is in its range.
+/// Checks that a configured duration is within `range`.
 ///
 /// # Errors
 ///
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_out_of_its_range_is_refused_with_key_value_and_range() {
+    fn range_error_names_key_value_and_range() {
         for time in [Duration::from_millis(1), Duration::from_secs(60)] {
             assert!(check_duration("response_timeout", time, &TIMEOUT_RANGE).is_ok(), "{time:?}");
         }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use crate::open::likely_mistake::warn_of_mistake;
+use crate::input::likely_mistake::warn_of_mistake;
 use crate::types::{Error, Result};
 
 const MAX_SECRET_BYTES: u64 = 64 * 1024;

@@ -1,10 +1,9 @@
-//! [`has_news`]: tells if holders or their values have changed.
+//! [`has_news`]: detects a change of holders or their published values.
 
 use crate::types::{FencingToken, HeldBy};
 
-/// True if the holders `now` are others than those that were `seen`, or show other values: what
-/// [`Publisher::changed`](crate::Publisher::changed) waits for. Times are no news, and neither are
-/// names that are only blocked.
+/// Returns true if the holders or their published values differ between `seen` and `now`. This is the condition
+/// that [`Publisher::changed`](crate::Publisher::changed) waits for. Times and vacant entries are ignored.
 pub fn has_news(now: &[HeldBy], seen: &[HeldBy]) -> bool {
     let shown = |by: &&HeldBy| !by.vacant;
     let identity =
@@ -18,7 +17,7 @@ mod tests {
     use crate::types::Holder;
 
     #[test]
-    fn another_holder_or_value_is_news_and_a_time_or_a_blocked_name_is_not() {
+    fn only_holders_and_values_count_as_changes() {
         let holder = HeldBy::holder(Holder::from_u128(1));
         let later = HeldBy { held_for: Some(std::time::Duration::from_secs(1)), ..holder.clone() };
         let shows = HeldBy { value: Some(b"x".to_vec()), ..holder.clone() };
