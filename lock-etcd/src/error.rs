@@ -1,4 +1,4 @@
-//! [`classify`]: the meaning of a failed attempt.
+//! [`classify`]: maps failures of the etcd client to the core's errors.
 
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
@@ -40,36 +40,36 @@ impl From<Failure> for Error {
     }
 }
 
-/// The errors of etcd, as far as they make a difference here.
+/// The etcd errors that need distinct handling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ServerError {
     /// The lease that the call was to use is gone.
     LeaseNotFound,
     LoginExpired,
-    /// The member cannot do it now. It may have done it all the same.
+    /// The member is temporarily unavailable. The call may still have been applied.
     Unavailable(Effect),
     /// The member gave up before it knew the outcome.
     TimedOut,
-    /// The member cannot write until an operator makes room.
+    /// The member cannot write until an operator frees space.
     OutOfSpace,
-    /// The call, or what it writes, has more bytes than the member takes.
+    /// The request exceeds the member's size limit.
     TooLarge,
-    /// Not etcd's error: the client found no CA to trust.
+    /// A client-side error: no trusted CA was found.
     NoSystemCas,
     Denied,
 }
 
-/// A part of etcd's error for a login at a cluster that has none.
+/// Part of etcd's error for a login to a cluster without authentication.
 pub(crate) const LOGIN_DISABLED: &str = "authentication is not enabled";
 
 /// The end of the message for a missing login.
 pub(crate) const LOGIN_REQUIRED: &str = "; etcd requires a login, use etcd://USER:PASSWORD@HOST";
 
-/// Errors of etcd by a part of their text. The gRPC code is not enough: it is "unknown" for many of
-/// etcd's errors, and a proxy loses the others.
+/// etcd's errors, identified by a substring. The gRPC code is not enough: it is "unknown" for many errors, and a proxy
+/// discards it for the others.
 const SERVER_ERRORS: [(&str, ServerError); 28] = [
     ("requested lease not found", ServerError::LeaseNotFound),
-    // A JWT names the revision of all users and roles, and any change of them outdates it.
+    // A JWT contains the revision of the auth store, so any change to users or roles invalidates it.
     ("revision of auth store is old", ServerError::LoginExpired),
     ("revision in header is old", ServerError::LoginExpired),
     ("invalid auth token", ServerError::LoginExpired),
@@ -81,7 +81,7 @@ const SERVER_ERRORS: [(&str, ServerError); 28] = [
     ("unhealthy cluster", ServerError::Unavailable(Effect::None)),
     ("not supported for learner", ServerError::Unavailable(Effect::None)),
     ("learner can only serve", ServerError::Unavailable(Effect::None)),
-    // Only reads wait for a leader's confirmation and can be told that it changed.
+    // Only reads wait for the leader's confirmation, so only reads get this error.
     ("leader changed", ServerError::Unavailable(Effect::None)),
     ("server stopped", ServerError::Unavailable(Effect::Unknown)),
     ("raft: stopped", ServerError::Unavailable(Effect::Unknown)),
@@ -103,7 +103,7 @@ const SERVER_ERRORS: [(&str, ServerError); 28] = [
     ("password", ServerError::Denied),
 ];
 
-// The numbers that gRPC gives its codes.
+// gRPC status codes.
 const CANCELLED: i32 = 1;
 const DEADLINE_EXCEEDED: i32 = 4;
 const PERMISSION_DENIED: i32 = 7;
@@ -126,8 +126,9 @@ pub(crate) fn classify(action: &str, member: &str, failure: &etcd_client::Error)
 
 fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Failure {
     let all = causes.join(": ");
-    let contains = |sign: &str| all.contains(sign);
-    let server_error = SERVER_ERRORS.iter().find(|(sign, _)| contains(sign)).map(|(_, server_error)| *server_error);
+    let contains = |pattern: &str| all.contains(pattern);
+    let server_error =
+        SERVER_ERRORS.iter().find(|(pattern, _)| contains(pattern)).map(|(_, server_error)| *server_error);
     let from_server = contains("etcdserver: ") || server_error.is_some();
     let refusal = causes.iter().find_map(|cause| certificate_refusal(cause));
     let (kind, effect, fail_over) = match (server_error, code) {
@@ -139,14 +140,14 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Fa
         (Some(ServerError::NoSystemCas), _) => (ErrorKind::InvalidConfig, Effect::None, false),
         (Some(ServerError::LeaseNotFound | ServerError::TooLarge), _) => (ErrorKind::Protocol, Effect::None, false),
         (None, UNAUTHENTICATED | PERMISSION_DENIED) => (ErrorKind::Denied, Effect::None, false),
-        // Never sent: no server listens there, or it does not finish the handshake.
+        // Never sent: nothing listens at the address, or the handshake did not complete.
         (None, UNAVAILABLE) if !from_server && never_sent(&all) => (ErrorKind::Unavailable, Effect::None, true),
         (None, DEADLINE_EXCEEDED) => (ErrorKind::TimedOut, Effect::Unknown, true),
         (None, UNAVAILABLE) if contains("timed out") => (ErrorKind::TimedOut, Effect::Unknown, true),
         (None, UNAVAILABLE | CANCELLED) => (ErrorKind::Unavailable, Effect::Unknown, true),
         (None, RESOURCE_EXHAUSTED) => (ErrorKind::Unavailable, Effect::None, false),
         (None, _) if from_server => (ErrorKind::Protocol, Effect::None, false),
-        // A broken connection shows under several codes.
+        // A broken connection is reported with various codes.
         (None, _) => (ErrorKind::Unavailable, Effect::Unknown, true),
     };
     let reached = kind != ErrorKind::Denied && (from_server || !never_sent(&all));
@@ -168,7 +169,7 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Fa
     }
 }
 
-/// No reply within the time-out `limit`.
+/// The failure for a call that got no reply within `limit`.
 pub(crate) fn no_answer(action: &str, member: &str, limit: std::time::Duration) -> Failure {
     let error = Error::no_answer(format_args!("etcd member {member}: {action}"), limit, Effect::Unknown);
     Failure { fail_over: true, ..error.into() }
@@ -181,11 +182,10 @@ pub(crate) fn unexpected_results() -> Error {
 fn never_sent(text: &str) -> bool {
     ["tcp connect error", "dns error", "Connection refused", "tls handshake", "HTTP/2 connect"]
         .iter()
-        .any(|sign| text.contains(sign))
+        .any(|pattern| text.contains(pattern))
 }
 
-/// The texts of an error and of its causes, without repetitions. None of them contains the content
-/// of a request.
+/// The messages of an error and its causes, without duplicates. None of them contains request data.
 fn causes(message: &str, error: &(dyn std::error::Error + 'static)) -> Vec<String> {
     let mut causes = if message.is_empty() { Vec::new() } else { vec![message.to_owned()] };
     let mut cause = if message.is_empty() { Some(error) } else { error.source() };
@@ -199,12 +199,11 @@ fn causes(message: &str, error: &(dyn std::error::Error + 'static)) -> Vec<Strin
     causes
 }
 
-/// The message for people: etcd's own text, or the innermost cause, which is the one that they can
-/// remove.
+/// The user-facing message: etcd's own text, or the innermost cause, which is the actionable one.
 fn message(causes: &[String]) -> String {
-    // The client repeats the innermost cause first, so that its own empty words may be left as the last.
-    let telling = causes.iter().rfind(|cause| *cause != "transport error");
-    let Some(last) = telling.or(causes.last()) else { return "no reason given".to_owned() };
+    // The client puts the innermost cause first, so its generic "transport error" may come last.
+    let specific = causes.iter().rfind(|cause| *cause != "transport error");
+    let Some(last) = specific.or(causes.last()) else { return "no reason given".to_owned() };
     match causes.iter().any(|cause| cause.contains("dns error")) {
         true => format!("cannot resolve the host name: {last}"),
         false => last.clone(),
@@ -222,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_etcd_cannot_do_now_is_asked_again_whatever_its_code() {
+    fn transient_errors_are_retryable_with_any_code() {
         for (text, effect) in [
             ("etcdserver: too many requests", Effect::None),
             ("etcdserver: no leader", Effect::None),
@@ -239,22 +238,22 @@ mod tests {
             ("context deadline exceeded", Effect::Unknown),
         ] {
             for code in [UNKNOWN, UNAVAILABLE, RESOURCE_EXHAUSTED, DEADLINE_EXCEEDED] {
-                let judged = classified(code, text);
-                assert!(judged.error.is_retryable() && judged.fail_over && judged.reached, "{text} under {code}");
-                assert_eq!(judged.error.may_have_taken_effect(), effect == Effect::Unknown, "{text} under {code}");
+                let failure = classified(code, text);
+                assert!(failure.error.is_retryable() && failure.fail_over && failure.reached, "{text} under {code}");
+                assert_eq!(failure.error.may_have_taken_effect(), effect == Effect::Unknown, "{text} under {code}");
             }
         }
     }
 
     #[test]
-    fn a_missing_login_says_how_to_give_one() {
+    fn missing_login_error_shows_the_url_syntax() {
         let error = classified(UNKNOWN, "etcdserver: user name is empty").error;
         assert_eq!(error.kind(), ErrorKind::Denied);
         assert!(error.to_string().ends_with("etcd requires a login, use etcd://USER:PASSWORD@HOST"), "{error}");
     }
 
     #[test]
-    fn a_login_that_has_run_out_is_told_from_one_that_is_wrong() {
+    fn expired_login_is_distinguished_from_a_wrong_one() {
         for text in ["etcdserver: revision of auth store is old", "auth: revision in header is old"] {
             assert!(classified(UNKNOWN, text).login_expired, "{text}");
         }
@@ -264,30 +263,30 @@ mod tests {
             "etcdserver: permission denied",
             "etcdserver: user name is empty",
         ] {
-            let judged = classified(UNKNOWN, text);
-            assert!(!judged.login_expired && !judged.fail_over, "{text}");
-            assert_eq!(judged.error.kind(), ErrorKind::Denied, "{text}");
+            let failure = classified(UNKNOWN, text);
+            assert!(!failure.login_expired && !failure.fail_over, "{text}");
+            assert_eq!(failure.error.kind(), ErrorKind::Denied, "{text}");
         }
     }
 
     #[test]
-    fn a_call_that_is_too_large_is_not_asked_again() {
+    fn oversized_request_is_not_retried() {
         for (code, text) in [
             (3, "etcdserver: request is too large"),
             (RESOURCE_EXHAUSTED, "grpc: received message larger than max (2097400 vs. 2097152)"),
         ] {
-            let judged = classified(code, text);
-            assert!(!judged.error.is_retryable() && !judged.fail_over && !judged.error.may_have_taken_effect());
+            let failure = classified(code, text);
+            assert!(!failure.error.is_retryable() && !failure.fail_over && !failure.error.may_have_taken_effect());
         }
     }
 
     #[test]
-    fn the_reason_of_a_transport_error_is_told() {
+    fn transport_error_reports_its_cause() {
         assert_eq!(message(&["tls handshake eof".to_owned(), "transport error".to_owned()]), "tls handshake eof");
     }
 
     #[test]
-    fn a_lease_that_is_gone_is_known_under_any_code() {
+    fn missing_lease_is_recognized_with_any_code() {
         assert!(classified(UNKNOWN, "etcdserver: requested lease not found").lease_is_gone);
     }
 }

@@ -1,4 +1,4 @@
-//! [`EtcdStore`]: the store's contract.
+//! [`EtcdStore`]: the `LockStore` implementation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -214,7 +214,7 @@ impl Publisher for EtcdStore {
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-        publish::wait_for_news(&self.cx, name, seen).await
+        publish::wait_for_change(&self.cx, name, seen).await
     }
 }
 

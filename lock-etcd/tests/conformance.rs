@@ -1,5 +1,4 @@
-//! The conformance suite on etcd: with one member, with three, over a client of the program, and behind
-//! `grpc-proxy`.
+//! The conformance suite on etcd: with one member, with three, with the application's client, and behind `grpc-proxy`.
 
 use std::collections::HashSet;
 use std::process::ExitCode;
@@ -17,8 +16,7 @@ use lock_testkit::{Etcd, EtcdGrpcProxy, until};
 /// A user with the documented privileges on the keys that begin with `case`.
 const LOGIN: (&str, &str) = ("app", "s3cret");
 
-/// A cluster with this number of members, which the cases share that do not disturb it. Each case
-/// has its own prefix.
+/// A cluster shared by the cases that inject no faults. Each case has its own prefix.
 struct Cluster {
     members: usize,
     open: Open,
@@ -117,7 +115,7 @@ impl Deployment for Prefix {
     async fn end_sessions(&self) -> Result<(), Failure> {
         let client = client(&self.config()).await?;
         let keys = client.kv_client().get(self.prefix.as_str(), Some(GetOptions::new().with_prefix())).await?;
-        // The mark of the realm is on no lease.
+        // The realm key has no lease.
         let leases: HashSet<i64> = keys.kvs().iter().map(|kv| kv.lease()).filter(|lease| *lease != 0).collect();
         for lease in leases {
             client.lease_client().revoke(lease).await?;
@@ -139,7 +137,7 @@ impl Prefix {
 }
 
 fn inflict(etcd: &mut Etcd, fault: Fault) {
-    // Lost members come back first: a fault hits a whole cluster.
+    // Restart lost members first, so that each fault hits a complete cluster.
     etcd.start_all();
     let leader = etcd.leader();
     match fault {
@@ -150,7 +148,7 @@ fn inflict(etcd: &mut Etcd, fault: Fault) {
         Fault::MinorityLoss => etcd.member_mut((leader + 1) % 3).kill(),
         Fault::Pause => {
             etcd.member(leader).process().pause();
-            // With other members, the pause lasts until it is deposed.
+            // In a multi-member cluster, the pause lasts until the leader is deposed.
             match etcd.endpoints().len() {
                 1 => std::thread::sleep(Etcd::ELECTION_TIMEOUT),
                 _ => _ = etcd.leader_other_than(leader),

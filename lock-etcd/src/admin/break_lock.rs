@@ -1,4 +1,4 @@
-//! The eviction of holders by operators.
+//! Breaking a lock: an operator evicts its holder.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(crate) async fn break_lock(
     let unchanged = [created_at(&held.key, held.create_revision), modified_at(&held.key, held.mod_revision)];
     let moved = execute(txn(unchanged, [put(&held.key, &encode_vacant(&held), lease_id)], [])).await?;
     if !moved.succeeded {
-        // This very call may have changed the key before its reply was lost.
+        // An earlier attempt of this call may have changed the key before its reply was lost.
         if moved.in_doubt {
             let text = format!("the response to breaking \"{name}\" was lost; inspect the lock again");
             return Err(Error::unexpected_reply(text));

@@ -15,20 +15,18 @@ use crate::client::session::{grant, revoke};
 use crate::error::Failure;
 use crate::protocol::{Context, realm};
 
-/// The codes of the findings. Every answer has each of them.
+/// The finding codes that every diagnosis includes.
 pub(crate) const FINDING_CODES: &[&str] =
     &["endpoint", "version", "database-size", "sync", "quorum", "alarms", "shortest-ttl", "guarantees", "realm"];
 
-/// Time limit for the questions to the cluster as a whole, in member time-outs: enough for one that
-/// has just lost its leader to fail over, and less than the time for one call to the store, so that
-/// an endpoint that answers is not lost with the answer of the cluster.
+/// The time limit for cluster-wide calls, in member timeouts. It allows a failover after the loss of a leader, but is
+/// below the limit for one store call, so that per-endpoint findings survive an unresponsive cluster.
 const CLUSTER_TIMEOUTS: u32 = 4;
 
-/// Part of a member time-out in which a member tells its metrics: little beside the questions to the
-/// cluster, since it is asked twice.
+/// The fraction of a member timeout allowed for reading metrics. It is small because they are read twice.
 const METRICS_TIMEOUT_DIVISOR: u32 = 4;
 
-/// Share of the quota, in percent, from which a database is about to be full.
+/// The percentage of the quota from which a database counts as nearly full.
 const NEARLY_FULL_PERCENT: i64 = 80;
 
 /// The findings about every endpoint, and about the cluster.
@@ -41,7 +39,7 @@ pub(crate) async fn findings(cx: &Context, promised: &Guarantees, durable: Optio
     let status = |etcd: Arc<Etcd>| async move { etcd.maintenance_client().status().await };
     let status = |index| cx.client.call_member(index, "reading the status", status);
     let endpoints = join_all((0..cx.client.endpoints.len()).map(status));
-    // A lease is granted and revoked meanwhile, which every member writes into its log.
+    // Meanwhile a lease is granted and revoked, which makes every member write to its log.
     let (endpoints, (voters, [alarms, shortest_ttl, realm])) = join(endpoints, cluster_findings(cx)).await;
     let after = log_syncs(cx).await;
     let is_silent = |failed: &Failure| !failed.reached || failed.error.kind() == ErrorKind::TimedOut;
@@ -70,9 +68,9 @@ pub(crate) async fn findings(cx: &Context, promised: &Guarantees, durable: Optio
     Ok(findings)
 }
 
-/// The counters of each member, as far as it tells them.
+/// Reads each member's counters, where available.
 async fn log_syncs(cx: &Context) -> Vec<Option<LogSyncs>> {
-    // A proxy passes on the metrics of any one member, which may be another each time.
+    // A proxy forwards the metrics of an arbitrary member, which may differ between calls.
     if cx.client.is_proxied() {
         return vec![None; cx.client.endpoints.len()];
     }
@@ -149,7 +147,7 @@ fn role_finding(status: &StatusResponse) -> Finding {
 
 fn size_finding(status: &StatusResponse) -> Finding {
     let (size, quota) = (status.db_size(), status.db_size_quota());
-    // Servers before 3.6 do not tell their quota.
+    // Servers before 3.6 do not report their quota.
     if quota <= 0 {
         return Finding::info("database-size", format!("{size} bytes"));
     }
@@ -182,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn alarms_stop_the_store_and_those_that_cannot_be_read_are_a_warning() {
+    fn active_alarm_is_an_error_and_unreadable_one_a_warning() {
         let denied = Err(Error::new(ErrorKind::Denied, Effect::None, "permission denied"));
         let severities = [Ok(Vec::new()), Ok(vec!["Nospace at 1".to_owned()]), denied].map(|alarms| {
             let finding = alarms_finding(&alarms);

@@ -1,6 +1,6 @@
 //! The eviction of waiters by operators.
 //!
-//! The queue is the exclusion here: deleting the key of a waiter that has just been admitted would give the name two
+//! Exclusion depends on the queue: deleting the key of a waiter that has just been admitted would give the name two
 //! holders. So the deletion is conditional on the keys that keep the waiter out. Keys ahead can only leave or admit
 //! more, so a waiter that they still block was never admitted.
 

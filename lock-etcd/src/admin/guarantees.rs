@@ -75,7 +75,7 @@ pub(crate) fn sync(observed: Option<bool>, durable: Option<bool>) -> Fact {
 pub(crate) fn sync_finding(observed: Option<bool>, durable: Option<bool>) -> Finding {
     let mut finding = sync(observed, durable).finding();
     match (observed, durable) {
-        // The handle has promised what the member does not keep.
+        // The handle has promised durability that the member does not provide.
         (Some(false), None) => finding.severity = Severity::Error,
         (None, None) => finding.evidence = None,
         _ => {}
@@ -110,7 +110,7 @@ pub(crate) fn version_finding(version: &str, is_only_voter: bool) -> Finding {
     fact.finding()
 }
 
-/// Also true for a text that is not a version.
+/// Also true for a string that is not a version.
 fn lacks_revocation_fix(version: &str) -> bool {
     let mut numbers = version.split(['.', '-']).map(|part| part.parse::<u32>().ok());
     match (numbers.next().flatten(), numbers.next().flatten(), numbers.next().flatten()) {
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_servers_are_named() {
+    fn old_server_versions_get_a_warning() {
         let old = ["3.3.27", "3.4.23", "3.4.30", "3.5.0", "3.5.12", ""].map(|version| (version, true));
         let new = ["3.4.31", "3.5.13", "3.6.0-rc.1", "4.0.0"].map(|version| (version, false));
         for (version, old) in old.into_iter().chain(new) {
@@ -139,14 +139,14 @@ mod tests {
     }
 
     #[test]
-    fn voters_that_cannot_be_counted_promise_no_more_than_one() {
+    fn unknown_voter_count_is_treated_as_one() {
         let guarantees = |voters| ClusterFacts::new(voters, [sync(None, None)]).guarantees();
         assert_eq!(guarantees(Err(Error::refused(ErrorKind::Denied, "permission denied"))), guarantees(Ok(1)));
         assert!(!guarantees(Ok(1)).shortfalls(&guarantees(Ok(3))).is_empty());
     }
 
     #[test]
-    fn a_member_that_does_not_sync_is_an_error_unless_that_was_declared() {
+    fn unsynced_member_is_an_error_unless_declared() {
         assert_eq!(sync_finding(Some(false), None).severity, Severity::Error);
         assert_eq!(sync_finding(Some(false), Some(false)).severity, Severity::Warning);
         assert_eq!(sync_finding(None, None).severity, Severity::Info);

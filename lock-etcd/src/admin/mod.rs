@@ -1,4 +1,4 @@
-//! Operations for operators.
+//! Administrative operations.
 
 pub(crate) mod break_lock;
 pub(crate) mod diagnose;

@@ -1,4 +1,4 @@
-//! [`TxnSender`]: requests and releases of the same time travel in one proposal.
+//! [`TxnSender`]: batches concurrent requests and releases into one proposal.
 
 use std::sync::Arc;
 
@@ -14,13 +14,12 @@ use crate::error::Failure;
 
 /// Sends the requests and releases of one runtime.
 ///
-/// Etcd's work for a proposal is many times that for a transaction in it. So while calls are in
-/// flight the next transactions gather, and travel as nested ones in one proposal. A lone caller
-/// sends its own, as it is.
+/// A proposal costs etcd far more than a transaction inside it. So while calls are in flight, further transactions are
+/// collected and sent as nested transactions of one proposal. A lone transaction is sent unchanged.
 ///
-/// All members of a proposal are compared with the same state, and what they write has the same
-/// revision. So two transactions on one name are never in one proposal: both claims would find the
-/// name free, and neither key would be older.
+/// All transactions of a proposal are compared with the same state, and their writes get the same revision. So a
+/// proposal never contains two transactions on one name: both claims would find the name free, and neither key would be
+/// older.
 pub(crate) struct TxnSender {
     client: Arc<Client>,
     batcher: Batcher<NameTxn, Outcome>,
@@ -30,7 +29,7 @@ pub(crate) struct TxnSender {
 pub(crate) struct NameTxn {
     /// The common prefix of the keys.
     range: Vec<u8>,
-    /// The realm in which alone it may run. A proposal compares its mark once, for all.
+    /// The only realm in which it may run. A proposal compares the mark once for all its transactions.
     mark: Option<Arc<RealmMark>>,
     txn: Txn,
 }
@@ -38,12 +37,11 @@ pub(crate) struct NameTxn {
 type Outcome = Result<TxnReply, Failure>;
 type PendingTxn = PendingOp<NameTxn, Outcome>;
 
-/// Maximum number of transactions in one proposal. Etcd takes 128 operations, minus those of the
-/// longest path into a nested transaction, which has up to 12 here.
+/// The maximum number of transactions in one proposal. etcd accepts 128 operations, minus those on the longest path
+/// into a nested transaction, which has up to 12 here.
 const MAX_BATCH_TXNS: usize = 64;
 
-/// Number of calls in flight before transactions gather, and the limit where these do not end
-/// or a proposal is full.
+/// The number of calls in flight before batching starts, and the limit if those are slow or a batch is full.
 const TARGET_IN_FLIGHT: usize = 2;
 const MAX_IN_FLIGHT: usize = 4;
 
@@ -76,7 +74,7 @@ impl TxnSender {
         Ok(self.client.transact_in_realm(&permit, action, mark, || vec![TxnOp::txn(txn.clone())]).await?.nested(0)?)
     }
 
-    /// Sends transactions on different names in one proposal, and answers each.
+    /// Sends transactions on different names in one proposal, and replies to each caller.
     async fn send_together(&self, batch: Vec<PendingTxn>) {
         let nested = |pending: &PendingTxn| TxnOp::txn(pending.op.txn.clone());
         let mut marks: Vec<_> = batch.iter().filter_map(|pending| pending.op.mark.as_ref()).collect();
@@ -87,8 +85,8 @@ impl TxnSender {
             Ok(permit) => self.client.transact(&permit, "acquiring and releasing locks", txn).await,
             Err(error) => Err(error.into()),
         };
-        // One member fails all: its realm is another, its lease is gone, or its key may not be written.
-        // Sent by themselves, only such members fail.
+        // One transaction can fail the whole batch, if its realm differs, its lease is gone or its key is not writable.
+        // Resending them separately fails only that one.
         let in_doubt = match outcome {
             Ok(reply) if reply.succeeded => {
                 let nested = |index| reply.nested(index).map_err(Failure::from);
@@ -120,7 +118,7 @@ impl BatchExecutor for TxnSender {
     }
 
     async fn execute(self: Arc<Self>, batch: Vec<PendingTxn>) {
-        let batches = PendingOp::split_by_key(batch, |of| Some(of.range.clone()));
+        let batches = PendingOp::split_by_key(batch, |op| Some(op.range.clone()));
         join_all(batches.into_iter().map(|batch| self.send_together(batch))).await;
     }
 }

@@ -11,24 +11,24 @@ use tokio::sync::{Mutex, OnceCell};
 
 use crate::config::EtcdConfig;
 
-/// Maximum number of calls of one kind in flight: enough to keep a server busy that is 40 ms away
-/// (3,200 calls a second). More would not be faster. Etcd applies calls one after the other, and
-/// beyond 5,000 from all clients it rejects every further one, renewals too. On a busy machine
-/// twice as many cost a holder its lock.
+/// The maximum number of calls of one kind in flight: enough to saturate a server that is 40 ms away (3,200 calls a
+/// second). More would not be faster: etcd applies calls sequentially, and with more than 5,000 pending from all
+/// clients it rejects further ones, including renewals. On a busy machine, twice this limit made a holder lose its
+/// lock.
 pub(crate) const MAX_IN_FLIGHT: usize = 128;
 
-/// Keepalive interval. Etcd refuses clients that ping more often than every five seconds.
+/// Keepalive interval. etcd refuses clients that ping more often than every five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 
 /// The purpose of a call. Each kind has its own permits and queue, so that none waits behind
 /// another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallKind {
-    /// Requests for locks, waiting for them, and whatever operators ask.
+    /// Acquiring, waiting and administrative calls.
     Request,
     /// Releases.
     Release,
-    /// Renewals. They have connections of their own.
+    /// Renewals, which use dedicated connections.
     Heartbeat,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct Connections {
 
 struct HeartbeatConnections {
     members: Vec<Arc<Connection>>,
-    /// When one was last replaced.
+    /// When a connection was last replaced.
     replaced: Option<Instant>,
 }
 
@@ -57,13 +57,14 @@ pub(super) struct Connection {
 }
 
 impl Connections {
-    /// Connections are opened on first use, unless the application supplies its `own` client.
-    pub(super) fn new(members: usize, own: Option<&Arc<Etcd>>) -> Connections {
-        let connection = |_| Arc::new(Connection { etcd: OnceCell::new_with(own.cloned()), ..Connection::default() });
+    /// Connections are opened on first use, unless the application supplies a `borrowed` client.
+    pub(super) fn new(members: usize, borrowed: Option<&Arc<Etcd>>) -> Connections {
+        let connection =
+            |_| Arc::new(Connection { etcd: OnceCell::new_with(borrowed.cloned()), ..Connection::default() });
         let all = || (0..members).map(connection).collect();
         let limits = std::array::from_fn(|_| ConcurrencyLimit::new(MAX_IN_FLIGHT));
         let for_heartbeats = HeartbeatConnections { members: all(), replaced: None }.into();
-        Connections { for_calls: all(), for_heartbeats, is_borrowed: own.is_some(), limits }
+        Connections { for_calls: all(), for_heartbeats, is_borrowed: borrowed.is_some(), limits }
     }
 
     pub(super) fn member(&self, kind: CallKind, index: usize) -> Arc<Connection> {
@@ -98,19 +99,19 @@ impl Connection {
         self.login_generation.load(Ordering::Acquire)
     }
 
-    /// Logs in again, unless another call has done so since `generation` was found to have expired. With
-    /// `login` that is the user and the password from now on.
+    /// Logs in again, unless another call has done so since `generation` was found to have expired. If given, `login`
+    /// replaces the user and password.
     pub(super) async fn log_in_again(
         &self,
         etcd: &Etcd,
         generation: u64,
         login: Option<(String, String)>,
     ) -> Result<(), etcd_client::Error> {
-        let _alone = self.login_mutex.lock().await;
+        let _guard = self.login_mutex.lock().await;
         if self.login_generation() == generation {
             match login {
                 None => etcd.refresh_token().await?,
-                // A clone has the same login.
+                // Clones share their login.
                 login => etcd.clone().update_user(login).await?,
             }
             self.login_generation.fetch_add(1, Ordering::AcqRel);
@@ -120,8 +121,8 @@ impl Connection {
 }
 
 pub(super) fn options(config: &EtcdConfig) -> Result<ConnectOptions> {
-    // Not set: the client's time-out of calls, since each call has ours, and the client's
-    // renewal of expired logins, since it knows only one of their signs.
+    // The client's call timeout is not set, because each call has its own. Neither is its automatic token refresh,
+    // which recognizes only one of the errors for an expired login.
     let mut options = ConnectOptions::new()
         .with_connect_timeout(config.connect_timeout)
         .with_keep_alive(PING_INTERVAL, config.response_timeout)

@@ -1,4 +1,4 @@
-//! The attempts of one call at several members.
+//! Failover of one call between members.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::error::Failure;
 
-/// Number of member time-outs in one call, for each member. An election takes up to two election
-/// time-outs, and no member answers during it.
+/// The timeout of a call, in member timeouts per member. An election takes up to two election timeouts, during which no
+/// member responds.
 pub(super) const TIMEOUTS_PER_MEMBER: usize = 2;
 
-/// The next member is tried after this fraction of the time-out.
+/// The next member is tried after this fraction of the timeout.
 pub(super) const RETRY_INTERVAL_DIVISOR: u32 = 4;
 
-/// Backoff after every member has failed, as a fraction of the time-out.
+/// Backoff after every member has failed, as a fraction of the timeout.
 const BACKOFF_DIVISOR: u32 = 16;
 
 /// One attempt of a call. It returns the member's index with the result.
@@ -25,7 +25,7 @@ pub(super) type AttemptFuture<'a, T> = BoxFuture<'a, (usize, Result<T, Failure>)
 /// The reply to a call.
 pub(crate) struct Answer<T> {
     pub(crate) value: T,
-    /// Another attempt of this call brought no reply: it may have been applied, or may still be.
+    /// Another attempt of this call got no reply, so it may have been applied, or may still be.
     pub(crate) in_doubt: bool,
     /// The index of the member that replied.
     pub(crate) member: usize,
@@ -103,7 +103,7 @@ mod tests {
     const BROKEN: &str = "connection closed";
     const REFUSED: &str = "received fatal alert: BadCertificate";
 
-    /// A call at two members whose attempts fail with these texts; any further attempt succeeds.
+    /// Makes a call to two members whose attempts fail with these messages. Any further attempt succeeds.
     async fn call(failures: &[&str]) -> Result<(), ErrorKind> {
         let failed = |text: &&str| classify("asking", "m", &etcd_client::Error::Internal((*text).to_owned()));
         let (member_timeout, call_timeout) = (Duration::from_secs(1), Duration::from_secs(600));
@@ -119,12 +119,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_is_denied_when_every_member_has_refused_the_certificate_once() {
+    async fn call_is_denied_once_every_member_refused_the_certificate() {
         assert_eq!(call(&[REFUSED, BROKEN, BROKEN, REFUSED]).await, Err(ErrorKind::Denied));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_member_that_refuses_the_certificate_fails_no_call() {
+    async fn certificate_refused_by_one_member_does_not_fail_the_call() {
         assert_eq!(call(&[REFUSED, BROKEN, REFUSED]).await, Ok(()));
     }
 }

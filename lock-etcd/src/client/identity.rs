@@ -13,13 +13,12 @@ use lock_core::{Claim, Clock, Effect, Error, ErrorKind, Holder, LossReason, Real
 
 /// A reply to a call.
 pub(crate) trait Reply: Send {
-    /// The reply reflects everything that etcd had replied before its call was sent.
+    /// The reply reflects every write that etcd had acknowledged before the call was sent.
     const LINEARIZABLE: bool = false;
-    /// Etcd answers this call with "permission denied" if the login has expired.
+    /// etcd answers this call with "permission denied" if the login has expired.
     const DENIES_EXPIRED_LOGINS: bool = false;
 
-    /// The header, which names the cluster and its revision; `None` for a value that the client
-    /// made itself.
+    /// The header with the cluster ID and revision, or `None` for a value that the client generated.
     fn header(&self) -> Option<&ResponseHeader>;
 }
 
@@ -35,7 +34,7 @@ macro_rules! impl_reply {
     };
 }
 
-// These go through raft's log, or wait for it.
+// These go through the raft log, or wait for it.
 impl_reply!(true: GetResponse, TxnResponse, LeaseGrantResponse);
 impl_reply!(false: AlarmResponse, LeaseRevokeResponse, LeaseTimeToLiveResponse, MemberListResponse, StatusResponse);
 impl_reply!(false: LeaseKeepAliveResponse, WatchResponse);
@@ -51,15 +50,13 @@ pub(crate) struct RealmMark {
 
 /// The cluster that a handle belongs to, and its greatest known revision.
 ///
-/// Every reply of etcd has the id of its cluster and a revision. If another cluster replies, or
-/// this one with older data than before, nothing that this handle believes holds there: all its
-/// locks are lost at once, and it refuses every later call. Its tokens are never mixed with those
-/// of the other data.
+/// Every etcd reply has a cluster ID and a revision. If another cluster replies, or this one replies with older data
+/// than before, the handle's state is invalid: all its locks are lost immediately, and it refuses every later call. Its
+/// tokens are therefore never mixed with those of the other data.
 ///
-/// The id alone is not enough. Etcd derives it from the members' addresses and from a token that is
-/// rarely changed, so that a cluster that starts anew at the same addresses, or from a backup, has
-/// its old id. Then the revision, which never falls, and the realm, which is kept beside the data,
-/// show the difference.
+/// The ID alone is not enough. etcd derives it from the members' addresses and a rarely changed token, so a cluster
+/// that is recreated at the same addresses, or restored from a backup, keeps its ID. That case is detected by the
+/// revision, which never decreases, and by the realm, which is stored with the data.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterIdentity {
     id: OnceLock<u64>,
@@ -74,7 +71,7 @@ pub(crate) struct ClusterIdentity {
 #[derive(Debug, Default)]
 struct Dependents {
     sessions: Vec<Session>,
-    /// Claims with an etcd lease of their own.
+    /// Claims with a dedicated etcd lease.
     claims: HashMap<Holder, Claim>,
 }
 
@@ -84,8 +81,7 @@ impl ClusterIdentity {
         self.id.get().copied()
     }
 
-    /// The greatest revision in any reply: a linearizable call that is sent from now on shows at
-    /// least this one.
+    /// The greatest revision in any reply. A linearizable call sent from now on sees at least this revision.
     pub(crate) fn revision(&self) -> i64 {
         self.revision.load(Ordering::Acquire)
     }
@@ -95,8 +91,7 @@ impl ClusterIdentity {
         self.refusal.get().map_or(Ok(()), |refusal| Err(refusal.clone()))
     }
 
-    /// Compares a reply of `member` with the known cluster; `known_revision` is the one from before
-    /// its call was sent.
+    /// Checks a reply from `member` against the known cluster. `known_revision` must be read before the call is sent.
     pub(crate) fn check<T: Reply>(&self, member: &str, reply: &T, known_revision: i64) -> Result<()> {
         let header = match reply.header() {
             Some(header) => header,
@@ -146,7 +141,7 @@ impl ClusterIdentity {
         }
     }
 
-    /// Adds a claim with an etcd lease of its own. It is lost at once if another cluster replies.
+    /// Adds a claim with a dedicated etcd lease. It is lost immediately if another cluster replies.
     pub(crate) fn register_claim(&self, claim: &Claim) {
         locked(&self.dependents).claims.insert(claim.holder(), claim.clone());
     }

@@ -29,17 +29,16 @@ use crate::config::EtcdConfig;
 use crate::error::{Failure, classify, no_answer, unexpected_results};
 use crate::layout::keys::LockKey;
 
-/// Minimum of a call's time-out, in member time-outs. The wait for a permit counts too.
+/// The minimum timeout of a call, in member timeouts. It includes the wait for a permit.
 const MIN_CALL_TIMEOUTS: u32 = 4;
 
-/// Maximum number of logins in one attempt. A member that finds each of them expired counts as
-/// failed.
+/// The maximum number of logins in one attempt. If a member rejects all of them as expired, the attempt fails.
 const MAX_LOGINS: usize = 8;
 
 /// Maximum number of keys in one read: by default, etcd takes transactions of up to 128 operations.
 const MAX_KEYS_PER_READ: usize = 64;
 
-/// The number of keys in one read if etcd takes fewer. The two keys of an upgrade must be read together.
+/// The fallback if etcd has a lower limit. The two keys of an upgrade must be read together.
 const MIN_KEYS_PER_READ: usize = 2;
 
 /// The client of a cluster.
@@ -52,7 +51,7 @@ pub(crate) struct Client {
     pub(crate) timeout: Duration,
     pub(crate) identity: ClusterIdentity,
     options: ConnectOptions,
-    /// Asked for each login.
+    /// Called for each login.
     credentials: Option<CredentialsProvider>,
     has_login: bool,
     connections: PerRuntime<Connections>,
@@ -202,15 +201,15 @@ impl Client {
     /// Waits for a permit, first come, first served.
     pub(crate) async fn permit(&self, kind: CallKind, action: &str) -> Result<Permit> {
         let permit = self.unlimited_permit(kind)?;
-        let (limit, patience) = (permit.connections.limit(kind), self.timeout * MIN_CALL_TIMEOUTS);
+        let (limit, wait_limit) = (permit.connections.limit(kind), self.timeout * MIN_CALL_TIMEOUTS);
         let slot = match limit.try_acquire() {
             // A permit may be held for consecutive calls. Boxed, to keep the future small.
-            None => Box::pin(limit.acquire(patience, self.call_timeout() * 2)).await,
+            None => Box::pin(limit.acquire(wait_limit, self.call_timeout() * 2)).await,
             slot => slot,
         };
         if slot.is_none() {
             let text = format!(
-                "{action} was not sent to etcd within {patience:?}: this process has {MAX_IN_FLIGHT} \
+                "{action} was not sent to etcd within {wait_limit:?}: this process has {MAX_IN_FLIGHT} \
                  calls in flight and others queued"
             );
             return Err(Error::refused(ErrorKind::Unavailable, text));

@@ -16,10 +16,9 @@ use super::Client;
 use super::connect::{CallKind, Connections};
 use super::identity::Reply;
 
-/// Grants an etcd lease; gives its id and its TTL. Etcd counts whole seconds, and has a shortest
-/// TTL.
+/// Grants an etcd lease, and returns its ID and TTL. etcd uses whole seconds and enforces a minimum TTL.
 ///
-/// A grant whose reply was lost leaves an etcd lease without keys, which ends by itself.
+/// If the reply is lost, the lease has no keys and simply expires.
 pub(crate) async fn grant(client: &Client, ttl: Duration) -> Result<(i64, Duration)> {
     let wanted = i64::try_from(whole_seconds(ttl)).unwrap_or(i64::MAX);
     let grant = |etcd: Arc<Etcd>| async move { etcd.lease_client().grant(wanted, None).await };
@@ -67,11 +66,10 @@ pub(crate) async fn time_to_live(
 
 /// Renewals of etcd leases.
 ///
-/// A leader that was paused while another was elected goes on answering keepalives, and its replies
-/// mean nothing. So each heartbeat is a linearizable read, which such a leader cannot answer, and
-/// then a keepalive. It counts only if the keepalive's raft term is not older than the read's. Then
-/// the member that replied was the leader when the read was sent, or became it later, and keeps the
-/// lease for a full TTL from that moment at least.
+/// A leader that was paused while another was elected keeps answering keepalives, but its replies are meaningless. So
+/// each heartbeat is a linearizable read, which a stale leader cannot answer, followed by a keepalive. It counts only
+/// if the keepalive's raft term is not older than the read's. In that case the replying member was the leader when the
+/// read was sent, or became it later, and keeps the lease for at least a full TTL from that moment.
 ///
 /// A `grpc-proxy` does not forward keepalives. It starts renewing the lease itself when a stream opens, and
 /// answers with the replies to those renewals, which are rare and may be older than the request. So behind a
@@ -86,10 +84,10 @@ pub(crate) struct Heartbeat {
 /// Maximum number of streams that stay open between heartbeats. Servers limit the streams of a connection.
 const MAX_IDLE_STREAMS: usize = 16;
 
-/// A stream of keepalives at one member, with none in flight. A stream whose keepalive was cut off
-/// is dropped, so that a late reply is never taken for that of the next one.
+/// An idle keepalive stream to one member. A stream whose keepalive was interrupted is dropped, so that a late reply is
+/// never mistaken for the reply to the next one.
 pub(crate) struct KeepAliveStream {
-    /// The connections that it belongs to: another runtime has its own.
+    /// The connections that it belongs to. Each runtime has its own.
     connections: Weak<Connections>,
     member: usize,
     keeper: LeaseKeeper,
@@ -122,8 +120,8 @@ impl Heartbeat {
         Heartbeat { client, key, idle_streams: Arc::new(Semaphore::new(MAX_IDLE_STREAMS)) }
     }
 
-    /// Sends one heartbeat for this lease, on the stream in `slot`, or on a new one that is put
-    /// there. Returns from when and for how long the lease is kept, or `None` if it is gone.
+    /// Sends one heartbeat on the stream in `slot`, or on a new stream that is then stored there. Returns from when and
+    /// for how long the lease is valid, or `None` if it is gone.
     pub(crate) async fn send(
         &self,
         clock: &Clock,
@@ -153,11 +151,11 @@ impl Heartbeat {
         reply.take_header().ok_or_else(|| Error::unexpected_reply("an etcd read response has no header"))
     }
 
-    /// How long the lease lasts at least, counted from `since`; `None` if there is no such lease.
+    /// Returns a lower bound of the lease's lifetime, counted from `since`, or `None` if there is no such lease.
     ///
-    /// A member fills this reply's header after it has looked, and may have learnt of a new term in between. So
-    /// only the answer of a member that has shown the term before counts. A proxy may choose another member for
-    /// each call; this ends when one is chosen again.
+    /// A member fills in the reply's header after reading the lease, and may have learned of a new term in between. So
+    /// a reply counts only if its member has already reported the current term. A proxy may pick a different member for
+    /// each call, so the loop ends when a member repeats.
     async fn lasts(
         &self,
         clock: &Clock,
@@ -211,7 +209,7 @@ impl Heartbeat {
     ) -> Result<Opened, etcd_client::Error> {
         let opened = std::time::Instant::now();
         let (keeper, replies) = match etcd.lease_client().keep_alive(lease_id).await {
-            // The client reports a TTL of 0 so. A proxy may send it for a lease with less than a second left.
+            // This is how the client reports a TTL of 0. A proxy may send it for a lease with less than a second left.
             Err(etcd_client::Error::LeaseKeepAliveError(_)) if !self.client.is_proxied() => return Ok(Opened::Gone),
             Err(etcd_client::Error::LeaseKeepAliveError(_)) => return Ok(Opened::Unconfirmed),
             opened => opened?,
@@ -220,7 +218,7 @@ impl Heartbeat {
             return Ok(Opened::Unconfirmed);
         }
         let mut stream = KeepAliveStream { connections, member: usize::MAX, keeper, replies, opened, permit: None };
-        // A proxy that passes on the real member list shows only by not answering.
+        // A proxy that forwards the real member list can be recognized only by not answering.
         match tokio::time::timeout(self.client.timeout / 2, stream.keep_alive()).await {
             Ok(reply) => Ok(Opened::Confirmed(Box::new(stream), reply?)),
             Err(_) => Ok(Opened::Unconfirmed),
@@ -228,7 +226,7 @@ impl Heartbeat {
     }
 }
 
-/// Fails if the reply is of an older raft term than the read before it.
+/// Fails if the reply has an older raft term than the preceding read.
 fn check_term(reply: Option<&ResponseHeader>, read: &ResponseHeader) -> Result<()> {
     let (term, current) = (reply.map_or(0, ResponseHeader::raft_term), read.raft_term());
     if term < current {
@@ -251,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fraction_of_a_second_is_rounded_up() {
+    fn fractional_seconds_are_rounded_up() {
         assert_eq!(whole_seconds(Duration::from_secs(3)), 3);
         assert_eq!(whole_seconds(Duration::from_millis(2_001)), 3);
         assert_eq!(whole_seconds(Duration::from_millis(1)), 1);

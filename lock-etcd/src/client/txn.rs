@@ -63,7 +63,7 @@ pub(crate) struct TxnReply {
     pub(crate) revision: i64,
     pub(crate) succeeded: bool,
     pub(crate) ops: Vec<TxnOpResponse>,
-    /// Another attempt brought no reply: it may have been applied, or may still be.
+    /// Another attempt got no reply, so it may have been applied, or may still be.
     pub(crate) in_doubt: bool,
 }
 

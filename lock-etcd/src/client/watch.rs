@@ -60,7 +60,7 @@ impl<S: Sink> SharedStream<S> {
         SharedStream { client, requests: Mutex::default() }
     }
 
-    /// Creates a watch. It runs in the background, since the caller's runtime may stand still.
+    /// Creates a watch. It runs on the background runtime, since the caller's runtime may stall.
     pub(crate) fn watch(&self, request: S) -> Result<()> {
         let mut requests = locked(&self.requests);
         let unsent = match &*requests {

@@ -24,7 +24,7 @@ pub(crate) fn login() -> Option<(String, Option<String>)> {
     }
 }
 
-/// Completes a URL that has only a user, unless the variables are another user's.
+/// Adds the password to a URL that has only a user, unless the variables name a different user.
 pub(crate) fn with_password(url: &StoreUrl) -> StoreUrl {
     let lacks_password = url.password().is_none() && url.credentials().is_none();
     let Some(user) = url.user().filter(|user| lacks_password && !user.is_empty()) else { return url.clone() };
@@ -46,7 +46,7 @@ pub(crate) fn add_tls_files(config: &mut EtcdConfig, used: &mut Vec<&'static str
     }
 }
 
-/// Adds the variables that were used, or that would help.
+/// Extends the error message with the variables that were used, or that would help.
 pub(crate) fn explain(error: Error, used: &[&str]) -> Error {
     let mut text = error.to_string();
     if text.ends_with(LOGIN_REQUIRED) {

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_says_members_prefix_login_and_times() {
+    fn url_sets_members_prefix_login_and_timeouts() {
         let config = config("etcd://app:s3cret@10.0.0.1,[::1]:77/locks?response_timeout=200ms").unwrap();
         assert_eq!(config.endpoints, ["10.0.0.1:2379", "[::1]:77"]);
         assert_eq!(config.prefix, "locks/");
@@ -154,13 +154,13 @@ mod tests {
     }
 
     #[test]
-    fn without_a_path_locks_are_shared_with_programs_that_have_no_prefix() {
+    fn url_without_path_has_an_empty_prefix() {
         assert_eq!(config("etcd://h").unwrap().prefix, "");
         assert_eq!(config("etcd://h/").unwrap().prefix, "");
     }
 
     #[test]
-    fn half_a_login_or_half_an_identity_is_refused() {
+    fn incomplete_or_invalid_urls_are_refused() {
         for url in [
             "etcd://app@h",
             "etcds://h?certificate=c.pem",
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parameter_under_both_of_its_names_is_refused() {
+    fn parameter_with_both_old_and_new_name_is_refused() {
         for query in ["timeout=1s&response_timeout=2s", "cert=a.pem&certificate=b.pem&key=k.pem"] {
             let error = config(&format!("etcds://h?ca=ca.pem&{query}")).unwrap_err().to_string();
             assert!(error.contains("response_timeout=") || error.contains("cert="), "{error}");
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn files_for_tls_are_refused_where_there_is_no_tls() {
+    fn tls_files_are_refused_without_tls() {
         let error = config("etcd://h?ca=ca.pem").unwrap_err();
         assert!(error.to_string().contains("\"ca\""), "{error}");
     }

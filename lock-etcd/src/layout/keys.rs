@@ -44,21 +44,21 @@ impl LockKey {
     }
 }
 
-/// The folder of all semaphores. It is in no lock's range, since no name is encoded with `%p`.
+/// The directory of all semaphores. It is in no lock's range, since no name is encoded with `%p`.
 const PERMITS: &str = "%permits/";
 
-/// The first character of a record, which no other entry begins with.
+/// The first character of a candidate's key name, which is a JSON record. No other entry starts with it.
 const CANDIDATE: &str = "{";
 
 /// A slash in the JSON of a record.
 const ESCAPED_SLASH: &str = "\\u002f";
 
-/// The folder of a lock's readers, in its range.
+/// The directory of a lock's readers, in its range.
 const READERS: &str = "read/";
 
-/// The folder of a share's keys, in the range of its name. The number of permits has ten digits, so
+/// The directory of a share's keys, in the range of its name. The number of permits has ten digits, so
 /// that the first key of a semaphore is one with the smallest limit.
-pub(crate) fn folder(share: Share) -> Cow<'static, str> {
+pub(crate) fn dir(share: Share) -> Cow<'static, str> {
     match share {
         Share::Read => Cow::Borrowed(READERS),
         Share::Permit(permits) => Cow::Owned(format!("{permits:010}/")),
@@ -66,21 +66,20 @@ pub(crate) fn folder(share: Share) -> Cow<'static, str> {
     }
 }
 
-/// The two parts of a lock's range that have no readers, each from its first key to its end.
+/// The two parts of a lock's range that contain no readers, each as `(start, end)`.
 pub(crate) fn ranges_of_writers(range: &[u8]) -> [(Vec<u8>, Vec<u8>); 2] {
     let readers = [range, READERS.as_bytes()].concat();
     [(range.to_vec(), readers.clone()), (range_end(&readers), range_end(range))]
 }
 
-/// The limit of the share whose folder this key is in; `None` for a key of a lock that is no
-/// reader's.
-pub(crate) fn limit_of_folder(range: &[u8], key: &[u8]) -> Option<u32> {
-    let (folder, _) = std::str::from_utf8(key.strip_prefix(range)?).ok()?.split_once('/')?;
-    if folder == READERS.trim_end_matches('/') { Some(u32::MAX) } else { parse_permits(folder) }
+/// The holder limit of the directory that contains this key, or `None` for a lock key that is not a reader's.
+pub(crate) fn limit_of_dir(range: &[u8], key: &[u8]) -> Option<u32> {
+    let (dir, _) = std::str::from_utf8(key.strip_prefix(range)?).ok()?.split_once('/')?;
+    if dir == READERS.trim_end_matches('/') { Some(u32::MAX) } else { parse_permits(dir) }
 }
 
-fn parse_permits(folder: &str) -> Option<u32> {
-    folder.parse().ok().filter(|permits| *permits > 0 && folder.len() == 10)
+fn parse_permits(dir: &str) -> Option<u32> {
+    dir.parse().ok().filter(|permits| *permits > 0 && dir.len() == 10)
 }
 
 /// The end of the range of all keys with this prefix.
@@ -107,12 +106,11 @@ impl Keys {
 
     /// The common prefix of the keys of this lock or semaphore.
     pub(crate) fn range(&self, space: Space, name: &LockName) -> Vec<u8> {
-        let folder = if space == Space::Permits { PERMITS } else { "" };
-        [&self.prefix[..], folder, &encode(name), "/"].concat().into_bytes()
+        let dir = if space == Space::Permits { PERMITS } else { "" };
+        [&self.prefix[..], dir, &encode(name), "/"].concat().into_bytes()
     }
 
-    /// The key that shows that this holder has withdrawn. It is in no lock's range, since no name
-    /// is encoded with `%g`.
+    /// The key that records this holder's withdrawal. It is in no lock's range, since no name is encoded with `%g`.
     pub(crate) fn tombstone(&self, lease_id: i64, holder: Holder) -> Vec<u8> {
         format!("{}{lease_id:x}-{holder}", self.tombstone_prefix()).into_bytes()
     }
@@ -128,8 +126,8 @@ impl Keys {
         format!("{}%evicted/{holder}", self.prefix).into_bytes()
     }
 
-    /// The key of the record of a leader. It is in no lock's range, since no name is encoded with
-    /// `%l`, and is no prefix of another.
+    /// The key of a leader's record. It is in no lock's range, since no name is encoded with `%l`, and it is not a
+    /// prefix of another key.
     pub(crate) fn leader_key(&self, name: &LockName) -> Vec<u8> {
         format!("{}%leader/{}/", self.prefix, encode(name)).into_bytes()
     }
@@ -149,7 +147,7 @@ impl Keys {
         [&self.runs_prefix(), name.as_str().as_bytes()].concat()
     }
 
-    /// The prefix of all keys of this space. That of locks has those of semaphores in it.
+    /// The prefix of all keys in this space. The prefix for locks also covers the semaphores.
     pub(crate) fn prefix_of(&self, space: Space) -> String {
         match space {
             Space::Locks => self.prefix.clone(),
@@ -157,19 +155,18 @@ impl Keys {
         }
     }
 
-    /// The name in whose queue this key may be, written by us or by another program with etcd's own
-    /// recipe.
+    /// The name whose queue this key may belong to, whether this store or one of etcd's own recipes wrote it.
     pub(crate) fn name_of(&self, space: Space, key: &[u8]) -> Option<LockName> {
         let key = std::str::from_utf8(key).ok()?.strip_prefix(&self.prefix)?;
-        let (folder, entry) = key.rsplit_once('/')?;
+        let (dir, entry) = key.rsplit_once('/')?;
         let name = match space {
-            Space::Locks => folder.strip_suffix(READERS.trim_end_matches('/')).and_then(|name| name.strip_suffix('/')),
+            Space::Locks => dir.strip_suffix(READERS.trim_end_matches('/')).and_then(|name| name.strip_suffix('/')),
             Space::Permits => {
-                let (name, permits) = folder.strip_prefix(PERMITS)?.rsplit_once('/')?;
+                let (name, permits) = dir.strip_prefix(PERMITS)?.rsplit_once('/')?;
                 parse_permits(permits).map(|_| Some(name))?
             }
         };
-        let name = name.unwrap_or(folder);
+        let name = name.unwrap_or(dir);
         let id = entry.split_once('-').map_or(entry, |(id, _)| id);
         let is_entry = i64::from_str_radix(id, 16).is_ok() || entry.starts_with(CANDIDATE);
         if name.contains('/') || !is_entry {
@@ -179,8 +176,8 @@ impl Keys {
     }
 }
 
-/// The key of a candidate: its range, and the holder's record as JSON. The value is the candidate's
-/// own, as in etcd's elections. A slash would end the name.
+/// The key of a candidate: its range, followed by the holder's record as JSON. This leaves the value to the candidate,
+/// as in etcd's elections. Slashes are escaped, because they would end the key's last segment.
 pub(crate) fn candidate_key(range: &[u8], record: &[u8]) -> Vec<u8> {
     let record = String::from_utf8_lossy(record).replace('/', ESCAPED_SLASH);
     [range, record.as_bytes()].concat()
@@ -207,17 +204,17 @@ mod tests {
     }
 
     #[test]
-    fn names_are_written_so_that_none_is_anothers_prefix_and_read_back() {
+    fn encoded_names_round_trip_and_never_overlap() {
         let names = Keys::new("app/");
         let texts = ["a", "a/b", "a%2Fb", "a%", "%", "/", "a b", "é☃", "%gone", "..", "a/", "/a"];
         for (i, text) in texts.iter().enumerate() {
             for share in [Share::Lock, Share::Read, Share::Permit(NonZeroU32::MIN)] {
                 let range = names.range(share.space(), &name(text));
-                let key = [&range[..], folder(share).as_bytes(), b"7b-1"].concat();
+                let key = [&range[..], dir(share).as_bytes(), b"7b-1"].concat();
                 assert_eq!(names.name_of(share.space(), &key), Some(name(text)), "{text}");
                 let other = if share.space() == Space::Locks { Space::Permits } else { Space::Locks };
                 assert_eq!(names.name_of(other, &key), None, "{text}");
-                assert_eq!(limit_of_folder(&range, &key), Some(share.limit()).filter(|_| share != Share::Lock));
+                assert_eq!(limit_of_dir(&range, &key), Some(share.limit()).filter(|_| share != Share::Lock));
             }
             let range = names.range(Space::Locks, &name(text));
             for other in &texts[i + 1..] {
@@ -232,13 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn a_name_without_slash_is_where_other_programs_look_for_it() {
+    fn plain_name_uses_the_standard_etcd_layout() {
         assert_eq!(Keys::new("").range(Space::Locks, &name("job")), b"job/");
         assert_eq!(Keys::new("").name_of(Space::Locks, b"job/694d7c"), Some(name("job")));
     }
 
     #[test]
-    fn keys_of_others_are_no_locks() {
+    fn unrelated_keys_are_not_locks() {
         let names = Keys::new("app/");
         for key in ["app/a/b/7b", "other/a/7b", "app/a", "app/a/zz", "app/%41/7b", "app/%gone/7b-1", "app/%realm"] {
             assert_eq!(names.name_of(Space::Locks, key.as_bytes()), None, "{key}");
@@ -247,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn run_records_are_no_locks() {
+    fn run_records_are_not_locks() {
         let names = Keys::new("app/");
         for text in ["7b", "read/7b", "a/7b", "{", "0000000001/7b"] {
             for space in [Space::Locks, Space::Permits] {
@@ -257,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ranges_of_writers_have_every_key_but_those_of_readers() {
+    fn writer_ranges_exclude_only_readers() {
         let [before, after] = ranges_of_writers(b"a/");
         let is_in = |key: &[u8], (from, end): &(Vec<u8>, Vec<u8>)| key >= &from[..] && key < &end[..];
         for (key, of_writer) in
@@ -268,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_of_a_candidate_is_one_part_of_its_key() {
+    fn candidate_record_is_one_key_segment() {
         let key = candidate_key(b"app/a/", br#"{"text":"b/c"}"#);
         assert_eq!(Keys::new("app/").name_of(Space::Locks, &key), Some(name("a")));
         assert_eq!(candidate_record(&key), Some(&br#"{"text":"b\u002fc"}"#[..]));
@@ -276,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_prefix_is_the_next_prefix() {
+    fn range_end_is_the_next_prefix() {
         assert_eq!(range_end(b"app/"), b"app0");
         assert_eq!(range_end(b"a\xff"), b"b");
         assert_eq!(range_end(b""), b"\0", "a zero byte stands for the end of all keys");

@@ -2,23 +2,23 @@
 
 use lock_core::{Error, Result, Share};
 
-use super::keys::{LockKey, candidate_record, limit_of_folder};
+use super::keys::{LockKey, candidate_record, limit_of_dir};
 use super::record::{HolderRecord, is_reader};
 
-/// All keys of one name, in the order of their coming.
+/// All keys of one name, in creation order.
 ///
-/// A key is admitted if fewer keys are before it than the smallest limit among its own share and
-/// theirs. So a name never has more holders than the smallest limit among them: all that hold beside
-/// the youngest holder were before it, since those before it can only leave.
+/// A key is admitted if the number of keys ahead of it is below the smallest limit among its own share and theirs. So a
+/// name never has more holders than the smallest limit among them: every other holder was already ahead of the newest
+/// one, since keys ahead can only leave.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     pub(crate) admitted: Vec<LockKey>,
-    /// The others, each with the number of keys ahead.
+    /// The keys that are not admitted, each with the number of keys ahead.
     pub(crate) waiting: Vec<(u32, LockKey)>,
 }
 
 impl Queue {
-    /// The queue of these keys of one range.
+    /// Builds the queue from the keys of one range.
     pub(crate) fn new(range: &[u8], mut keys: Vec<LockKey>) -> Queue {
         keys.sort_by_key(|key| key.create_revision);
         let (mut queue, mut limit) = (Queue::default(), u32::MAX);
@@ -32,7 +32,7 @@ impl Queue {
         queue
     }
 
-    /// The fewest keys that together keep this waiting one out. Late ones are preferred, because they stay longest.
+    /// The smallest set of keys that blocks this waiter. Newer keys are preferred, because they stay longest.
     pub(crate) fn blockers(&self, range: &[u8], waiter: &LockKey) -> Vec<&LockKey> {
         let keys = self.admitted.iter().chain(self.waiting.iter().map(|(_, key)| key));
         let mut ahead: Vec<_> = keys.filter(|key| key.create_revision < waiter.create_revision).rev().collect();
@@ -43,15 +43,15 @@ impl Queue {
     }
 
     /// The first waiter, if the holders alone would admit a share with this limit.
-    pub(crate) fn waiter_in_the_way(&self, range: &[u8], limit: u32) -> Option<&LockKey> {
+    pub(crate) fn blocking_waiter(&self, range: &[u8], limit: u32) -> Option<&LockKey> {
         let limit = self.admitted.iter().map(|key| limit_of(range, key)).fold(limit, u32::min);
         self.waiting.first().map(|(_, key)| key).filter(|_| self.admitted.len() < limit as usize)
     }
 }
 
-/// The number of holders that this key admits, itself counted.
+/// The number of holders that this key allows, including itself.
 pub(crate) fn limit_of(range: &[u8], key: &LockKey) -> u32 {
-    limit_of_folder(range, &key.key).unwrap_or(if is_reader(key) { u32::MAX } else { 1 })
+    limit_of_dir(range, &key.key).unwrap_or(if is_reader(key) { u32::MAX } else { 1 })
 }
 
 /// True if this key of `range` is a holder's or a waiter's: ours, or one of etcd's own recipes.
@@ -59,7 +59,7 @@ pub(crate) fn is_entry(range: &[u8], key: &LockKey) -> bool {
     let path = key.key.strip_prefix(range).unwrap_or_default();
     let is_in_place = match path.iter().filter(|byte| **byte == b'/').count() {
         0 => true,
-        1 => limit_of_folder(range, &key.key).is_some(),
+        1 => limit_of_dir(range, &key.key).is_some(),
         _ => false,
     };
     let has_record = || HolderRecord::decode(candidate_record(&key.key).unwrap_or(&key.value)).is_some();
@@ -93,8 +93,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_admitted_depends_on_older_keys_only() {
-        let line = |keys: &[&str]| {
+    fn admission_depends_only_on_older_keys() {
+        let admission = |keys: &[&str]| {
             let keys = keys.iter().enumerate().map(|(at, key)| LockKey {
                 key: format!("x/{key}").into_bytes(),
                 create_revision: at as i64 + 1,
@@ -102,9 +102,9 @@ mod tests {
                 lease_id: 1,
                 value: Vec::new(),
             });
-            let line = Queue::new(b"x/", keys.rev().collect());
-            let waiting: Vec<_> = line.waiting.iter().map(|(ahead, _)| *ahead).collect();
-            (line.admitted.len(), waiting)
+            let queue = Queue::new(b"x/", keys.rev().collect());
+            let waiting: Vec<_> = queue.waiting.iter().map(|(ahead, _)| *ahead).collect();
+            (queue.admitted.len(), waiting)
         };
         let (three, two) = ("0000000003/", "0000000002/");
         for (keys, admitted, waiting) in [
@@ -116,7 +116,7 @@ mod tests {
         ] {
             let keys: Vec<_> = keys.iter().enumerate().map(|(i, key)| format!("{key}{i}")).collect();
             let keys: Vec<_> = keys.iter().map(String::as_str).collect();
-            assert_eq!(line(&keys), (admitted, waiting), "{keys:?}");
+            assert_eq!(admission(&keys), (admitted, waiting), "{keys:?}");
         }
     }
 }

@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::{LockKey, candidate_record};
 
-/// The holder in the value of a key. Etcd's own recipe leaves the value empty.
+/// The holder's record, stored as the key's value. etcd's own recipe leaves the value empty.
 ///
-/// A candidate of an election is the exception: its value is its own, as other programs expect it,
-/// and the record stands in the [key](crate::layout::keys::candidate_key).
+/// An election candidate is the exception: other programs expect its published value there, so its record is in the
+/// [key](crate::layout::keys::candidate_key).
 pub(crate) type HolderRecord = kit::HolderRecord<Extra>;
 
-/// The fields of this store.
+/// The fields that this store adds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Extra {
     /// Written by a waiter: the lock was granted later, at a revision that the key does not show.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     queued: bool,
-    /// The part of the name that it has, or waits for.
+    /// The share that the claim holds or waits for.
     #[serde(default, skip_serializing_if = "is_lock")]
     pub(crate) share: Share,
-    /// The value that it publishes, if it is no candidate.
+    /// The published value, unless the claim is a candidate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     value: Option<Vec<u8>>,
 }
@@ -37,8 +37,7 @@ pub(crate) fn encode_claim(claim: &Claim, queued: bool) -> Vec<u8> {
     HolderRecord::of(claim, since, Extra { queued, share: claim.share(), value }).encode()
 }
 
-/// Encodes the record in the key of a candidate. It is the same if the candidate is elected at once
-/// and if it has to wait.
+/// Encodes the record in a candidate's key. It is the same whether or not the candidate has to wait.
 pub(crate) fn encode_candidate(claim: &Claim) -> Vec<u8> {
     HolderRecord::of(claim, None, Extra { queued: true, share: claim.share(), value: None }).encode()
 }
@@ -60,13 +59,13 @@ pub(crate) fn with_published(value: &[u8], published: &[u8]) -> Option<Vec<u8>> 
 
 /// Encodes the record that keeps a name blocked without a holder, while the lease of its key lasts.
 pub(crate) fn encode_vacant(former: &LockKey) -> Vec<u8> {
-    let former = described(former).0;
+    let former = decode_key(former).0;
     let share = former.as_ref().map(|record| record.extra.share).unwrap_or_default();
     HolderRecord::blocker(Holder::fresh(), former.as_ref(), Extra { queued: false, share, value: None }).encode()
 }
 
-/// The record of a key, if it is one of ours, and the value that its claim publishes.
-fn described(key: &LockKey) -> (Option<HolderRecord>, Option<Vec<u8>>) {
+/// The key's record, if this store wrote it, and the published value.
+fn decode_key(key: &LockKey) -> (Option<HolderRecord>, Option<Vec<u8>>) {
     let written = HolderRecord::decode(&key.value);
     match candidate_record(&key.key).and_then(HolderRecord::decode) {
         // Only the record of a vacancy replaces the value of a candidate.
@@ -78,22 +77,22 @@ fn described(key: &LockKey) -> (Option<HolderRecord>, Option<Vec<u8>>) {
                 let value = record.extra.value.take();
                 (Some(record), value)
             }
-            // Another program's: its mutex leaves the value empty, its election does not.
+            // Another program's key: a mutex leaves the value empty, but an election does not.
             None => (None, Some(key.value.clone()).filter(|value| !value.is_empty())),
         },
     }
 }
 
-/// The share of a key that has no [folder](crate::layout::keys::folder): a lock, or a writer that has
-/// become a reader.
+/// Returns `true` if the key's record is a reader's. A downgraded writer's key is not in the readers'
+/// [directory](crate::layout::keys::dir), so only its record shows this.
 pub(crate) fn is_reader(key: &LockKey) -> bool {
     candidate_record(&key.key).is_none()
         && HolderRecord::decode(&key.value).is_some_and(|record| record.extra.share == Share::Read)
 }
 
-/// The claim of a key: the holder of the name, or one that waits for it.
+/// Describes the holder or waiter that owns a key.
 pub(crate) fn held_by(key: &LockKey, realm: &Realm) -> HeldBy {
-    let (record, value) = described(key);
+    let (record, value) = decode_key(key);
     let Some(record) = record else {
         let mut by = HeldBy::default();
         (by.info, by.value) = (Some(foreign_holder(key)), value);
@@ -110,7 +109,7 @@ pub(crate) fn held_by(key: &LockKey, realm: &Realm) -> HeldBy {
     by
 }
 
-/// The text for a holder that is another program.
+/// Describes a holder that is another program.
 fn foreign_holder(head: &LockKey) -> HolderInfo {
     let key = String::from_utf8_lossy(&head.key);
     HolderInfo::new("", 0, &format!("another program, key {key}, revision {}", head.create_revision))
@@ -124,7 +123,7 @@ mod tests {
     use crate::layout::keys::candidate_key;
 
     #[test]
-    fn records_are_written_as_programs_of_other_versions_read_them() {
+    fn record_format_is_stable_across_versions() {
         let holder = "000000000000000000000000000000ab";
         for (queued, revoked, json) in [
             (false, false, format!(r#"{{"holder":"{holder}","host":"h","pid":7,"since":9}}"#)),
@@ -146,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_candidates_value_is_its_own_even_if_it_looks_like_a_record() {
+    fn candidate_value_is_never_parsed_as_a_record() {
         let (realm, name) = (Realm::new("r"), LockName::new("job").unwrap());
         let claim = Claim::new(name, std::time::Duration::from_secs(9)).with_value(&b"10.0.0.7"[..]);
         let looks_like_one =
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_and_a_value_are_changed_without_the_rest() {
+    fn changing_share_or_value_keeps_other_fields() {
         let name = LockName::new("job").unwrap();
         let claim = Claim::new(name, std::time::Duration::from_secs(9)).with_share(Share::Write);
         let written = encode_claim(&claim, false);
@@ -177,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_value_of_another_programs_leader_is_shown_and_its_mutex_has_none() {
+    fn foreign_leader_has_a_value_and_foreign_mutex_none() {
         let shown = |value: &[u8]| held_by(&key(b"job/7b".to_vec(), value), &Realm::new("r"));
         assert_eq!((shown(b"v").holder, shown(b"v").value), (None, Some(b"v".to_vec())));
         assert_eq!(shown(b"").value, None);

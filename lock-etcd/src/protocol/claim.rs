@@ -12,7 +12,7 @@ use lock_core::{Claim, FencingToken, HeldBy, Lease, Realm, Retention, Session, S
 use super::key_pool::{KeyPool, PooledKey};
 use crate::client::session::KeepAliveStream;
 use crate::client::txn::{created_at, modified_at, on_lease};
-use crate::layout::keys::{Keys, LockKey, candidate_key, folder};
+use crate::layout::keys::{Keys, LockKey, candidate_key, dir};
 use crate::layout::record::{encode_candidate, encode_claim};
 
 /// The store's state of one claim.
@@ -32,7 +32,7 @@ impl ClaimState {
         locked(&self.entry).clone()
     }
 
-    /// Notes the entry, and puts the claim on the entry's session: from here on its key is no orphan there.
+    /// Stores the entry, and attaches the claim to the entry's session so that its key is not deleted as an orphan.
     pub(crate) fn set_entry(&self, claim: &Claim, entry: &Entry) {
         *locked(&self.entry) = Some(entry.clone());
         if let Some(lease) = &entry.lease.shared {
@@ -51,8 +51,7 @@ impl ClaimState {
         }
     }
 
-    /// Notes that a call for this claim may still be applied. A claim that was in doubt once
-    /// remains so.
+    /// Records that a call for this claim may still be applied. The flag is never cleared.
     pub(crate) fn note_in_doubt(&self, in_doubt: bool) {
         self.in_doubt.fetch_or(in_doubt, Ordering::AcqRel);
     }
@@ -61,7 +60,7 @@ impl ClaimState {
         self.in_doubt.load(Ordering::Acquire)
     }
 
-    /// Notes that the claim is being released: a missing key is no loss any more.
+    /// Records that the claim is being released, so that a missing key no longer counts as a loss.
     pub(crate) fn set_released(&self, released: bool) {
         self.released.store(released, Ordering::Release);
     }
@@ -71,8 +70,8 @@ impl ClaimState {
     }
 }
 
-/// The entry of one claim in the queue of its lock: a key on an etcd lease. It is noted before
-/// anything is written, so the key may not exist yet.
+/// A claim's entry in the queue of its lock: a key on an etcd lease. It is recorded before anything is written, so the
+/// key may not exist yet.
 #[derive(Clone)]
 pub(crate) struct Entry {
     /// The common prefix of the lock's keys.
@@ -80,29 +79,28 @@ pub(crate) struct Entry {
     /// Reserves the key for this claim.
     pub(crate) pooled_key: Arc<PooledKey>,
     pub(crate) key: Vec<u8>,
-    /// The share whose folder the key is in: [`Share::Lock`] for all that exclude others.
-    pub(crate) folder: Share,
-    /// The key's value if the lock is free, and if the claim has to queue. No other claim writes
-    /// either.
+    /// The share whose directory contains the key: [`Share::Lock`] for all exclusive shares.
+    pub(crate) dir: Share,
+    /// The key's value if the lock is free, and its value if the claim has to queue. Both are unique to this claim.
     pub(crate) value_if_free: Vec<u8>,
     pub(crate) value_if_queued: Vec<u8>,
     pub(crate) lease: EtcdLease,
     pub(crate) placement: Placement,
     /// The key's create revision; 0 while it is unknown.
     pub(crate) create_revision: i64,
-    /// The revision of the first reading that found the key at the head of the queue.
+    /// The revision of the first read that found the key at the head of the queue.
     pub(crate) token: Option<u64>,
-    /// The revision of a release of this process that found the key at the head, until it is used.
+    /// The revision of a local release that found this key at the head. Cleared when it is used.
     pub(crate) handed_over_at: Option<i64>,
     /// The key whose deletion may make this claim the holder, and its create revision.
     pub(crate) predecessor: Option<(Vec<u8>, i64)>,
-    /// The number of changes ahead of a waiting sharer, without which it is not admitted.
+    /// The number of changes ahead that a waiting sharer needs before it can be admitted.
     pub(crate) awaited_changes: u32,
-    /// The holder that the waiter knows, with the number of keys ahead.
+    /// The holder that the waiter last saw, with the number of keys ahead.
     pub(crate) known_holder: HeldBy,
-    /// The key that a candidate writes when it leads; `None` for everybody else.
+    /// The key that a candidate writes when it is elected, or `None` for other claims.
     pub(crate) leader_key: Option<Vec<u8>>,
-    /// What a conversion or a publication has made of the key; `None` for most.
+    /// Set once a conversion or publication rewrites the key.
     pub(crate) rewrite: Option<Box<Rewrite>>,
 }
 
@@ -117,16 +115,16 @@ pub(crate) enum Placement {
     Leaving(i64),
 }
 
-/// What a conversion or a publication has made of a key. It is noted before the call is sent, whose
+/// The state of a key that a conversion or publication rewrites. It is recorded before the call is sent, because the
 /// reply may be lost.
 #[derive(Clone, Debug)]
 pub(crate) struct Rewrite {
-    /// The key's value and modification revision, as far as they are known.
+    /// The key's last known value and modification revision.
     pub(crate) value: Vec<u8>,
     pub(crate) mod_revision: i64,
     /// The share that the claim has now.
     pub(crate) share: Share,
-    /// The key in the other folder: an upgrade moves the claim from one to the other.
+    /// The key in the other directory: an upgrade moves the claim from one to the other.
     pub(crate) other_key: Option<Vec<u8>>,
 }
 
@@ -145,17 +143,17 @@ impl Entry {
         let range = keys.range(claim.share().space(), claim.name());
         let pooled_key = pool.take(&range);
         let share = claim.share();
-        // Etcd's own elections have the layout of its mutex, with the leader's value.
+        // etcd's own elections have the layout of its mutex, with the leader's value.
         let candidate = claim.value().filter(|_| share.is_exclusive() && share.space() == Space::Locks);
         let (key, value_if_free, value_if_queued) = match &candidate {
             Some(value) => (candidate_key(&range, &encode_candidate(claim)), value.to_vec(), value.to_vec()),
-            None => (pooled_key.key_in(&folder(share)), encode_claim(claim, false), encode_claim(claim, true)),
+            None => (pooled_key.key_in(&dir(share)), encode_claim(claim, false), encode_claim(claim, true)),
         };
         lease.count_key(&key);
         Entry {
             range,
             key,
-            folder: if share == Share::Write { Share::Lock } else { share },
+            dir: if share == Share::Write { Share::Lock } else { share },
             pooled_key,
             value_if_free,
             value_if_queued,
@@ -175,7 +173,7 @@ impl Entry {
     /// The lease of a grant with this token.
     pub(crate) fn granted(&self, realm: Realm, token: u64) -> Lease {
         let token = Some(FencingToken::new(realm, token));
-        // Etcd syncs every write before it replies.
+        // etcd syncs every write before it replies.
         match &self.lease.shared {
             Some(lease) => Lease::on_session(lease.session.clone(), token, Retention::Complete),
             None => Lease::new(self.lease.ttl, token, Retention::Complete),
@@ -187,21 +185,20 @@ impl Entry {
         (self.create_revision, self.token, self.rewrite) = (0, None, None);
     }
 
-    /// True if this key is the claim's own. An operator who revokes a lock puts its key on another
-    /// lease.
+    /// Returns `true` if the claim owns this key. Revoking a lock moves its key to another lease.
     pub(crate) fn owns(&self, key: &LockKey) -> bool {
         let is_as_created = || key.value == self.value_if_free || key.value == self.value_if_queued;
         key.lease_id == self.lease.id && (self.rewrite.is_some() || is_as_created())
     }
 
-    /// The keys of which the claim has one: its own, and the one in the other folder if the reply to
-    /// an upgrade may have been lost.
+    /// The keys that the claim may have: its current one, and the one in the other directory if the reply to an upgrade
+    /// may have been lost.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         let other = self.rewrite.as_ref().and_then(|rewrite| rewrite.other_key.as_deref());
         std::iter::once(&self.key[..]).chain(other)
     }
 
-    /// The entry at the key in the other folder, if it may be there.
+    /// The entry at the key in the other directory, if it may be there.
     pub(crate) fn moved(&self) -> Option<Entry> {
         let key = self.rewrite.as_ref()?.other_key.clone()?;
         let mut moved = Entry { key, create_revision: 0, ..self.clone() };
@@ -209,16 +206,16 @@ impl Entry {
         Some(moved)
     }
 
-    /// True for a reader or a permit, which can be held beside others.
+    /// Returns `true` for a reader or a permit, which can be held concurrently with others.
     pub(crate) fn is_sharer(&self) -> bool {
-        self.folder != Share::Lock
+        self.dir != Share::Lock
     }
 
-    /// The conditions that the key is still the claim's own; `None` if only its value can tell.
+    /// The conditions under which the claim still owns the key, or `None` if only the value can identify it.
     pub(crate) fn is_unchanged(&self) -> Option<Vec<Compare>> {
         match (&self.rewrite, self.create_revision) {
             (None, 0) => None,
-            // The entry was written once: a later change has made it another's.
+            // The claim wrote the key only once, so any later change took it away.
             (None, revision) => Some(vec![modified_at(&self.key, revision)]),
             (Some(_), 0) => Some(vec![on_lease(&self.key, self.lease.id)]),
             (Some(_), revision) => Some(vec![on_lease(&self.key, self.lease.id), created_at(&self.key, revision)]),
@@ -240,9 +237,9 @@ impl Entry {
         }
     }
 
-    /// The share that the claim has, or waits for. That of a lock is also that of a writer.
+    /// The share that the claim holds or waits for. A writer is reported as a lock.
     pub(crate) fn share(&self) -> Share {
-        self.rewrite.as_ref().map_or(self.folder, |rewrite| rewrite.share)
+        self.rewrite.as_ref().map_or(self.dir, |rewrite| rewrite.share)
     }
 
     /// The entry's key with this value, created at `revision` and unchanged since.
@@ -291,7 +288,7 @@ impl EtcdLease {
 pub(crate) struct SharedLease {
     pub(crate) session: Session,
     pub(crate) id: i64,
-    /// The stream of its heartbeats, while none is in flight.
+    /// The keepalive stream, while no heartbeat is in flight.
     pub(crate) stream: Mutex<Option<KeepAliveStream>>,
     /// The approximate size of its keys.
     pub(crate) key_bytes: AtomicUsize,
@@ -299,8 +296,8 @@ pub(crate) struct SharedLease {
     pub(crate) departing: Mutex<HashSet<Vec<u8>>>,
 }
 
-/// Maximum size of the keys on a lease. Every renewal reads them in one message, and etcd's
-/// clients take messages of up to four megabytes. Beyond this size a second lease is granted.
+/// The maximum total size of a lease's keys, beyond which another lease is granted. Every renewal reads them in one
+/// message, and etcd's clients accept messages of up to four megabytes.
 const MAX_KEY_BYTES: usize = 2 << 20;
 
 impl SessionHandle for SharedLease {
@@ -308,7 +305,6 @@ impl SessionHandle for SharedLease {
         &self.session
     }
 
-    /// True if the lease has space for another key.
     fn has_room(&self) -> bool {
         self.key_bytes.load(Ordering::Relaxed) < MAX_KEY_BYTES
     }

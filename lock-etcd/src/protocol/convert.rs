@@ -6,29 +6,27 @@ use lock_core::{Claim, Effect, Error, ErrorKind, Lease, Result, Share, Space};
 use super::Context;
 use super::claim::{ClaimState, Entry, Rewrite};
 use crate::client::txn::{absent, delete, get, modified_at, on_lease, put, txn};
-use crate::layout::keys::{candidate_record, folder, range_end};
+use crate::layout::keys::{candidate_record, dir, range_end};
 use crate::layout::record::with_share;
 
-/// Maximum number of tries. Only calls of this claim whose replies were lost change its key
-/// meanwhile.
+/// The maximum number of attempts. Only this claim's own calls with lost replies can change its key meanwhile.
 const MAX_TRIES: usize = 4;
 
-/// A change of the key that a claim holds a name with: a conversion, or a published value.
+/// A change to a holder's key: a conversion, or a new published value.
 pub(super) struct KeyChange {
-    /// The key afterwards. Another one has the place at the end of the line.
+    /// The key after the change. A new key goes to the end of the queue.
     pub(super) key: Vec<u8>,
     pub(super) value: Vec<u8>,
     /// The share that the claim has afterwards.
     pub(super) share: Share,
-    /// It is made only if nobody else has a key in the line.
+    /// The change applies only if no other key is in the queue.
     pub(super) if_alone: bool,
 }
 
 /// Converts the share of a claim that holds its name.
 ///
-/// A writer becomes a reader in place: a new key would stand behind the writers that wait. Other
-/// programs go on seeing a writer. A reader becomes a writer if nobody else has a key in the
-/// line, so that it passes nobody.
+/// A writer is downgraded in place, because a new key would be behind the waiting writers. Other programs still see a
+/// writer. A reader is upgraded only if no other key is in the queue, so that it overtakes nobody.
 pub(crate) async fn convert(cx: &Context, claim: &Claim, expected: u64, to: Share) -> Result<Option<Lease>> {
     let state = ClaimState::of(claim);
     let Some(entry) = state.entry() else { return Ok(None) };
@@ -41,26 +39,26 @@ pub(crate) async fn convert(cx: &Context, claim: &Claim, expected: u64, to: Shar
         return Ok(cx.renewer.exists(&entry).await?.then(|| entry.granted(cx.realm(), token)));
     }
     if token != expected {
-        // It comes late, after another conversion.
+        // The request is late, and another conversion has followed it.
         return Ok(None);
     }
-    let key = if to.is_exclusive() { entry.pooled_key.key_in(&folder(Share::Lock)) } else { entry.key.clone() };
-    // The new key shows the revision of an upgrade; one that was changed in place does not.
+    let key = if to.is_exclusive() { entry.pooled_key.key_in(&dir(Share::Lock)) } else { entry.key.clone() };
+    // A new key's create revision is that of the upgrade. A key changed in place does not record it.
     let is_shown = if to.is_exclusive() { key != entry.key } else { entry.is_granted_at_once() };
     let Some(value) = with_share(entry.value(), to, !is_shown) else { return Ok(None) };
     let change = KeyChange { key, value, share: to, if_alone: to.is_exclusive() };
     let Some(revision) = change_key(cx, state, &entry, &change).await? else { return Ok(None) };
     // A downgrade keeps the token. The readers that left may have had greater ones.
     let token = if to.is_exclusive() { revision.unsigned_abs() } else { token };
-    state.update(&change.key, |noted| noted.token = Some(token));
+    state.update(&change.key, |stored| stored.token = Some(token));
     Ok(Some(entry.granted(cx.realm(), token)))
 }
 
-/// Changes the claim's key in one step, and notes it. Returns the key's new modification
-/// revision; `None` if the key is not the claim's any more, or others are in the way.
+/// Changes the claim's key atomically, and records the change. Returns the key's new modification revision, or `None`
+/// if the claim no longer owns the key or other keys block the change.
 ///
-/// The condition is the key's last revision, so that a late duplicate of an earlier call changes
-/// nothing. After a lost reply the change is recognised by its value.
+/// The condition is the key's last revision, so that a late duplicate of an earlier call changes nothing. After a lost
+/// reply, the change is recognized by its value.
 pub(super) async fn change_key(
     cx: &Context,
     state: &ClaimState,
@@ -71,7 +69,7 @@ pub(super) async fn change_key(
     let is_moved = change.key != entry.key;
     let other_key = is_moved.then(|| change.key.clone()).or_else(|| entry.rewrite.as_ref()?.other_key.clone());
     let pending = Rewrite { value: entry.value().to_vec(), mod_revision: known, share: entry.share(), other_key };
-    state.update(&entry.key, |noted| noted.rewrite = Some(Box::new(pending)));
+    state.update(&entry.key, |stored| stored.rewrite = Some(Box::new(pending)));
     for _ in 0..MAX_TRIES {
         let reply = cx.run_in_realm("changing a lease", TxnOp::txn(change.transaction(entry, known))).await?;
         let own = |index| reply.key(index).filter(|key| key.lease_id == entry.lease.id);
@@ -88,13 +86,13 @@ pub(super) async fn change_key(
                 continue;
             }
         };
-        state.update(&entry.key, |noted| {
-            let other_key = noted.rewrite.take().and_then(|rewrite| rewrite.other_key);
+        state.update(&entry.key, |stored| {
+            let other_key = stored.rewrite.take().and_then(|rewrite| rewrite.other_key);
             let other_key = if is_moved { Some(entry.key.clone()) } else { other_key };
             let (value, share) = (change.value.clone(), change.share);
-            noted.rewrite = Some(Box::new(Rewrite { value, mod_revision: modified, share, other_key }));
+            stored.rewrite = Some(Box::new(Rewrite { value, mod_revision: modified, share, other_key }));
             if is_moved {
-                (noted.key, noted.folder, noted.create_revision) = (change.key.clone(), Share::Lock, created);
+                (stored.key, stored.dir, stored.create_revision) = (change.key.clone(), Share::Lock, created);
             }
         });
         return Ok(Some(modified));

@@ -1,4 +1,4 @@
-//! Reading who holds a name.
+//! Reading the holders of a name.
 
 use etcd_client::{GetOptions, GetResponse};
 use lock_core::{HeldBy, LockName, Result, Space};

@@ -9,12 +9,12 @@ use lock_core::random;
 
 /// The keys of each lock that this process uses.
 ///
-/// Keys are reused, as in etcd's own recipe. Etcd remembers every key that ever existed until it is
-/// compacted, and visits each of them in every transaction on their range. A new key for each
-/// acquisition would make every lock slower with every use.
+/// Keys are reused, as in etcd's own recipe. etcd remembers every key that ever existed until it is compacted, and
+/// visits each one in every transaction on their range. A new key per acquisition would make a lock slower with every
+/// use.
 #[derive(Debug)]
 pub(crate) struct KeyPool {
-    /// Random number in the keys of this process.
+    /// The random part of this process's keys.
     id: u64,
     used: Mutex<HashMap<Vec<u8>, NumberPool>>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct PooledKey {
 
 impl KeyPool {
     pub(crate) fn new() -> Arc<KeyPool> {
-        // 63 random bits, as in the ids of etcd's leases, which other programs have in this place.
+        // 63 random bits, like the etcd lease ID that other programs use here.
         let id = (random::bits128() as u64) >> 1;
         Arc::new(KeyPool { id, used: Mutex::default() })
     }
@@ -62,16 +62,16 @@ impl NumberPool {
 }
 
 impl PooledKey {
-    /// The key in this folder of its range. The number is reserved in all folders, since a
+    /// The key in this directory of its range. The number is reserved in all directories, since a
     /// conversion moves a key from one to another.
-    pub(crate) fn key_in(&self, folder: &str) -> Vec<u8> {
+    pub(crate) fn key_in(&self, dir: &str) -> Vec<u8> {
         let id = self.pool.id;
         let own = if self.number == 0 { format!("{id:x}") } else { format!("{id:x}-{}", self.number) };
-        [&self.range, folder.as_bytes(), own.as_bytes()].concat()
+        [&self.range, dir.as_bytes(), own.as_bytes()].concat()
     }
 
-    /// Notes whether the key is certainly deleted, with no call in flight that could create it
-    /// again. Only such a key is reused when its claim is gone.
+    /// Records whether the key is known to be deleted, with no call in flight that could recreate it. Only then is it
+    /// reused after its claim is dropped.
     pub(crate) fn set_reusable(&self, reusable: bool) {
         self.reusable.store(reusable, Ordering::Release);
     }
@@ -97,14 +97,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_used_again_only_when_it_is_certainly_gone() {
+    fn key_is_reused_only_after_confirmed_deletion() {
         let slots = KeyPool::new();
         let (first, second) = (slots.take(b"a/"), slots.take(b"a/"));
         let key = first.key_in("");
         assert_ne!(key, second.key_in(""));
         first.set_reusable(true);
         drop(first);
-        assert_eq!(slots.take(b"a/").key_in(""), key, "used again, and given up in doubt");
+        assert_eq!(slots.take(b"a/").key_in(""), key, "a deleted key was not reused");
         assert_ne!(slots.take(b"a/").key_in(""), key);
         assert_ne!(slots.take(b"b/").key_in(""), key);
     }

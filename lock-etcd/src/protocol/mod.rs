@@ -92,7 +92,7 @@ impl Context {
         result
     }
 
-    /// Runs a batched transaction that gives up the entry's key, in any realm.
+    /// Runs a batched transaction that releases the entry's key, in any realm.
     async fn send_release(&self, entry: &Entry, txn: Txn) -> Result<TxnReply, Failure> {
         self.senders.get()?.send("releasing", &entry.range, None, txn).await
     }

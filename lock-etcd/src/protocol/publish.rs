@@ -22,8 +22,8 @@ pub(crate) async fn publish(cx: &Context, claim: &Claim, value: &[u8]) -> Result
     Ok(change_key(cx, state, &entry, &change).await?.is_some())
 }
 
-/// Waits until the holders of a lock, or what they show, may differ from what was `seen`.
-pub(crate) async fn wait_for_news(cx: &Context, name: &LockName, seen: &[HeldBy]) -> Result<()> {
+/// Waits until the holders of a lock or their values may differ from `seen`.
+pub(crate) async fn wait_for_change(cx: &Context, name: &LockName, seen: &[HeldBy]) -> Result<()> {
     let (revision, keys) = holders::read_holders(cx, Space::Locks, name).await?;
     let mut holders = holders::describe(cx, name, &keys).await?;
     holders.retain(|by| !by.vacant);

@@ -63,11 +63,12 @@ async fn revoke_if_dedicated(cx: &Context, entry: &Entry) {
 /// so blocks the name for all clients. Returns false if the claim had no key.
 async fn vacate(cx: &Context, entry: &Entry, linger: Duration, tombstone: Option<&TxnOp>) -> Result<bool> {
     let (lease_id, _) = grant(&cx.client, linger).await?;
-    let and_bury = |op| Vec::from_iter(std::iter::once(op).chain(tombstone.cloned()));
+    let with_tombstone = |op| Vec::from_iter(std::iter::once(op).chain(tombstone.cloned()));
     for entry in std::iter::once(entry.clone()).chain(entry.moved()) {
         let Some(unchanged) = entry.is_unchanged() else { continue };
         let record = encode_vacant(&entry.key_with(entry.value(), entry.create_revision));
-        let replace = txn(unchanged, and_bury(put(&entry.key, &record, lease_id)), and_bury(get(&entry.key)));
+        let replace =
+            txn(unchanged, with_tombstone(put(&entry.key, &record, lease_id)), with_tombstone(get(&entry.key)));
         let reply = match cx.send_release(&entry, replace).await {
             // The session has ended, and the claim's key with it.
             Err(failed) if failed.lease_is_gone => break,

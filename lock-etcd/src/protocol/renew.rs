@@ -31,7 +31,8 @@ impl Renewer {
         Renewer { client, clock: clock.clone(), tombstones, heartbeat }
     }
 
-    /// True if the claim's key exists and is its own. If an upgrade may have moved it, both places are read at once.
+    /// Returns `true` if the claim's key exists and it still owns it. If an upgrade may have moved the key, both
+    /// locations are read atomically.
     pub(super) async fn exists(&self, entry: &Entry) -> Result<bool> {
         let found = self.client.read_keys(CallKind::Heartbeat, &Vec::from_iter(entry.keys())).await?;
         Ok(found.into_iter().flatten().any(|key| entry.owns(&key)))
@@ -109,8 +110,8 @@ impl SessionBackend for Renewer {
         }
     }
 
-    /// Keys are reused, so the claims are listed again after each key was read: a key that a claim
-    /// has by then is kept, and a claim that takes one later creates it anew.
+    /// Keys are reused, so the claims are listed again after the keys are read. A key that is claimed by then is kept,
+    /// and a claim that takes one later recreates it.
     async fn delete_orphans(&self, lease: &Arc<SharedLease>, keys: &HashSet<Vec<u8>>) -> Result<()> {
         let claimed = claimed_keys(lease);
         let is_orphan = |key: &&Vec<u8>| !claimed.contains(*key) && !key.starts_with(&self.tombstones);
@@ -132,7 +133,7 @@ fn entry_on(lease: &SharedLease, claim: &Claim) -> Option<Entry> {
     ClaimState::of(claim).entry().filter(|entry| entry.lease.id == lease.id)
 }
 
-/// True if an upgrade may have moved the claim from this key to another, or has.
+/// Returns `true` if an upgrade has, or may have, moved the claim from this key to another.
 fn may_be_moved(claim: &Claim, key: &[u8]) -> bool {
     ClaimState::of(claim).entry().is_some_and(|entry| entry.keys().count() > 1 && entry.keys().any(|own| own == key))
 }

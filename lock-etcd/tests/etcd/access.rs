@@ -9,22 +9,21 @@ use lock_testkit::{Etcd, Process, eventually, free_port};
 
 use crate::fixture::secs;
 
-fn openssl(folder: &Path, line: &str) {
+fn openssl(dir: &Path, line: &str) {
     let mut command = Command::new("openssl");
-    command.args(line.split_whitespace()).current_dir(folder).stdout(Stdio::null()).stderr(Stdio::null());
+    command.args(line.split_whitespace()).current_dir(dir).stdout(Stdio::null()).stderr(Stdio::null());
     assert!(command.status().unwrap().success(), "openssl {line}");
 }
 
-/// Creates an authority `NAME.pem`, and the certificates `NAME-member` and `NAME-client` that it
-/// has signed.
-fn authority(folder: &Path, name: &str, host: &str) {
+/// Creates a CA `NAME.pem`, and the certificates `NAME-member` and `NAME-client` signed by it.
+fn create_ca(dir: &Path, name: &str, host: &str) {
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
-    openssl(folder, &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -days 2 -subj /CN={name}"));
-    std::fs::write(folder.join("ext"), format!("subjectAltName={host}\nbasicConstraints=CA:FALSE\n")).unwrap();
-    for whose in ["member", "client"] {
-        openssl(folder, &format!("req {key} -keyout {name}-{whose}.key -out {name}-{whose}.csr -subj /CN={whose}"));
+    openssl(dir, &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -days 2 -subj /CN={name}"));
+    std::fs::write(dir.join("ext"), format!("subjectAltName={host}\nbasicConstraints=CA:FALSE\n")).unwrap();
+    for role in ["member", "client"] {
+        openssl(dir, &format!("req {key} -keyout {name}-{role}.key -out {name}-{role}.csr -subj /CN={role}"));
         let sign = format!("-CA {name}.pem -CAkey {name}.key -CAcreateserial -days 2 -extfile ext");
-        openssl(folder, &format!("x509 -req -in {name}-{whose}.csr -out {name}-{whose}.pem {sign}"));
+        openssl(dir, &format!("x509 -req -in {name}-{role}.csr -out {name}-{role}.pem {sign}"));
     }
 }
 
@@ -51,14 +50,14 @@ fn opens_with_system_ca(url: &str, ca: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_are_refused() {
+async fn with_tls_bad_certificates_and_plaintext_are_refused() {
     if let Ok(url) = std::env::var(CHILD_URL) {
         return open(&url).await.unwrap();
     }
-    let folder = tempfile::tempdir().unwrap();
-    let at = |file: &str| folder.path().join(file).display().to_string();
-    authority(folder.path(), "right", "IP:127.0.0.1");
-    authority(folder.path(), "wrong", "IP:127.0.0.1");
+    let dir = tempfile::tempdir().unwrap();
+    let at = |file: &str| dir.path().join(file).display().to_string();
+    create_ca(dir.path(), "right", "IP:127.0.0.1");
+    create_ca(dir.path(), "wrong", "IP:127.0.0.1");
     let (client, peer) = (free_port(), free_port());
     let (client_url, peer_url) = (format!("https://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
     let mut command = Command::new("etcd");
@@ -106,18 +105,18 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
     let error = open(&good.replace(&key, &at("wrong-client.key"))).await.unwrap_err();
     assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("wrong-client.key"), "{error}");
 
-    let wrong_authority = open(&url("127.0.0.1", "wrong", "right")).await.unwrap_err();
-    assert_eq!(wrong_authority.kind(), ErrorKind::Denied, "{wrong_authority:?}");
+    let wrong_ca = open(&url("127.0.0.1", "wrong", "right")).await.unwrap_err();
+    assert_eq!(wrong_ca.kind(), ErrorKind::Denied, "{wrong_ca:?}");
     let wrong_name = open(&url("localhost", "right", "right")).await.unwrap_err();
     assert_eq!(wrong_name.kind(), ErrorKind::Denied, "{wrong_name:?}");
-    assert!(open(&url("127.0.0.1", "right", "wrong")).await.is_err(), "a stranger's certificate was accepted");
+    assert!(open(&url("127.0.0.1", "right", "wrong")).await.is_err(), "an untrusted client certificate was accepted");
     let none = format!("etcds://127.0.0.1:{client}/app?ca={}", at("right.pem"));
-    assert!(open(&none).await.is_err(), "no certificate was accepted");
+    assert!(open(&none).await.is_err(), "a client without a certificate was accepted");
     assert!(open(&format!("etcd://127.0.0.1:{client}/app")).await.is_err(), "plain text was accepted");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_gets_into_its_own_prefix_and_no_text_shows_the_password() {
+async fn user_is_limited_to_its_prefix_and_password_is_hidden() {
     let etcd = Etcd::start(1);
     etcd.require_login("app", "s3cret", "app/");
     let endpoint = &etcd.endpoints()[0];
@@ -126,7 +125,7 @@ async fn a_user_gets_into_its_own_prefix_and_no_text_shows_the_password() {
     for (url, what) in [
         (format!("etcd://app:wr0ng@{endpoint}/app"), "a wrong password"),
         (format!("etcd://app:s3cret@{endpoint}/other"), "another prefix"),
-        (format!("etcd://{endpoint}/app"), "nobody"),
+        (format!("etcd://{endpoint}/app"), "no login"),
     ] {
         let error = open(&url).await.expect_err(what);
         assert_eq!(error.kind(), ErrorKind::Denied, "{what}: {error:?}");
@@ -136,7 +135,7 @@ async fn a_user_gets_into_its_own_prefix_and_no_text_shows_the_password() {
     let registry = Registry::new().with(EtcdDriver);
     let store = registry.open(&good.parse().unwrap(), &Clock::system()).await.unwrap();
     assert!(!format!("{store:?}").contains("s3cret"));
-    // Its rights are enough to look at everything.
+    // The user's privileges are enough for a full diagnosis.
     let findings = store.diagnose().await.unwrap();
     let codes: Vec<_> = findings.iter().map(|finding| finding.code).collect();
     assert_eq!(codes, EtcdStore::FINDING_CODES);
@@ -145,26 +144,26 @@ async fn a_user_gets_into_its_own_prefix_and_no_text_shows_the_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_keeps_a_member_from_being_reached_is_told_in_one_line() {
+async fn unreachable_member_gives_a_one_line_error() {
     let closed = free_port();
-    for (endpoint, says) in
+    for (endpoint, expected) in
         [("no-such-host.invalid:2379".to_owned(), "no-such-host.invalid"), (format!("127.0.0.1:{closed}"), "refused")]
     {
         let error = open(&format!("etcd://{endpoint}/app")).await.unwrap_err();
         let text = error.to_string();
         println!("{text}");
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{text}");
-        assert!(text.contains(says), "{text}");
+        assert!(text.contains(expected), "{text}");
         assert!(
             !text.contains(['{', '\n', '"']) && !text.contains("Error("),
-            "the inside of an error is shown: {text}"
+            "the message contains debug output: {text}"
         );
         assert!(text.len() < 200, "{text}");
     }
 }
 
 #[test]
-fn the_login_of_etcdctl_is_used_where_the_url_has_none() {
+fn etcdctl_login_is_used_if_the_url_has_none() {
     let etcd = Etcd::start_with(1, &["--bcrypt-cost", "4"]);
     etcd.require_login("app", "s3:cret", "app/");
     let url = |login: &str| format!("etcd://{login}{}/app?response_timeout=20s", etcd.endpoints()[0]);

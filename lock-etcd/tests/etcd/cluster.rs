@@ -1,4 +1,4 @@
-//! Replies of another cluster, or of the same one with older data: the handle refuses them.
+//! A handle refuses replies from another cluster, or from the same cluster with older data.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn check_noticed(mut etcd: Etcd, change: impl FnOnce(&mut Etcd) + Send + '
     });
     let etcd = etcd.await.unwrap();
     let refused = loop {
-        match bounded("an answer", locks.lock("often").try_acquire()).await {
+        match bounded("a reply", locks.lock("often").try_acquire()).await {
             Ok(granted) => panic!("the other cluster granted {:?}", granted.map(|guard| guard.token_if_any().cloned())),
             Err(error) if error.is_retryable() => {}
             Err(error) => break error,
@@ -34,33 +34,33 @@ async fn check_noticed(mut etcd: Etcd, change: impl FnOnce(&mut Etcd) + Send + '
     assert_eq!(refused.kind(), ErrorKind::Protocol, "{refused:?}");
     assert!(text.contains("reconnect") && !text.contains('\n'), "{text}");
     for guard in [&renewed, &fixed] {
-        let loss = guard.check().expect_err("a guard of the old cluster is lost at once");
+        let loss = guard.check().expect_err("a guard of the old cluster is still valid");
         assert_ne!(loss, LossReason::Expired);
     }
-    // Nothing but a new handle goes on.
+    // Only a new handle works.
     assert_eq!(locks.inspect("renewed").await.unwrap_err().to_string(), text);
     assert_eq!(locks.lock("new").acquire().await.unwrap_err().to_string(), text);
-    bounded("the end of the old handle", locks.close()).await;
+    bounded("the old handle to close", locks.close()).await;
 
-    let anew = locks_on(&crate::fixture::store(etcd.endpoints()).await, secs(30));
-    let guard = bounded("an acquire", anew.lock("often").acquire()).await.unwrap();
+    let reopened = locks_on(&crate::fixture::store(etcd.endpoints()).await, secs(30));
+    let guard = bounded("an acquire", reopened.lock("often").acquire()).await.unwrap();
     guard.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_was_replaced_at_the_same_address_is_refused_and_all_its_locks_are_lost() {
+async fn replaced_cluster_is_refused_and_locks_are_lost() {
     check_noticed(Etcd::start(1), |etcd| etcd.recreate("another")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_lost_its_data_and_kept_its_id_is_refused_and_all_its_locks_are_lost() {
+async fn wiped_cluster_with_same_id_is_refused() {
     check_noticed(Etcd::start(1), |etcd| etcd.recreate(Etcd::DEFAULT_CLUSTER_TOKEN)).await;
 }
 
 async fn check_restore_noticed(token: &'static str) {
     let etcd = Etcd::start(1);
-    let folder = tempfile::tempdir().unwrap();
-    let backup = folder.path().join("backup");
+    let dir = tempfile::tempdir().unwrap();
+    let backup = dir.path().join("backup");
     // The realm is in the backup, and the sessions that come later are not.
     locks(etcd.endpoints(), secs(30)).await.lock("often").acquire().await.unwrap().release().await.unwrap();
     etcd.back_up(&backup);
@@ -68,29 +68,29 @@ async fn check_restore_noticed(token: &'static str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_was_restored_with_another_id_is_refused_and_all_its_locks_are_lost() {
+async fn cluster_restored_with_another_id_is_refused() {
     check_restore_noticed("another").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_was_restored_with_its_own_id_is_refused_and_all_its_locks_are_lost() {
+async fn cluster_restored_with_same_id_is_refused() {
     check_restore_noticed(Etcd::DEFAULT_CLUSTER_TOKEN).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_that_are_new_have_a_realm_of_their_own_though_the_cluster_has_its_old_id() {
+async fn wiped_cluster_with_same_id_gets_a_new_realm() {
     let mut etcd = Etcd::start(1);
     let before = store(etcd.endpoints()).await.realm();
     assert_eq!(store(etcd.endpoints()).await.realm(), before);
     etcd.kill_all();
     etcd.start_all();
-    assert_eq!(store(etcd.endpoints()).await.realm(), before, "a restart begins no realm");
+    assert_eq!(store(etcd.endpoints()).await.realm(), before, "a restart changed the realm");
     etcd.recreate(Etcd::DEFAULT_CLUSTER_TOKEN);
     assert_ne!(store(etcd.endpoints()).await.realm(), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_realm_is_begun_by_an_operator_and_ends_the_handles_of_the_old_one() {
+async fn new_realm_invalidates_handles_of_the_old_one() {
     let etcd = Etcd::start(1);
     let (old, operator) = (store(etcd.endpoints()).await, store(etcd.endpoints()).await);
     let locks = locks_on(&old, secs(60));
@@ -105,30 +105,34 @@ async fn a_new_realm_is_begun_by_an_operator_and_ends_the_handles_of_the_old_one
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_only_renews_notices_that_its_proxy_turned_to_another_cluster() {
+async fn renewal_detects_a_proxy_switching_clusters() {
     let (one, other) = (Etcd::start(1), Etcd::start(1));
     let locks = locks(one.proxy_endpoints(), secs(12)).await;
     let guard = locks.lock("job").acquire().await.unwrap();
     let port = other.endpoints()[0].rsplit_once(':').unwrap().1.parse().unwrap();
     one.member(0).proxy().retarget(port);
-    assert_eq!(bounded("the loss", guard.lost()).await, LossReason::SessionEnded, "it was believed in to its end");
+    assert_eq!(
+        bounded("the loss", guard.lost()).await,
+        LossReason::SessionEnded,
+        "the guard did not detect the other cluster"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_notices_that_its_proxy_turned_to_another_cluster() {
+async fn waiter_detects_a_proxy_switching_clusters() {
     let (one, other) = (Etcd::start(1), Etcd::start(1));
     let (ours, theirs) = (locks(one.proxy_endpoints(), secs(600)).await, locks(one.endpoints(), secs(600)).await);
     let holder = theirs.lock("job").acquire().await.unwrap();
     let waiter = start_waiting(&ours, "job").await;
     let port = other.endpoints()[0].rsplit_once(':').unwrap().1.parse().unwrap();
     one.member(0).proxy().retarget(port);
-    let error = bounded("its end", waiter).await.unwrap().unwrap_err();
+    let error = bounded("the waiter's failure", waiter).await.unwrap().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Protocol, "{error:?}");
     holder.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn endpoints_of_two_clusters_are_refused_when_the_store_is_opened() {
+async fn endpoints_of_two_clusters_are_refused_on_connect() {
     let (one, other) = (Etcd::start(1), Etcd::start(1));
     let endpoints = [one.endpoints(), other.endpoints()].concat();
     let mut config = EtcdConfig::new(&endpoints);
@@ -139,7 +143,7 @@ async fn endpoints_of_two_clusters_are_refused_when_the_store_is_opened() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_of_another_cluster_is_found_out_when_it_first_answers() {
+async fn foreign_endpoint_is_detected_on_its_first_reply() {
     let (mut one, mut other) = (Etcd::start(1), Etcd::start(1));
     other.kill_all();
     let store = store([one.endpoints(), other.endpoints()].concat()).await;

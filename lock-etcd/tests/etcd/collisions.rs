@@ -39,7 +39,7 @@ async fn data_below_a_name_is_reported_and_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_realm_and_the_locks_of_a_nested_prefix_are_reported() {
+async fn nested_prefix_is_reported_as_a_collision() {
     let (etcd, name) = (shared_server(), unique_name("billing"));
     let config = EtcdConfig::new(etcd.endpoints()).prefix(format!("{name}/"));
     let nested = Locks::new(EtcdStore::connect(config, &Clock::system()).await.unwrap());
@@ -52,21 +52,21 @@ async fn the_realm_and_the_locks_of_a_nested_prefix_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_behind_a_holder_fails_a_waiter_and_not_the_holder() {
+async fn data_behind_a_holder_fails_only_the_waiter() {
     let (etcd, name) = (shared_server(), unique_name("behind"));
     let locks = locks(etcd.endpoints(), secs(30)).await;
     let holder = locks.lock(&name).acquire().await.unwrap();
     let key = format!("{name}/state");
     ctl(etcd, &format!("put {key} running"));
     assert_collides(locks.lock(&name).wait(secs(2)).acquire().await, &key);
-    assert_eq!(locks.waiters_in(Space::Locks, &name).await.unwrap().len(), 0, "data is no waiter");
+    assert_eq!(locks.waiters_in(Space::Locks, &name).await.unwrap().len(), 0, "data was listed as a waiter");
     holder.renew().await.unwrap();
     holder.release().await.unwrap();
     eventually("the release", async || keys(etcd, name.as_str()) == [key.as_str()]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_is_never_read_as_a_server_error() {
+async fn name_is_never_read_as_a_server_error() {
     let locks = locks(shared_server().endpoints(), secs(30)).await;
     let unrelated = locks.lock(unique_name("unrelated")).acquire().await.unwrap();
     for text in ["etcdserver: requested lease not found", "permission denied", "invalid auth token"] {

@@ -12,7 +12,7 @@ use lock_testkit::{Etcd, bounded, equal, eventually};
 use crate::fixture::{keys, locks_on, patient_store, secs, shared_server, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_that_is_free_costs_two_proposals_and_a_try_for_a_held_one_costs_none() {
+async fn free_lock_costs_two_proposals_and_failed_try_at_most_one() {
     let etcd = Etcd::start(1);
     let (ours, theirs) = (patient_store(etcd.endpoints()).await, patient_store(etcd.endpoints()).await);
     let (ours, theirs) = (locks_on(&ours, secs(60)), locks_on(&theirs, secs(60)));
@@ -25,7 +25,7 @@ async fn a_lock_that_is_free_costs_two_proposals_and_a_try_for_a_held_one_costs_
         ours.lock("job").acquire().await.unwrap().release().await.unwrap();
     }
     let cycles = etcd.committed_proposals() - before;
-    assert_eq!(cycles, 200, "100 cycles");
+    assert_eq!(cycles, 200, "proposals for 100 cycles");
 
     let before = etcd.committed_proposals();
     for _ in 0..50 {
@@ -38,7 +38,7 @@ async fn a_lock_that_is_free_costs_two_proposals_and_a_try_for_a_held_one_costs_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_is_used_again_and_again() {
+async fn lock_key_is_reused() {
     let (etcd, name) = (shared_server(), unique_name("again"));
     let locks = locks_on(&patient_store(etcd.endpoints()).await, secs(60));
     let mut used = std::collections::HashSet::new();
@@ -47,55 +47,54 @@ async fn a_key_is_used_again_and_again() {
         used.extend(keys(etcd, name.as_str()));
         guard.release().await.unwrap();
     }
-    assert_eq!(used.len(), 1, "etcd looks at every key that ever was: {used:?}");
+    assert_eq!(used.len(), 1, "the key was not reused: {used:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hand_over_within_one_process_is_one_step() {
+async fn local_handover_takes_one_transaction() {
     let etcd = Etcd::start(1);
     let locks = locks_on(&patient_store(etcd.endpoints()).await, secs(60));
     let mut spent = Vec::new();
-    // The first rounds cost more, and so does a round in which a busy machine has closed the idle
-    // watch.
+    // The first rounds cost more, as does a round in which the idle watch was closed on a busy machine.
     while spent.len() < 20 && !spent.contains(&3) {
         let holder = locks.lock("job").acquire().await.unwrap();
         let before = etcd.transactions();
         let waiter = tokio::spawn(locks.lock("job").acquire());
-        eventually("its place", async || equal(keys(&etcd, "job").len(), 2)).await;
+        eventually("the waiter to queue", async || equal(keys(&etcd, "job").len(), 2)).await;
         holder.release().await.unwrap();
-        bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+        bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
         spent.push(etcd.transactions() - before);
     }
-    assert!(spent.contains(&3), "taking a place, the hand-over, and a release took {spent:?} transactions");
+    assert!(spent.contains(&3), "queueing, handover and release took {spent:?} transactions");
     assert!(spent.iter().all(|spent| *spent >= 3), "{spent:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_wakes_the_next_in_the_queue_alone_and_costs_it_one_look() {
+async fn release_wakes_only_the_next_waiter_for_one_read() {
     let etcd = Etcd::start(1);
-    let mut programs = Vec::new();
+    let mut processes = Vec::new();
     for _ in 0..4 {
-        programs.push(locks_on(&patient_store(etcd.endpoints()).await, secs(60)));
+        processes.push(locks_on(&patient_store(etcd.endpoints()).await, secs(60)));
     }
     let mut spent = Vec::new();
-    // On a busy machine somebody may look because much time has passed.
+    // On a busy machine, a waiter may also poll.
     while spent.len() < 20 && !spent.contains(&2) {
-        let holder = programs[0].lock("job").acquire().await.unwrap();
+        let holder = processes[0].lock("job").acquire().await.unwrap();
         let mut waiters = Vec::new();
-        for (program, places) in programs[1..].iter().zip(2..) {
-            waiters.push(tokio::spawn(program.lock("job").acquire()));
-            eventually("its place", async || equal(keys(&etcd, "job").len(), places)).await;
+        for (process, places) in processes[1..].iter().zip(2..) {
+            waiters.push(tokio::spawn(process.lock("job").acquire()));
+            eventually("the waiter to queue", async || equal(keys(&etcd, "job").len(), places)).await;
         }
         let before = etcd.transactions();
         holder.release().await.unwrap();
-        let next = bounded("its turn", waiters.remove(0)).await.unwrap().unwrap();
+        let next = bounded("the waiter's grant", waiters.remove(0)).await.unwrap().unwrap();
         spent.push(etcd.transactions() - before);
         next.release().await.unwrap();
         for waiter in waiters {
-            bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+            bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
         }
     }
-    assert!(spent.contains(&2), "a release and a look took {spent:?} transactions");
+    assert!(spent.contains(&2), "a release and a read took {spent:?} transactions");
 }
 
 /// Requests a held lock, and returns the queued claim with what it waits on.
@@ -108,7 +107,7 @@ async fn enqueue(store: &EtcdStore, name: &LockName) -> (Claim, Contention) {
 /// Waits until a queued claim is granted. Unlike an acquire, this never polls, so a lost wake-up fails the test.
 async fn take_turn(store: &EtcdStore, claim: &Claim, mut held: Contention) {
     loop {
-        // A watch that ends only calls for another request.
+        // If the watch ends, the request is simply repeated.
         drop(bounded("a wake-up", store.wait(claim, &held)).await);
         match store.request(claim).await.unwrap() {
             Attempt::Held(again) => held = again,
@@ -124,7 +123,7 @@ async fn watch_events(etcd: &Etcd) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_in_a_long_queue_is_not_sent_to_every_process() {
+async fn release_in_a_long_queue_does_not_notify_every_process() {
     const PROCESSES: usize = 16;
     let (etcd, name) = (Etcd::start(1), LockName::new("job").unwrap());
     let mut store = patient_store(etcd.endpoints()).await;
@@ -160,13 +159,13 @@ async fn a_release_in_a_long_queue_is_not_sent_to_every_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiters_far_back_are_woken_when_their_predecessors_change() {
+async fn distant_waiters_wake_when_their_predecessors_change() {
     let (etcd, name) = (shared_server(), unique_name("far-back"));
     let (ours, theirs) = (patient_store(etcd.endpoints()).await, patient_store(etcd.endpoints()).await);
     let holder = Claim::queueing(name.clone(), secs(60));
     assert!(matches!(theirs.request(&holder).await.unwrap(), Attempt::Granted(_)));
     let (mut others, mut waiters) = (Vec::new(), Vec::new());
-    // Each of our waiters stands behind four claims of another process.
+    // Each of our waiters is behind four claims of another process.
     for _ in 0..2 {
         for _ in 0..4 {
             others.push(enqueue(&theirs, &name).await.0);

@@ -10,8 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::fixture::{secs, unique_name};
 
-/// Locks of a store with the time-outs that users have; a busy machine may take longer for a whole
-/// crowd.
+/// Locks with the default store timeouts. The wait limits are long, because the load may be slow on a busy machine.
 async fn locks(etcd: &Etcd, ttl: u64) -> Locks {
     let store = EtcdStore::connect(EtcdConfig::new(etcd.endpoints()), &Clock::system()).await.unwrap();
     Locks::builder_of(Arc::new(store)).ttl(secs(ttl)).wait(5 * WAIT_TIMEOUT).call_timeout(WAIT_TIMEOUT).build()
@@ -23,14 +22,14 @@ fn count_keys(etcd: &Etcd, prefix: &str) -> usize {
         etcd.etcdctl().args(["get", "--prefix", "--keys-only", "--limit", "1", "-w", "json", prefix]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).unwrap();
-    // Etcd writes no zeros.
+    // etcd omits zero values.
     text.split_once("\"count\":")
         .map_or(0, |(_, count)| count.split(|c: char| !c.is_ascii_digit()).next().unwrap().parse().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn fifteen_hundred_waiters_for_one_name_cost_their_process_no_lock() {
+async fn many_waiters_do_not_make_their_process_lose_a_lock() {
     const WAITERS: usize = 1_500;
     let etcd = Etcd::start(1);
     let locks = locks(&etcd, 20).await;
@@ -54,16 +53,16 @@ async fn fifteen_hundred_waiters_for_one_name_cost_their_process_no_lock() {
         });
     }
     let has_failed = || failed.load(Ordering::Relaxed) > 0;
-    eventually("their places", async || has_failed() || count_keys(&etcd, "job/") == WAITERS + 1).await;
-    println!("all in line after {:?}", began.elapsed());
+    eventually("all waiters to queue", async || has_failed() || count_keys(&etcd, "job/") == WAITERS + 1).await;
+    println!("all queued after {:?}", began.elapsed());
     bounded("a renewal", holder.renew()).await.unwrap();
     assert!(holder.is_valid() && other.is_valid(), "{:?}, {:?}", holder.check(), other.check());
     holder.release().await.unwrap();
-    eventually("some turns", async || has_failed() || served.load(Ordering::Relaxed) >= 100).await;
+    eventually("100 grants", async || has_failed() || served.load(Ordering::Relaxed) >= 100).await;
     assert!(!has_failed(), "waiters were refused");
-    // The others go away at once.
+    // Cancel the remaining waiters.
     waiters.shutdown().await;
-    eventually("the end of their places", async || equal(count_keys(&etcd, "job/"), 0)).await;
+    eventually("the queue to empty", async || equal(count_keys(&etcd, "job/"), 0)).await;
     println!("all gone after {:?}", began.elapsed());
     assert!(other.is_valid(), "{:?}", other.check());
     other.release().await.unwrap();
@@ -71,7 +70,7 @@ async fn fifteen_hundred_waiters_for_one_name_cost_their_process_no_lock() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn what_still_runs_at_a_slow_member_is_not_asked_again() {
+async fn call_in_flight_at_a_slow_member_is_not_repeated() {
     let etcd = Etcd::start(1);
     let mut config = EtcdConfig::new(etcd.proxy_endpoints());
     config.response_timeout = secs(1);
@@ -81,5 +80,5 @@ async fn what_still_runs_at_a_slow_member_is_not_asked_again() {
     let before = etcd.transactions();
     etcd.member(0).proxy().delay(std::time::Duration::from_millis(600));
     assert!(matches!(store.request(&claim("slow")).await.unwrap(), Attempt::Granted(_)));
-    assert_eq!(etcd.transactions() - before, 1, "it was asked again while it ran");
+    assert_eq!(etcd.transactions() - before, 1, "the call was repeated while in flight");
 }

@@ -9,7 +9,7 @@ fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
     findings.iter().filter(|finding| finding.code == code).collect()
 }
 
-/// Asks until the findings are as expected: a busy member may not answer in time.
+/// Repeats the diagnosis until the findings are as expected, since a busy member may not respond in time.
 async fn diagnosis(locks: &Locks, is_expected: impl Fn(&[Finding]) -> bool) -> Vec<Finding> {
     eventually("the expected findings", async || match locks.diagnose().await {
         Ok(findings) if is_expected(&findings) => Ok(findings),
@@ -20,20 +20,19 @@ async fn diagnosis(locks: &Locks, is_expected: impl Fn(&[Finding]) -> bool) -> V
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_diagnosis_names_old_servers_members_and_the_shortest_ttl() {
+async fn diagnosis_reports_members_versions_and_shortest_ttl() {
     let mut etcd = Etcd::start(3);
     let store = store(etcd.endpoints()).await;
     assert_eq!(store.realm().as_str().split_once(':').unwrap().0, "etcd");
     etcd.member_mut(2).kill();
-    // Those that are left may elect another leader first.
+    // The remaining members may have to elect a new leader first.
     let findings = diagnosis(&Locks::builder_of(store).build(), |findings| {
-        let is_led = findings.iter().any(|finding| finding.text.contains("reachable, leader"));
-        is_led && findings.iter().all(|finding| finding.severity < Severity::Error)
+        let has_leader = findings.iter().any(|finding| finding.text.contains("reachable, leader"));
+        has_leader && findings.iter().all(|finding| finding.severity < Severity::Error)
     })
     .await;
     let endpoints = with_code(&findings, "endpoint");
     assert_eq!(endpoints.len(), 3);
-    // One of the two that are left leads.
     assert_eq!(
         endpoints.iter().filter(|finding| finding.text.contains("reachable, leader")).count(),
         1,

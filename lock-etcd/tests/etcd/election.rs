@@ -1,24 +1,24 @@
-//! Go's `concurrency.Election` and ours are one election: each waits for the other, and each reads
-//! exactly the value that the other shows.
+//! Interoperation with Go's `concurrency.Election`: each side waits for the other, and reads exactly the value that the
+//! other publishes.
 
 use lock_core::{HeldBy, Locks};
 use lock_testkit::{Etcd, GoProgram, bounded, equal, wait_until};
 use tokio::sync::watch;
 
 use crate::fixture::{keys, lease_of, locks, secs, shared_server, unique_name};
-use crate::go_program;
+use crate::go::start_program;
 
 fn observer(etcd: &Etcd, name: &str) -> GoProgram {
-    let observer = go_program::start(etcd, "election", &[name, "observe"]);
+    let observer = start_program(etcd, "election", &[name, "observe"]);
     assert_eq!(observer.says(), "observing");
     observer
 }
 
 fn candidate(etcd: &Etcd, name: &str, value: &str) -> GoProgram {
-    go_program::start(etcd, "election", &[name, "campaign", value])
+    start_program(etcd, "election", &[name, "campaign", value])
 }
 
-/// Waits until this value is seen, or nobody's.
+/// Waits until the observer sees this value, or no leader for `None`.
 async fn sees(seen: &mut watch::Receiver<Option<HeldBy>>, value: Option<&str>) -> Option<HeldBy> {
     let shown = |by: &Option<HeldBy>| by.as_ref().and_then(|by| by.value.clone()) == value.map(Into::into);
     bounded("a value", seen.wait_for(shown)).await.unwrap().clone()
@@ -30,16 +30,16 @@ async fn other_process(etcd: &Etcd) -> Locks {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn go_and_ours_lead_by_turns_and_observe_each_others_values() {
+async fn go_and_rust_candidates_alternate_and_see_each_other() {
     let (etcd, name) = (shared_server(), unique_name("election"));
     let name = name.as_str();
-    let candidates = |count| wait_until("its place", || equal(keys(etcd, name).len(), count));
+    let candidates = |count| wait_until("the waiter to queue", || equal(keys(etcd, name).len(), count));
     let (locks, observing) = (other_process(etcd).await, other_process(etcd).await);
     let election = locks.election(name);
     let mut seen = observing.election(name).observe().await.unwrap();
     assert!(seen.borrow().is_none());
 
-    // Values that look like nothing, and like one of ours.
+    // A value that looks like a holder record.
     let value = r#"{"holder":"000000000000000000000000000000ab","host":"h","pid":7,"share":"read"}"#;
     let ours = election.campaign(value).await.unwrap();
     let by = sees(&mut seen, Some(value)).await.unwrap();
@@ -49,7 +49,10 @@ async fn go_and_ours_lead_by_turns_and_observe_each_others_values() {
     ours.proclaim("10.0.0.7: 3 jobs").await.unwrap();
     assert_eq!(go_sees.says(), "10.0.0.7: 3 jobs");
     assert_eq!(sees(&mut seen, Some("10.0.0.7: 3 jobs")).await.unwrap().holder, Some(ours.holder()));
-    assert!(locks.rw_lock(name).try_read().await.unwrap().is_none(), "a reader beside a leader");
+    assert!(
+        locks.rw_lock(name).try_read().await.unwrap().is_none(),
+        "a reader was admitted while a leader holds the name"
+    );
 
     let mut theirs = candidate(etcd, name, "go");
     candidates(2);
@@ -60,14 +63,14 @@ async fn go_and_ours_lead_by_turns_and_observe_each_others_values() {
     ours.resign().await.unwrap();
     assert_eq!(theirs.says(), "elected");
     assert_eq!(go_sees.says(), "go");
-    assert_eq!(sees(&mut seen, Some("go")).await.unwrap().holder, None, "it is another program's");
+    assert_eq!(sees(&mut seen, Some("go")).await.unwrap().holder, None, "a Go leader has a holder ID");
     theirs.tell("proclaim go 2");
     assert_eq!((theirs.says().as_str(), go_sees.says().as_str()), ("proclaim", "go 2"));
     sees(&mut seen, Some("go 2")).await;
     assert!(!next.is_finished(), "we lead while Go does");
     theirs.tell("resign");
 
-    let next = bounded("our turn", next).await.unwrap().unwrap();
+    let next = bounded("our grant", next).await.unwrap().unwrap();
     assert_eq!(go_sees.says(), "ours again");
     assert_eq!(sees(&mut seen, Some("ours again")).await.unwrap().holder, Some(next.holder()));
     next.resign().await.unwrap();
@@ -77,21 +80,21 @@ async fn go_and_ours_lead_by_turns_and_observe_each_others_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_value_is_replaced_by_its_leader_only() {
+async fn only_the_leader_can_replace_its_value() {
     let (etcd, name) = (shared_server(), unique_name("proclaim"));
     let locks = other_process(etcd).await;
     let leader = locks.election(&name).campaign("one").await.unwrap();
     leader.proclaim("two").await.unwrap();
-    // Another program writes over the value: the next proclamation finds it changed.
+    // Another program overwrites the value, so the next proclamation finds the key changed.
     let key = keys(etcd, name.as_str()).remove(0);
     let lease = lease_of(etcd, name.as_str());
     assert!(etcd.etcdctl().args(["put", "--lease", &lease, "--", &key, "x"]).status().unwrap().success());
     leader.proclaim("three").await.unwrap();
     let shown = locks.election(&name).leader().await.unwrap().unwrap();
     assert_eq!((shown.value.as_deref(), shown.holder), (Some(&b"three"[..]), Some(leader.holder())));
-    // Broken by an operator: the key stays, and is nobody's.
+    // After an operator revokes the lock, the key stays but has no holder.
     locks.break_lock(&name, &shown, lock_core::BreakMode::Revoke).await.unwrap().unwrap();
     assert!(leader.proclaim("four").await.is_err());
     assert!(locks.election(&name).leader().await.unwrap().is_none());
-    assert!(locks.lock(&name).try_acquire().await.unwrap().is_none(), "it is free although it was only revoked");
+    assert!(locks.lock(&name).try_acquire().await.unwrap().is_none(), "a revoked lock was free immediately");
 }

@@ -1,10 +1,11 @@
-//! Refusals name a waiter that is in the way, and operators can evict it.
+//! Breaking locks, and evicting waiters that block others.
 
 use std::time::Duration;
 
 use lock_core::{Attempt, BreakMode, Claim, ErrorKind, HeldBy, LockStore, Result, Share};
+use lock_testkit::eventually;
 
-use crate::fixture::{patient_store, secs, shared_server, unique_name};
+use crate::fixture::{locks, patient_store, secs, shared_server, unique_name};
 
 fn permit(limit: u32) -> Share {
     Share::Permit(limit.try_into().unwrap())
@@ -19,7 +20,7 @@ async fn obstacle(store: &dyn LockStore, claim: &Claim) -> Option<HeldBy> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiter_in_the_way_is_named_and_evicted() -> Result<()> {
+async fn blocking_waiter_is_reported_and_evicted() -> Result<()> {
     let store = patient_store(shared_server().endpoints()).await;
     for (shared, narrow) in [(Share::Read, Share::Write), (permit(4), permit(2))] {
         let name = unique_name("evicted");
@@ -44,7 +45,7 @@ async fn waiter_in_the_way_is_named_and_evicted() -> Result<()> {
     Ok(())
 }
 
-/// The eviction races the release. The waiter asks meanwhile, so it must never be both granted and evicted.
+/// The eviction races with the release and the waiter's request. The waiter must never be both granted and evicted.
 #[tokio::test(flavor = "multi_thread")]
 async fn admitted_waiter_is_never_evicted() -> Result<()> {
     let store = patient_store(shared_server().endpoints()).await;
@@ -69,4 +70,16 @@ async fn admitted_waiter_is_never_evicted() -> Result<()> {
         store.release(&waiter, Duration::ZERO).await?;
     }
     Ok(())
+}
+
+/// A renewal can land between reading the lease and moving its key, so the remaining time is not an upper bound.
+#[tokio::test(flavor = "multi_thread")]
+async fn revoked_name_is_blocked_for_a_whole_ttl() {
+    let (etcd, name) = (shared_server(), unique_name("revoked"));
+    let locks = locks(etcd.endpoints(), secs(60)).await;
+    let _guard = locks.lock(&name).fixed().acquire().await.unwrap();
+    let seen = || async { locks.inspect(&name).await.unwrap().pop().unwrap() };
+    eventually("a lease that has aged", async || seen().await.remaining < Some(secs(60))).await;
+    let eviction = locks.break_lock(&name, &seen().await, BreakMode::Revoke).await.unwrap().unwrap();
+    assert_eq!(eviction.free_in, secs(60));
 }

@@ -33,7 +33,7 @@ async fn durability_can_be_declared() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_does_not_sync_weakens_the_guarantees_in_a_diagnosis() {
+async fn unsynced_member_weakens_the_diagnosed_guarantees() {
     let etcd = Etcd::start_with(1, &["--unsafe-no-fsync"]);
     let store = open(&format!("etcd://{}?response_timeout=20s", etcd.endpoints()[0])).await.unwrap();
     assert_eq!(evidence(&*store, "sync").await, (Some(Evidence::Refuted), Severity::Error));
@@ -42,7 +42,7 @@ async fn a_member_that_does_not_sync_weakens_the_guarantees_in_a_diagnosis() {
 
 /// A proxy hides both probes: the member list, and each member's metrics.
 #[tokio::test(flavor = "multi_thread")]
-async fn hidden_probes_never_strengthen_the_verdict_or_prevent_locking() {
+async fn hidden_probes_neither_add_guarantees_nor_prevent_locking() {
     let etcd = shared_server();
     let proxy = etcd.start_grpc_proxy(&[]);
     let direct = open(&format!("etcd://{}?response_timeout=20s", etcd.endpoints()[0])).await.unwrap();

@@ -8,7 +8,7 @@ use lock_testkit::Etcd;
 
 use crate::fixture::{locks_on, secs, shared_server, store, unique_name};
 
-/// Writes by another client under this condition; true if it was committed.
+/// Writes with another client under this condition. Returns `true` if the write was committed.
 fn write(etcd: &Etcd, condition: &FenceCondition, key: &str) -> bool {
     let lock = String::from_utf8(condition.key.clone()).unwrap();
     let mut txn = etcd.etcdctl();
@@ -22,7 +22,7 @@ fn write(etcd: &Etcd, condition: &FenceCondition, key: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ttl_in_fractions_or_too_short_is_raised_and_the_guard_says_so() {
+async fn fractional_ttl_is_rounded_up() {
     let locks = locks_on(&store(shared_server().endpoints()).await, secs(60));
     let ttl = std::time::Duration::from_millis(20_300);
     let guard = locks.lock(unique_name("fraction")).ttl(ttl).acquire().await.unwrap();
@@ -31,7 +31,7 @@ async fn a_ttl_in_fractions_or_too_short_is_raised_and_the_guard_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_of_several_readers_can_write_until_it_is_gone() {
+async fn each_reader_can_write_until_it_releases() {
     let (etcd, name) = (shared_server(), unique_name("proof"));
     let store = store(etcd.endpoints()).await;
     let locks = locks_on(&store, secs(60));

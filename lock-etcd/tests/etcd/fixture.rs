@@ -1,4 +1,4 @@
-//! The fixture of the tests: a shared server, stores, and waiting for conditions.
+//! Test fixtures: a shared server, stores, and `etcdctl` helpers.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -9,7 +9,7 @@ use lock_etcd::{EtcdConfig, EtcdStore};
 use lock_testkit::{Etcd, WAIT_TIMEOUT};
 use tokio::task::JoinHandle;
 
-/// One member that all tests share that do not disturb it.
+/// A single member, shared by all tests that inject no faults.
 pub(crate) fn shared_server() -> &'static Etcd {
     static SHARED: OnceLock<Etcd> = OnceLock::new();
     SHARED.get_or_init(|| Etcd::start(1))
@@ -22,12 +22,12 @@ pub(crate) fn unique_name(what: &str) -> LockName {
 }
 
 pub(crate) async fn store(endpoints: Vec<String>) -> Arc<EtcdStore> {
-    // Another member is asked soon; one that is alone may be slow.
+    // Fail over quickly between members, but give a single member time.
     let timeout = Duration::from_millis(if endpoints.len() > 1 { 400 } else { 1_000 });
     store_with(endpoints, timeout).await
 }
 
-/// A store that repeats no call, however busy the machine is.
+/// A store whose timeout is so long that it never repeats a call, even on a busy machine.
 pub(crate) async fn patient_store(endpoints: Vec<String>) -> Arc<EtcdStore> {
     store_with(endpoints, WAIT_TIMEOUT).await
 }
@@ -50,7 +50,7 @@ pub(crate) const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Runs `etcdctl` with these words, and returns its output.
+/// Runs `etcdctl` with these space-separated arguments, and returns its output.
 pub(crate) fn ctl(etcd: &Etcd, line: &str) -> String {
     let output = etcd.etcdctl().args(line.split_whitespace()).output().unwrap();
     assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
@@ -74,7 +74,7 @@ pub(crate) fn lease_of(etcd: &Etcd, name: &str) -> String {
     format!("{lease:x}")
 }
 
-/// Starts a waiter, and returns when it was notified of the holder.
+/// Starts a waiter, and returns once its `on_wait` callback has run.
 pub(crate) async fn start_waiting(locks: &Locks, name: &str) -> JoinHandle<lock_core::Result<LockGuard>> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let sender = Mutex::new(Some(sender));

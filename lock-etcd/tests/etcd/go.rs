@@ -1,11 +1,18 @@
-//! Go's `concurrency.Mutex` and this store exclude each other, in one queue, and tokens rise over
-//! both.
+//! Interoperation with Go's `concurrency.Mutex`: mutual exclusion, one queue, and increasing tokens.
 
-use lock_testkit::{Etcd, GoProgram, bounded, equal, wait_until};
+use lock_testkit::{Etcd, GoProgram, GoPrograms, bounded, equal, wait_until};
 
 use crate::fixture::{keys, locks, secs, shared_server, unique_name};
-use crate::go_program;
 use crate::interop::{append, etcdctl, numbers};
+
+static PROGRAMS: GoPrograms =
+    GoPrograms::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/go-mutex"), env!("CARGO_TARGET_TMPDIR"));
+
+/// Starts one of the programs in `tests/go-mutex`, passing the cluster's endpoints first.
+pub(crate) fn start_program(etcd: &Etcd, program: &str, args: &[&str]) -> GoProgram {
+    let endpoints = etcd.endpoints().join(",");
+    PROGRAMS.start(program, &[&[endpoints.as_str()][..], args].concat())
+}
 
 /// A holder in Go.
 pub(crate) struct GoMutex(GoProgram);
@@ -13,10 +20,10 @@ pub(crate) struct GoMutex(GoProgram);
 impl GoMutex {
     /// Starts a holder that acquires and releases the lock this number of times.
     pub(crate) fn start(etcd: &Etcd, name: &str, times: u32) -> GoMutex {
-        GoMutex(go_program::start(etcd, "go-mutex", &[name, &times.to_string()]))
+        GoMutex(start_program(etcd, "go-mutex", &[name, &times.to_string()]))
     }
 
-    /// The token of its next grant, when it comes.
+    /// Waits for the next grant, and returns its token.
     pub(crate) fn granted(&self) -> u64 {
         self.0.says().parse().unwrap()
     }
@@ -37,10 +44,10 @@ impl GoMutex {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn gos_mutex_waits_for_ours_and_ours_for_gos_mutex_in_the_order_of_their_coming() {
+async fn go_mutex_and_our_lock_share_one_fifo_queue() {
     let (etcd, name) = (shared_server(), unique_name("go-fifo"));
     let locks = locks(etcd.endpoints(), secs(60)).await;
-    let places = |count| wait_until("its place", || equal(keys(etcd, name.as_str()).len(), count));
+    let places = |count| wait_until("the waiter to queue", || equal(keys(etcd, name.as_str()).len(), count));
     let first = locks.lock(&name).acquire().await.unwrap();
     let mut second = GoMutex::start(etcd, name.as_str(), 1);
     places(2);
@@ -48,18 +55,18 @@ async fn gos_mutex_waits_for_ours_and_ours_for_gos_mutex_in_the_order_of_their_c
     places(3);
     let mut fourth = GoMutex::start(etcd, name.as_str(), 1);
     places(4);
-    assert!(second.waits(), "Go holds what we hold");
+    assert!(second.waits(), "Go acquired the lock while we hold it");
 
     let mut tokens = vec![first.token_if_any().unwrap().number()];
     first.release().await.unwrap();
     tokens.push(second.granted());
-    assert!(!third.is_finished(), "we hold what Go holds");
+    assert!(!third.is_finished(), "we acquired the lock while Go holds it");
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none());
 
     second.unlock();
-    let third = bounded("our turn", third).await.unwrap().unwrap();
+    let third = bounded("our grant", third).await.unwrap().unwrap();
     tokens.push(third.token_if_any().unwrap().number());
-    assert!(fourth.waits(), "Go holds what we hold");
+    assert!(fourth.waits(), "Go acquired the lock while we hold it");
 
     third.release().await.unwrap();
     tokens.push(fourth.granted());
@@ -72,10 +79,10 @@ async fn gos_mutex_waits_for_ours_and_ours_for_gos_mutex_in_the_order_of_their_c
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn the_tokens_of_a_hundred_holders_of_ours_of_etcdctl_and_of_go_rise_strictly() {
+async fn tokens_increase_across_our_lock_etcdctl_and_go() {
     let (etcd, name) = (shared_server(), unique_name("three-kinds"));
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("tokens");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("tokens");
     let locks = locks(etcd.endpoints(), secs(60)).await;
     let mut ours = Vec::new();
     let mut theirs = Vec::new();

@@ -19,7 +19,7 @@ async fn renew_and_hand_over(etcd: &Etcd) {
         assert!(holder.remaining() > secs(30) && holder.remaining() <= secs(60));
         let waiter = start_waiting(&locks, name.as_str()).await;
         holder.release().await.unwrap();
-        let holder = bounded("its turn", waiter).await.unwrap().unwrap();
+        let holder = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
         ctl(etcd, &format!("lease revoke {}", lease_of(etcd, &format!("{namespace}{name}"))));
         assert!(holder.renew().await.is_err());
         assert_eq!(holder.check(), Err(LossReason::SessionEnded));

@@ -1,4 +1,4 @@
-//! `etcdctl lock` and this store exclude each other, in one queue, and tokens rise over both.
+//! Interoperation with `etcdctl lock`: mutual exclusion, one queue, and increasing tokens.
 
 use std::io::Write;
 use std::path::Path;
@@ -15,7 +15,7 @@ pub(crate) fn etcdctl(etcd: &Etcd, name: &str, script: &str, file: &Path) -> Com
     command
 }
 
-/// The numbers in a file, one a line.
+/// The numbers in a file, one per line.
 pub(crate) fn numbers(file: &Path) -> Vec<u64> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     text.lines().map(|line| line.parse().unwrap()).collect()
@@ -28,26 +28,26 @@ pub(crate) fn append(file: &Path, number: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcdctl_waits_for_ours_and_ours_for_etcdctl_in_the_order_of_their_coming() {
+async fn etcdctl_and_our_lock_share_one_fifo_queue() {
     let (etcd, name) = (shared_server(), unique_name("fifo"));
-    let folder = tempfile::tempdir().unwrap();
-    let (revision, go) = (folder.path().join("revision"), folder.path().join("go"));
+    let dir = tempfile::tempdir().unwrap();
+    let (revision, go) = (dir.path().join("revision"), dir.path().join("go"));
     let locks = locks(etcd.endpoints(), secs(60)).await;
     let first = locks.lock(&name).acquire().await.unwrap();
 
     let script = format!("echo $ETCD_LOCK_REV > $0; while [ ! -e {} ]; do sleep 0.01; done", go.display());
     let mut second = Process::start(&mut etcdctl(etcd, name.as_str(), &script, &revision));
-    wait_until("etcdctl's place", || equal(keys(etcd, name.as_str()).len(), 2));
+    wait_until("etcdctl to queue", || equal(keys(etcd, name.as_str()).len(), 2));
     let third = tokio::spawn(locks.lock(&name).acquire());
-    wait_until("our place", || equal(keys(etcd, name.as_str()).len(), 3));
-    assert!(numbers(&revision).is_empty(), "etcdctl holds what we hold");
+    wait_until("our waiter to queue", || equal(keys(etcd, name.as_str()).len(), 3));
+    assert!(numbers(&revision).is_empty(), "etcdctl acquired the lock while we hold it");
 
     let first_token = first.token_if_any().unwrap().number();
     first.release().await.unwrap();
     let second_token = until("etcdctl's turn", || numbers(&revision).first().copied());
-    assert!(!third.is_finished(), "we hold what etcdctl holds");
+    assert!(!third.is_finished(), "we acquired the lock while etcdctl holds it");
     let by = locks.inspect(&name).await.unwrap().pop().unwrap();
-    assert_eq!(by.holder, None, "another program holds it: {by:?}");
+    assert_eq!(by.holder, None, "a foreign holder has a holder ID: {by:?}");
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none());
 
     std::fs::write(&go, "").unwrap();
@@ -60,10 +60,10 @@ async fn etcdctl_waits_for_ours_and_ours_for_etcdctl_in_the_order_of_their_comin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_of_another_program_can_be_broken_and_no_other() {
+async fn breaking_a_foreign_holder_spares_its_successor() {
     let (etcd, name) = (shared_server(), unique_name("foreign"));
-    let folder = tempfile::tempdir().unwrap();
-    let go = folder.path().join("go");
+    let dir = tempfile::tempdir().unwrap();
+    let go = dir.path().join("go");
     let script = "while [ ! -e $0 ]; do sleep 0.01; done";
     let mut theirs = Process::start(&mut etcdctl(etcd, name.as_str(), script, &go));
     wait_until("etcdctl's lock", || equal(keys(etcd, name.as_str()).len(), 1));
@@ -74,7 +74,7 @@ async fn a_holder_of_another_program_can_be_broken_and_no_other() {
     assert!(guard.token_if_any() > broken.token.as_ref());
     assert!(
         locks.break_lock(&name, &seen, lock_core::BreakMode::Now).await.unwrap().is_none(),
-        "it is another's by now"
+        "a stale break evicted the next holder"
     );
     guard.release().await.unwrap();
     std::fs::write(&go, "").unwrap();

@@ -8,7 +8,7 @@ use lock_testkit::eventually;
 use crate::fixture::{keys, lease_of, locks, locks_on, secs, shared_server, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_on_the_session_that_nobody_claims_is_deleted() {
+async fn orphaned_key_is_deleted() {
     let (etcd, name) = (shared_server(), unique_name("orphan"));
     let locks = locks(etcd.endpoints(), secs(9)).await;
     let guard = locks.lock(unique_name("other")).acquire().await.unwrap();
@@ -16,13 +16,13 @@ async fn a_key_on_the_session_that_nobody_claims_is_deleted() {
     let orphan = format!("{name}/{lease}");
     assert!(etcd.etcdctl().args(["put", "--lease", &lease, &orphan, "{}"]).status().unwrap().success());
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none());
-    eventually("its end", async || keys(etcd, name.as_str()).is_empty()).await;
+    eventually("the orphan's deletion", async || keys(etcd, name.as_str()).is_empty()).await;
     assert!(guard.is_valid());
     guard.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_somebody_revoked_is_lost_with_all_its_leases_and_a_new_one_is_opened() {
+async fn revoked_session_loses_all_leases_and_is_replaced() {
     let (etcd, name) = (shared_server(), unique_name("revoked"));
     let store = store(etcd.endpoints()).await;
     let locks = locks_on(&store, secs(30));
@@ -49,11 +49,11 @@ async fn many_locks_cost_one_heartbeat() {
     }
     let leases: std::collections::HashSet<_> =
         guards.iter().map(|guard| lease_of(etcd, guard.name().as_str())).collect();
-    assert_eq!(leases.len(), 1, "one etcd lease carries all");
+    assert_eq!(leases.len(), 1, "the locks do not share one etcd lease");
     let ends: Vec<_> = guards.iter().map(|guard| guard.remaining() + began.elapsed()).collect();
     guards[0].renew().await.unwrap();
     let is_later = |(guard, end): (&LockGuard, _)| began.elapsed() + guard.remaining() > end;
-    assert!(guards.iter().zip(ends).all(is_later), "one heartbeat renews all");
+    assert!(guards.iter().zip(ends).all(is_later), "one heartbeat did not renew every lock");
     drop(guards);
     locks.close().await;
 }

@@ -59,7 +59,7 @@ async fn survive(mut etcd: Etcd, restart: bool) {
             etcd.start_all();
         }
         let locks = [&ours, &theirs][round as usize % 2].clone();
-        // Each kind of call meets an expired login once.
+        // Each kind of call encounters an expired login once.
         change(&etcd, 10 + round);
         let guard = bounded("an acquire", locks.lock("job").acquire()).await.unwrap();
         change(&etcd, 20 + round);
@@ -71,32 +71,32 @@ async fn survive(mut etcd: Etcd, restart: bool) {
     assert!(held.is_valid(), "{:?}", held.check());
     change(&etcd, 99);
     held.release().await.unwrap();
-    bounded("the waiter's turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
     fixed.release().await.unwrap();
 }
 
-fn openssl(folder: &Path, line: &str) {
+fn openssl(dir: &Path, line: &str) {
     let mut command = Command::new("openssl");
-    command.args(line.split_whitespace()).current_dir(folder).stdout(Stdio::null()).stderr(Stdio::null());
+    command.args(line.split_whitespace()).current_dir(dir).stdout(Stdio::null()).stderr(Stdio::null());
     assert!(command.status().unwrap().success(), "openssl {line}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_jwt_a_change_of_users_and_roles_costs_no_lock() {
-    let folder = tempfile::tempdir().unwrap();
-    openssl(folder.path(), "genrsa -out key.pem 2048");
-    openssl(folder.path(), "rsa -in key.pem -pubout -out pub.pem");
-    let at = |file: &str| folder.path().join(file).display().to_string();
+async fn auth_changes_lose_no_lock_with_jwt() {
+    let dir = tempfile::tempdir().unwrap();
+    openssl(dir.path(), "genrsa -out key.pem 2048");
+    openssl(dir.path(), "rsa -in key.pem -pubout -out pub.pem");
+    let at = |file: &str| dir.path().join(file).display().to_string();
     let jwt = format!("jwt,pub-key={},priv-key={},sign-method=RS256,ttl=10m", at("pub.pem"), at("key.pem"));
     survive(Etcd::start_with(1, &["--auth-token", &jwt, "--bcrypt-cost", "4"]), false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_jwt_that_has_run_out_costs_no_lock() {
-    let folder = tempfile::tempdir().unwrap();
-    openssl(folder.path(), "genrsa -out key.pem 2048");
-    openssl(folder.path(), "rsa -in key.pem -pubout -out pub.pem");
-    let at = |file: &str| folder.path().join(file).display().to_string();
+async fn expired_jwt_loses_no_lock() {
+    let dir = tempfile::tempdir().unwrap();
+    openssl(dir.path(), "genrsa -out key.pem 2048");
+    openssl(dir.path(), "rsa -in key.pem -pubout -out pub.pem");
+    let at = |file: &str| dir.path().join(file).display().to_string();
     let jwt = format!("jwt,pub-key={},priv-key={},sign-method=RS256,ttl=1s", at("pub.pem"), at("key.pem"));
     let etcd = Etcd::start_with(1, &["--auth-token", &jwt, "--bcrypt-cost", "4"]);
     enable(&etcd);
@@ -113,12 +113,12 @@ async fn a_jwt_that_has_run_out_costs_no_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_simple_tokens_a_change_of_users_and_a_restart_cost_no_lock() {
+async fn auth_changes_and_restart_lose_no_lock_with_simple_tokens() {
     survive(Etcd::start_with(1, &["--auth-token", "simple", "--bcrypt-cost", "4"]), true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_changes_while_locks_are_held_and_nothing_is_lost() {
+async fn password_rotation_loses_no_lock() {
     let etcd = Etcd::start(1);
     enable(&etcd);
     let url = format!("etcd://{}/app", etcd.endpoints()[0]);

@@ -24,7 +24,7 @@ async fn ttls(etcd: &Etcd, name: &str) -> Vec<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_kind_of_waiter_queues_on_a_short_lease_and_holds_on_its_own() {
+async fn long_ttl_waiters_queue_on_a_short_lease() {
     let etcd = shared_server();
     let (ours, theirs) = (locks(etcd.endpoints(), LONG).await, locks(etcd.endpoints(), secs(30)).await);
     for kind in ["renewed", "fixed", "reader", "permit", "candidate"] {
@@ -43,7 +43,7 @@ async fn every_kind_of_waiter_queues_on_a_short_lease_and_holds_on_its_own() {
             held
         };
         let release = async {
-            eventually("its place", async || equal(keys(etcd, &range).len(), 2)).await;
+            eventually("the waiter to queue", async || equal(keys(etcd, &range).len(), 2)).await;
             assert_eq!(ttls(etcd, &range).await, [30, 15], "{kind}");
             drop(holder);
         };
@@ -54,12 +54,12 @@ async fn every_kind_of_waiter_queues_on_a_short_lease_and_holds_on_its_own() {
             assert_eq!(ttls(etcd, &format!("%leader/{name}")).await, [1_800]);
         }
         drop(guard);
-        eventually("its release", async || keys(etcd, &range).is_empty()).await;
+        eventually("the release", async || keys(etcd, &range).is_empty()).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_keeps_its_place_and_outlives_the_short_lease() {
+async fn promoted_holder_keeps_its_position_after_the_short_lease() {
     let (etcd, name) = (shared_server(), unique_name("moved"));
     let (ours, theirs) = (locks(etcd.endpoints(), LONG).await, locks(etcd.endpoints(), secs(30)).await);
     let first = theirs.lock(&name).acquire().await.unwrap();
@@ -70,18 +70,18 @@ async fn a_holder_keeps_its_place_and_outlives_the_short_lease() {
     queue.sort_by_key(|key| key.create_revision());
     let token = first.token_if_any().cloned();
     first.release().await.unwrap();
-    let second = bounded("its turn", second).await.unwrap().unwrap();
+    let second = bounded("the waiter's grant", second).await.unwrap().unwrap();
     assert!(second.token_if_any() > token.as_ref());
     // It may have expired already.
     drop(client.lease_revoke(queue[1].lease()).await);
     second.renew().await.unwrap();
     assert!(!third.is_finished());
     second.release().await.unwrap();
-    bounded("the third", third).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the third grant", third).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_move_whose_reply_was_lost_is_repeated_or_withdrawn() {
+async fn promotion_with_lost_reply_is_repeated_or_withdrawn() {
     let etcd = Etcd::start(1);
     let (ours, theirs) = (store(etcd.proxy_endpoints()).await, locks(etcd.endpoints(), secs(30)).await);
     for is_repeated in [true, false] {
@@ -90,7 +90,7 @@ async fn a_move_whose_reply_was_lost_is_repeated_or_withdrawn() {
         let claim = Claim::queueing(name.clone(), LONG).with_share(Share::Write);
         assert!(matches!(ours.request(&claim).await.unwrap(), Attempt::Held(_)));
         holder.release().await.unwrap();
-        // The request is dropped after the move, while the reply is on its way.
+        // The request is dropped after the move, while the reply is in flight.
         etcd.member(0).proxy().delay(Duration::from_millis(400));
         tokio::select! {
             _ = ours.request(&claim) => {}
@@ -108,7 +108,7 @@ async fn a_move_whose_reply_was_lost_is_repeated_or_withdrawn() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_waiter_that_died_blocks_the_name_only_briefly() {
+async fn dead_waiter_blocks_the_name_only_briefly() {
     let (etcd, name) = (shared_server(), unique_name("died"));
     let (dead, locks) = (store(etcd.endpoints()).await, locks(etcd.endpoints(), secs(30)).await);
     let holder = locks.lock(&name).acquire().await.unwrap();

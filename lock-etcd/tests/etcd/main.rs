@@ -1,9 +1,9 @@
-//! etcd itself, with real servers: what other programs see, and what faults do.
+//! Tests against real etcd servers: interoperation and faults.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests panic on failure")]
 
 mod access;
-mod breaking;
+mod batching;
 mod cluster;
 mod collisions;
 mod cost;
@@ -15,7 +15,6 @@ mod facts;
 mod fence_condition;
 mod fixture;
 mod go;
-mod go_program;
 mod grpc_proxy;
 mod interop;
 mod key_loss;
@@ -32,5 +31,4 @@ mod sharer_load;
 mod sharer_replies;
 mod sharers;
 mod stale_leader;
-mod together;
 mod waiting;

@@ -29,8 +29,8 @@ async fn run_all(mut etcd: Etcd) {
     })
     .await;
     during(&mut etcd, "snapshot/", |etcd| {
-        let folder = tempfile::tempdir().unwrap();
-        etcd.back_up(&folder.path().join("backup"));
+        let dir = tempfile::tempdir().unwrap();
+        etcd.back_up(&dir.path().join("backup"));
     })
     .await;
     during(&mut etcd, "compaction/", |etcd| {

@@ -1,4 +1,4 @@
-//! The loss of one of three members: all operations go on.
+//! Every operation survives the loss of one of three members.
 
 use std::time::{Duration, Instant};
 
@@ -33,12 +33,11 @@ fn heal(etcd: &mut Etcd, member: usize, fault: Fault) {
     }
 }
 
-/// The duration in which no write succeeds: until the first write of a bare client at one of the
-/// other members, which it tries one after the other.
-async fn outage(etcd: &Etcd, but: usize) -> impl Future<Output = Duration> + use<> {
-    let turn = Etcd::ELECTION_TIMEOUT / 10;
+/// Measures the write outage: the time until a plain client, trying the other members in turn, first succeeds.
+async fn outage(etcd: &Etcd, except: usize) -> impl Future<Output = Duration> + use<> {
+    let attempt_timeout = Etcd::ELECTION_TIMEOUT / 10;
     let mut clients = Vec::new();
-    for (_, member) in etcd.endpoints().into_iter().enumerate().filter(|(member, _)| *member != but) {
+    for (_, member) in etcd.endpoints().into_iter().enumerate().filter(|(member, _)| *member != except) {
         let client = Client::connect([member], None).await.unwrap();
         client.kv_client().get("bare", None).await.unwrap();
         clients.push(client);
@@ -48,26 +47,26 @@ async fn outage(etcd: &Etcd, but: usize) -> impl Future<Output = Duration> + use
         loop {
             for client in &clients {
                 let write = async { client.kv_client().put("bare", "", None).await };
-                if matches!(tokio::time::timeout(turn, write).await, Ok(Ok(_))) {
+                if matches!(tokio::time::timeout(attempt_timeout, write).await, Ok(Ok(_))) {
                     return began.elapsed();
                 }
             }
-            // Both may answer at once that there is no leader.
-            tokio::time::sleep(turn / 10).await;
+            // Both members may immediately report that there is no leader.
+            tokio::time::sleep(attempt_timeout / 10).await;
         }
     }
 }
 
-/// Releases, and expects a confirmation. If two members were asked, the one that answers may find the
-/// key deleted by the other.
+/// Releases, and expects a confirmation. After a failover, the replying member may find the key already deleted by the
+/// first attempt.
 async fn release(guard: LockGuard) {
     if let Err(error) = bounded("a release", guard.release()).await {
         assert!(error.to_string().contains("is released; whether it was held until now is unknown"), "{error:?}");
     }
 }
 
-/// Without one member, the preferred one or the leader, a held lock stays valid, and acquiring,
-/// renewing and releasing go on as soon as a bare client can write.
+/// Faults the preferred member, and then the leader. A held lock must stay valid, and acquiring, renewing and releasing
+/// must resume as soon as a plain client can write.
 async fn survives(fault: Fault) {
     let mut etcd = Etcd::start(3);
     for leads in [false, true] {
@@ -89,11 +88,10 @@ async fn survives(fault: Fault) {
         println!(
             "{fault:?}, leads {leads}: acquired after {acquired:?}, all after {all:?}; a bare write after {outage:?}"
         );
-        // On an idle machine no more than one time-out over the bare client's; a busy one is slow
-        // to both.
+        // On an idle machine, this takes at most one timeout longer than the plain client. A busy machine slows both.
         assert!(
             all < outage * 4 + Etcd::ELECTION_TIMEOUT * 10,
-            "{all:?}, and a bare write was through after {outage:?}"
+            "recovery took {all:?}, but a bare write succeeded after {outage:?}"
         );
         for i in 0..20 {
             let guard = bounded("an acquire", locks.lock(format!("next/{i}")).acquire()).await.unwrap();
@@ -107,35 +105,35 @@ async fn survives(fault: Fault) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_one_of_three_members_killed_all_goes_on() {
+async fn locks_survive_a_killed_member() {
     survives(Fault::Killed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_one_of_three_members_paused_all_goes_on() {
+async fn locks_survive_a_paused_member() {
     survives(Fault::Paused).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_one_of_three_members_cut_off_from_us_all_goes_on() {
+async fn locks_survive_an_unreachable_member() {
     survives(Fault::CutOff).await;
     survives(Fault::Silent).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiter_whose_watch_hangs_at_a_silent_member_is_served() {
+async fn waiter_is_granted_despite_a_hung_watch() {
     let etcd = Etcd::start(3);
     let (ours, theirs) = (locks(etcd.proxy_endpoints(), secs(30)).await, locks(etcd.endpoints(), secs(30)).await);
     let holder = theirs.lock("job").acquire().await.unwrap();
     let waiter = start_waiting(&ours, "job").await;
     etcd.member(0).proxy().hold();
     release(holder).await;
-    let guard = bounded("the waiter's turn", waiter).await.unwrap().unwrap();
+    let guard = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
     release(guard).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_is_buffered_at_a_paused_member_leaves_nothing() {
+async fn request_buffered_at_a_paused_member_leaves_no_key() {
     let etcd = Etcd::start(3);
     let ours = locks(etcd.endpoints(), secs(20)).await;
     // A session is open, and renewed for as long as this is held.

@@ -1,4 +1,4 @@
-//! The store over a client of the program.
+//! A store that uses the application's etcd client.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use lock_testkit::Etcd;
 use crate::fixture::{locks_on, secs, start_waiting};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_of_the_program_carries_everything_and_outlives_a_member() {
+async fn borrowed_client_supports_locking_and_survives_a_member() {
     let mut etcd = Etcd::start(3);
     let client = Client::connect(etcd.endpoints(), None).await.unwrap();
     let open = async || {
@@ -27,14 +27,14 @@ async fn a_client_of_the_program_carries_everything_and_outlives_a_member() {
     while let Err(error) = guard.renew().await {
         assert!(error.is_retryable(), "{error:?}");
     }
-    // The client may send it to the member that was killed: then it is repeated in the background.
+    // The client may send it to the killed member, in which case it is retried in the background.
     let released = guard.release().await;
     assert!(released.as_ref().err().is_none_or(lock_core::Error::is_retryable), "{released:?}");
     waiter.await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_of_the_client_are_refused() {
+async fn connection_settings_are_refused_with_a_borrowed_client() {
     let etcd = crate::fixture::shared_server();
     let client = Client::connect(etcd.endpoints(), None).await.unwrap();
     let refused = EtcdStore::from_client(client, EtcdConfig::new(["10.0.0.1:2379"]), &Clock::system()).await;

@@ -8,12 +8,12 @@ use lock_testkit::{Etcd, bounded, equal, eventually};
 use crate::fixture::{keys, locks, locks_on, secs, store};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_comes_after_its_withdrawal_does_nothing() {
+async fn request_after_its_withdrawal_has_no_effect() {
     let etcd = Etcd::start(1);
     let (through, direct) = (store(etcd.proxy_endpoints()).await, store(etcd.endpoints()).await);
     let claim = Claim::new(lock_core::LockName::new("job").unwrap(), secs(30));
     etcd.member(0).proxy().lose_replies();
-    // The session is opened first: the reply to its own grant would be lost too.
+    // Open the session first, or the reply to its lease grant would be lost too.
     etcd.member(0).proxy().forward();
     let other = Claim::new(lock_core::LockName::new("other").unwrap(), secs(30));
     through.request(&other).await.unwrap();
@@ -21,7 +21,7 @@ async fn a_request_that_comes_after_its_withdrawal_does_nothing() {
     assert!(through.request(&claim).await.unwrap_err().may_have_taken_effect());
     etcd.member(0).proxy().forward();
     assert_eq!(direct.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
-    // The same holder's request again, as if it had been in flight: the claim is withdrawn.
+    // Repeat the request as if it had been delayed in flight. The claim is already withdrawn.
     drop(through.request(&claim).await.unwrap());
     assert_eq!(keys(&etcd, "job"), [""; 0]);
     let next = locks_on(&direct, secs(30)).lock("job").try_acquire().await.unwrap();
@@ -29,23 +29,23 @@ async fn a_request_that_comes_after_its_withdrawal_does_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiter_whose_reply_was_lost_keeps_its_place() {
+async fn waiter_with_lost_reply_keeps_its_position() {
     let etcd = Etcd::start(1);
     let (ours, theirs) = (locks(etcd.proxy_endpoints(), secs(30)).await, locks(etcd.endpoints(), secs(30)).await);
     ours.lock("first").acquire().await.unwrap().release().await.unwrap();
     let holder = theirs.lock("job").acquire().await.unwrap();
     etcd.member(0).proxy().lose_replies();
     let second = tokio::spawn(ours.lock("job").acquire());
-    eventually("its place", async || equal(keys(&etcd, "job").len(), 2)).await;
+    eventually("the waiter to queue", async || equal(keys(&etcd, "job").len(), 2)).await;
     let third = tokio::spawn(theirs.lock("job").acquire());
-    eventually("the third place", async || equal(keys(&etcd, "job").len(), 3)).await;
+    eventually("the third waiter to queue", async || equal(keys(&etcd, "job").len(), 3)).await;
     etcd.member(0).proxy().forward();
     holder.release().await.unwrap();
-    let second = bounded("the second", second).await.unwrap().unwrap();
-    assert!(!third.is_finished(), "who came later is served first");
+    let second = bounded("the second grant", second).await.unwrap().unwrap();
+    assert!(!third.is_finished(), "a later waiter was granted first");
     let token = second.token_if_any().cloned();
     second.release().await.unwrap();
-    let third = bounded("the third", third).await.unwrap().unwrap();
+    let third = bounded("the third grant", third).await.unwrap().unwrap();
     assert!(third.token_if_any() > token.as_ref());
     third.release().await.unwrap();
 }

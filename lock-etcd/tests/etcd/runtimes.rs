@@ -19,7 +19,7 @@ async fn open() -> Arc<EtcdStore> {
 }
 
 async fn request_lock(store: &EtcdStore, claim: &Claim) {
-    let attempt = bounded("an answer", store.request(claim)).await.unwrap();
+    let attempt = bounded("a reply", store.request(claim)).await.unwrap();
     assert!(matches!(attempt, Attempt::Granted(_)), "{attempt:?}");
 }
 
@@ -34,19 +34,19 @@ async fn wait_for_lock(store: &EtcdStore, claim: &Claim) {
 }
 
 #[test]
-fn a_runtime_that_is_idle_holds_nobody_up() {
+fn idle_runtime_does_not_block_others() {
     let (idle, busy) = (runtime(), runtime());
     let store = idle.block_on(open());
     let holder = Claim::new(unique_name("idle"), secs(60));
     let name = holder.name().clone();
     idle.block_on(request_lock(&store, &holder));
-    // Its waiter has opened the watch, and is not polled any more.
+    // This waiter opens the watch, and is then no longer polled.
     let waiting = store.clone();
     let first = Claim::queueing(name.clone(), secs(60));
     let place = first.clone();
     let task = idle.spawn(async move { wait_for_lock(&waiting, &place).await });
     idle.block_on(async {
-        eventually("its place", async || equal(keys(shared_server(), name.as_str()).len(), 2)).await;
+        eventually("the waiter to queue", async || equal(keys(shared_server(), name.as_str()).len(), 2)).await;
     });
     // A session of another TTL is being opened on the idle runtime.
     let opening = store.clone();
@@ -57,11 +57,11 @@ fn a_runtime_that_is_idle_holds_nobody_up() {
 
     busy.block_on(async {
         let last = Claim::queueing(name.clone(), secs(60));
-        assert!(matches!(bounded("an answer", store.request(&last)).await.unwrap(), Attempt::Held(_)));
+        assert!(matches!(bounded("a reply", store.request(&last)).await.unwrap(), Attempt::Held(_)));
         let waiter = wait_for_lock(&store, &last);
         assert_eq!(bounded("a release", store.release(&holder, Duration::ZERO)).await.unwrap(), ReleaseOutcome::Held);
         assert_eq!(bounded("a withdrawal", store.release(&first, Duration::ZERO)).await.unwrap(), ReleaseOutcome::Held);
-        bounded("its turn", waiter).await;
+        bounded("the waiter's grant", waiter).await;
         request_lock(&store, &Claim::new(unique_name("same-session"), secs(77))).await;
         store.release(&last, Duration::ZERO).await.unwrap();
     });

@@ -12,7 +12,7 @@ use crate::fixture::{ctl, keys, locks, locks_on, patient_store, secs, start_wait
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_current_server_lists_locks_readers_and_permits() {
+async fn current_server_lists_locks_readers_and_permits() {
     let etcd = Release::Etcd37.select(|| Etcd::start(1));
     let store = store(etcd.endpoints()).await;
     let locks = locks_on(&store, secs(30));
@@ -30,7 +30,7 @@ async fn a_current_server_lists_locks_readers_and_permits() {
 
 /// etcd rounds the remaining time down, so such a lease always reports zero.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_of_one_second_is_renewed() {
+async fn one_second_lease_is_renewed() {
     let etcd = Etcd::start(1);
     let locks = locks(etcd.endpoints(), secs(1)).await;
     conclude_async(async || {
@@ -62,7 +62,7 @@ async fn waiting_for_many_names_takes_one_stream() {
     // Another TTL needs another session.
     ours.lock("other").ttl(secs(50)).wait(secs(8)).acquire().await.unwrap().release().await.unwrap();
     drop(holders);
-    for waiter in bounded("their turns", join_all(waiters)).await {
+    for waiter in bounded("all waiters' grants", join_all(waiters)).await {
         waiter.unwrap().unwrap().release().await.unwrap();
     }
 }
@@ -90,7 +90,7 @@ async fn lost_keys_are_confirmed_within_a_small_transaction_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_queue_is_read_while_etcd_compacts() {
+async fn long_queue_is_read_while_etcd_compacts() {
     let etcd = Etcd::start(1);
     let mut client = Client::connect(etcd.endpoints(), None).await.unwrap();
     let locks = locks_on(&patient_store(etcd.proxy_endpoints()).await, secs(60));
@@ -103,7 +103,7 @@ async fn a_long_queue_is_read_while_etcd_compacts() {
     }
     etcd.member(0).proxy().delay(Duration::from_millis(100));
     let is_read = AtomicBool::new(false);
-    let compact = eventually("the reading", || {
+    let compact = eventually("the queue read", || {
         let (mut client, is_read) = (client.clone(), &is_read);
         async move {
             let revision = client.put("data", "", None).await.unwrap().header().unwrap().revision();

@@ -16,10 +16,10 @@ const TASKS_PER_PROCESS: usize = 4;
 const ROUNDS: u32 = 25;
 const MUTEX: u32 = 1;
 
-/// What everybody believes, on one clock.
+/// The leases of all holders, timed on one clock.
 #[derive(Default)]
 struct Observed {
-    /// The limits of those that hold now, by their number.
+    /// The limits of the current holders, by space and index.
     holding: HashMap<(Space, usize), u32>,
     leases: Vec<ObservedLease>,
     most: HashMap<Space, usize>,
@@ -35,14 +35,14 @@ struct ObservedLease {
 }
 
 impl Observed {
-    /// Notes a holder, which with all others may be no more than the smallest limit among them.
+    /// Records a holder, and checks that the number of holders does not exceed the smallest limit among them.
     fn enter(&mut self, lease: ObservedLease) -> usize {
         let number = self.leases.len();
         self.leases.push(lease);
         self.holding.insert((lease.space, number), lease.limit);
         let limits = self.holding.iter().filter(|((space, _), _)| *space == lease.space).map(|(_, limit)| *limit);
         let (count, least) = limits.fold((0, u32::MAX), |(count, least), limit| (count + 1, least.min(limit)));
-        assert!(count <= least as usize, "{count} hold what only {least} may");
+        assert!(count <= least as usize, "{count} holders exceed the limit of {least}");
         let most = self.most.entry(lease.space).or_default();
         *most = count.max(*most);
         number
@@ -61,7 +61,12 @@ impl Observed {
                 }
                 assert_ne!(one.token, other.token);
                 let is_ordered = |a: &ObservedLease, b: &ObservedLease| a.returned >= b.invoked || a.token < b.token;
-                assert!(is_ordered(one, other) && is_ordered(other, one), "{} and {} fell", one.token, other.token);
+                assert!(
+                    is_ordered(one, other) && is_ordered(other, one),
+                    "tokens {} and {} are out of order",
+                    one.token,
+                    other.token
+                );
             }
         }
     }
@@ -98,7 +103,7 @@ async fn acquire_and_release(locks: &Locks, name: &str, kind: u32, observed: &Mu
         1 => {
             let guard = lock.write().await?;
             hold(observed, (Space::Locks, MUTEX, began), guard.token_if_any(), &guard).await;
-            // Its token remains that of the writer, which others may have by now.
+            // A downgrade keeps the writer's token, which may no longer be the greatest.
             let reader = guard.downgrade().await?;
             match reader.try_upgrade().await? {
                 Ok(writer) => {
@@ -131,7 +136,7 @@ async fn acquire_and_release(locks: &Locks, name: &str, kind: u32, observed: &Mu
     }
 }
 
-/// Starts the load of several processes. Errors that may pass are those of a lost member.
+/// Starts the load of several processes. Retryable errors are tolerated, since a member may be killed.
 async fn start_load(tasks: &mut JoinSet<()>, endpoints: Vec<String>, name: &str, observed: &Arc<Mutex<Observed>>) {
     for process in 0..PROCESSES {
         let locks = locks(endpoints.clone(), secs(60)).await;
@@ -156,12 +161,15 @@ async fn finish(mut tasks: JoinSet<()>, observed: &Mutex<Observed>) {
     let observed = observed.lock().unwrap();
     observed.check_tokens();
     println!("{} leases, at most {:?} at once", observed.leases.len(), observed.most);
-    assert!(observed.most[&Space::Locks] > 1 && observed.most[&Space::Permits] > 1, "nobody ever shared");
+    assert!(
+        observed.most[&Space::Locks] > 1 && observed.most[&Space::Permits] > 1,
+        "no shares were ever held concurrently"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "full tier"]
-async fn nobody_ever_holds_beside_more_others_than_it_was_told() {
+async fn holder_limits_are_respected_under_load() {
     let (etcd, name) = (shared_server(), unique_name("load"));
     let (observed, mut tasks) = (Arc::new(Mutex::new(Observed::default())), JoinSet::new());
     start_load(&mut tasks, etcd.endpoints(), name.as_str(), &observed).await;
@@ -184,7 +192,7 @@ async fn nobody_ever_holds_beside_more_others_than_it_was_told() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "full tier"]
-async fn nobody_does_when_leaders_are_killed_meanwhile() {
+async fn holder_limits_are_respected_while_leaders_are_killed() {
     let mut etcd = Etcd::start(3);
     let (observed, mut tasks) = (Arc::new(Mutex::new(Observed::default())), JoinSet::new());
     start_load(&mut tasks, etcd.endpoints(), "job", &observed).await;

@@ -1,4 +1,4 @@
-//! Lost replies to readers, holders of permits, leaders, and those that convert.
+//! Lost replies to reads, permits, elections and conversions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use lock_testkit::{Etcd, bounded, equal, eventually};
 
 use crate::fixture::{keys, locks, secs, store};
 
-/// Two processes: one whose replies the proxy can lose, and one that looks.
+/// Two processes: one behind a proxy that can lose replies, and an observer.
 async fn processes(etcd: &Etcd) -> (Locks, Locks) {
     let (ours, theirs) = (locks(etcd.proxy_endpoints(), secs(60)).await, locks(etcd.endpoints(), secs(60)).await);
     // Opens the session.
@@ -16,21 +16,21 @@ async fn processes(etcd: &Etcd) -> (Locks, Locks) {
     (ours, theirs)
 }
 
-/// Runs a call whose replies are lost until its effect is shown.
+/// Runs a call, losing its replies until the observer sees its effect.
 async fn without_replies<T: Send + 'static>(
-    (etcd, looking): (&Etcd, &Locks),
+    (etcd, observer): (&Etcd, &Locks),
     call: impl Future<Output = T> + Send + 'static,
     is_done: impl Fn(&[HeldBy]) -> bool,
 ) -> T {
     etcd.member(0).proxy().lose_replies();
     let call = tokio::spawn(call);
-    eventually("its effect", async || is_done(&looking.inspect("job").await.unwrap())).await;
+    eventually("the call's effect", async || is_done(&observer.inspect("job").await.unwrap())).await;
     etcd.member(0).proxy().forward();
-    bounded("its reply", call).await.unwrap()
+    bounded("the reply", call).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conversions_whose_replies_were_lost_are_known_by_what_they_left() {
+async fn conversion_with_lost_reply_is_recovered() {
     let etcd = Etcd::start(1);
     let (_, theirs) = processes(&etcd).await;
     let is_exclusive: fn(&[HeldBy]) -> bool = |by| by.len() == 1 && by[0].share.is_exclusive();
@@ -39,13 +39,13 @@ async fn conversions_whose_replies_were_lost_are_known_by_what_they_left() {
     let claim = claim.with_share(Share::Read);
     let Attempt::Granted(lease) = store.request(&claim).await.unwrap() else { panic!("the lock was held") };
     let mut tokens = vec![lease.token.unwrap().number()];
-    // To another key, and then twice in place.
+    // The first conversion moves the key, and the other two change it in place.
     for (to, is_done) in [(Share::Write, is_exclusive), (Share::Read, is_shared), (Share::Write, is_exclusive)] {
         let (store, claim, token) = (store.clone(), claim.clone(), tokens[tokens.len() - 1]);
         let convert = async move {
             loop {
                 if let Ok(converted) = store.converter().unwrap().convert(&claim, token, to).await {
-                    return converted.expect("it is alone").token.unwrap().number();
+                    return converted.expect("the sole holder's conversion was refused").token.unwrap().number();
                 }
             }
         };
@@ -63,7 +63,7 @@ async fn conversions_whose_replies_were_lost_are_known_by_what_they_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_reply_was_lost_has_the_epoch_that_others_saw() {
+async fn leader_with_lost_reply_keeps_its_observed_epoch() {
     let etcd = Etcd::start(1);
     let (ours, theirs) = processes(&etcd).await;
     let shows =
@@ -76,30 +76,30 @@ async fn a_leader_whose_reply_was_lost_has_the_epoch_that_others_saw() {
     let proclaiming = leader.clone();
     let proclaim = async move { while proclaiming.proclaim("two").await.is_err() {} };
     without_replies((&etcd, &theirs), proclaim, shows("two")).await;
-    assert_eq!(epoch().await, first, "a value changes no epoch");
+    assert_eq!(epoch().await, first, "a new value changed the epoch");
 
-    // Elected after it has waited, and the reply to that is lost.
+    // A candidate is elected after waiting, and that reply is lost.
     let next = theirs.election("job");
     let next = tokio::spawn(async move { next.campaign("three").await });
-    eventually("its place", async || equal(keys(&etcd, "job").len(), 2)).await;
+    eventually("the waiter to queue", async || equal(keys(&etcd, "job").len(), 2)).await;
     Arc::into_inner(leader).unwrap().resign().await.unwrap();
-    let next = bounded("the next", next).await.unwrap().unwrap();
+    let next = bounded("the next grant", next).await.unwrap().unwrap();
     let second = epoch().await;
     let last = ours.election("job");
     let last = tokio::spawn(async move { last.campaign("four").await });
-    eventually("its place", async || equal(keys(&etcd, "job").len(), 2)).await;
+    eventually("the waiter to queue", async || equal(keys(&etcd, "job").len(), 2)).await;
     etcd.member(0).proxy().lose_replies();
     next.resign().await.unwrap();
-    eventually("its turn", async || shows("four")(&theirs.inspect("job").await.unwrap())).await;
+    eventually("the waiter's grant", async || shows("four")(&theirs.inspect("job").await.unwrap())).await;
     etcd.member(0).proxy().forward();
-    let last = bounded("the last", last).await.unwrap().unwrap();
+    let last = bounded("the last grant", last).await.unwrap().unwrap();
     assert!(first < second && second < epoch().await);
     last.resign().await.unwrap();
     assert!(theirs.election("job").leader().await.unwrap().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_share_whose_reply_was_lost_is_counted_once() {
+async fn share_with_lost_reply_is_counted_once() {
     let etcd = Etcd::start(1);
     let (ours, theirs) = processes(&etcd).await;
     let other = theirs.rw_lock("job").read().await.unwrap();
@@ -107,9 +107,10 @@ async fn a_share_whose_reply_was_lost_is_counted_once() {
     let held = theirs.semaphore("job", 2).acquire().await.unwrap();
     etcd.member(0).proxy().lose_replies();
     let permit = tokio::spawn(ours.semaphore("job", 2).acquire());
-    eventually("its permit", async || equal(theirs.inspect_in(Space::Permits, "job").await.unwrap().len(), 2)).await;
+    eventually("the second permit", async || equal(theirs.inspect_in(Space::Permits, "job").await.unwrap().len(), 2))
+        .await;
     etcd.member(0).proxy().forward();
-    let permit = bounded("its reply", permit).await.unwrap().unwrap();
+    let permit = bounded("the reply", permit).await.unwrap().unwrap();
     assert_eq!(theirs.inspect("job").await.unwrap().len(), 2);
     assert_eq!(theirs.inspect_in(Space::Permits, "job").await.unwrap().len(), 2);
     for released in [reader.release().await, other.release().await, permit.release().await, held.release().await] {

@@ -1,4 +1,4 @@
-//! Readers and permits beside other programs, their cost, and what a lost member does to them.
+//! Readers and permits: interoperation, cost, and the loss of a member.
 
 use std::time::Instant;
 
@@ -9,30 +9,30 @@ use crate::fixture::{keys, locks, locks_on, patient_store, secs, shared_server, 
 use crate::go::GoMutex;
 use crate::interop::{etcdctl, numbers};
 
-async fn places(etcd: &Etcd, name: &str, count: usize) {
-    eventually("a place", async || equal(keys(etcd, name).len(), count)).await;
+async fn wait_for_keys(etcd: &Etcd, name: &str, count: usize) {
+    eventually("the queue length", async || equal(keys(etcd, name).len(), count)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readers_and_etcdctl_exclude_each_other_in_the_order_of_their_coming() {
+async fn readers_and_etcdctl_share_one_fifo_queue() {
     let (etcd, name) = (shared_server(), unique_name("readers"));
-    let folder = tempfile::tempdir().unwrap();
-    let (revision, go) = (folder.path().join("revision"), folder.path().join("go"));
+    let dir = tempfile::tempdir().unwrap();
+    let (revision, go) = (dir.path().join("revision"), dir.path().join("go"));
     let (locks, others) = (locks(etcd.endpoints(), secs(60)).await, locks(etcd.endpoints(), secs(60)).await);
     let (one, two) = (locks.rw_lock(&name).read().await.unwrap(), others.rw_lock(&name).read().await.unwrap());
     let greatest = two.token_if_any().unwrap().number().max(one.token_if_any().unwrap().number());
 
     let script = format!("echo $ETCD_LOCK_REV > $0; while [ ! -e {} ]; do sleep 0.01; done", go.display());
     let mut writer = Process::start(&mut etcdctl(etcd, name.as_str(), &script, &revision));
-    places(etcd, name.as_str(), 3).await;
+    wait_for_keys(etcd, name.as_str(), 3).await;
     let late = [tokio::spawn(locks.rw_lock(&name).read()), tokio::spawn(others.rw_lock(&name).read())];
-    places(etcd, name.as_str(), 5).await;
-    assert!(locks.rw_lock(&name).try_read().await.unwrap().is_none(), "a reader passes a writer that waits");
+    wait_for_keys(etcd, name.as_str(), 5).await;
+    assert!(locks.rw_lock(&name).try_read().await.unwrap().is_none(), "a reader overtook a waiting writer");
     one.release().await.unwrap();
-    assert!(numbers(&revision).is_empty(), "etcdctl has what a reader holds");
+    assert!(numbers(&revision).is_empty(), "etcdctl acquired the lock while a reader holds it");
     two.release().await.unwrap();
     eventually("etcdctl's turn", async || !numbers(&revision).is_empty()).await;
-    assert!(late.iter().all(|late| !late.is_finished()), "we read what etcdctl holds");
+    assert!(late.iter().all(|late| !late.is_finished()), "a reader was admitted while etcdctl holds the lock");
     assert!(numbers(&revision)[0] > greatest);
 
     std::fs::write(&go, "").unwrap();
@@ -48,26 +48,26 @@ async fn readers_and_etcdctl_exclude_each_other_in_the_order_of_their_coming() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_writer_that_becomes_a_reader_lets_readers_in_and_gos_mutex_not() {
+async fn downgrade_admits_readers_but_not_go_mutex() {
     let (etcd, name) = (shared_server(), unique_name("downgrade"));
     let (locks, others) = (locks(etcd.endpoints(), secs(60)).await, locks(etcd.endpoints(), secs(60)).await);
     let writer = locks.rw_lock(&name).write().await.unwrap();
     let reader = tokio::spawn(others.rw_lock(&name).read());
-    places(etcd, name.as_str(), 2).await;
+    wait_for_keys(etcd, name.as_str(), 2).await;
     let mut go = GoMutex::start(etcd, name.as_str(), 1);
-    places(etcd, name.as_str(), 3).await;
+    wait_for_keys(etcd, name.as_str(), 3).await;
 
     let token = writer.token_if_any().unwrap().number();
     let first = writer.downgrade().await.unwrap();
     assert_eq!(first.token_if_any().unwrap().number(), token);
     let second = bounded("the reader that came before Go", reader).await.unwrap().unwrap();
-    assert!(go.waits(), "Go holds what is read");
+    assert!(go.waits(), "Go acquired the lock while a reader holds it");
     let shown = others.inspect(&name).await.unwrap();
     assert_eq!(shown.iter().map(|by| by.holder).collect::<Vec<_>>(), [Some(first.holder()), Some(second.holder())]);
-    let first = first.try_upgrade().await.unwrap().expect_err("it is not alone");
+    let first = first.try_upgrade().await.unwrap().expect_err("upgraded despite another reader");
     first.release().await.unwrap();
-    let second = second.try_upgrade().await.unwrap().expect_err("Go waits, and would be passed");
-    assert!(go.waits(), "Go holds what is read");
+    let second = second.try_upgrade().await.unwrap().expect_err("an upgrade overtook the Go waiter");
+    assert!(go.waits(), "Go acquired the lock while a reader holds it");
     let last = second.token_if_any().unwrap().number();
     second.release().await.unwrap();
     assert!(go.granted() > last);
@@ -77,7 +77,7 @@ async fn a_writer_that_becomes_a_reader_lets_readers_in_and_gos_mutex_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_reader_that_becomes_the_writer_is_one_for_all_programs_and_back_again() {
+async fn upgraded_reader_excludes_other_programs() {
     let (etcd, name) = (shared_server(), unique_name("upgrade"));
     let locks = locks(etcd.endpoints(), secs(9)).await;
     let reader = locks.rw_lock(&name).read().await.unwrap();
@@ -86,16 +86,19 @@ async fn a_reader_that_becomes_the_writer_is_one_for_all_programs_and_back_again
     for _ in 0..2 {
         assert!(writer.token_if_any().unwrap().number() > token);
         token = writer.token_if_any().unwrap().number();
-        // The session's keys are compared with its claims.
+        // A renewal compares the session's keys with its claims.
         writer.renew().await.unwrap();
-        assert!(locks.rw_lock(&name).try_read().await.unwrap().is_none(), "a reader beside a writer");
+        assert!(
+            locks.rw_lock(&name).try_read().await.unwrap().is_none(),
+            "a reader was admitted while a writer holds the lock"
+        );
         let reader = writer.downgrade().await.unwrap();
         reader.renew().await.unwrap();
         locks.rw_lock(&name).try_read().await.unwrap().expect("another reader").release().await.unwrap();
         writer = reader.try_upgrade().await.unwrap().unwrap();
     }
     let mut go = GoMutex::start(etcd, name.as_str(), 1);
-    places(etcd, name.as_str(), 2).await;
+    wait_for_keys(etcd, name.as_str(), 2).await;
     assert!(go.waits());
     token = writer.token_if_any().unwrap().number();
     writer.release().await.unwrap();
@@ -107,17 +110,17 @@ async fn a_reader_that_becomes_the_writer_is_one_for_all_programs_and_back_again
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_lock_that_lingers_holds_up_other_programs_too() {
+async fn lingering_lock_blocks_other_programs() {
     let (etcd, name) = (shared_server(), unique_name("lingers"));
     let ours = store(etcd.endpoints()).await;
     // Nothing renews it, and the first start of the Go program builds it.
     let claim = Claim::new(name.clone(), secs(600));
     assert!(matches!(ours.request(&claim).await.unwrap(), Attempt::Granted(_)));
     let mut go = GoMutex::start(etcd, name.as_str(), 1);
-    places(etcd, name.as_str(), 2).await;
+    wait_for_keys(etcd, name.as_str(), 2).await;
     let (linger, released) = (secs(5), Instant::now());
     assert_eq!(ours.release(&claim, linger).await.unwrap(), ReleaseOutcome::Held);
-    assert!(go.waits(), "Go holds what lingers");
+    assert!(go.waits(), "Go acquired a lingering lock");
     drop((ours, claim));
     go.granted();
     assert!(released.elapsed() >= linger, "after {:?}", released.elapsed());
@@ -126,7 +129,7 @@ async fn a_lock_that_lingers_holds_up_other_programs_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_share_beside_others_costs_one_transaction_and_a_try_that_fails_writes_nothing() {
+async fn share_costs_one_transaction_and_failed_try_writes_nothing() {
     let etcd = Etcd::start(1);
     let (ours, theirs) = (patient_store(etcd.endpoints()).await, patient_store(etcd.endpoints()).await);
     let (ours, theirs) = (locks_on(&ours, secs(60)), locks_on(&theirs, secs(60)));
@@ -142,7 +145,7 @@ async fn a_share_beside_others_costs_one_transaction_and_a_try_that_fails_writes
         ours.rw_lock("job").read().await.unwrap().release().await.unwrap();
         ours.semaphore("job", 4).acquire().await.unwrap().release().await.unwrap();
     }
-    assert_eq!(etcd.transactions() - before, 80, "40 shares");
+    assert_eq!(etcd.transactions() - before, 80, "transactions for 40 shares");
 
     permits.push(theirs.semaphore("job", 4).acquire().await.unwrap());
     let held = |locks: Locks| async move { locks.list_in(Space::Permits, None, 9).await.unwrap()[0].1.len() };
@@ -161,7 +164,7 @@ async fn a_share_beside_others_costs_one_transaction_and_a_try_that_fails_writes
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiting_holders_of_permits_are_woken_one_by_one() {
+async fn permit_waiters_are_woken_one_by_one() {
     let etcd = Etcd::start(1);
     let (ours, theirs) = (patient_store(etcd.endpoints()).await, patient_store(etcd.endpoints()).await);
     let (ours, theirs) = (locks_on(&ours, secs(60)), locks_on(&theirs, secs(60)));
@@ -170,15 +173,17 @@ async fn waiting_holders_of_permits_are_woken_one_by_one() {
     let mut waiting = Vec::new();
     for ahead in 2..12 {
         waiting.push(tokio::spawn(theirs.semaphore("job", 2).acquire()));
-        eventually("its place", async || ours.waiters_in(Space::Permits, "job").await.unwrap().len() == ahead - 1)
-            .await;
+        eventually("the waiter to queue", async || {
+            ours.waiters_in(Space::Permits, "job").await.unwrap().len() == ahead - 1
+        })
+        .await;
     }
     let shown = ours.waiters_in(Space::Permits, "job").await.unwrap();
     assert_eq!(shown.iter().map(|by| by.ahead.unwrap()).collect::<Vec<_>>(), (2..12).collect::<Vec<_>>());
     for waiter in waiting {
         assert!(!waiter.is_finished());
         holders.remove(0).release().await.unwrap();
-        holders.push(bounded("the turn of the first", waiter).await.unwrap().unwrap());
+        holders.push(bounded("the first waiter's grant", waiter).await.unwrap().unwrap());
     }
     drop(holders);
     theirs.close().await;
@@ -186,7 +191,7 @@ async fn waiting_holders_of_permits_are_woken_one_by_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shares_survive_the_leader_and_so_does_their_order() {
+async fn shares_and_their_order_survive_the_loss_of_the_leader() {
     let mut etcd = Etcd::start(3);
     let (ours, theirs) = (store(etcd.endpoints()).await, store(etcd.endpoints()).await);
     let (ours, theirs) = (locks_on(&ours, secs(20)), locks_on(&theirs, secs(20)));
@@ -194,16 +199,20 @@ async fn shares_survive_the_leader_and_so_does_their_order() {
     let permits =
         [ours.semaphore("job", 2).acquire().await.unwrap(), theirs.semaphore("job", 2).acquire().await.unwrap()];
     let writer = tokio::spawn(theirs.rw_lock("job").write());
-    eventually("its place", async || equal(ours.waiters_in(Space::Locks, "job").await.unwrap().len(), 1)).await;
+    eventually("the waiter to queue", async || equal(ours.waiters_in(Space::Locks, "job").await.unwrap().len(), 1))
+        .await;
     let leader = etcd.leader();
     etcd.member_mut(leader).kill();
     etcd.leader_other_than(leader);
-    assert!(ours.rw_lock("job").try_read().await.unwrap().is_none(), "a reader passes a writer that waits");
-    assert!(ours.semaphore("job", 2).try_acquire().await.unwrap().is_none(), "three hold two permits");
+    assert!(ours.rw_lock("job").try_read().await.unwrap().is_none(), "a reader overtook a waiting writer");
+    assert!(
+        ours.semaphore("job", 2).try_acquire().await.unwrap().is_none(),
+        "a third permit was granted with a limit of two"
+    );
     let greatest = readers.iter().map(|reader| reader.token_if_any().unwrap().number()).max().unwrap();
     for reader in readers {
         reader.renew().await.unwrap();
-        assert!(!writer.is_finished(), "a writer beside a reader");
+        assert!(!writer.is_finished(), "a writer was admitted while a reader holds the lock");
         reader.release().await.unwrap();
     }
     let writer = bounded("the writer's turn", writer).await.unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! Keepalives of a stale leader, which was paused, deposed and cut off: no guard may rely on them.
+//! No guard may rely on keepalives answered by a stale leader, which was paused, deposed and partitioned.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,16 +11,16 @@ use crate::fixture::{keys, lease_of, locks, secs};
 
 const TTL: Duration = secs(4);
 
-/// Number of cuts: a few, or the number in the environment.
+/// The number of partitions: `LEASEHOLD_CUTS`, or three.
 fn cuts() -> u32 {
     std::env::var("LEASEHOLD_CUTS").ok().and_then(|cuts| cuts.parse().ok()).unwrap_or(3)
 }
 
-/// The keepalives of a plain client, which relies on each of them.
+/// The keepalives of a plain client, which trusts every reply.
 #[derive(Default)]
 struct Plain {
     answered: u32,
-    /// The end of the lease by its reckoning.
+    /// When the client expects its lease to end.
     until: Option<Instant>,
 }
 
@@ -63,15 +63,15 @@ async fn expect_fenced(name: &LockName, old: &FencingToken, new: &FencingToken) 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
+async fn stale_leader_keeps_no_guard_valid_past_the_next_grant() {
     let etcd = Arc::new(Etcd::start_linked(3));
     let name = LockName::new("job").unwrap();
-    let (mut answered, mut fooled, mut latest) = (0, 0, Duration::ZERO);
-    // A plain client must have been fooled once at least: else the cuts would show nothing.
-    let enough = |cut, fooled| cut >= cuts() && fooled > 0;
+    let (mut answered, mut misled, mut latest) = (0, 0, Duration::ZERO);
+    // The test proves nothing unless a plain client was misled at least once.
+    let enough = |cut, misled| cut >= cuts() && misled > 0;
     let mut cut = 0;
-    while !enough(cut, fooled) {
-        assert!(cut < cuts() + 30, "no cut fooled a plain client: {answered} answers of stale leaders in {cut} cuts");
+    while !enough(cut, misled) {
+        assert!(cut < cuts() + 30, "no cut misled a plain client: {answered} answers of stale leaders in {cut} cuts");
         let (stale, endpoints) = (etcd.leader(), etcd.endpoints());
         // This holder gets all its replies from the member that will be stale.
         let theirs = locks(vec![endpoints[stale].clone()], TTL).await;
@@ -80,16 +80,15 @@ async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
         let holder = bounded("an acquire", acquire(theirs, name.clone())).await;
         let old: FencingToken = holder.token_if_any().cloned().unwrap();
         let lease = i64::from_str_radix(&lease_of(&etcd, name.as_str()), 16).unwrap();
-        // Another phase of the renewals at each cut.
+        // Vary the renewal phase between partitions.
         tokio::time::sleep(Duration::from_millis(u64::from(cut) * 370 % 1_000)).await;
         let process = etcd.member(stale).process();
         process.pause();
-        // At once: what the others say of their election would wait in its kernel, and be read
-        // first.
+        // Isolate it immediately, or the election messages would be buffered in its kernel and read first on resume.
         etcd.isolate(stale);
         let waiter = tokio::spawn(acquire(next, name.clone()));
-        let (leads, looks) = (etcd.clone(), stale);
-        tokio::task::spawn_blocking(move || leads.leader_other_than(looks)).await.unwrap();
+        let (cluster, old_leader) = (etcd.clone(), stale);
+        tokio::task::spawn_blocking(move || cluster.leader_other_than(old_leader)).await.unwrap();
         tokio::time::sleep(Duration::from_millis(u64::from(cut) * 530 % 1_500)).await;
         process.resume();
         let over = Arc::new(AtomicBool::new(false));
@@ -97,16 +96,16 @@ async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
 
         let granted = bounded("the next grant", waiter).await.unwrap();
         let granted_at = Instant::now();
-        assert!(!holder.is_valid(), "cut {cut}: believed {:?} past the next grant", holder.remaining());
+        assert!(!holder.is_valid(), "cut {cut}: valid for {:?} past the next grant", holder.remaining());
         over.store(true, Ordering::Relaxed);
         let plain = plain.await.unwrap();
         answered += plain.answered;
         let past = plain.until.unwrap_or(granted_at).saturating_duration_since(granted_at);
-        fooled += u32::from(!past.is_zero());
+        misled += u32::from(!past.is_zero());
         latest = latest.max(past);
 
         expect_fenced(&name, &old, granted.token_if_any().unwrap()).await;
-        // Its answer may be lost in the turmoil; then that is what it says.
+        // The reply may be lost during the election, in which case the effect is reported as unknown.
         let released = granted.release().await;
         assert!(released.as_ref().err().is_none_or(|error| error.may_have_taken_effect()), "{released:?}");
         drop(holder);
@@ -117,25 +116,24 @@ async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
         cut += 1;
     }
     println!(
-        "{cut} cuts: the stale leaders answered {answered} keepalives of a plain client, which believed past the next"
+        "{cut} cuts: the stale leaders answered {answered} keepalives of a plain client, whose lease outlasted the next"
     );
-    println!("grant in {fooled} of them, for up to {latest:.1?}; our guards in none");
+    println!("grant in {misled} of them, for up to {latest:.1?}; our guards in none");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn what_an_old_server_revokes_early_is_seen_and_its_holder_fenced() {
+async fn early_revocation_by_an_old_server_is_detected_and_fenced() {
     let etcd = Arc::new(Etcd::start(3));
     let name = LockName::new("job").unwrap();
     let holder = locks(etcd.endpoints(), TTL).await.lock(&name).acquire().await.unwrap();
     let old = holder.token_if_any().cloned().unwrap();
     let next = tokio::spawn(acquire(locks(etcd.endpoints(), TTL).await, name.clone()));
-    wait_until("its place", || equal(keys(&etcd, name.as_str()).len(), 2));
+    wait_until("the waiter to queue", || equal(keys(&etcd, name.as_str()).len(), 2));
     let stale = etcd.leader();
     let process = etcd.member(stale).process();
     process.pause();
-    // The lease is kept alive through the next leader; by the clock of the old one it has ended
-    // long ago.
+    // The new leader keeps the lease alive, but by the old leader's clock it has long expired.
     tokio::time::sleep(TTL * 2).await;
     let kept = holder.is_valid();
     process.resume();
@@ -144,7 +142,7 @@ async fn what_an_old_server_revokes_early_is_seen_and_its_holder_fenced() {
     println!("kept through the pause: {kept}; ended early by the old leader: {}", kept && early.is_ok());
     let granted = match early {
         Ok(granted) => {
-            // There may be two who believe for a moment: until the holder's next round.
+            // Two guards may be valid for a moment, until the holder's next renewal.
             let reason = bounded("the loss", holder.lost()).await;
             assert_ne!(reason, LossReason::Released);
             granted.unwrap()

@@ -1,4 +1,4 @@
-//! Waiters, and the end of their own lease.
+//! Waiters, and the expiry of their leases.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use lock_testkit::{Etcd, bounded, equal, eventually};
 use crate::fixture::{keys, locks, secs, shared_server, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiter_whose_own_lease_ended_is_not_granted_what_it_no_longer_has() {
+async fn waiter_with_expired_lease_is_not_granted() {
     let (etcd, name) = (shared_server(), unique_name("expired-waiter"));
     let (ours, theirs) = (store(etcd.endpoints()).await, locks(etcd.endpoints(), secs(30)).await);
     let holder = theirs.lock(&name).acquire().await.unwrap();
@@ -17,9 +17,9 @@ async fn a_waiter_whose_own_lease_ended_is_not_granted_what_it_no_longer_has() {
     assert!(matches!(ours.request(&waiter).await.unwrap(), Attempt::Held(_)));
     let place = keys(etcd, name.as_str());
     assert_eq!(place.len(), 2);
-    eventually("the end of its place", async || equal(keys(etcd, name.as_str()).len(), 1)).await;
+    eventually("the waiter's key to expire", async || equal(keys(etcd, name.as_str()).len(), 1)).await;
     let newcomer = tokio::spawn(theirs.lock(&name).acquire());
-    eventually("the newcomer's place", async || equal(keys(etcd, name.as_str()).len(), 2)).await;
+    eventually("the newcomer to queue", async || equal(keys(etcd, name.as_str()).len(), 2)).await;
     holder.release().await.unwrap();
     let newcomer = bounded("the newcomer", newcomer).await.unwrap().unwrap();
     match ours.request(&waiter).await.unwrap() {
@@ -36,34 +36,34 @@ async fn a_waiter_notices_the_end_of_its_session_and_takes_a_new_place() {
     let (ours, theirs) = (locks(etcd.proxy_endpoints(), secs(5)).await, locks(etcd.endpoints(), secs(30)).await);
     let holder = theirs.lock("job").acquire().await.unwrap();
     let waiter = tokio::spawn(ours.lock("job").acquire());
-    eventually("its place", async || equal(keys(&etcd, "job").len(), 2)).await;
+    eventually("the waiter to queue", async || equal(keys(&etcd, "job").len(), 2)).await;
     let place = keys(&etcd, "job");
     etcd.member(0).proxy().hold();
-    eventually("the end of its place", async || equal(keys(&etcd, "job").len(), 1)).await;
+    eventually("the waiter's key to expire", async || equal(keys(&etcd, "job").len(), 1)).await;
     etcd.member(0).proxy().forward();
-    eventually("its new place", async || equal(keys(&etcd, "job").len(), 2)).await;
+    eventually("the waiter to queue again", async || equal(keys(&etcd, "job").len(), 2)).await;
     assert_ne!(keys(&etcd, "job"), place);
     holder.release().await.unwrap();
-    let guard = bounded("its turn", waiter).await.unwrap().unwrap();
+    let guard = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
     assert!(guard.is_valid());
     guard.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn compaction_does_not_disturb_who_waits() {
+async fn compaction_does_not_disturb_waiters() {
     let (etcd, name) = (shared_server(), unique_name("compacted"));
     let locks = locks(etcd.endpoints(), secs(30)).await;
     let holder = locks.lock(&name).acquire().await.unwrap();
     let waiter = tokio::spawn(locks.lock(&name).acquire());
-    eventually("its place", async || equal(keys(etcd, name.as_str()).len(), 2)).await;
+    eventually("the waiter to queue", async || equal(keys(etcd, name.as_str()).len(), 2)).await;
     let last = locks.lock(unique_name("revision")).acquire().await.unwrap().token_if_any().unwrap().number();
     assert!(etcd.etcdctl().args(["compact", &last.to_string()]).status().unwrap().success());
     holder.release().await.unwrap();
-    bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_claims_of_one_session_for_one_name_are_kept_apart() {
+async fn claims_of_one_session_for_one_name_are_independent() {
     let (etcd, name) = (shared_server(), unique_name("apart"));
     let ours = store(etcd.endpoints()).await;
     let claim = || Claim::queueing(LockName::new(&name).unwrap(), secs(30));
@@ -71,7 +71,7 @@ async fn two_claims_of_one_session_for_one_name_are_kept_apart() {
     let Attempt::Granted(lease) = ours.request(&first).await.unwrap() else { panic!("the lock was held") };
     let Attempt::Held(held) = ours.request(&second).await.unwrap() else { panic!("the lock was free") };
     assert!(lease.session.is_some());
-    assert_eq!(lease.session, held.session, "they are on one session");
+    assert_eq!(lease.session, held.session, "the claims are on different sessions");
     ours.release(&first, Duration::ZERO).await.unwrap();
     ours.release(&first, Duration::ZERO).await.unwrap();
     assert!(matches!(ours.request(&second).await.unwrap(), Attempt::Granted(_)));
@@ -79,20 +79,20 @@ async fn two_claims_of_one_session_for_one_name_are_kept_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fixed_lease_has_an_etcd_lease_of_its_own_and_ends_without_renewal() {
+async fn fixed_lock_has_a_dedicated_lease_and_expires() {
     let (etcd, name) = (shared_server(), unique_name("fixed"));
     let locks = locks(etcd.endpoints(), secs(5)).await;
     let renewed = locks.lock(unique_name("renewed")).acquire().await.unwrap();
     let fixed = locks.lock(&name).fixed().acquire().await.unwrap();
     fixed.renew().await.unwrap();
-    assert_eq!(bounded("its end", fixed.lost()).await, lock_core::LossReason::Expired);
-    eventually("its key's end", async || keys(etcd, name.as_str()).is_empty()).await;
+    assert_eq!(bounded("the lease to expire", fixed.lost()).await, lock_core::LossReason::Expired);
+    eventually("the key's deletion", async || keys(etcd, name.as_str()).is_empty()).await;
     assert!(renewed.is_valid());
     renewed.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_writer_that_has_become_a_reader_is_not_granted_the_lock_by_a_request() {
+async fn exclusive_request_is_not_granted_after_a_downgrade() {
     let ours = store(shared_server().endpoints()).await;
     let claim = Claim::new(unique_name("downgraded"), secs(30)).with_share(Share::Write);
     let Attempt::Granted(lease) = ours.request(&claim).await.unwrap() else { panic!("the lock was held") };

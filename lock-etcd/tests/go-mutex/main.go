@@ -1,9 +1,9 @@
-// Holds a lock of etcd's own recipe, Go's concurrency.Mutex, again and again.
+// Repeatedly acquires a lock with etcd's own recipe, concurrency.Mutex.
 //
 // usage: go-mutex ENDPOINTS NAME TIMES
 //
-// At every grant it prints the revision that is the grant's fencing token. Then it waits for a line, unlocks, and prints
-// "unlocked"; where its input has ended, it does not wait.
+// Prints the fencing token (the revision) of each grant. Then it waits for an input line or the end of input, unlocks,
+// and prints "unlocked".
 package main
 
 import (

@@ -13,7 +13,7 @@ use crate::protocol::Context;
 /// The check costs a read, so a handle makes at most one in this time.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// The most keys that are read. The range may hold unrelated data.
+/// The maximum number of keys to read. The range may hold unrelated data.
 const MAX_KEYS: i64 = 4;
 
 /// Returns true, and starts the next interval, if this request should be checked. Only an encoded name has
@@ -63,7 +63,7 @@ mod tests {
     use crate::store::EtcdStore;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_lock_of_etcdctl_under_the_unencoded_name_is_reported_with_the_spelling_that_shares_it() {
+    async fn etcdctl_lock_on_unencoded_name_is_reported_with_remedy() {
         let etcd = Etcd::start(1);
         let mut config = EtcdConfig::new(etcd.endpoints()).prefix("app/");
         config.response_timeout = WAIT_TIMEOUT;

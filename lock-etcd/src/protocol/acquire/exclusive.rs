@@ -95,19 +95,19 @@ async fn enqueue_behind(
     let reply = cx.send_request(claim, entry, txn(may_enter, enqueue, [])).await?;
     let [Put(_), Get(_), Get(queue)] = &reply.ops[..] else { return Ok(None) };
     (entry.create_revision, entry.known_holder) = (reply.revision, known_holder);
-    ClaimState::of(claim).update(&entry.key, |noted| noted.create_revision = reply.revision);
+    ClaimState::of(claim).update(&entry.key, |stored| stored.create_revision = reply.revision);
     let Some(predecessor) = reply.key(1).filter(|key| key.create_revision == created) else {
-        return read_place(cx, permit, entry).await.map(Some);
+        return read_position(cx, permit, entry).await.map(Some);
     };
     let view = View::new(reply.revision, Some(entry.key_with(&entry.value_if_queued, reply.revision)));
     Ok(Some(View { predecessor: Some(predecessor), ahead: u32::try_from(queue.count() - 1).ok(), ..view }))
 }
 
-/// Reads the place of an entry that exists.
+/// Reads the queue position of an existing entry.
 ///
 /// While an older key is known to exist, only two keys are read. Otherwise etcd visits the whole queue to find the
 /// next older one. So polling costs the same however long the queue is.
-pub(super) async fn read_place(cx: &Context, permit: &Permit, entry: &mut Entry) -> Result<View, Failure> {
+pub(super) async fn read_position(cx: &Context, permit: &Permit, entry: &mut Entry) -> Result<View, Failure> {
     let older =
         |options: GetOptions| get_prefix(&entry.range, options.with_max_create_revision(entry.create_revision - 1));
     let mut view = View::default();

@@ -126,19 +126,19 @@ async fn advance(cx: &Context, claim: &Claim, entry: &mut Entry) -> Result<Optio
     Ok(Some(view))
 }
 
-/// Reads the entry's place in the queue. If it has none, tries to create it.
+/// Reads the entry's position in the queue, or tries to create the entry if it has none.
 async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: bool) -> Result<View, Failure> {
     let state = ClaimState::of(claim);
     if let Some(revision) = entry.handed_over_at.take() {
-        state.update(&entry.key, |noted| noted.handed_over_at = None);
+        state.update(&entry.key, |stored| stored.handed_over_at = None);
         return Ok(View::of_head(revision, entry.key_with(&entry.value_if_queued, entry.create_revision)));
     }
     // The permit comes first, because the right transaction depends on the queue when it is sent.
     let permit = cx.client.permit(CallKind::Request, "acquiring a lock").await?;
     if entry.create_revision != 0 {
         let view = match entry.is_sharer() {
-            true => Box::pin(shared::read_place(cx, &permit, entry)).await?,
-            false => Box::pin(exclusive::read_place(cx, &permit, entry)).await?,
+            true => Box::pin(shared::read_position(cx, &permit, entry)).await?,
+            false => Box::pin(exclusive::read_position(cx, &permit, entry)).await?,
         };
         if view.own.as_ref().is_some_and(|own| own.create_revision == entry.create_revision) {
             return Ok(view);
@@ -166,7 +166,7 @@ async fn check_not_evicted(cx: &Context, permit: &Permit, claim: &Claim) -> Resu
     }
 }
 
-/// Answers a request, unless a key that is not a lock is in its way.
+/// Builds the result of a request. Fails if it is blocked by a key that is not a lock.
 async fn answer(cx: &Context, claim: &Claim, entry: &Entry, mut view: View) -> Result<Attempt> {
     let is_granted = entry.token.is_some() || view.admitted(entry).is_some();
     // This read is only for display, and only semaphores with mixed limits need it.
@@ -174,8 +174,8 @@ async fn answer(cx: &Context, claim: &Claim, entry: &Entry, mut view: View) -> R
         && view.has_smaller_limit
         && let Ok((_, queue)) = Box::pin(read_queue(&cx.client, &entry.range)).await
     {
-        let waiter = queue.waiter_in_the_way(&entry.range, claim.share().limit());
-        view.waiter_in_the_way = waiter.filter(|waiter| waiter.key != entry.key).cloned();
+        let waiter = queue.blocking_waiter(&entry.range, claim.share().limit());
+        view.blocking_waiter = waiter.filter(|waiter| waiter.key != entry.key).cloned();
     }
     let checked = check_entries(&entry.range, view.head.iter().chain(&view.predecessor).filter(|_| !is_granted));
     let attempt = to_attempt(cx, claim, entry, &view);
@@ -192,15 +192,15 @@ fn to_attempt(cx: &Context, claim: &Claim, entry: &Entry, view: &View) -> Attemp
     // An admitted claim stays admitted, whatever the queue looks like now.
     let was_granted = entry.token.is_some() && own.is_some_and(|own| own.create_revision == entry.create_revision);
     let is_granted = was_granted || view.admitted(entry).is_some();
-    let in_the_way = view.predecessor.as_ref().filter(|_| own.is_some()).or(view.head.as_ref());
+    let blocking = view.predecessor.as_ref().filter(|_| own.is_some()).or(view.head.as_ref());
     let mut token = None;
-    state.update(&entry.key, |noted| {
-        noted.create_revision = own.map_or(0, |own| own.create_revision);
-        noted.predecessor = in_the_way.filter(|_| !is_granted).map(|key| (key.key.clone(), key.create_revision));
-        noted.awaited_changes = view.awaited_changes;
-        noted.token = noted.token.filter(|_| own.is_some());
+    state.update(&entry.key, |stored| {
+        stored.create_revision = own.map_or(0, |own| own.create_revision);
+        stored.predecessor = blocking.filter(|_| !is_granted).map(|key| (key.key.clone(), key.create_revision));
+        stored.awaited_changes = view.awaited_changes;
+        stored.token = stored.token.filter(|_| own.is_some());
         if is_granted {
-            token = Some(*noted.token.get_or_insert(view.revision.unsigned_abs()));
+            token = Some(*stored.token.get_or_insert(view.revision.unsigned_abs()));
         }
     });
     // A writer that has become a reader is exclusive again only by an upgrade.
@@ -209,11 +209,11 @@ fn to_attempt(cx: &Context, claim: &Claim, entry: &Entry, view: &View) -> Attemp
     }
     let session = entry.lease.shared.as_ref().map(|lease| lease.session.clone());
     // A read of the neighbours does not contain the head.
-    let obstacle = view.waiter_in_the_way.as_ref().or(view.head.as_ref());
+    let obstacle = view.blocking_waiter.as_ref().or(view.head.as_ref());
     let mut by = obstacle.map_or_else(|| entry.known_holder.clone(), |key| held_by(key, &cx.realm()));
-    by.waiting = view.waiter_in_the_way.is_some();
+    by.waiting = view.blocking_waiter.is_some();
     by.ahead = view.ahead.or(entry.known_holder.ahead);
-    state.update(&entry.key, |noted| noted.known_holder = by.clone());
+    state.update(&entry.key, |stored| stored.known_holder = by.clone());
     // An entry without a session is renewed by the next request.
     let poll_interval = if session.is_some() { POLL_INTERVAL.min(entry.lease.ttl) } else { entry.lease.ttl / 3 };
     let contention = Contention::new(by, poll_interval).with_version(view.revision.unsigned_abs());

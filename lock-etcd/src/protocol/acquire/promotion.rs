@@ -1,4 +1,4 @@
-//! The move of an admitted waiter's key from the short lease of the queue to the lease that it asked for.
+//! Moves an admitted waiter's key from the short queue lease to a lease of the requested TTL.
 
 use std::time::Duration;
 

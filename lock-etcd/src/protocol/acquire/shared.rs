@@ -11,26 +11,27 @@ use super::view::{MAX_COUNTED_AHEAD, View, count};
 use crate::client::Permit;
 use crate::client::txn::{TxnReply, absent, get, get_prefix, oldest, put, txn};
 use crate::error::{Failure, unexpected_results};
-use crate::layout::keys::{LockKey, limit_of_folder, range_end, ranges_of_writers};
+use crate::layout::keys::{LockKey, limit_of_dir, range_end, ranges_of_writers};
 use crate::layout::record::is_reader;
 use crate::protocol::Context;
 use crate::protocol::claim::Entry;
 
-/// The maximum number of tries to enter without waiting. A name at which a claim is overtaken this often is as good
+/// The maximum number of attempts to enter without waiting. After being overtaken this often, a claim treats the name
 /// as held.
 const MAX_TRIES: usize = 32;
 
 /// The maximum number of older permits that are counted. A claim with more ahead waits until they are fewer.
 const MAX_COUNTED_PERMITS: i64 = 4_096;
 
-/// The maximum number of keys in the way that are read. A waiter reads again after as many changes.
-const MAX_COUNTED_IN_THE_WAY: i64 = 32;
+/// The maximum number of blocking keys to read. A waiter reads the queue again after that many changes.
+const MAX_COUNTED_BLOCKERS: i64 = 32;
 
 /// Creates the entry if it is admitted, or at the end of the queue if the claim `queues`.
 ///
-/// A transaction cannot count keys and then write. So it admits the entry if no key in its way was written after the
-/// revision `seen`, at which it would have been admitted. The first try uses revision 0, so a free name takes one
-/// step, as does a reader beside other readers. Each try is idempotent, and writes nothing after a withdrawal.
+/// A transaction cannot count keys and then write. So it admits the entry if no blocking key was written after the
+/// revision `seen`, at which it would have been admitted. The first attempt uses revision 0, so a free name takes one
+/// round trip, as does a reader that joins other readers. Each attempt is idempotent, and writes nothing after a
+/// withdrawal.
 pub(super) async fn enter(
     cx: &Context,
     permit: &Permit,
@@ -44,7 +45,7 @@ pub(super) async fn enter(
         tries += 1;
         // An empty range counts as a key of revision 0.
         let is_unchanged = |(from, end)| Compare::mod_revision(from, CompareOp::Less, seen + 1).with_range(end);
-        let admitted = may_enter.iter().cloned().chain(ranges_in_the_way(entry).into_iter().map(is_unchanged));
+        let admitted = may_enter.iter().cloned().chain(blocking_ranges(entry).into_iter().map(is_unchanged));
         let create = |value| put(&entry.key, value, entry.lease.id);
         let otherwise = if queues {
             let enqueue = and_read_queue(create(&entry.value_if_queued), entry);
@@ -57,10 +58,10 @@ pub(super) async fn enter(
         let view = parse(entry, &reply)?;
         match view.owned(entry) {
             Some(_) if matches!(reply.ops[..], [Put(_), ..]) => return Ok(view),
-            // An earlier request, whose reply was lost, has created it. Only its place tells if it is admitted.
+            // An earlier request, whose reply was lost, has created it. Its position decides whether it is admitted.
             Some(own) => {
                 entry.create_revision = own.create_revision;
-                return read_place(cx, permit, entry).await;
+                return read_position(cx, permit, entry).await;
             }
             None if view.is_admitted == Some(true) && !claim.queues() && tries < MAX_TRIES => seen = view.revision,
             None => return Ok(view),
@@ -68,36 +69,36 @@ pub(super) async fn enter(
     }
 }
 
-/// Reads the place of an entry that exists.
-pub(super) async fn read_place(cx: &Context, permit: &Permit, entry: &Entry) -> Result<View, Failure> {
+/// Reads the queue position of an existing entry.
+pub(super) async fn read_position(cx: &Context, permit: &Permit, entry: &Entry) -> Result<View, Failure> {
     Ok(parse(entry, &cx.read_queue(permit, || and_read_queue(get(&entry.key), entry)).await?)?)
 }
 
-/// The keys that keep a sharer out: those of writers for a reader, and all for a permit.
-fn ranges_in_the_way(entry: &Entry) -> Vec<(Vec<u8>, Vec<u8>)> {
-    match entry.folder {
+/// The key ranges that can block a sharer: the writers' for a reader, and all for a permit.
+fn blocking_ranges(entry: &Entry) -> Vec<(Vec<u8>, Vec<u8>)> {
+    match entry.dir {
         Share::Read => ranges_of_writers(&entry.range).to_vec(),
         _ => vec![(entry.range.clone(), range_end(&entry.range))],
     }
 }
 
-/// Follows an operation on the `own` key with reads of the head and of the keys in the way. If the entry's create
-/// revision is unknown, every other key is ahead.
+/// Follows an operation on the `own` key with reads of the head and the blocking keys. If the entry's create revision
+/// is unknown, every other key is ahead.
 fn and_read_queue(own: TxnOp, entry: &Entry) -> Vec<TxnOp> {
     let mut ops = vec![own, get_prefix(&entry.range, oldest(1))];
     let is_placed = entry.create_revision != 0;
     // Zero is no limit.
     let older = |limit| oldest(limit).with_max_create_revision((entry.create_revision - 1).max(0));
     let ahead = |limit| get_prefix(&entry.range, older(limit).with_keys_only());
-    match entry.folder {
+    match entry.dir {
         Share::Permit(permits) if is_placed => {
-            ops.push(ahead((i64::from(permits.get()) + MAX_COUNTED_IN_THE_WAY).min(MAX_COUNTED_PERMITS)));
+            ops.push(ahead((i64::from(permits.get()) + MAX_COUNTED_BLOCKERS).min(MAX_COUNTED_PERMITS)));
         }
         // The first key in key order has the smallest limit.
         Share::Permit(_) => ops.push(get_prefix(&entry.range, GetOptions::new().with_keys_only().with_limit(1))),
         _ => {
-            let writers = |(from, end)| TxnOp::get(from, Some(older(MAX_COUNTED_IN_THE_WAY).with_range(end)));
-            ops.extend(ranges_in_the_way(entry).into_iter().map(writers));
+            let writers = |(from, end)| TxnOp::get(from, Some(older(MAX_COUNTED_BLOCKERS).with_range(end)));
+            ops.extend(blocking_ranges(entry).into_iter().map(writers));
             ops.extend(is_placed.then(|| ahead(MAX_COUNTED_AHEAD)));
         }
     }
@@ -107,11 +108,11 @@ fn and_read_queue(own: TxnOp, entry: &Entry) -> Vec<TxnOp> {
 fn parse(entry: &Entry, reply: &TxnReply) -> Result<View> {
     let written = |value| entry.key_with(value, reply.revision);
     let mut view = View { is_admitted: Some(false), awaited_changes: 1, ..View::new(reply.revision, reply.key(0)) };
-    let (own, head, in_the_way) = match &reply.ops[..] {
+    let (own, head, blocking) = match &reply.ops[..] {
         [Put(_)] => return Ok(View::of_head(reply.revision, written(&entry.value_if_free))),
         // The key exists already, or the claim was withdrawn.
         [Get(_)] => return Ok(view),
-        [own @ (Put(_) | Get(_)), Get(head), in_the_way @ ..] => (own, head, in_the_way),
+        [own @ (Put(_) | Get(_)), Get(head), blocking @ ..] => (own, head, blocking),
         _ => return Err(unexpected_results()),
     };
     let is_new = matches!(own, Put(_));
@@ -119,19 +120,19 @@ fn parse(entry: &Entry, reply: &TxnReply) -> Result<View> {
         view.own = Some(written(&entry.value_if_queued));
     }
     view.head = LockKey::first(head);
-    view.ahead = match in_the_way.last() {
+    view.ahead = match blocking.last() {
         Some(Get(ahead)) if entry.create_revision != 0 => count(ahead),
         _ => u32::try_from(head.count() - i64::from(is_new)).ok(),
     };
-    let (is_admitted, awaited_changes) = match (entry.folder, in_the_way) {
+    let (is_admitted, awaited_changes) = match (entry.dir, blocking) {
         (Share::Permit(permits), [Get(keys)]) => {
-            // A key of an unknown kind admits nobody beside it.
-            let limits = head.kvs().iter().chain(keys.kvs()).map(|kv| limit_of_folder(&entry.range, kv.key()));
+            // A key of an unknown kind is treated as exclusive.
+            let limits = head.kvs().iter().chain(keys.kvs()).map(|kv| limit_of_dir(&entry.range, kv.key()));
             let limit = limits.map(|limit| limit.unwrap_or(1)).fold(permits.get(), u32::min);
-            let of_head = view.head.as_ref().and_then(|head| limit_of_folder(&entry.range, &head.key));
+            let of_head = view.head.as_ref().and_then(|head| limit_of_dir(&entry.range, &head.key));
             view.has_smaller_limit = limit < permits.get().min(of_head.unwrap_or(1));
-            let in_the_way = u32::try_from(keys.kvs().len()).unwrap_or(u32::MAX).max(view.ahead.unwrap_or(0));
-            (view.ahead.is_some_and(|ahead| ahead < limit), in_the_way.saturating_sub(permits.get() - 1))
+            let blocking = u32::try_from(keys.kvs().len()).unwrap_or(u32::MAX).max(view.ahead.unwrap_or(0));
+            (view.ahead.is_some_and(|ahead| ahead < limit), blocking.saturating_sub(permits.get() - 1))
         }
         (_, [Get(before), Get(after), ..]) => {
             // A writer that has become a reader keeps its key.
@@ -140,7 +141,7 @@ fn parse(entry: &Entry, reply: &TxnReply) -> Result<View> {
             let count = u32::try_from(writers.len()).unwrap_or(u32::MAX);
             // Only a writer at the head holds the name.
             let first = writers.into_iter().min_by_key(|key| key.create_revision);
-            view.waiter_in_the_way = first.filter(|first| view.head.as_ref().is_some_and(|head| head.key != first.key));
+            view.blocking_waiter = first.filter(|first| view.head.as_ref().is_some_and(|head| head.key != first.key));
             (count == 0, count)
         }
         _ => return Err(unexpected_results()),

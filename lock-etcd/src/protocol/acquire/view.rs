@@ -24,8 +24,8 @@ pub(super) struct View {
     pub(super) is_admitted: Option<bool>,
     /// The number of changes that must happen before a sharer can be admitted.
     pub(super) awaited_changes: u32,
-    /// The waiter that keeps out a sharer whom the holders would admit.
-    pub(super) waiter_in_the_way: Option<LockKey>,
+    /// The waiter that blocks a sharer which the holders alone would admit.
+    pub(super) blocking_waiter: Option<LockKey>,
     /// A permit behind the head has a smaller limit than the head and the claim, so it may be such a waiter.
     pub(super) has_smaller_limit: bool,
 }

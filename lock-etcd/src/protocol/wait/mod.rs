@@ -23,7 +23,7 @@ use self::watch::{Change, PendingDeletion, Phase, Watch, Woken};
 use super::claim::{ClaimState, Entry, MAX_SHORT_QUEUE};
 use crate::client::Client;
 use crate::client::watch::{SharedStream, Sink, watch_ended};
-use crate::layout::keys::limit_of_folder;
+use crate::layout::keys::limit_of_dir;
 
 /// The number of keys ahead from which a waiter watches only its predecessor. Closer to the head, opening a watch
 /// could delay the handover.
@@ -60,8 +60,7 @@ impl Watches {
         if entry.is_sharer() {
             // A new key admits nobody, and a reader that leaves admits no other reader.
             let matters = |change: &Change| {
-                !change.is_creation
-                    && (entry.folder != Share::Read || limit_of_folder(&entry.range, &change.key).is_none())
+                !change.is_creation && (entry.dir != Share::Read || limit_of_dir(&entry.range, &change.key).is_none())
             };
             let count = entry.awaited_changes.max(1) as usize;
             while !self.find_or_open(&entry.range, None)?.wait(seen, count, matters).await? {}
@@ -70,10 +69,10 @@ impl Watches {
         let deletion = self.wait_for_predecessor(&entry, seen).await?;
         // The release has read that the key exists and is the head, as the claim's own read would.
         let handover = deletion.filter(|it| it.next_head.as_ref().is_some_and(|head| entry.is_current(head)));
-        state.update(&entry.key, |noted| {
-            noted.predecessor = None;
-            noted.handed_over_at =
-                handover.map(|it| it.revision).filter(|_| noted.create_revision == entry.create_revision);
+        state.update(&entry.key, |stored| {
+            stored.predecessor = None;
+            stored.handed_over_at =
+                handover.map(|it| it.revision).filter(|_| stored.create_revision == entry.create_revision);
         });
         Ok(())
     }
@@ -97,13 +96,12 @@ impl Watches {
         Ok(())
     }
 
-    /// True if this process has waited in this range lately.
+    /// Returns `true` if this process has recently waited in this range.
     pub(super) fn is_watched(&self, range: &[u8]) -> bool {
         self.find(range).is_some()
     }
 
-    /// The last entry of this process with the holder that it knows, if the queue of this process
-    /// is long.
+    /// The last local entry and the holder that it saw, if many claims of this process are waiting.
     pub(super) fn last_of_long_queue(&self, range: &[u8]) -> Option<(Vec<u8>, i64, HeldBy)> {
         let watch = self.find(range)?;
         let state = locked(&watch.state);

@@ -32,14 +32,14 @@ pub(super) struct State {
     complete_from: i64,
     /// Wakes the waiters for each key.
     subscribers: HashMap<Vec<u8>, Sender<()>>,
-    /// The number of calls of this process that are deleting each key. Their replies tell more than the events do, so
-    /// they wake the subscribers instead.
+    /// The number of local calls that are deleting each key. Their replies carry more information than the events, so
+    /// the replies wake the subscribers instead.
     pending_deletions: HashMap<Vec<u8>, u32>,
     /// Nobody has waited since the last idle check.
     is_idle: bool,
-    /// The waiting entries of this process by create revision, as far as they are known.
+    /// The known waiting entries of this process, by create revision.
     pub(super) queue: BTreeMap<i64, Vec<u8>>,
-    /// The holder that the last of them knows.
+    /// The holder that the last of them saw.
     pub(super) known_holder: HeldBy,
 }
 
@@ -82,7 +82,7 @@ impl Watch {
                 match &state.phase {
                     Phase::Closed => return Ok(false),
                     Phase::Failed(error) => return Err(error.clone()),
-                    // Changes from before the watch began show only in another read.
+                    // Changes from before the watch began are visible only to another read.
                     Phase::Live if state.complete_from > seen || later.count() >= count => return Ok(true),
                     Phase::Live | Phase::Opening => state.subscribe(ANY_KEY),
                 }
@@ -208,7 +208,7 @@ impl State {
     }
 }
 
-/// The deletion of a key by this process, until its reply has come.
+/// A local deletion of a key that is awaiting its reply.
 pub(crate) struct PendingDeletion {
     watch: Arc<Watch>,
     key: Vec<u8>,
@@ -235,7 +235,7 @@ impl Drop for PendingDeletion {
                 state.pending_deletions.remove(&self.key);
             }
         }
-        // Also without a reply: then the subscribers read the queue themselves.
+        // Without a reply, the subscribers read the queue themselves.
         state.wake(&self.key);
     }
 }
@@ -256,18 +256,18 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_ends_after_as_many_changes_as_matter_since_the_reading() {
+    fn wait_ends_after_enough_relevant_changes() {
         let log = log(3, &[(4, false), (5, true), (6, false)]);
         let is_over = |seen, count| log.wait(seen, count, |change| !change.is_creation).now_or_never().is_some();
         assert!(is_over(3, 2) && !is_over(3, 3));
         assert!(is_over(4, 1) && !is_over(4, 2));
-        assert!(is_over(2, 9), "the watch began after the reading");
+        assert!(is_over(2, 9), "a wait from before the watch began did not end");
     }
 
     #[test]
-    fn a_closed_watch_is_told_from_a_change() {
+    fn closed_watch_is_distinguished_from_a_change() {
         let log = log(3, &[]);
-        assert!(!log.close_if_idle(), "it is new");
+        assert!(!log.close_if_idle(), "a new watch was closed as idle");
         assert!(log.close_if_idle());
         assert!(matches!(log.wait(3, 1, |_| true).now_or_never(), Some(Ok(false))));
     }

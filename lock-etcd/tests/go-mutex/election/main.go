@@ -1,13 +1,13 @@
-// Campaigns in an election of etcd's own recipe, Go's concurrency.Election, or observes one.
+// Campaigns in, or observes, an election that uses etcd's own recipe, concurrency.Election.
 //
 // usage: election ENDPOINTS NAME campaign VALUE
 //
-// When it is elected it prints "elected". Then it does what each line of its input says: "proclaim VALUE" or "resign",
-// and prints that it is done.
+// Prints "elected" when it is elected. Then it runs each input line, "proclaim VALUE" or "resign", and prints the
+// command's name when it has completed.
 //
 // usage: election ENDPOINTS NAME observe
 //
-// It prints "observing", and then each value that is shown.
+// Prints "observing", and then each published value.
 package main
 
 import (

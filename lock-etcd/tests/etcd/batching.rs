@@ -1,4 +1,4 @@
-//! Requests and releases of the same time, which travel together.
+//! Batching of concurrent requests and releases.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ fn create_revisions(etcd: &Etcd, name: &str) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crowd_on_many_names_costs_few_proposals() {
+async fn concurrent_requests_share_proposals() {
     const COUNT: usize = 400;
     let etcd = Etcd::start(1);
     let (store, claims) = (store_with_session(&etcd, secs(60)).await, claims(COUNT, secs(60)));
@@ -53,15 +53,15 @@ async fn a_crowd_on_many_names_costs_few_proposals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_is_gone_harms_none_that_travel_with_it() {
+async fn revoked_session_does_not_fail_its_batch() {
     let etcd = shared_server();
-    let (sound, gone) = (secs(60), secs(61));
-    let store = store_with_session(etcd, sound).await;
+    let (live, gone) = (secs(60), secs(61));
+    let store = store_with_session(etcd, live).await;
     let lost = Claim::new(unique_name("lost"), gone);
     assert!(is_granted(&store, &lost).await);
     let lease = crate::fixture::lease_of(etcd, lost.name().as_str());
     assert!(etcd.etcdctl().args(["lease", "revoke", &lease]).status().unwrap().success());
-    let claims = [claims(20, sound), claims(1, gone), claims(20, sound)].concat();
+    let claims = [claims(20, live), claims(1, gone), claims(20, live)].concat();
     let session = |attempt: lock_core::Result<Attempt>| match attempt.unwrap() {
         Attempt::Granted(lease) => lease.session.unwrap(),
         Attempt::Held(held) => panic!("{held:?}"),
@@ -73,9 +73,9 @@ async fn a_session_that_is_gone_harms_none_that_travel_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_etcd_refuses_harms_none_that_travel_with_it() {
+async fn oversized_request_does_not_fail_its_batch() {
     let store = store_with_session(shared_server(), secs(60)).await;
-    // Etcd refuses the first when it reads it, and the second unread.
+    // etcd rejects the first size after decoding the request, and the second before.
     for bytes in [1_700_000, 3_000_000] {
         let mut claims = claims(41, secs(60));
         claims[20] = Claim::new(unique_name("large"), secs(60)).with_value(vec![b'x'; bytes]);
@@ -87,7 +87,7 @@ async fn a_request_that_etcd_refuses_harms_none_that_travel_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_claims_of_one_name_are_never_in_one_transaction() {
+async fn claims_for_one_name_are_never_batched_together() {
     const COUNT: usize = 100;
     let (etcd, name) = (shared_server(), unique_name("one-name"));
     let store = store_with_session(etcd, secs(60)).await;
@@ -95,8 +95,12 @@ async fn two_claims_of_one_name_are_never_in_one_transaction() {
     let rivals: Vec<_> = (0..COUNT).map(|_| Claim::queueing(name.clone(), secs(60))).collect();
     let mixed = others.iter().zip(&rivals).flat_map(|(other, rival)| [other, rival]);
     let granted = bounded("the answers", join_all(mixed.map(|claim| is_granted(&store, claim)))).await;
-    assert_eq!(granted.iter().step_by(2).filter(|granted| **granted).count(), COUNT, "the other names");
-    assert_eq!(granted.iter().skip(1).step_by(2).filter(|granted| **granted).count(), 1, "one of the rivals");
+    assert_eq!(granted.iter().step_by(2).filter(|granted| **granted).count(), COUNT, "grants for distinct names");
+    assert_eq!(
+        granted.iter().skip(1).step_by(2).filter(|granted| **granted).count(),
+        1,
+        "grants for the contended name"
+    );
     let places = create_revisions(etcd, name.as_str());
     assert_eq!((places.len(), places.iter().collect::<BTreeSet<_>>().len()), (COUNT, COUNT), "{places:?}");
     for released in join_all(rivals.iter().map(|claim| store.release(claim, Duration::ZERO))).await {
@@ -106,17 +110,17 @@ async fn two_claims_of_one_name_are_never_in_one_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn callers_that_are_not_polled_delay_nobody() {
+async fn unpolled_callers_do_not_delay_others() {
     let store = store_with_session(shared_server(), secs(60)).await;
     let (stopped, others) = (claims(20, secs(60)), claims(20, secs(60)));
     let mut unpolled: Vec<_> = stopped.iter().map(|claim| Box::pin(store.request(claim))).collect();
-    // The first may have their answer already when the last are sent.
+    // The first requests may complete before the last are sent.
     unpolled.retain_mut(|request| request.as_mut().now_or_never().is_none());
     assert!(!unpolled.is_empty());
     for other in &others {
         assert!(bounded("a grant", is_granted(&store, other)).await);
     }
     for request in unpolled {
-        assert!(matches!(bounded("its own", request).await.unwrap(), Attempt::Granted(_)));
+        assert!(matches!(bounded("the resumed request", request).await.unwrap(), Attempt::Granted(_)));
     }
 }
