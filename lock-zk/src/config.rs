@@ -110,18 +110,17 @@ impl ZkConfig {
         Ok(config)
     }
 
-    /// The time that a server may be silent in a session of this TTL.
+    /// The response timeout for a session with this TTL.
     pub(crate) fn response_timeout_of(&self, session: Duration) -> Duration {
         self.response_timeout.unwrap_or(MAX_DEFAULT_RESPONSE_TIMEOUT).min(session * 2 / 5)
     }
 
-    /// The servers in one text, as the client takes them.
+    /// The servers as the client's connect string.
     pub(crate) fn connect_string(&self) -> Result<String> {
         if self.servers.is_empty() {
             return Err(Error::invalid_config("the list of ZooKeeper servers is empty; add at least one host:port"));
         }
-        // The client would take a comma or a slash for the end of an address, and panics at an
-        // invalid host.
+        // The client would treat a comma or slash as the end of an address, and panics on an invalid host.
         let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:[]%".contains(c);
         match self.servers.iter().find(|server| !server.chars().all(is_host)) {
             Some(server) => Err(Error::invalid_config(format!("invalid ZooKeeper server {server:?}; use host:port"))),
@@ -178,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_says_servers_prefix_login_and_times() {
+    fn url_sets_servers_prefix_login_and_timeouts() {
         let config = config("zk://app:s3cret@10.0.0.1,[::1]:77/a/b/?response_timeout=200ms&tick=1s").unwrap();
         assert_eq!(config.connect_string().unwrap(), "10.0.0.1:2181,[::1]:77");
         assert_eq!(config.prefix, "/a/b");
@@ -191,19 +190,19 @@ mod tests {
     }
 
     #[test]
-    fn without_a_path_locks_are_below_the_root() {
+    fn url_without_path_uses_the_root() {
         assert_eq!(config("zk://h").unwrap().prefix, "/");
         assert_eq!(config("zk://h/").unwrap().prefix, "/");
     }
 
     #[test]
-    fn a_login_is_by_digest_unless_sasl_is_said() {
+    fn login_defaults_to_digest() {
         assert!(matches!(config("zk://u:p@h?auth=sasl").unwrap().login, Some(Login::Sasl(..))));
         assert!(matches!(config("zk://u:p@h?auth=digest").unwrap().login, Some(Login::Digest(..))));
     }
 
     #[test]
-    fn a_parameter_under_both_of_its_names_is_refused() {
+    fn parameter_with_both_old_and_new_name_is_refused() {
         for query in ["timeout=1s&response_timeout=2s", "cert=a.pem&certificate=b.pem&key=k.pem"] {
             let error = config(&format!("zks://h?ca=ca.pem&{query}")).unwrap_err().to_string();
             assert!(error.contains("response_timeout=") || error.contains("cert="), "{error}");
@@ -211,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_incomplete_or_odd_is_refused() {
+    fn incomplete_or_invalid_settings_are_refused() {
         for url in [
             "zk:",
             "zk://app@h",

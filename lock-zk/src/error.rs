@@ -30,9 +30,9 @@ pub(crate) trait Reply<T> {
     /// Turns a missing node into `None`.
     fn or_missing(self) -> Result<Option<T>, ZkError>;
     /// Classifies the failure of a request that cannot have changed a lock.
-    fn reading(self, doing: &str) -> CallResult<T>;
+    fn reading(self, action: &str) -> CallResult<T>;
     /// Classifies the failure of a request that may have taken effect.
-    fn writing(self, doing: &str) -> CallResult<T>;
+    fn writing(self, action: &str) -> CallResult<T>;
 }
 
 impl<T> Reply<T> for Result<T, ZkError> {
@@ -40,12 +40,12 @@ impl<T> Reply<T> for Result<T, ZkError> {
         self.map(Some).or_else(|failure| if failure == ZkError::NoNode { Ok(None) } else { Err(failure) })
     }
 
-    fn reading(self, doing: &str) -> CallResult<T> {
-        self.map_err(|failure| classify(doing, failure, false))
+    fn reading(self, action: &str) -> CallResult<T> {
+        self.map_err(|failure| classify(action, failure, false))
     }
 
-    fn writing(self, doing: &str) -> CallResult<T> {
-        self.map_err(|failure| classify(doing, failure, true))
+    fn writing(self, action: &str) -> CallResult<T> {
+        self.map_err(|failure| classify(action, failure, true))
     }
 }
 
@@ -59,12 +59,11 @@ const CONNECTION_LOSS: i32 = -4;
 const OPERATION_TIMEOUT: i32 = -7;
 const REQUEST_TIMEOUT: i32 = -122;
 
-/// Maps a failure of `doing` to an error. A call that is no write has no effect, however it fails.
-pub(crate) fn classify(doing: &str, failure: ZkError, writes: bool) -> CallError {
+/// Maps a failure of `action` to an error. A call that does not write has no effect, however it fails.
+pub(crate) fn classify(action: &str, failure: ZkError, writes: bool) -> CallError {
     let unknown = if writes { Effect::Unknown } else { Effect::None };
     let (kind, effect, session_is_gone) = match &failure {
-        // Requests in flight, and those that wait to be sent, are on a session that is no more: the
-        // nodes that they make go with it.
+        // The session of all pending requests has ended, so any nodes that they create are deleted with it.
         ZkError::SessionExpired | ZkError::ClientClosed | ZkError::SessionMoved => {
             (ErrorKind::Unavailable, unknown, true)
         }
@@ -89,19 +88,19 @@ pub(crate) fn classify(doing: &str, failure: ZkError, writes: bool) -> CallError
         _ => (ErrorKind::Protocol, unknown, false),
     };
     let text = match failure {
-        ZkError::Unimplemented => format!("{doing} failed: not supported by this server; use ZooKeeper 3.6 or later"),
-        failure => format!("{doing} failed: {failure}"),
+        ZkError::Unimplemented => format!("{action} failed: not supported by this server; use ZooKeeper 3.6 or later"),
+        failure => format!("{action} failed: {failure}"),
     };
     CallError { error: Error::new(kind, effect, text), session_is_gone }
 }
 
-/// The error for a call on a session that has ended here.
+/// The error for a call on a session that has ended locally.
 pub(crate) fn session_ended() -> CallError {
     let error = Error::refused(ErrorKind::Unavailable, "the ZooKeeper session has ended");
     CallError { error, session_is_gone: true }
 }
 
-/// The same failure, after a node was created: it may exist.
+/// Marks the effect as unknown, for a failure after a node may have been created.
 pub(crate) fn with_unknown_effect(failed: CallError) -> CallError {
     let error = Error::new(failed.error.kind(), Effect::Unknown, failed.error.to_string());
     CallError { error, ..failed }
@@ -112,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_cannot_answer_now_is_asked_again() {
+    fn transient_errors_are_retryable() {
         let not_now = [ZkError::Throttled, ZkError::QuotaExceeded, ZkError::ConnectionLoss, ZkError::NotReadOnly];
         let codes = [-4, -7, -122].map(ZkError::UnexpectedErrorCode);
         for failure in not_now.into_iter().chain(codes) {
@@ -123,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_throttled_was_not_done() {
+    fn throttled_writes_and_failed_reads_have_no_effect() {
         assert!(!classify("asking", ZkError::Throttled, true).error.may_have_taken_effect());
         assert!(classify("asking", ZkError::UnexpectedErrorCode(-122), true).error.may_have_taken_effect());
         assert!(!classify("looking", ZkError::UnexpectedErrorCode(-122), false).error.may_have_taken_effect());

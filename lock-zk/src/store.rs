@@ -1,4 +1,4 @@
-//! [`ZkStore`]: the contract on ephemeral nodes, sessions and watches.
+//! [`ZkStore`]: the `LockStore` implementation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::protocol::{Context, acquire, convert, publish, release, runs, wait};
 /// Each handle is independent, like a separate process. All locks of one handle share its sessions.
 pub struct ZkStore {
     cx: Arc<Context>,
-    /// As it was when the store was opened.
+    /// What was known about the servers when the store was opened.
     ensemble: Ensemble,
     /// Cached, because the core asks with every request.
     guarantees: Guarantees,
@@ -139,11 +139,11 @@ impl LockStore for ZkStore {
         list::list(&self.cx, space, after, limit).await
     }
 
-    async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
+    async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
         if seen.waiting {
             return evict::evict_waiter(&self.cx, name, seen).await;
         }
-        break_lock::break_lock(&self.cx, name, seen, how).await
+        break_lock::break_lock(&self.cx, name, seen, mode).await
     }
 
     async fn new_realm(&self) -> Result<Realm> {

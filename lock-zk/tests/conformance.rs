@@ -12,8 +12,8 @@ use lock_zk::{Login, ZkConfig, ZkStore};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Permission};
 
-/// An ensemble that all cases share; each has a path of its own. With three servers, one is killed
-/// halfway, between two cases. The cases log in as a user who owns that path and can only read its parent.
+/// An ensemble shared by all cases, each with its own path. With three servers, one is killed halfway, between two
+/// cases. The cases log in as a user who owns that path and can only read its parent.
 struct Ensemble {
     count: usize,
     zookeeper: OnceLock<Arc<Mutex<ZooKeeper>>>,
@@ -53,8 +53,7 @@ impl Factory for Ensemble {
         Ok(Arc::new(Path { zookeeper, path, _case: running }))
     }
 
-    /// Six ticks: a renewal takes one, and a case lets two of them fail before one that must come
-    /// in time.
+    /// Six ticks: a renewal takes one, and a case lets two renewals fail before one that must succeed in time.
     fn ttl(&self) -> Duration {
         ZooKeeper::TICK * 6
     }

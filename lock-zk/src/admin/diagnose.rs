@@ -13,12 +13,11 @@ use crate::client::{RETRY_INTERVAL, retry_unavailable};
 use crate::config::ZkConfig;
 use crate::protocol::Context;
 
-/// How often a server is asked that seems not to sync its log. It may be about to write for the first
-/// time since it was started.
-const SYNC_QUESTIONS: usize = 5;
+/// The number of checks of a server that reports no log syncs. It may be about to make its first write since it
+/// started.
+const SYNC_PROBES: usize = 5;
 
-/// The findings about every server, as it answers the four-letter word `srvr`, and about the
-/// ensemble.
+/// Returns the findings about the ensemble, and about each server from its response to the four-letter command `srvr`.
 ///
 /// # Errors
 ///
@@ -42,7 +41,7 @@ pub(crate) async fn diagnose(cx: &Context, known: &Ensemble) -> Result<Vec<Findi
         Finding::info("tick", format!("{:?}", cx.tick)),
         Finding::shortest_ttl(cx.min_ttl(), "minSessionTimeout and tickTime"),
     ]);
-    // Last: a session was opened meanwhile, which every server writes into its log.
+    // This comes last, because opening a session above made every server write to its log.
     findings.extend(join_all(config.servers.iter().map(|server| sync_finding(config, server))).await);
     Ok(findings)
 }
@@ -66,8 +65,8 @@ async fn sync_fact(config: &ZkConfig, server: &str) -> Fact {
     if config.tls.is_some() {
         return unknown("the four-letter command mntr is sent only without TLS");
     }
-    for _ in 0..SYNC_QUESTIONS {
-        let answer = tokio::time::timeout(question_timeout(config), ask_plainly(server, "mntr")).await;
+    for _ in 0..SYNC_PROBES {
+        let answer = tokio::time::timeout(probe_timeout(config), ask_plainly(server, "mntr")).await;
         match answer.ok().and_then(Result::ok).as_deref().and_then(count_syncs) {
             None => return unknown("no response to the four-letter command mntr"),
             Some(0) => tokio::time::sleep(RETRY_INTERVAL).await,
@@ -85,8 +84,8 @@ async fn server_findings(config: &ZkConfig, server: &str) -> Result<Vec<Finding>
         return Ok(["server", "version"].map(|code| Finding::info(code, text).about(server)).into());
     }
     let unanswered = |why: String| Finding::warning("server", format!("unreachable: {why}")).about(server);
-    match tokio::time::timeout(question_timeout(config), ask_plainly(server, "srvr")).await {
-        Err(_) => Err(unanswered(format!("timed out after {:?}", question_timeout(config)))),
+    match tokio::time::timeout(probe_timeout(config), ask_plainly(server, "srvr")).await {
+        Err(_) => Err(unanswered(format!("timed out after {:?}", probe_timeout(config)))),
         Ok(Err(error)) => Err(unanswered(error.to_string())),
         Ok(Ok(text)) => Ok(status_findings(&text).into_iter().map(|finding| finding.about(server)).collect()),
     }
@@ -131,17 +130,17 @@ async fn access_finding(cx: &Context) -> Result<Finding> {
     Ok(fact.finding())
 }
 
-/// Time limit of one question. It is below the time limit for opening a session, so that one
-/// server that is silent does not cost the answers of the others.
-fn question_timeout(config: &ZkConfig) -> Duration {
+/// The time limit for one probe. It is below the limit for opening a session, so that one unresponsive server does not
+/// discard the findings about the others.
+fn probe_timeout(config: &ZkConfig) -> Duration {
     config.connect_timeout * 4 / 5
 }
 
-/// The answer to a question that changes nothing. It is asked again while the connection is
-/// lost: a server that has just died says nothing of the ensemble.
-async fn limited<T, F: Future<Output = Result<T>>>(config: &ZkConfig, question: impl Fn() -> F) -> Result<T> {
-    let limit = question_timeout(config);
-    let answer = tokio::time::timeout(limit, retry_unavailable(limit, question)).await;
+/// Runs a read-only probe with a time limit. It is retried while the connection is lost, because one dead server says
+/// nothing about the ensemble.
+async fn limited<T, F: Future<Output = Result<T>>>(config: &ZkConfig, probe: impl Fn() -> F) -> Result<T> {
+    let limit = probe_timeout(config);
+    let answer = tokio::time::timeout(limit, retry_unavailable(limit, probe)).await;
     answer.unwrap_or_else(|_| Err(Error::no_answer("the ensemble", limit, Effect::None)))
 }
 
@@ -156,16 +155,16 @@ fn realm_finding(known: &Realm, now: Result<Option<Realm>>) -> Finding {
     }
 }
 
-/// The findings in an answer to `srvr`.
+/// Parses a response to `srvr`.
 fn status_findings(answer: &str) -> [Finding; 2] {
     let field = |key: &str| answer.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
     let Some(version) = field("Zookeeper version:") else {
-        let said = answer.lines().next().unwrap_or("an empty response");
+        let first_line = answer.lines().next().unwrap_or("an empty response");
         let unknown = Finding::info("version", "unknown: no response to the four-letter command srvr");
         // A server that has lost its quorum.
-        let server = match said.contains("not currently serving") {
-            true => Finding::warning("server", format!("not serving clients: {said}")),
-            false => Finding::info("server", format!("reachable, but does not report its state: {said}")),
+        let server = match first_line.contains("not currently serving") {
+            true => Finding::warning("server", format!("not serving clients: {first_line}")),
+            false => Finding::info("server", format!("reachable, but does not report its state: {first_line}")),
         };
         return [server, unknown];
     };
@@ -176,7 +175,7 @@ fn status_findings(answer: &str) -> [Finding; 2] {
     [Finding::info("server", server), Finding::info("version", version)]
 }
 
-/// How often a server has synced its log since it was started, by its answer to `mntr`.
+/// Parses the number of log syncs since startup from a response to `mntr`.
 fn count_syncs(answer: &str) -> Option<u64> {
     answer.lines().find_map(|line| line.strip_prefix("zk_cnt_fsynctime"))?.trim().parse().ok()
 }
@@ -188,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_of_a_server_is_read_from_its_answer() {
+    fn server_state_is_parsed_from_srvr() {
         let answer = "Zookeeper version: 3.8.0-5a02, built on 2022\nConnections: 3\nMode: follower\n";
         let [server, version] = status_findings(answer);
         assert_eq!((&*version.text, server.severity), ("3.8.0", Severity::Info));
@@ -196,13 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn the_syncs_of_a_log_are_counted_where_the_server_tells_them() {
+    fn sync_count_is_parsed_from_mntr() {
         assert_eq!(count_syncs("zk_version\t3.8.0\nzk_cnt_fsynctime\t17\nzk_sum_fsynctime\t40\n"), Some(17));
         assert_eq!(count_syncs("mntr is not executed because it is not in the whitelist.\n"), None);
     }
 
     #[test]
-    fn a_server_that_may_not_answer_is_no_fault_and_one_that_serves_nobody_is() {
+    fn disabled_srvr_is_info_and_not_serving_is_a_warning() {
         for (answer, severity) in [
             ("srvr is not executed because it is not in the whitelist.\n", Severity::Info),
             ("This ZooKeeper instance is not currently serving requests\n", Severity::Warning),

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tick_of_a_standalone_server_is_estimated_from_both_session_timeouts() {
+    fn standalone_tick_is_estimated_from_both_session_timeouts() {
         for (shortest, longest, tick) in [
             (4, Some(40), 2_000),
             (20, Some(200), 10_000),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn the_estimate_is_safe_unless_a_long_tick_exceeds_the_shortest_session() {
+    fn tick_estimate_is_safe_or_flagged_as_doubtful() {
         let secs = Duration::from_secs;
         for tick in [1, 2, 3, 6, 7, 10, 60].map(secs) {
             assert_eq!(estimate_tick(tick * 2, Some(tick * 20)), tick);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn only_three_counted_voters_survive_the_loss_of_a_minority() {
+    fn minority_loss_guarantee_needs_three_counted_voters() {
         let two = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\n";
         for (rest, survives) in [
             ("server.3=c:1:2:participant", true),

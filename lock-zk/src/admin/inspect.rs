@@ -8,18 +8,18 @@ use crate::protocol::Context;
 use crate::protocol::queue::read_entries;
 use crate::protocol::vacancy::current_queue;
 
-/// The attempts to read holders whose nodes go before they are read.
+/// The maximum number of attempts to read holders whose nodes keep disappearing.
 const MAX_HOLDER_READS: usize = 5;
 
 /// Returns the entries that hold a name or keep it blocked.
 pub(super) async fn holders(cx: &Context, name: &LockName, space: Space) -> Result<Vec<ListedEntry>> {
-    let folder = cx.layout.folder(name, space);
+    let dir = cx.layout.dir(name, space);
     for _ in 0..MAX_HOLDER_READS {
-        let (queue, _) = current_queue(cx, &folder).await?;
+        let (queue, _) = current_queue(cx, &dir).await?;
         if queue.holders().is_empty() {
             return Ok(Vec::new());
         }
-        let holders = read_entries(&cx.client, &folder, queue.holders().to_vec(), false).await?;
+        let holders = read_entries(&cx.client, &dir, queue.holders().to_vec(), false).await?;
         if holders.iter().any(ListedEntry::is_vacant) {
             // Its remaining time is computed from this reading.
             cx.server_now().await?;
@@ -37,9 +37,9 @@ pub(crate) async fn inspect(cx: &Context, name: &LockName, space: Space) -> Resu
 
 /// Returns the waiters in queue order.
 pub(crate) async fn waiters(cx: &Context, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-    let folder = cx.layout.folder(name, space);
-    let (queue, _) = current_queue(cx, &folder).await?;
-    let waiters = read_entries(&cx.client, &folder, queue.entries[queue.holders().len()..].to_vec(), false).await?;
+    let dir = cx.layout.dir(name, space);
+    let (queue, _) = current_queue(cx, &dir).await?;
+    let waiters = read_entries(&cx.client, &dir, queue.entries[queue.holders().len()..].to_vec(), false).await?;
     let describe = |waiter: &ListedEntry| {
         let mut by = cx.held_by(waiter);
         by.ahead = queue.position_of(&waiter.entry_name.node).and_then(|ahead| u32::try_from(ahead).ok());

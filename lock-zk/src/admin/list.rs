@@ -41,9 +41,9 @@ pub(crate) async fn list(
 
 /// Returns the names that have entries. Most are free, so they share one `sync`, which covers all later reads.
 async fn names_in_use(cx: &Context, names: &[LockName], space: Space) -> Result<Vec<LockName>> {
-    let folders: Vec<_> = names.iter().map(|name| cx.layout.folder(name, space)).collect();
+    let dirs: Vec<_> = names.iter().map(|name| cx.layout.dir(name, space)).collect();
     let read = |client: ZkClient| async move {
-        let queues = folders.iter().enumerate().map(|(at, folder)| read_queue(&client, folder, at == 0));
+        let queues = dirs.iter().enumerate().map(|(at, dir)| read_queue(&client, dir, at == 0));
         join_all(queues).await.into_iter().collect::<CallResult<Vec<_>>>()
     };
     let queues = cx.client.read(read).await?;

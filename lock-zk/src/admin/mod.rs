@@ -1,4 +1,4 @@
-//! Opening the store, and what operators do with it.
+//! Opening the store, and administrative operations.
 
 pub(crate) mod break_lock;
 pub(crate) mod diagnose;

@@ -47,13 +47,13 @@ pub(crate) enum Write {
 #[derive(Clone)]
 pub(crate) struct NodeSpec {
     /// The parent's path.
-    pub(crate) folder: String,
+    pub(crate) dir: String,
     /// The path to which ZooKeeper appends the sequence number.
     pub(crate) path: String,
     pub(crate) data: Vec<u8>,
     pub(crate) acls: Acls<'static>,
     /// Whether to create the parent too.
-    pub(crate) lacks_folder: bool,
+    pub(crate) lacks_dir: bool,
 }
 
 /// A node that was just created.
@@ -64,7 +64,7 @@ pub(crate) struct NewNode {
     pub(crate) czxid: i64,
     pub(crate) session: i64,
     /// The parent was created in the same transaction, so it has no other child.
-    pub(crate) has_new_folder: bool,
+    pub(crate) has_new_dir: bool,
 }
 
 /// The new node, or `None` for a delete.
@@ -141,8 +141,8 @@ impl WriteSender {
                 }
                 // One operation failed, so none was applied.
                 Err(MultiWriteError::OperationFailed { index, .. }) => {
-                    let is_of_a_change = leave_out(&mut batch, index, &mut alone);
-                    self.has_session_node.fetch_and(is_of_a_change, Ordering::Relaxed);
+                    let is_write_failure = leave_out(&mut batch, index, &mut alone);
+                    self.has_session_node.fetch_and(is_write_failure, Ordering::Relaxed);
                 }
             }
         }
@@ -177,7 +177,7 @@ fn leave_out(batch: &mut Vec<PendingWrite>, index: usize, alone: &mut Vec<Pendin
     });
     let Some(position) = failed else { return false };
     match &mut batch[position].op {
-        Write::Create(node) if node.lacks_folder && index + 2 == end => node.lacks_folder = false,
+        Write::Create(node) if node.lacks_dir && index + 2 == end => node.lacks_dir = false,
         _ => alone.push(batch.remove(position)),
     }
     true
@@ -191,9 +191,9 @@ fn transaction<'c>(
     let mut transaction = client.new_multi_writer();
     for pending in batch {
         match &pending.op {
-            Write::Create(NodeSpec { folder, path, data, acls, lacks_folder }) => {
-                if *lacks_folder {
-                    transaction.add_create(folder, &[], &CreateMode::Container.with_acls(*acls))?;
+            Write::Create(NodeSpec { dir, path, data, acls, lacks_dir }) => {
+                if *lacks_dir {
+                    transaction.add_create(dir, &[], &CreateMode::Container.with_acls(*acls))?;
                 }
                 transaction.add_create(path, data, &CreateMode::EphemeralSequential.with_acls(*acls))?;
             }
@@ -208,12 +208,12 @@ impl NodeSpec {
     /// Creates the node outside a transaction, after its parent if that is missing.
     pub(crate) async fn create(&self, client: &ZkClient) -> Result<NewNode, ZkError> {
         let container = CreateMode::Container.with_acls(self.acls);
-        let folder = self.lacks_folder.then(|| client.create(&self.folder, &[], &container));
+        let dir = self.lacks_dir.then(|| client.create(&self.dir, &[], &container));
         let mode = CreateMode::EphemeralSequential.with_acls(self.acls);
         let created = client.create(&self.path, &self.data, &mode).await;
-        if let Some(folder) = folder {
+        if let Some(dir) = dir {
             // Another client may have created it. If it is still missing, the child's reply says so.
-            _ = folder.await;
+            _ = dir.await;
         }
         let (stat, sequence) = created?;
         Ok(self.created(&sequence.to_string(), sequence.into_i64(), stat.czxid, stat.ephemeral_owner))
@@ -221,7 +221,7 @@ impl NodeSpec {
 
     fn created(&self, digits: &str, number: i64, czxid: i64, session: i64) -> NewNode {
         let name = [self.path.rsplit('/').next().unwrap_or_default(), digits].concat();
-        NewNode { name, number, czxid, session, has_new_folder: false }
+        NewNode { name, number, czxid, session, has_new_dir: false }
     }
 }
 
@@ -229,15 +229,15 @@ impl Write {
     /// The parent under which it creates a node.
     fn parent(&self) -> Option<String> {
         match self {
-            Write::Create(node) => Some(node.folder.clone()),
+            Write::Create(node) => Some(node.dir.clone()),
             Write::Delete(_) => None,
         }
     }
 
-    /// Number of operations that it has in a transaction.
+    /// The number of operations that this write adds to a transaction.
     fn operations(&self) -> usize {
         match self {
-            Write::Create(node) if node.lacks_folder => 2,
+            Write::Create(node) if node.lacks_dir => 2,
             Write::Create(_) | Write::Delete(_) => 1,
         }
     }
@@ -249,7 +249,7 @@ impl Write {
         }
     }
 
-    /// Converts its result in the transaction `zxid`.
+    /// Converts this write's result within the transaction `zxid`.
     fn written(&self, result: MultiWriteResult, zxid: i64, session: i64) -> Written {
         let Write::Create(node) = self else { return Ok(None) };
         if let MultiWriteResult::Create { path, .. } = &result
@@ -257,7 +257,7 @@ impl Write {
             && let Ok(number) = digits.parse()
         {
             let new = node.created(digits, number, zxid, session);
-            return Ok(Some(NewNode { has_new_folder: node.lacks_folder, ..new }));
+            return Ok(Some(NewNode { has_new_dir: node.lacks_dir, ..new }));
         }
         Err(ZkError::UnexpectedError(format!("unexpected response to a create request: {result:?}")))
     }

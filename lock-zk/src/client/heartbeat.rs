@@ -17,7 +17,7 @@ use super::nodes::make_container;
 use super::session::SessionClient;
 use crate::error::{CallResult, Reply as _, unless_session_gone};
 
-/// The shortest usable session, in ticks. A heartbeat takes a tick, and shows the state of a tick ago.
+/// The shortest usable session, in ticks. A heartbeat takes a tick, and confirms the state of a tick ago.
 pub(crate) const MIN_TICKS: u32 = 4;
 
 /// The heartbeat of one session.

@@ -18,7 +18,7 @@ pub(crate) async fn make_container(client: &ZkClient, path: &str, acls: Acls<'st
     client.mkdir(path, &CreateMode::Container.with_acls(acls)).await.map_err(|failure| cannot_create(path, failure))
 }
 
-/// Makes the missing nodes of a prefix, as containers.
+/// Creates the missing nodes of a prefix, as containers.
 ///
 /// ZooKeeper checks the parent's ACL before it checks for an existing node, so existing ones are not created
 /// again. New ancestors also get their parent's ACL, because other users may have their prefixes below them.
@@ -71,13 +71,13 @@ pub(crate) async fn replace_node(
     }
 }
 
-pub(crate) async fn node_exists(client: ZkClient, path: String, doing: &'static str) -> CallResult<bool> {
-    Ok(client.check_stat(&path).await.reading(doing)?.is_some())
+pub(crate) async fn node_exists(client: ZkClient, path: String, action: &'static str) -> CallResult<bool> {
+    Ok(client.check_stat(&path).await.reading(action)?.is_some())
 }
 
 /// Deletes a node. Returns `false` if there was none.
-pub(crate) async fn delete_node(client: ZkClient, path: String, doing: &'static str) -> CallResult<bool> {
-    Ok(client.delete(&path, None).await.or_missing().writing(doing)?.is_some())
+pub(crate) async fn delete_node(client: ZkClient, path: String, action: &'static str) -> CallResult<bool> {
+    Ok(client.delete(&path, None).await.or_missing().writing(action)?.is_some())
 }
 
 /// Reads a node's data as a quorum knows it, in one round trip.
@@ -92,10 +92,10 @@ pub(crate) async fn children(
     client: ZkClient,
     path: String,
     sync: bool,
-    doing: &'static str,
+    action: &'static str,
 ) -> CallResult<Vec<String>> {
     if sync {
-        client.sync(&path).await.reading(doing)?;
+        client.sync(&path).await.reading(action)?;
     }
-    Ok(client.list_children(&path).await.or_missing().reading(doing)?.unwrap_or_default())
+    Ok(client.list_children(&path).await.or_missing().reading(action)?.unwrap_or_default())
 }

@@ -88,7 +88,7 @@ async fn responds(address: SocketAddr, timeout: Duration) -> bool {
     matches!(tokio::time::timeout(timeout, probe).await, Ok(Ok(_)))
 }
 
-/// The host and the port of a server; without a port, the client's default.
+/// Splits a server address into host and port. The port defaults to the client's.
 pub(crate) fn split(server: &str) -> (&str, u16) {
     match server.rsplit_once(':') {
         Some((host, port)) if !host.ends_with(':') => {
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_a_host_and_a_port_in_every_form_of_them() {
+    fn server_address_is_split_into_host_and_port() {
         for (server, host, port) in [
             ("a.example:77", "a.example", 77),
             ("a.example", "a.example", 2181),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn of_a_name_with_several_addresses_those_that_are_silent_are_passed_over() {
+    async fn unresponsive_addresses_of_a_name_are_skipped() {
         let zookeeper = ZooKeeper::start(1);
         let responding: SocketAddr = zookeeper.endpoints()[0].parse().expect("an address");
         // It accepts connections, and never answers.
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_with_one_address_stays_a_name() {
+    async fn name_with_one_address_is_kept() {
         let servers = resolver("one:77", &[("one", vec!["127.0.0.1:1".parse().expect("an address")])]);
         assert_eq!(servers.resolve_all(Duration::from_secs(5)).await.connect_string, "one:77");
     }

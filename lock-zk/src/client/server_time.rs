@@ -53,7 +53,7 @@ fn extrapolate((time, answered): (i64, Moment), clock: &Clock) -> i64 {
 }
 
 async fn stamp_node(client: ZkClient, parent: String, acls: Acls<'static>) -> CallResult<i64> {
-    const DOING: &str = "reading the servers' clock";
+    const ACTION: &str = "reading the servers' clock";
     let (node, mode) = (session_node(&client, &parent), CreateMode::Ephemeral.with_acls(acls));
     for _ in 0..MAX_CREATE_ATTEMPTS {
         let written = match client.set_data(&node, b"", None).await {
@@ -63,8 +63,8 @@ async fn stamp_node(client: ZkClient, parent: String, acls: Acls<'static>) -> Ca
         match written {
             Err(ZkError::NoNode) => make_container(&client, &parent, acls).await?,
             Err(ZkError::NodeExists) => {}
-            written => return Ok(written.reading(DOING)?.mtime),
+            written => return Ok(written.reading(ACTION)?.mtime),
         }
     }
-    Err(ZkError::NoNode).reading(DOING)
+    Err(ZkError::NoNode).reading(ACTION)
 }

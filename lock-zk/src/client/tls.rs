@@ -31,7 +31,7 @@ pub(super) fn configure(connector: Connector, tls: &Tls) -> Result<Connector> {
     Ok(connector.with_tls(options))
 }
 
-/// Replaces a failure to connect by the refusal of a certificate, if that happens at every server.
+/// Replaces a connection error with a certificate error, if a certificate is refused at every server.
 pub(crate) async fn explain(error: Error, config: &ZkConfig) -> Error {
     let tls = config.tls.as_ref().filter(|_| error.kind() == ErrorKind::Unavailable).and_then(client_config);
     let (Some(tls), Ok(background)) = (tls, runtime::background()) else { return error };

@@ -5,45 +5,43 @@ use std::time::Duration;
 
 use lock_core::{Holder, Share, Space};
 
-/// The name of one node in a queue: `_c_<GUID>-<form><word><number>`, where the form is empty for
-/// most. The word is the one that Curator writes for the same share. Programs that have the same
-/// word in mind are in one line with these entries.
+/// The name of one node in a queue: `_c_<GUID>-<form><marker><number>`, where the form is usually empty. The marker is
+/// the one that Curator writes for the same share, so programs that recognize it share a queue with these entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EntryName {
     /// The whole name.
     pub(crate) node: String,
-    /// The number that ZooKeeper appended: its count of the nodes that were ever made below the
-    /// same node. It stops at the greatest number.
+    /// The sequence number that ZooKeeper appended: the count of all children ever created under the parent. It stops
+    /// at `i32::MAX`.
     pub(crate) sequence: i32,
-    /// The part of the name that the entry asks for. A permit of another program does not say how
-    /// many there are: it admits any number.
+    /// The share that the entry requests. Another program's permit does not state its limit, so it admits any number.
     pub(crate) share: Share,
     pub(crate) form: Form,
-    /// False for an entry whose number does not tell its place. It is ahead of all others.
+    /// `false` if the number does not determine the entry's position. Such an entry is ahead of all others.
     pub(crate) is_numbered: bool,
-    /// The word before the number.
-    word: &'static str,
+    /// The text before the number.
+    marker: &'static str,
 }
 
-/// The form of an entry: what its node has beside a place in the queue.
+/// The kind of data in an entry's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// The record of its holder, or the data of another program.
+    /// The holder's record, or another program's data.
     Record,
-    /// The value that its holder publishes, as it is. The holder's session has this TTL.
+    /// The holder's published value, without a record. The holder's session has this TTL.
     Value(Duration),
-    /// The record of a reader that becomes a writer: until that is decided, it reads. The number
-    /// tells this attempt from others, since a [condition](crate::FenceCondition) names the node.
+    /// The record of a reader that is upgrading, and remains a reader until the outcome is known. The number identifies
+    /// the attempt, since a [fence condition](crate::FenceCondition) refers to the node's name.
     Upgrade(u32),
-    /// A record in the place of an earlier holder's node: the place is held since before this node was
-    /// made.
+    /// A record that replaces an earlier holder's node, so the position has been held since before this node was
+    /// created.
     Held,
-    /// The record of a vacancy: nobody holds the name, and it stays blocked for a while.
+    /// The record of a vacancy: the name has no holder, but stays blocked for a while.
     Vacancy,
 }
 
-/// The words before the numbers of locks, of Curator and of kazoo.
-const LOCK_WORDS: [(&str, Share); 5] = [
+/// The markers that Curator and kazoo put before a lock's sequence number.
+const LOCK_MARKERS: [(&str, Share); 5] = [
     ("lock-", Share::Lock),
     ("__WRIT__", Share::Write),
     ("__READ__", Share::Read),
@@ -51,8 +49,8 @@ const LOCK_WORDS: [(&str, Share); 5] = [
     ("__rlock__", Share::Read),
 ];
 
-/// The word before the numbers of permits, of Curator.
-const PERMIT_WORDS: [(&str, Share); 1] = [("lease-", Share::Permit(NonZeroU32::MAX))];
+/// The marker that Curator puts before a permit's sequence number.
+const PERMIT_MARKERS: [(&str, Share); 1] = [("lease-", Share::Permit(NonZeroU32::MAX))];
 
 /// The length of a GUID as text.
 const GUID_LENGTH: usize = 36;
@@ -63,14 +61,13 @@ const SEQUENCE_LENGTH: usize = 10;
 /// The length of the longest name that a session creates.
 pub(crate) const MAX_NAME_LENGTH: usize = "_c_".len() + GUID_LENGTH + "-upgrade-00000000-__WRIT__-2147483648".len();
 
-/// The start of the name of a vacancy. Curator sorts the nodes of a lock by the text after its own
-/// word, or by the whole name if that does not have the word; and looks at those before its own.
-/// So this must come after every number, and the name must have no word of a lock in it: a node
-/// that no session ends would keep Curator out for ever.
+/// The prefix of a vacancy's name. Curator sorts a lock's nodes by the text after its marker, or by the whole name if
+/// there is none, and waits for those ahead of its own. So this prefix must sort after every number, and the name must
+/// contain no lock marker. Otherwise a node that belongs to no session would block Curator forever.
 const VACANCY_PREFIX: &str = "vacant_";
 
 impl EntryName {
-    /// Parses the name of a node; `None` if it is no entry of a queue in this space.
+    /// Parses a node name. Returns `None` if it is not a queue entry in this space.
     ///
     /// An unknown kind of entry excludes all others. A node counts as an entry if its name begins
     /// like one of ours, or ends in a sequence number. Other nodes are directories, such as Curator's
@@ -81,15 +78,15 @@ impl EntryName {
                 // Vacancies of both spaces share a directory, so its number may be of either queue.
                 return Some(EntryName::unknown(node, space, Form::Vacancy, None));
             };
-            let (word, _) = word_of(share);
+            let (marker, _) = marker_of(share);
             // The vacancy of a permit does not keep `leases` from being deleted, after which the numbers restart.
             // It takes the place of a holder, so it is ahead of every waiter anyway.
             let is_numbered = space == Space::Locks;
-            let entry = EntryName { node, sequence, share, form: Form::Vacancy, is_numbered, word };
+            let entry = EntryName { node, sequence, share, form: Form::Vacancy, is_numbered, marker };
             return Some(entry).filter(|entry| entry.share.space() == space);
         }
-        if let Some((sequence, share, form, word)) = EntryName::parse_known(&node, space) {
-            return Some(EntryName { node, sequence, share, form, is_numbered: true, word });
+        if let Some((sequence, share, form, marker)) = EntryName::parse_known(&node, space) {
+            return Some(EntryName { node, sequence, share, form, is_numbered: true, marker });
         }
         let digits = node.len().checked_sub(SEQUENCE_LENGTH).filter(|at| *at > 0).and_then(|at| node.get(at..));
         let digits = digits.filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
@@ -99,29 +96,29 @@ impl EntryName {
 
     fn unknown(node: String, space: Space, form: Form, sequence: Option<i32>) -> EntryName {
         let share = exclusive(space);
-        let (word, _) = word_of(share);
-        EntryName { node, sequence: sequence.unwrap_or(0), share, form, is_numbered: sequence.is_some(), word }
+        let (marker, _) = marker_of(share);
+        EntryName { node, sequence: sequence.unwrap_or(0), share, form, is_numbered: sequence.is_some(), marker }
     }
 
     fn parse_known(node: &str, space: Space) -> Option<(i32, Share, Form, &'static str)> {
-        let words: &[_] = match space {
-            Space::Locks => &LOCK_WORDS,
-            Space::Permits => &PERMIT_WORDS,
+        let markers: &[_] = match space {
+            Space::Locks => &LOCK_MARKERS,
+            Space::Permits => &PERMIT_MARKERS,
         };
         let digits = node.bytes().rev().take_while(u8::is_ascii_digit).count();
         let text = &node[..node.len() - digits];
-        // The sign of a number that has overflowed is no part of the word.
-        let before = |word: &str| text.strip_suffix(word).or_else(|| text.strip_suffix('-')?.strip_suffix(word));
-        let (start, (word, share)) = words.iter().find_map(|found| Some((before(found.0)?, *found)))?;
-        let sequence = node[start.len() + word.len()..].parse().ok()?;
+        // The sign of an overflowed number is not part of the marker.
+        let before = |marker: &str| text.strip_suffix(marker).or_else(|| text.strip_suffix('-')?.strip_suffix(marker));
+        let (start, (marker, share)) = markers.iter().find_map(|found| Some((before(found.0)?, *found)))?;
+        let sequence = node[start.len() + marker.len()..].parse().ok()?;
         let Some((form, own_share)) = parse_form(start) else {
-            // The word stays, so that other programs see a replacement of this entry.
-            return Some((sequence, exclusive(space), Form::Record, word));
+            // Keep the marker, so that other programs see a replacement of this entry.
+            return Some((sequence, exclusive(space), Form::Record, marker));
         };
-        Some((sequence, own_share.unwrap_or(share), form, word))
+        Some((sequence, own_share.unwrap_or(share), form, marker))
     }
 
-    /// The holder in the name. An entry of Curator has one too: its GUID is as random.
+    /// The holder in the name. A Curator entry has one too, since its GUID is equally random.
     pub(crate) fn holder(&self) -> Option<Holder> {
         match self.form {
             Form::Vacancy => parse_guid(self.node.strip_prefix(VACANCY_PREFIX)?),
@@ -129,23 +126,22 @@ impl EntryName {
         }
     }
 
-    /// The name of an entry of this holder in the same place in the queue, which keeps out whom this
-    /// one keeps out.
+    /// The name of an entry for `holder` that has the same position and blocks the same shares.
     pub(crate) fn replacement(&self, holder: Holder) -> String {
         let form = match self.share {
             Share::Permit(NonZeroU32::MAX) => String::new(),
             Share::Permit(permits) => format!("of-{permits}-"),
             _ => "held-".to_owned(),
         };
-        format!("{}{form}{}{:010}", holder_prefix(holder), self.word, self.sequence)
+        format!("{}{form}{}{:010}", holder_prefix(holder), self.marker, self.sequence)
     }
 
-    /// The name of an entry of this holder in the same place in the queue, with another share.
+    /// The name of an entry for `holder` that has the same position and another share.
     pub(crate) fn converted(&self, holder: Holder, to: Share, form: Form) -> String {
         format!("{}{:010}", entry_prefix(holder, to, form), self.sequence)
     }
 
-    /// The name of the vacancy in the place of this entry, by a holder that no claim has.
+    /// The name of the vacancy that replaces this entry. No claim has the holder `nobody`.
     pub(crate) fn vacancy(&self, nobody: Holder) -> String {
         let share = match self.share {
             Share::Permit(permits) => format!("of{permits}"),
@@ -155,15 +151,15 @@ impl EntryName {
     }
 }
 
-/// The start of the name of every entry of this holder. By it an entry is found whose creation, or
-/// conversion, brought no answer.
+/// The name prefix of all entries of this holder. It is used to find an entry whose creation or conversion got no
+/// reply.
 pub(crate) fn holder_prefix(holder: Holder) -> String {
     format!("_c_{}-", guid(holder))
 }
 
 /// The name of an entry, without its number.
 pub(crate) fn entry_prefix(holder: Holder, share: Share, form: Form) -> String {
-    let (word, permits) = word_of(share);
+    let (marker, permits) = marker_of(share);
     let form = match (form, permits) {
         // The zero makes the name differ from the replaced one, in a way that every release parses.
         (Form::Held, Some(permits)) => format!("of-0{permits}-"),
@@ -173,16 +169,16 @@ pub(crate) fn entry_prefix(holder: Holder, share: Share, form: Form) -> String {
         (Form::Held, None) => "held-".to_owned(),
         (Form::Record | Form::Vacancy, None) => String::new(),
     };
-    format!("{}{form}{word}", holder_prefix(holder))
+    format!("{}{form}{marker}", holder_prefix(holder))
 }
 
-/// The holder in the name of a node that a session has.
+/// The holder in the name of an ephemeral entry.
 pub(crate) fn holder_of(node: &str) -> Option<Holder> {
     parse_guid(node.strip_prefix("_c_")?).filter(|holder| node.starts_with(&holder_prefix(*holder)))
 }
 
-/// The word for entries of this share, and the number of permits.
-fn word_of(share: Share) -> (&'static str, Option<NonZeroU32>) {
+/// The marker for entries of this share, and the number of permits.
+fn marker_of(share: Share) -> (&'static str, Option<NonZeroU32>) {
     match share {
         Share::Write => ("__WRIT__", None),
         Share::Read => ("__READ__", None),
@@ -191,7 +187,7 @@ fn word_of(share: Share) -> (&'static str, Option<NonZeroU32>) {
     }
 }
 
-/// The share that admits nobody beside it.
+/// The exclusive share of this space.
 fn exclusive(space: Space) -> Share {
     match space {
         Space::Locks => Share::Lock,
@@ -215,10 +211,10 @@ fn parse_share(text: &str) -> Option<Share> {
     }
 }
 
-/// The form in the name of an entry before its word, and the share of a permit that says how many
-/// there are; `None` for an unknown form.
+/// Parses the form that precedes the marker, and the share of a permit that states its limit. Returns `None` for an
+/// unknown form.
 fn parse_form(start: &str) -> Option<(Form, Option<Share>)> {
-    // Most have none, and a crowd's queue is long.
+    // Fast path for long queues: most entries have no form.
     if start.len() <= "_c_".len() + GUID_LENGTH + "-".len() || !start.starts_with("_c_") {
         return Some((Form::Record, None));
     }
@@ -237,7 +233,7 @@ fn parse_form(start: &str) -> Option<(Form, Option<Share>)> {
     })
 }
 
-/// The holder as Curator writes a GUID.
+/// Formats the holder as a Curator GUID.
 fn guid(holder: Holder) -> String {
     let digits = holder.to_string();
     let (a, b, c, d, e) = (&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]);
@@ -262,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn every_name_that_is_written_is_read_back() {
+    fn entry_names_round_trip() {
         let holder = Holder::from_u128(0xab);
         let value = Form::Value(Duration::from_secs(10));
         for (share, form, name) in [
@@ -294,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_other_programs_are_read_by_their_words() {
+    fn foreign_nodes_are_recognized_by_their_markers() {
         for (node, share) in [
             ("lock-0000000007", Share::Lock),
             ("0123456789abcdef0123456789abcdef__lock__0000000007", Share::Lock),
@@ -305,7 +301,7 @@ mod tests {
             let entry = parse(node).unwrap();
             assert_eq!((entry.sequence, entry.share, entry.form), (7, share, Form::Record), "{node}");
             let replacement = entry.replacement(Holder::fresh());
-            assert!(replacement.ends_with(&format!("{}0000000007", entry.word)), "{replacement}");
+            assert!(replacement.ends_with(&format!("{}0000000007", entry.marker)), "{replacement}");
         }
         for node in ["leases", "locks", "lock-", "lock-x", "order-42", "0000000007"] {
             assert_eq!(parse(node), None, "{node}");
@@ -314,12 +310,12 @@ mod tests {
     }
 
     #[test]
-    fn a_vacancy_is_after_every_number_and_has_no_word_of_another_program() {
+    fn vacancy_sorts_last_and_contains_no_lock_marker() {
         let entry = parse("lock-0000000007").unwrap();
         for share in [Share::Lock, Share::Write, Share::Read, permit(2)] {
             let vacancy = EntryName { share, ..entry.clone() }.vacancy(Holder::fresh());
-            let mut words = LOCK_WORDS.iter().chain(&PERMIT_WORDS);
-            assert!(words.all(|(word, _)| !vacancy.contains(word)) && vacancy.as_str() > "9", "{vacancy}");
+            let mut markers = LOCK_MARKERS.iter().chain(&PERMIT_MARKERS);
+            assert!(markers.all(|(marker, _)| !vacancy.contains(marker)) && vacancy.as_str() > "9", "{vacancy}");
         }
     }
 }

@@ -9,11 +9,10 @@ use super::entry_name::{EntryName, Form};
 
 /// The paths of all nodes.
 ///
-/// A lock is the node `<base>/<name>`; its holder and waiters are that node's children. Those of a
-/// semaphore are the children of `<base>/<name>/leases`. In a name, each byte of a character that
-/// ZooKeeper does not accept in the name of a node is encoded as `%` and two digits; so is `/`, so
-/// that no lock is inside another one's node, and `%` itself. Names without those characters are the
-/// same for other programs.
+/// A lock is the node `<base>/<name>`, whose children are its holder and waiters. A semaphore uses the children of
+/// `<base>/<name>/leases`. In a name, characters that ZooKeeper does not allow are percent-encoded. So are `%` itself
+/// and `/`, so that no lock is inside another's node. Other programs see the same name if it has none of these
+/// characters.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
     /// Empty for the root.
@@ -21,7 +20,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// The layout below this path, which must be canonical: one place has one path.
+    /// Creates the layout under this path, which must be canonical so that each location has one spelling.
     ///
     /// # Errors
     ///
@@ -56,10 +55,10 @@ impl Layout {
         format!("{}/{}", self.base, self.encode(name))
     }
 
-    /// The folder of the queue for this name.
-    pub(crate) fn folder(&self, name: &LockName, space: Space) -> Folder {
+    /// The directory of the queue for this name.
+    pub(crate) fn dir(&self, name: &LockName, space: Space) -> QueueDir {
         let path = self.lock_path(name);
-        Folder { path: if space == Space::Locks { path } else { format!("{path}/{LEASES_NODE}") }, space }
+        QueueDir { path: if space == Space::Locks { path } else { format!("{path}/{LEASES_NODE}") }, space }
     }
 
     /// The path of the node that holds the realm. No lock's node has this name.
@@ -67,7 +66,7 @@ impl Layout {
         format!("{}/%realm", self.base)
     }
 
-    /// The path below which each session has a node of its own. No lock's node has this name.
+    /// The parent of each session's heartbeat node. No lock's node has this name.
     pub(crate) fn sessions_path(&self) -> String {
         format!("{}/%sessions", self.base)
     }
@@ -77,7 +76,7 @@ impl Layout {
         format!("{}/evicted-{holder}", self.sessions_path())
     }
 
-    /// The path below which run records are. No lock's node has this name.
+    /// The parent of all run records. No lock's node has this name.
     pub(crate) fn runs_path(&self) -> String {
         format!("{}/%runs", self.base)
     }
@@ -91,7 +90,7 @@ impl Layout {
 
     /// The lock whose node has this name below the base; `None` for other nodes.
     pub(crate) fn name_of(&self, node: &str) -> Option<LockName> {
-        // One lock has one node: other encodings of its name are none.
+        // Each lock has exactly one node, so non-canonical encodings are rejected.
         decode_name(node).filter(|name| self.encode(name) == node)
     }
 
@@ -120,12 +119,12 @@ impl Layout {
 
 /// The node whose children are the queue of one name.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Folder {
+pub(crate) struct QueueDir {
     pub(crate) path: String,
     pub(crate) space: Space,
 }
 
-impl Folder {
+impl QueueDir {
     /// The parent of vacancies. Curator counts every child of `leases` as a permit, so a permit's vacancy is
     /// kept with the locks.
     pub(crate) fn vacancies_path(&self) -> &str {
@@ -145,14 +144,14 @@ impl Folder {
     }
 }
 
-/// The child of a lock's node that has a semaphore's permits, as in Curator.
+/// The child of a lock's node that contains a semaphore's permits, as in Curator.
 const LEASES_NODE: &str = "leases";
 
 /// The node below the root that the server keeps for itself.
 const RESERVED_NODE: &str = "zookeeper";
 
-/// Returns `true` if ZooKeeper accepts this character in the name of a node. It checks the halves
-/// of surrogate pairs, and accepts none.
+/// Returns `true` if ZooKeeper accepts this character in a node name. It checks UTF-16 code units, and so rejects all
+/// surrogate pairs.
 fn is_accepted(c: char) -> bool {
     !matches!(u32::from(c), 0..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0..)
 }
@@ -172,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn names_read_back_and_none_is_inside_another() {
+    fn encoded_names_round_trip_and_never_nest() {
         let texts = [
             "a",
             "a/b",
@@ -195,7 +194,7 @@ mod tests {
             for text in texts {
                 let path = layout.lock_path(&name(text));
                 let node = path.rsplit_once('/').unwrap();
-                assert_eq!(node.0, layout.base, "{text} is right below the base");
+                assert_eq!(node.0, layout.base, "{text} is not directly below the base");
                 assert_eq!(layout.name_of(node.1), Some(name(text)), "{text}");
                 assert!(node.1.chars().all(is_accepted) && node.1 != "zookeeper" || !layout.base.is_empty(), "{text}");
                 assert!(path != layout.realm_path() && path != layout.sessions_path());
@@ -205,13 +204,13 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_name_is_where_other_programs_look_for_it() {
+    fn plain_name_uses_the_standard_layout() {
         assert_eq!(Layout::new("/app/").unwrap().lock_path(&name("job 1")), "/app/job 1");
         assert_eq!(Layout::new("/").unwrap().lock_path(&name("job")), "/job");
     }
 
     #[test]
-    fn nodes_that_are_no_locks_are_told_apart() {
+    fn other_nodes_are_not_parsed_as_locks() {
         let layout = Layout::new("/app").unwrap();
         for node in ["%realm", "%runs", "%sessions", "%2f", "%41", "%", "%2", "%+1", "%FF"] {
             assert_eq!(layout.name_of(node), None, "{node}");
@@ -225,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn one_place_has_one_path() {
+    fn base_path_must_be_canonical() {
         assert_eq!(Layout::new("/a/b").unwrap().base(), Layout::new("/a/b/").unwrap().base());
         for path in ["//", "/a//b", "a", "/a/./b", "/a/../b", "/..", "/zookeeper", "/zookeeper/x", "/a\u{1}", "/😀"] {
             assert_eq!(Layout::new(path).unwrap_err().kind(), ErrorKind::InvalidConfig, "{path}");

@@ -1,4 +1,4 @@
-//! [`Queue`]: the holders and the waiters of one name, in their order.
+//! [`Queue`]: the holders and waiters of one name, in order.
 
 use std::time::Duration;
 
@@ -6,12 +6,11 @@ use lock_core::{Holder, Share, Space};
 
 use super::entry_name::{EntryName, Form, holder_prefix};
 
-/// The entries of one name, in the order of their creation: the first ones hold it, the others
-/// wait.
+/// The entries of one name, in creation order. The first ones hold the name, and the others wait.
 ///
-/// An entry holds its share if fewer entries are before it than the smallest limit among its own
-/// share and theirs. So a name never has more holders than the smallest limit among them: all that
-/// hold beside the youngest holder were before it, since those before it can only leave.
+/// An entry holds its share if the number of entries ahead of it is below the smallest limit among its own share and
+/// theirs. So a name never has more holders than the smallest limit among them: every other holder was already ahead of
+/// the newest one, since entries ahead can only leave.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queue {
     pub(crate) entries: Vec<EntryName>,
@@ -38,7 +37,7 @@ impl Queue {
         self.positions(holder).next()
     }
 
-    /// The positions of this holder's entries. There are several if one is of a session that ends.
+    /// The positions of this holder's entries. There are several if one belongs to an expiring session.
     pub(crate) fn positions(&self, holder: Holder) -> impl Iterator<Item = usize> {
         let prefix = holder_prefix(holder);
         (0..self.entries.len()).filter(move |position| self.entries[*position].node.starts_with(&prefix))
@@ -61,14 +60,14 @@ impl Queue {
 
     /// The limit rule, for this share behind the first `ahead` entries.
     fn admits(&self, ahead: usize, share: Share) -> bool {
-        // Most wait for a lock, in a queue that may be long: the own limit is enough to know.
+        // Check the claim's own limit first, which avoids scanning a long queue of exclusive waiters.
         let is_below = |share: Share| ahead < share.limit() as usize;
         is_below(share) && self.entries[..ahead].iter().all(|entry| is_below(entry.share))
     }
 
     /// The entries that hold the name, and those that only keep it blocked.
     pub(crate) fn holders(&self) -> &[EntryName] {
-        // Behind an entry that is not admitted, none is.
+        // No entry behind a waiting one is admitted.
         let held = (0..self.entries.len()).take_while(|position| self.is_admitted(*position)).count();
         &self.entries[..held]
     }
@@ -95,9 +94,9 @@ impl Queue {
         ahead.get(..limit as usize).map(<[_]>::to_vec)
     }
 
-    /// The entry whose end may admit the one at this position: for a reader the last one before it
-    /// that does not read; for a permit a vacancy, since any other end is seen at the folder; else
-    /// the one before it.
+    /// The entry whose deletion may admit the one at this position. For a reader, that is the last exclusive entry
+    /// ahead. For a permit, it is a vacancy, since the directory watch reports all other deletions. Otherwise it is the
+    /// entry directly ahead.
     pub(crate) fn predecessor(&self, position: usize) -> Option<&EntryName> {
         let before = &self.entries[..position];
         match self.entries.get(position)?.share {
@@ -107,7 +106,7 @@ impl Queue {
         }
     }
 
-    /// The number of entries before this position that are no vacancies.
+    /// The number of entries ahead of this position, excluding vacancies.
     pub(crate) fn entries_before(&self, position: usize) -> usize {
         self.entries[..position].iter().filter(|entry| entry.form != Form::Vacancy).count()
     }
@@ -156,14 +155,14 @@ mod tests {
     }
 
     #[test]
-    fn contenders_stand_in_the_order_of_their_numbers_whoever_made_them() {
+    fn entries_are_ordered_by_sequence_number() {
         let [a, b, c] = ["_c_x-lock-0000000002", "lock-0000000010", "_c_a-lock-0000000003"];
         assert_eq!(sorted(&[b, a, "other", "lock-x", c]), [a, c, b]);
         assert!(sorted(&["other"]).is_empty());
     }
 
     #[test]
-    fn the_count_may_go_over_its_end() {
+    fn overflowed_numbers_sort_last() {
         let [a, b, c] = ["_c_x-lock-2147483647", "_c_y-lock--2147483648", "_c_z-lock--2147483647"];
         for given in [[a, b, c], [c, b, a], [b, c, a]] {
             assert_eq!(sorted(&given), [a, b, c]);
@@ -173,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_is_found_by_its_number() {
+    fn position_is_found_by_holder() {
         let holder = Holder::fresh();
         let node = |holder, number| format!("{}{number:010}", entry_prefix(holder, Share::Lock, Form::Record));
         let queue = Queue::of(vec![node(Holder::fresh(), 1), node(holder, 7)], Space::Locks);
@@ -182,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_holders_are_no_more_than_the_smallest_limit_among_them() {
+    fn holders_never_exceed_the_smallest_limit() {
         use Share::{Lock, Read, Write};
         for (shares, held) in [
             (&[Lock, Read, Read][..], 1),
@@ -199,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_waits_for_the_last_writer_before_it_and_a_writer_for_whoever_is_before_it() {
+    fn predecessor_depends_on_the_share() {
         use Share::{Read, Write};
         let queue = queue(&[Write, Read, Write, Read, Read, Write]);
         let awaited = (1..6).map(|position| queue.position_of(&queue.predecessor(position).unwrap().node));

@@ -64,8 +64,7 @@ impl ListedEntry {
         ListedEntry { path, entry_name: entry_name.clone(), data, stat, record }
     }
 
-    /// The holder, if it is one of this store's; also if another program has overwritten its
-    /// record.
+    /// The holder, if this store created the entry, even if Curator has overwritten its record.
     pub(crate) fn holder(&self) -> Option<Holder> {
         match &self.record {
             Some(record) => Some(record.holder),
@@ -76,8 +75,7 @@ impl ListedEntry {
         }
     }
 
-    /// The value that its holder publishes. For another program those are the data of its node, as
-    /// for the participants of Curator's `LeaderSelector`.
+    /// The holder's published value. For another program, such as Curator's `LeaderSelector`, it is the node's data.
     pub(crate) fn value(&self) -> Option<Vec<u8>> {
         match &self.record {
             Some(record) => record.extra.value.clone(),
@@ -126,22 +124,20 @@ impl ListedEntry {
         }
     }
 
-    /// Returns `true` if nobody holds the name, and this only keeps it blocked.
+    /// Returns `true` if this entry has no holder, and only keeps the name blocked.
     pub(crate) fn is_vacant(&self) -> bool {
         self.record.as_ref().is_some_and(|record| record.revoked)
     }
 
-    /// The time for which it still keeps the name blocked at `now`, by the servers' clock in
-    /// milliseconds. It is never longer than at the beginning, also if that clock was set back.
-    /// A vacancy with an unknown record never ends.
+    /// How much longer the name stays blocked at `now`, in milliseconds by the servers' clock. The result never exceeds
+    /// the original duration, even if that clock was set back. A vacancy with an unknown record never ends.
     pub(crate) fn vacant_for(&self, now: i64) -> Duration {
         let Some(time) = self.record.as_ref().map(|record| record.extra.ttl()) else { return Duration::MAX };
         let passed = u64::try_from(now - self.stat.mtime).unwrap_or_default();
         time.saturating_sub(Duration::from_millis(passed))
     }
 
-    /// The number of its token: the transaction that made its node, unless a conversion has kept an
-    /// older one.
+    /// The token number: the ID of the transaction that created the node, unless a conversion has kept an older one.
     pub(crate) fn token(&self) -> i64 {
         self.record.as_ref().and_then(|record| record.extra.token).unwrap_or(self.stat.czxid)
     }
@@ -152,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_written_as_programs_of_other_versions_read_them() {
+    fn record_format_is_stable_across_versions() {
         let holder = "000000000000000000000000000000ab";
         for (revoked, json) in [
             (false, format!(r#"{{"holder":"{holder}","host":"h","pid":7,"since":9,"ttl":4000}}"#)),

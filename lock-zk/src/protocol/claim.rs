@@ -14,16 +14,16 @@ use super::uncontended::SoleEntry;
 use crate::client::nodes::delete_node;
 use crate::error::CallResult;
 use crate::layout::entry_name::EntryName;
-use crate::layout::keys::Folder;
+use crate::layout::keys::QueueDir;
 use crate::layout::record::ListedEntry;
 
 #[derive(Default)]
 pub(super) struct ClaimState {
     /// The claim's queue entry, if it has or may have one.
     entry: Mutex<Option<QueueEntry>>,
-    /// Locked while the node is changed. Most never are.
+    /// Locked while the node is changed. Allocated lazily, because most nodes never are.
     changes: OnceLock<Arc<AsyncMutex<()>>>,
-    /// Locked during a request. A late copy beside a retry would otherwise create a second node.
+    /// Locked during a request. A late duplicate that races with a retry would otherwise create a second node.
     pub(super) request: AsyncMutex<()>,
 }
 
@@ -63,7 +63,7 @@ impl ClaimState {
 /// | converting: no reply yet | known, or replaced | yes | yes |
 #[derive(Clone)]
 pub(super) struct QueueEntry {
-    pub(super) folder: Folder,
+    pub(super) dir: QueueDir,
     pub(super) session: Arc<ZkSession>,
     pub(super) reservation: Arc<Reservation>,
     /// The entry only keeps a place, on a shorter session than the claim needs.
@@ -103,10 +103,10 @@ pub(super) struct Predecessor {
 
 impl QueueEntry {
     /// Returns an entry without a node, or `None` if the session is full.
-    pub(super) fn new(folder: Folder, session: Arc<ZkSession>) -> Option<QueueEntry> {
+    pub(super) fn new(dir: QueueDir, session: Arc<ZkSession>) -> Option<QueueEntry> {
         Some(QueueEntry {
-            reservation: Arc::new(session.reserve(&folder)?),
-            folder,
+            reservation: Arc::new(session.reserve(&dir)?),
+            dir,
             session,
             is_placeholder: false,
             is_abandoned: false,
@@ -142,33 +142,33 @@ impl QueueEntry {
     }
 
     pub(super) fn node_path(&self) -> Option<String> {
-        self.node.as_ref().map(|node| self.folder.node_path(&node.name))
+        self.node.as_ref().map(|node| self.dir.node_path(&node.name))
     }
 
     /// Returns the name of the claim's node. After an unanswered write, it is looked up by its holder.
     pub(super) async fn find_node(&self, client: &ZkClient, holder: Holder) -> CallResult<Option<EntryName>> {
         if let Some(node) = self.node.as_ref().filter(|_| !self.in_doubt) {
-            return Ok(EntryName::parse(node.name.clone(), self.folder.space));
+            return Ok(EntryName::parse(node.name.clone(), self.dir.space));
         }
-        let queue = read_queue(client, &self.folder, true).await?;
+        let queue = read_queue(client, &self.dir, true).await?;
         Ok(queue.position(holder).map(|position| queue.entries[position].clone()))
     }
 
     /// Reads a node of this entry's queue on its session.
     pub(super) async fn read_node(&self, name: &EntryName) -> CallResult<Option<ListedEntry>> {
-        let (folder, name) = (self.folder.clone(), name.clone());
-        Box::pin(self.session.client.call(|client| async move { read_entry(&client, &folder, &name).await })).await
+        let (dir, name) = (self.dir.clone(), name.clone());
+        Box::pin(self.session.client.call(|client| async move { read_entry(&client, &dir, &name).await })).await
     }
 
     /// Deletes a node of this entry's queue during an acquire.
     pub(super) async fn delete_node(&self, name: &str) -> CallResult<bool> {
-        let path = self.folder.node_path(name);
+        let path = self.dir.node_path(name);
         Box::pin(self.session.client.call(|client| delete_node(client, path, "acquiring a lock"))).await
     }
 
     /// Tells the session's next entry that this one is gone.
     pub(super) fn announce_end(&self, was_sole_holder: bool) {
-        self.session.last_entries.end(&self.folder.path, &self.end, was_sole_holder);
+        self.session.last_entries.end(&self.dir.path, &self.end, was_sole_holder);
     }
 
     /// Records that a node may exist from now on.

@@ -11,15 +11,15 @@ use crate::error::{CallResult, Reply as _, unless_session_gone};
 use crate::layout::entry_name::{EntryName, Form};
 use crate::layout::record::claim_record;
 
-/// The attempts to read the entry behind an upgrading reader, if it goes before it is read.
+/// The maximum number of attempts to read the entry behind an upgrading reader, which may disappear meanwhile.
 const MAX_NEIGHBOUR_READS: usize = 5;
 
-/// Converts the claim's lease. Returns `None` if others are in the way, or it does not hold the name.
+/// Converts the claim's lease. Returns `None` if other entries block that, or the claim does not hold the name.
 pub(crate) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
     let converted = try_convert(cx, claim, token, to).await?;
     if converted.is_none() && to.is_exclusive() {
-        // An ended vacancy is in the way until somebody deletes it.
-        let (_, had_ended) = vacancy::current_queue(cx, &cx.layout.folder(claim.name(), claim.share().space())).await?;
+        // An expired vacancy blocks the upgrade until it is deleted.
+        let (_, had_ended) = vacancy::current_queue(cx, &cx.layout.dir(claim.name(), claim.share().space())).await?;
         if had_ended {
             return try_convert(cx, claim, token, to).await;
         }
@@ -29,7 +29,7 @@ pub(crate) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) 
 
 async fn try_convert(cx: &Context, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
     let change = ClaimState::of(claim).begin_change().await;
-    let is_convertible = |entry: &QueueEntry| entry.granted && entry.folder.space == to.space();
+    let is_convertible = |entry: &QueueEntry| entry.granted && entry.dir.space == to.space();
     let Some(entry) = QueueEntry::of(claim).filter(is_convertible) else { return Ok(None) };
     let (session, claim, acls) = (entry.session.clone(), claim.clone(), cx.acls);
     // Once begun, it completes even if this future is dropped: a reader must not remain half a writer.
@@ -72,7 +72,7 @@ impl Conversion {
     }
 
     /// Makes a reader a writer if it is alone. No transaction can check that, so the node first becomes a
-    /// writer's, which admits nobody new, and is reverted if somebody was there before.
+    /// writer's, which admits no new reader, and is reverted if an earlier entry exists.
     async fn upgrade(&self, own: EntryName, token: i64) -> CallResult<Option<i64>> {
         let writer = match (own.share.is_exclusive(), own.form) {
             // The new node's `czxid` exceeds the tokens of all readers.
@@ -105,26 +105,26 @@ impl Conversion {
     /// Later arrivals have seen a writer, and wait. An earlier one may hold the name, or waits with a smaller
     /// token and must be served first.
     async fn token_if_alone(&self, writer: &EntryName) -> CallResult<Option<i64>> {
-        let (client, folder) = (&self.client, &self.entry.folder);
+        let (client, dir) = (&self.client, &self.entry.dir);
         for _ in 0..MAX_NEIGHBOUR_READS {
-            let queue = read_queue(client, folder, false).await?;
+            let queue = read_queue(client, dir, false).await?;
             if queue.position_of(&writer.node) != Some(0) {
                 return Ok(None);
             }
-            let Some(own) = read_entry(client, folder, writer).await? else { return Ok(None) };
+            let Some(own) = read_entry(client, dir, writer).await? else { return Ok(None) };
             let Some(next) = queue.entries.get(1) else { return Ok(Some(own.stat.czxid)) };
             // Entries are in the order of their transactions, unless they have replaced a holder.
             if matches!(next.form, Form::Upgrade(_) | Form::Held | Form::Vacancy) {
                 return Ok(None);
             }
-            if let Some(next) = read_entry(client, folder, next).await? {
+            if let Some(next) = read_entry(client, dir, next).await? {
                 return Ok(Some(own.stat.czxid).filter(|czxid| next.stat.czxid > *czxid));
             }
         }
         Ok(None)
     }
 
-    /// Atomically replaces a node by one of another share. Returns `None` if the node was gone.
+    /// Atomically replaces a node with one of another share. Returns `None` if the node was gone.
     async fn replace(
         &self,
         old: &EntryName,
@@ -132,16 +132,13 @@ impl Conversion {
         form: Form,
         token: Option<i64>,
     ) -> CallResult<Option<EntryName>> {
-        let QueueEntry { folder, session, since, .. } = &self.entry;
-        let (old, new) = (folder.entry_path(old), old.converted(self.claim.holder(), to, form));
+        let QueueEntry { dir, session, since, .. } = &self.entry;
+        let (old, new) = (dir.entry_path(old), old.converted(self.claim.holder(), to, form));
         let data = claim_record(&self.claim, session.ttl, *since, token).encode();
         let mode = CreateMode::Ephemeral.with_acls(self.acls);
-        if !replace_node(&self.client, &old, &folder.node_path(&new), &data, &mode)
-            .await
-            .writing("converting a lease")?
-        {
+        if !replace_node(&self.client, &old, &dir.node_path(&new), &data, &mode).await.writing("converting a lease")? {
             return Ok(None);
         }
-        Ok(EntryName::parse(new, folder.space))
+        Ok(EntryName::parse(new, dir.space))
     }
 }

@@ -80,7 +80,7 @@ impl Context {
         by
     }
 
-    /// Describes an entry to a claim that it keeps out. The entry may have just gone.
+    /// Describes an entry to a claim that it blocks. The entry may have just been deleted.
     fn obstacle(&self, entry: Option<ListedEntry>, is_waiter: bool) -> Result<HeldBy> {
         entry.as_ref().map(ListedEntry::refuse_data).transpose()?;
         let mut by = entry.map(|entry| self.held_by(&entry)).unwrap_or_default();
@@ -100,14 +100,14 @@ impl Context {
 
     /// Returns a new entry on a session for the claim's TTL. Nothing is written yet.
     async fn new_entry(self: &Arc<Self>, claim: &Claim) -> Result<QueueEntry> {
-        let folder = self.layout.folder(claim.name(), claim.share().space());
+        let dir = self.layout.dir(claim.name(), claim.share().space());
         loop {
             let session = match claim.is_fixed() {
                 true => Box::pin(self.open_session(claim.ttl().max(self.min_ttl()), true)).await?,
                 false => self.sessions.for_claim(self, claim).await?,
             };
             // All claims that waited for a session get it at once, and may fill it. The rest open the next one.
-            if let Some(entry) = QueueEntry::new(folder.clone(), session) {
+            if let Some(entry) = QueueEntry::new(dir.clone(), session) {
                 return Ok(entry);
             }
         }

@@ -13,53 +13,49 @@ use crate::client::Client;
 use crate::client::session::SessionClient;
 use crate::error::{CallResult, Reply as _};
 use crate::layout::entry_name::{EntryName, Form};
-use crate::layout::keys::Folder;
+use crate::layout::keys::QueueDir;
 use crate::layout::queue::Queue;
 use crate::layout::record::ListedEntry;
 
-/// The most reads of one queue in flight on a session.
+/// The maximum number of reads of one queue in flight on a session.
 const MAX_READS_IN_FLIGHT: usize = 2;
 
 /// Any waiter drives it, so it continues when another is dropped.
 type SharedFuture<T> = Shared<BoxFuture<'static, T>>;
 
-/// Like [`read_existing_queue`], but a missing folder is an empty queue.
-pub(crate) async fn read_queue(client: &ZkClient, folder: &Folder, sync: bool) -> CallResult<Arc<Queue>> {
-    Ok(read_existing_queue(client, folder, sync).await?.unwrap_or_default())
+/// Like [`read_existing_queue`], but a missing directory is an empty queue.
+pub(crate) async fn read_queue(client: &ZkClient, dir: &QueueDir, sync: bool) -> CallResult<Arc<Queue>> {
+    Ok(read_existing_queue(client, dir, sync).await?.unwrap_or_default())
 }
 
-/// Reads a queue. Returns `None` if its folder does not exist.
+/// Reads a queue. Returns `None` if its directory does not exist.
 ///
 /// With `sync`, the server first catches up with the quorum. A session that has just written needs none: its
 /// server knows that write and all earlier ones.
 pub(super) async fn read_existing_queue(
     client: &ZkClient,
-    folder: &Folder,
+    dir: &QueueDir,
     sync: bool,
 ) -> CallResult<Option<Arc<Queue>>> {
-    const DOING: &str = "inspecting a lock";
+    const ACTION: &str = "inspecting a lock";
     // The requests are pipelined in this order. A permit becomes a vacancy atomically, so it is in at least one list.
-    let sync = sync.then(|| client.sync(&folder.path));
-    let list = client.list_children(&folder.path);
-    let siblings = (folder.space == Space::Permits).then(|| client.list_children(folder.vacancies_path()));
-    OptionFuture::from(sync).await.transpose().reading(DOING)?;
+    let sync = sync.then(|| client.sync(&dir.path));
+    let list = client.list_children(&dir.path);
+    let siblings = (dir.space == Space::Permits).then(|| client.list_children(dir.vacancies_path()));
+    OptionFuture::from(sync).await.transpose().reading(ACTION)?;
     let (nodes, siblings) = join(list, OptionFuture::from(siblings)).await;
-    let mut nodes = nodes.or_missing().reading(DOING)?;
-    for node in siblings.transpose().or_missing().reading(DOING)?.flatten().unwrap_or_default() {
-        if let Some(vacancy) = EntryName::parse(node, folder.space).filter(|entry| entry.form == Form::Vacancy) {
+    let mut nodes = nodes.or_missing().reading(ACTION)?;
+    for node in siblings.transpose().or_missing().reading(ACTION)?.flatten().unwrap_or_default() {
+        if let Some(vacancy) = EntryName::parse(node, dir.space).filter(|entry| entry.form == Form::Vacancy) {
             nodes.get_or_insert_default().push(vacancy.node);
         }
     }
-    Ok(nodes.map(|nodes| Arc::new(Queue::of(nodes, folder.space))))
+    Ok(nodes.map(|nodes| Arc::new(Queue::of(nodes, dir.space))))
 }
 
 /// Reads an entry's node. Returns `None` if it has just gone.
-pub(super) async fn read_entry(
-    client: &ZkClient,
-    folder: &Folder,
-    name: &EntryName,
-) -> CallResult<Option<ListedEntry>> {
-    let path = folder.entry_path(name);
+pub(super) async fn read_entry(client: &ZkClient, dir: &QueueDir, name: &EntryName) -> CallResult<Option<ListedEntry>> {
+    let path = dir.entry_path(name);
     let read = client.get_data(&path).await.or_missing().reading("inspecting")?;
     Ok(read.map(|(data, stat)| ListedEntry::new(path, name, data, stat)))
 }
@@ -67,16 +63,16 @@ pub(super) async fn read_entry(
 /// Reads the nodes of these entries on the read session, skipping those that have just gone.
 pub(crate) async fn read_entries(
     client: &Arc<Client>,
-    folder: &Folder,
+    dir: &QueueDir,
     names: Vec<EntryName>,
     sync: bool,
 ) -> Result<Vec<ListedEntry>> {
-    let folder = folder.clone();
+    let dir = dir.clone();
     let read = move |client: ZkClient| async move {
         if sync {
-            client.sync(&folder.path).await.reading("inspecting a lock")?;
+            client.sync(&dir.path).await.reading("inspecting a lock")?;
         }
-        try_join_all(names.iter().map(|name| read_entry(&client, &folder, name))).await
+        try_join_all(names.iter().map(|name| read_entry(&client, &dir, name))).await
     };
     Ok(client.read(read).await?.into_iter().flatten().collect())
 }
@@ -86,8 +82,8 @@ pub(crate) async fn read_entries(
 #[derive(Clone, Default)]
 pub(super) struct QueueReader(Arc<Mutex<HashMap<ReadKey, PendingReads>>>);
 
-/// The folder, and whether the read follows a `sync`.
-type ReadKey = (Folder, bool);
+/// The directory, and whether the read follows a `sync`.
+type ReadKey = (QueueDir, bool);
 
 struct PendingReads {
     permits: Arc<Semaphore>,
@@ -101,8 +97,8 @@ pub(super) struct Interest(QueueReader, ReadKey);
 
 impl QueueReader {
     /// Returns the queue as it is at some time after this call began.
-    pub(super) async fn read(&self, client: &SessionClient, folder: &Folder, sync: bool) -> CallResult<Arc<Queue>> {
-        let (interest, _) = self.register(folder, sync);
+    pub(super) async fn read(&self, client: &SessionClient, dir: &QueueDir, sync: bool) -> CallResult<Arc<Queue>> {
+        let (interest, _) = self.register(dir, sync);
         let read = {
             let mut all = locked(&self.0);
             let pending = all.get_mut(&interest.1).expect("BUG: a caller's interest keeps the entry");
@@ -129,8 +125,8 @@ impl QueueReader {
     }
 
     /// Counts a caller, and returns the number of others.
-    pub(super) fn register(&self, folder: &Folder, sync: bool) -> (Interest, usize) {
-        let (key, mut all) = ((folder.clone(), sync), locked(&self.0));
+    pub(super) fn register(&self, dir: &QueueDir, sync: bool) -> (Interest, usize) {
+        let (key, mut all) = ((dir.clone(), sync), locked(&self.0));
         let permits = || Arc::new(Semaphore::new(MAX_READS_IN_FLIGHT));
         let pending =
             all.entry(key.clone()).or_insert_with(|| PendingReads { permits: permits(), unsent: None, interested: 0 });
@@ -151,34 +147,34 @@ impl Drop for Interest {
     }
 }
 
-/// The folder watches of one session. Any deletion ahead of a permit's waiter can admit it, so it watches the
-/// folder. The session's waiters share that watch and the listing that comes with it.
+/// The directory watches of one session. Any deletion ahead of a permit's waiter can admit it, so it watches the
+/// directory. The session's waiters share that watch and the listing that comes with it.
 #[derive(Default)]
-pub(super) struct FolderWatcher(Mutex<HashMap<Folder, SharedWatch>>);
+pub(super) struct DirWatcher(Mutex<HashMap<QueueDir, SharedWatch>>);
 
 /// The queue when the watch was set, and a future that completes at its next change.
 type SharedWatch = SharedFuture<CallResult<(Arc<Queue>, SharedFuture<()>)>>;
 
-impl FolderWatcher {
+impl DirWatcher {
     /// Returns the current watch, or a new one if that has fired. A session gets an event before any later
     /// reply, so a watch that has not fired is at least as new as what the caller has seen.
-    pub(super) fn watch(&self, client: &SessionClient, folder: &Folder) -> SharedWatch {
+    pub(super) fn watch(&self, client: &SessionClient, dir: &QueueDir) -> SharedWatch {
         let is_armed = |watch: &SharedWatch| match watch.peek() {
             None => true,
             Some(set) => set.as_ref().is_ok_and(|(_, changed)| changed.clone().now_or_never().is_none()),
         };
         let mut watches = locked(&self.0);
-        if let Some(watch) = watches.get(folder).filter(|watch| is_armed(watch)) {
+        if let Some(watch) = watches.get(dir).filter(|watch| is_armed(watch)) {
             return watch.clone();
         }
         watches.retain(|_, watch| is_armed(watch));
-        let (client, Folder { path, space }) = (client.clone(), folder.clone());
+        let (client, QueueDir { path, space }) = (client.clone(), dir.clone());
         let set = move |client: ZkClient| async move {
             let (nodes, watcher) = client.list_and_watch_children(&path).await.reading("waiting")?;
             Ok((Arc::new(Queue::of(nodes, space)), watcher.changed().map(drop).boxed().shared()))
         };
         let watch = async move { client.call(set).await }.boxed().shared();
-        watches.insert(folder.clone(), watch.clone());
+        watches.insert(dir.clone(), watch.clone());
         watch
     }
 }

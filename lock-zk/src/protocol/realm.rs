@@ -1,4 +1,4 @@
-//! [`RealmNode`]: the realm of the tokens, and the check that every session is of the same data.
+//! [`RealmNode`]: the realm of the tokens, and the check that every session sees the same data.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,13 +16,12 @@ use crate::layout::keys::Layout;
 /// How long one server has to report its realm. It may be down.
 const ENSEMBLE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The node beside the locks that holds the realm of the tokens.
+/// The node that stores the realm of the tokens.
 ///
-/// It is read when the store is opened, and **again on every session that is opened later**, before
-/// anything else is asked on it: if the address then leads to another ensemble, or to the same one
-/// with other data, nothing is granted and nothing is shown on that session. A session never moves
-/// to other data: an ensemble that does not know it says that it has ended, and one that is behind
-/// what the session has seen, as a restored one is, does not accept it.
+/// It is read when the store is opened, and **again on every later session**, before any other request. If the address
+/// now leads to another ensemble, or to different data, that session is refused for both grants and reads. An existing
+/// session never moves to other data: an ensemble that does not know it reports it as expired, and one that is behind
+/// what the session has seen, as after a restore, rejects it.
 #[derive(Debug)]
 pub(crate) struct RealmNode {
     path: String,
@@ -44,10 +43,10 @@ impl RealmNode {
 
     /// The realm of this handle.
     pub(crate) fn realm(&self) -> Realm {
-        locked(&self.known).current.clone().expect("BUG: a store is not there before its realm was read")
+        locked(&self.known).current.clone().expect("BUG: the realm is read when the store is opened")
     }
 
-    /// Reads the realm, or makes one if there is none: for a store that is being opened.
+    /// Reads the realm when the store is opened, creating it if there is none.
     pub(crate) async fn load_or_create(&self, client: &ZkClient, base: &str, acls: Acls<'static>) -> Result<()> {
         for _ in 0..MAX_CREATE_ATTEMPTS {
             let found = match self.read(client).await? {
@@ -62,8 +61,7 @@ impl RealmNode {
         Err(Error::refused(ErrorKind::Unavailable, "the realm node in ZooKeeper was deleted repeatedly"))
     }
 
-    /// Makes the node; `None` if somebody else makes it at the same time, or its empty parent was
-    /// deleted.
+    /// Creates the node. Returns `None` if another client created it concurrently, or its empty parent was deleted.
     async fn create(&self, client: &ZkClient, base: &str, acls: Acls<'static>) -> CallResult<Option<Realm>> {
         make_prefix(client, base, acls).await?;
         let fresh = Realm::fresh("zk");
@@ -145,9 +143,9 @@ impl SessionCheck for RealmNode {
     }
 }
 
-/// The error for an ensemble whose data are older than those that this process has seen.
+/// The error for an ensemble whose data is older than what this process has seen.
 pub(crate) fn stale_data() -> Error {
-    let text = "this ZooKeeper has older data than this handle has already seen, as after a restore from backup; start a \
-         new realm (`leasehold realm --new`) and reconnect";
+    let text = "this ZooKeeper has older data than this handle has already seen, as after a restore from backup; \
+         start a new realm (`leasehold realm --new`) and reconnect";
     Error::invalid_config(text)
 }

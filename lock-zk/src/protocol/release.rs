@@ -12,7 +12,7 @@ use super::vacancy::Vacancy;
 use crate::client::batch::Write;
 use crate::client::nodes::delete_node;
 use crate::error::{CallResult, Reply as _};
-use crate::layout::keys::Folder;
+use crate::layout::keys::QueueDir;
 
 /// Releases the claim's lock, or withdraws it from the queue. A held name stays blocked for `linger`.
 pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
@@ -33,7 +33,7 @@ pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Re
     Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
 }
 
-/// Deletes the nodes that the claim may have, or replaces them by `vacancy`. Returns `true` if one held the name.
+/// Deletes the nodes that the claim may have, or replaces them with `vacancy`. Returns `true` if one held the name.
 ///
 /// No node can appear afterwards on the claim's session, because its requests are served in order.
 pub(super) async fn withdraw(
@@ -47,12 +47,12 @@ pub(super) async fn withdraw(
     let was_held = if let Some(path) = path.filter(|_| is_alive && has_one_node(claim, entry) && vacancy.is_none()) {
         let found = session.writes.send(Write::Delete(path)).await?.or_missing().writing("releasing")?.is_some();
         if let Some(sole) = entry.sole.filter(|_| found) {
-            session.uncontended.deleted(&entry.folder.path, sole);
+            session.uncontended.deleted(&entry.dir.path, sole);
         }
         found && entry.granted
     } else {
-        let (folder, holder, granted) = (entry.folder.clone(), claim.holder(), entry.granted);
-        let delete = move |client| delete_all(client, folder, holder, granted, vacancy);
+        let (dir, holder, granted) = (entry.dir.clone(), claim.holder(), entry.granted);
+        let delete = move |client| delete_all(client, dir, holder, granted, vacancy);
         match is_alive {
             true => Box::pin(session.client.call(delete)).await?,
             // Any other session may delete the nodes of one that has ended locally.
@@ -72,18 +72,18 @@ fn has_one_node(claim: &Claim, entry: &QueueEntry) -> bool {
 
 async fn delete_all(
     client: ZkClient,
-    folder: Folder,
+    dir: QueueDir,
     holder: Holder,
     granted: bool,
     vacancy: Option<Vacancy>,
 ) -> CallResult<bool> {
-    let queue = read_queue(&client, &folder, true).await?;
+    let queue = read_queue(&client, &dir, true).await?;
     let mut was_held = false;
     for position in queue.positions(holder) {
         let name = &queue.entries[position];
         let found = match &vacancy {
-            Some(vacancy) => vacancy.replace(&client, &folder, name).await?,
-            None => delete_node(client.clone(), folder.node_path(&name.node), "releasing").await?,
+            Some(vacancy) => vacancy.replace(&client, &dir, name).await?,
+            None => delete_node(client.clone(), dir.node_path(&name.node), "releasing").await?,
         };
         was_held |= found && (granted || queue.is_admitted(position));
     }

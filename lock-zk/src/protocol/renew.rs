@@ -52,7 +52,7 @@ impl SessionBackend for Context {
         Ok(Heartbeat::Alive { since, ttl: session.ttl, granted, entries })
     }
 
-    /// A claim may have got another node since it was listed, or be getting one now.
+    /// A claim's node may have been replaced since it was listed, or may be being replaced now.
     async fn confirm_lost(&self, session: &Arc<ZkSession>, missing: Vec<(Claim, &String)>) -> Result<Vec<Claim>> {
         let mut lost = Vec::new();
         for (claim, path) in missing {
@@ -94,10 +94,10 @@ impl SessionBackend for Context {
 /// Returns `true` if the claim can be converted, which renames its node, and has a node of any name.
 async fn has_converted_node(session: &ZkSession, claim: &Claim) -> CallResult<bool> {
     let Some(entry) = QueueEntry::of(claim).filter(|_| claim.may_be_shared()) else { return Ok(false) };
-    Ok(read_queue(&session.client.unlimited()?, &entry.folder, false).await?.position(claim.holder()).is_some())
+    Ok(read_queue(&session.client.unlimited()?, &entry.dir, false).await?.position(claim.holder()).is_some())
 }
 
-/// Makes a heartbeat and lists the session's nodes. Returns `None` if it has ended.
+/// Sends a heartbeat and lists the session's nodes. Returns `None` if the session has ended.
 async fn confirm_and_list(
     session: Arc<ZkSession>,
     clock: Clock,
@@ -121,7 +121,7 @@ fn write_grant_times(session: &ZkSession, granted: &[(Claim, String)]) {
         // A node with a value has no record.
         let entry = QueueEntry::of(claim).filter(|entry| entry.lacks_since && claim.value().is_none())?;
         // A replacement has the time already, and a token that must not be overwritten.
-        let name = EntryName::parse(entry.node.as_ref()?.name.clone(), entry.folder.space)?;
+        let name = EntryName::parse(entry.node.as_ref()?.name.clone(), entry.dir.space)?;
         (name.form != Form::Held && entry.since.is_some()).then_some((claim, path, entry))
     });
     for (claim, path, entry) in due.take(MAX_GRANT_TIMES_PER_RENEWAL) {

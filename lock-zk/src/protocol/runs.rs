@@ -47,7 +47,7 @@ pub(crate) async fn replace(
     let commit = move |client: ZkClient| async move {
         match entry.find_node(&client, holder).await?.filter(|own| own.share.is_exclusive()) {
             // A node that was granted holds the lock for as long as it exists.
-            Some(own) => write.commit(client, Some(entry.folder.entry_path(&own))).await,
+            Some(own) => write.commit(client, Some(entry.dir.entry_path(&own))).await,
             None => Ok(false),
         }
     };

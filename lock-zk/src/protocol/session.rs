@@ -11,7 +11,7 @@ use tokio::sync::RwLock;
 use zookeeper_client::StateWatcher;
 
 use super::last_entries::LastEntries;
-use super::queue::{FolderWatcher, QueueReader};
+use super::queue::{DirWatcher, QueueReader};
 use super::uncontended::Uncontended;
 use crate::client::batch::WriteSender;
 use crate::client::connect::OpenedSession;
@@ -19,7 +19,7 @@ use crate::client::heartbeat::Heartbeat;
 use crate::client::nodes::session_node;
 use crate::client::session::SessionClient;
 use crate::layout::entry_name::MAX_NAME_LENGTH;
-use crate::layout::keys::Folder;
+use crate::layout::keys::QueueDir;
 
 /// The limit on the total length of a session's ephemeral paths: half of the default `jute.maxbuffer`.
 ///
@@ -39,7 +39,7 @@ pub(crate) struct ZkSession {
     pub(super) client: SessionClient,
     pub(super) writes: Arc<WriteSender>,
     pub(super) heartbeat: Heartbeat,
-    /// A second renewal beside the one in flight would only slow both. `None` means that the session has ended.
+    /// Shared, because a concurrent second renewal would only slow both. `None` means that the session has ended.
     pub(super) renewal: SingleFlight<Option<Renewed>>,
     pub(super) renewal_began: Mutex<Option<Moment>>,
     path_bytes: Arc<AtomicUsize>,
@@ -48,7 +48,7 @@ pub(crate) struct ZkSession {
     pub(super) uncontended: Uncontended,
     pub(super) last_entries: LastEntries,
     pub(super) queue_reader: QueueReader,
-    pub(super) folder_watcher: FolderWatcher,
+    pub(super) dir_watcher: DirWatcher,
 }
 
 /// The result of a renewal, which concurrent callers share.
@@ -62,7 +62,7 @@ pub(super) struct Renewed {
     pub(super) entries: Arc<HashSet<String>>,
 }
 
-/// The room for one node's path. Dropping it returns the room, unless the node may still exist.
+/// Reserves space for one node's path. Dropping it frees the space, unless the node may still exist.
 pub(super) struct Reservation {
     reserved: Arc<AtomicUsize>,
     bytes: usize,
@@ -70,8 +70,8 @@ pub(super) struct Reservation {
 }
 
 impl ZkSession {
-    /// Wraps a new session, whose heartbeat node belongs under `parent`. The task that ends it starts before
-    /// anything is written, so it ends whatever becomes of the caller.
+    /// Wraps a new session, whose heartbeat node belongs under `parent`. The cleanup task starts before anything is
+    /// written, so the session ends even if the caller is cancelled.
     pub(super) fn start(
         opened: OpenedSession,
         is_fixed: bool,
@@ -98,9 +98,9 @@ impl ZkSession {
             uncontended: Uncontended::default(),
             last_entries: LastEntries::default(),
             queue_reader: QueueReader::default(),
-            folder_watcher: FolderWatcher::default(),
+            dir_watcher: DirWatcher::default(),
         });
-        runtime::background()?.spawn(end_when_over(Arc::downgrade(&session), states));
+        runtime::background()?.spawn(end_on_expiry(Arc::downgrade(&session), states));
         Ok(session)
     }
 
@@ -126,10 +126,10 @@ impl ZkSession {
         self.client.close();
     }
 
-    /// Reserves room for an entry in this folder. Returns `None` if the session is full.
-    pub(super) fn reserve(&self, folder: &Folder) -> Option<Reservation> {
+    /// Reserves room for an entry in this directory. Returns `None` if the session is full.
+    pub(super) fn reserve(&self, dir: &QueueDir) -> Option<Reservation> {
         // Each path in the record is preceded by its length.
-        let bytes = size_of::<i32>() + folder.path.len() + "/".len() + MAX_NAME_LENGTH;
+        let bytes = size_of::<i32>() + dir.path.len() + "/".len() + MAX_NAME_LENGTH;
         let add = |reserved| (reserved < MAX_PATH_BYTES).then_some(reserved + bytes);
         self.path_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).ok()?;
         Some(Reservation { reserved: self.path_bytes.clone(), bytes, may_have_node: AtomicBool::new(false) })
@@ -138,7 +138,7 @@ impl ZkSession {
 
 /// Closes a session that has expired locally, which its client would keep alive forever. Also ends it locally
 /// as soon as a server reports its expiry, so that its guards are lost immediately.
-async fn end_when_over(session: Weak<ZkSession>, mut states: StateWatcher) {
+async fn end_on_expiry(session: Weak<ZkSession>, mut states: StateWatcher) {
     let validity =
         |session: Arc<ZkSession>| (session.shared.clone(), *locked(&session.fixed_until), session.clock.clone());
     while let Some((shared, until, clock)) = session.upgrade().map(validity) {

@@ -1,7 +1,7 @@
 //! Vacancies, which keep a name blocked for a while after its release.
 //!
-//! A vacancy's node belongs to no session, because the process that leaves it may exit. Its data says how long
-//! it counts, and whoever sees it later deletes it. Servers with TTL nodes delete it themselves.
+//! A vacancy's node belongs to no session, because the process that creates it may exit. Its data contains its
+//! duration, and any client that sees it after that deletes it. Servers with TTL nodes delete it themselves.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ use super::queue::{read_entries, read_queue};
 use crate::client::nodes::{delete_node, replace_node};
 use crate::error::{CallResult, Reply as _};
 use crate::layout::entry_name::{EntryName, Form};
-use crate::layout::keys::Folder;
+use crate::layout::keys::QueueDir;
 use crate::layout::queue::Queue;
 use crate::layout::record::{ListedEntry, claim_record, encode_vacancy};
 
@@ -41,10 +41,9 @@ impl Vacancy {
         Vacancy { nobody, data, time, acls: cx.acls, lacks_ttl_nodes: cx.lacks_ttl_nodes.clone() }
     }
 
-    /// Atomically replaces an entry by this vacancy. Returns `false` if there was no such entry.
-    pub(super) async fn replace(&self, client: &ZkClient, folder: &Folder, name: &EntryName) -> CallResult<bool> {
-        let (old, new) =
-            (folder.entry_path(name), format!("{}/{}", folder.vacancies_path(), name.vacancy(self.nobody)));
+    /// Atomically replaces an entry with this vacancy. Returns `false` if there was no such entry.
+    pub(super) async fn replace(&self, client: &ZkClient, dir: &QueueDir, name: &EntryName) -> CallResult<bool> {
+        let (old, new) = (dir.entry_path(name), format!("{}/{}", dir.vacancies_path(), name.vacancy(self.nobody)));
         let mode = CreateMode::Persistent.with_acls(self.acls);
         if !self.lacks_ttl_nodes.load(Ordering::Relaxed) {
             match replace_node(client, &old, &new, &self.data, &mode.clone().with_ttl(self.time)).await {
@@ -58,26 +57,26 @@ impl Vacancy {
 }
 
 /// Reads a queue as a quorum knows it, and deletes its ended vacancies. Also returns whether there were any.
-pub(crate) async fn current_queue(cx: &Context, folder: &Folder) -> Result<(Arc<Queue>, bool)> {
-    let own = folder.clone();
+pub(crate) async fn current_queue(cx: &Context, dir: &QueueDir) -> Result<(Arc<Queue>, bool)> {
+    let own = dir.clone();
     let read = cx.client.read(|client| async move { read_queue(&client, &own, true).await }).await?;
-    let left = without_ended(cx, folder, read.clone()).await?;
+    let left = without_ended(cx, dir, read.clone()).await?;
     let had_ended = left.entries.len() < read.entries.len();
     Ok((left, had_ended))
 }
 
 /// Deletes the queue's ended vacancies, and returns the rest of it.
-pub(super) async fn without_ended(cx: &Context, folder: &Folder, queue: Arc<Queue>) -> CallResult<Arc<Queue>> {
+pub(super) async fn without_ended(cx: &Context, dir: &QueueDir, queue: Arc<Queue>) -> CallResult<Arc<Queue>> {
     if queue.vacancies().next().is_none() {
         return Ok(queue);
     }
-    Ok(Arc::new(Box::pin(delete_ended(cx, folder, &queue)).await?))
+    Ok(Arc::new(Box::pin(delete_ended(cx, dir, &queue)).await?))
 }
 
-async fn delete_ended(cx: &Context, folder: &Folder, queue: &Queue) -> Result<Queue> {
-    const DOING: &str = "inspecting a lock";
+async fn delete_ended(cx: &Context, dir: &QueueDir, queue: &Queue) -> Result<Queue> {
+    const ACTION: &str = "inspecting a lock";
     // Another session has seen them, and the read session's server may be behind.
-    let found = read_entries(&cx.client, folder, queue.vacancies().cloned().collect(), true).await?;
+    let found = read_entries(&cx.client, dir, queue.vacancies().cloned().collect(), true).await?;
     let now = cx.server_now().await?;
     let (mut left, mut vacant_for) = (Vec::new(), None);
     for vacancy in found {
@@ -86,12 +85,12 @@ async fn delete_ended(cx: &Context, folder: &Folder, queue: &Queue) -> Result<Qu
         if is_data {
             left.push(entry_name);
         } else if remaining.is_zero() {
-            cx.client.read(|client| delete_node(client, path, DOING)).await?;
+            cx.client.read(|client| delete_node(client, path, ACTION)).await?;
         } else {
             if stat.mtime - now > MIN_CLOCK_STEP_MILLIS {
                 // The clock was set back, so the time restarts.
                 let restamp =
-                    |zk: ZkClient| async move { zk.set_data(&path, &data, None).await.or_missing().reading(DOING) };
+                    |zk: ZkClient| async move { zk.set_data(&path, &data, None).await.or_missing().reading(ACTION) };
                 cx.client.read(restamp).await?;
             }
             left.push(entry_name);

@@ -17,7 +17,7 @@ pub(crate) async fn wait(claim: &Claim, held: &Contention) -> Result<()> {
     let Some(entry) = QueueEntry::of(claim) else { return Ok(()) };
     // Without a place in the queue, it retries after a pause.
     let Some(node) = &entry.node else { return pending().await };
-    Ok(match entry.folder.space {
+    Ok(match entry.dir.space {
         Space::Locks => wait_for_predecessor(&entry).await,
         Space::Permits => Box::pin(wait_for_permit(&entry, &node.name, held)).await,
     }?)
@@ -38,11 +38,11 @@ async fn wait_for_predecessor(entry: &QueueEntry) -> CallResult<()> {
     Ok(())
 }
 
-/// Waits for the deletion of any entry ahead of `node`, or of the vacancy that is in the way.
+/// Waits for the deletion of any entry ahead of `node`, or of the vacancy that blocks it.
 async fn wait_for_permit(entry: &QueueEntry, node: &str, held: &Contention) -> CallResult<()> {
     let moved = async {
         loop {
-            let (queue, changed) = entry.session.folder_watcher.watch(&entry.session.client, &entry.folder).await?;
+            let (queue, changed) = entry.session.dir_watcher.watch(&entry.session.client, &entry.dir).await?;
             if queue.position_of(node).is_none_or(|ahead| ahead as u64 != held.version) {
                 return Ok(());
             }

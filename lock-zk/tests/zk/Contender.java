@@ -22,12 +22,12 @@ import org.apache.curator.framework.recipes.locks.Lease;
 import org.apache.curator.retry.ExponentialBackoffRetry;
 
 /**
- * Contends for locks with Curator's own classes, as it is told line by line.
+ * Contends for locks with Curator's own classes, driven by one command per input line.
  *
  * <p>"acquire ID PATH", "release ID" and "cycles COUNT THREADS PATH FILE" use its mutex. "share ID PATH KIND" takes a
- * share instead: "read", "write", or a number of permits. "lead ID PATH" has a participant with this id lead, and "leader
- * PATH" asks who does. "load COUNT THREADS PATH FILE KIND..." takes shares of these kinds again and again, and writes "+
- * LIMIT" when it has one and "- LIMIT" before it gives it back. It says "held ID CZXID", "released ID", "leader ID",
+ * share instead: "read", "write", or a number of permits. "lead ID PATH" campaigns with this ID, and "leader
+ * PATH" prints the leader. "load COUNT THREADS PATH FILE KIND..." takes shares of these kinds repeatedly, and writes "+
+ * LIMIT" after each grant and "- LIMIT" before each release. It prints "held ID CZXID", "released ID", "leader ID",
  * "done".
  */
 public class Contender {
@@ -89,15 +89,15 @@ public class Contender {
         CountDownLatch release = new CountDownLatch(1);
         releases.put(id, release);
         start(() -> {
-            Work giveBack = take(path, kind);
+            Work unlock = take(path, kind);
             say("held " + id + " 0");
             release.await();
-            giveBack.run();
+            unlock.run();
             say("released " + id);
         });
     }
 
-    /** Takes a share of this kind; gives what gives it back. */
+    /** Acquires a share of this kind, and returns the action that releases it. */
     static Work take(String path, String kind) throws Exception {
         if (kind.equals("read") || kind.equals("write")) {
             InterProcessReadWriteLock lock = new InterProcessReadWriteLock(client, path);
@@ -139,11 +139,11 @@ public class Contender {
                 for (int cycle = 0; cycle < count; cycle++) {
                     String kind = kinds[(first + cycle) % kinds.length];
                     String limit = kind.equals("write") ? "1" : kind.equals("read") ? "4294967295" : kind;
-                    Work giveBack = take(path, kind);
+                    Work unlock = take(path, kind);
                     append(file, "+ " + limit);
                     Thread.sleep(cycle % 4);
                     append(file, "- " + limit);
-                    giveBack.run();
+                    unlock.run();
                 }
             }));
         }
@@ -178,7 +178,7 @@ public class Contender {
         say("done");
     }
 
-    /** The transaction that made the first node in line. */
+    /** The ID of the transaction that created the first node in the queue. */
     static long czxid(InterProcessMutex mutex) throws Exception {
         String first = mutex.getParticipantNodes().iterator().next();
         return client.checkExists().forPath(first).getCzxid();

@@ -1,4 +1,4 @@
-//! Authentication by TLS, client certificates and users; access control of the nodes.
+//! Authentication with TLS client certificates and logins, and node ACLs.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -10,22 +10,21 @@ use zookeeper_client::{Acls, CreateMode, Error as Failure};
 
 use crate::fixture::{client, nodes, secs};
 
-fn openssl(folder: &Path, line: &str) {
+fn openssl(dir: &Path, line: &str) {
     let mut command = Command::new("openssl");
-    command.args(line.split_whitespace()).current_dir(folder).stdout(Stdio::null()).stderr(Stdio::null());
+    command.args(line.split_whitespace()).current_dir(dir).stdout(Stdio::null()).stderr(Stdio::null());
     assert!(command.status().unwrap().success(), "openssl {line}");
 }
 
-/// Makes an authority `NAME.pem`, and the certificates `NAME-server` and `NAME-client` that it
-/// signs.
-fn make_authority(folder: &Path, name: &str, host: &str) {
+/// Creates a CA `NAME.pem`, and the certificates `NAME-server` and `NAME-client` signed by it.
+fn create_ca(dir: &Path, name: &str, host: &str) {
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
-    openssl(folder, &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -days 2 -subj /CN={name}"));
-    std::fs::write(folder.join("ext"), format!("subjectAltName={host}\nbasicConstraints=CA:FALSE\n")).unwrap();
-    for whose in ["server", "client"] {
-        openssl(folder, &format!("req {key} -keyout {name}-{whose}.key -out {name}-{whose}.csr -subj /CN={whose}"));
+    openssl(dir, &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -days 2 -subj /CN={name}"));
+    std::fs::write(dir.join("ext"), format!("subjectAltName={host}\nbasicConstraints=CA:FALSE\n")).unwrap();
+    for role in ["server", "client"] {
+        openssl(dir, &format!("req {key} -keyout {name}-{role}.key -out {name}-{role}.csr -subj /CN={role}"));
         let sign = format!("-CA {name}.pem -CAkey {name}.key -CAcreateserial -days 2 -extfile ext");
-        openssl(folder, &format!("x509 -req -in {name}-{whose}.csr -out {name}-{whose}.pem {sign}"));
+        openssl(dir, &format!("x509 -req -in {name}-{role}.csr -out {name}-{role}.pem {sign}"));
     }
 }
 
@@ -36,30 +35,30 @@ async fn open(url: &str) -> Result<Locks> {
     Ok(locks)
 }
 
-/// Holds a lock, and checks that a client without a login can neither delete the holder's node, nor
-/// enter the queue, nor delete the nodes above.
+/// Holds a lock, and checks that an anonymous client cannot delete the holder's node or its parent, enter the queue, or
+/// change the realm.
 async fn assert_closed_to_others(zookeeper: &ZooKeeper, locks: &Locks) {
     let guard = locks.lock("job").acquire().await.unwrap();
-    let stranger = client(zookeeper).await;
-    let node = match stranger.list_children("/app/job").await {
+    let anonymous = client(zookeeper).await;
+    let node = match anonymous.list_children("/app/job").await {
         Err(Failure::NoAuth) => "/app/job/any".to_owned(),
-        children => panic!("a stranger sees {children:?}"),
+        children => panic!("an anonymous client sees {children:?}"),
     };
     let anyone = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
-    assert_eq!(stranger.create("/app/job/lock-", b"", &anyone).await.unwrap_err(), Failure::NoAuth);
-    assert_eq!(stranger.delete("/app/job", None).await.unwrap_err(), Failure::NoAuth);
-    assert!(matches!(stranger.delete(&node, None).await, Err(Failure::NoAuth | Failure::NoNode)));
-    assert_eq!(stranger.set_data("/app/%realm", b"", None).await.unwrap_err(), Failure::NoAuth);
+    assert_eq!(anonymous.create("/app/job/lock-", b"", &anyone).await.unwrap_err(), Failure::NoAuth);
+    assert_eq!(anonymous.delete("/app/job", None).await.unwrap_err(), Failure::NoAuth);
+    assert!(matches!(anonymous.delete(&node, None).await, Err(Failure::NoAuth | Failure::NoNode)));
+    assert_eq!(anonymous.set_data("/app/%realm", b"", None).await.unwrap_err(), Failure::NoAuth);
     guard.renew().await.unwrap();
     guard.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let at = |file: &str| folder.path().join(file).display().to_string();
-    make_authority(folder.path(), "right", "IP:127.0.0.1");
-    make_authority(folder.path(), "wrong", "IP:127.0.0.1");
+async fn with_tls_bad_certificates_and_plaintext_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |file: &str| dir.path().join(file).display().to_string();
+    create_ca(dir.path(), "right", "IP:127.0.0.1");
+    create_ca(dir.path(), "wrong", "IP:127.0.0.1");
     let both = [at("right-server.pem"), at("right-server.key")].map(|file| std::fs::read_to_string(file).unwrap());
     std::fs::write(at("server.pem"), both.concat()).unwrap();
     let port = free_port();
@@ -80,7 +79,7 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
         format!("zks://{host}:{port}/app?tick=500ms&ca={ca}&certificate={cert}&key={key}")
     };
     let good = url("127.0.0.1", "right", "right");
-    // The server opens this port after that without TLS.
+    // The server opens this port after the plaintext one.
     eventually("a lock over TLS", async || open(&good).await.is_ok()).await;
     let locks = open(&good).await.unwrap();
     // The certificate authenticates the client.
@@ -98,7 +97,7 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
 
     let none = format!("zks://127.0.0.1:{port}/app?tick=500ms&ca={}", at("right.pem"));
     for (url, what) in [
-        (url("127.0.0.1", "right", "wrong"), "a stranger's certificate"),
+        (url("127.0.0.1", "right", "wrong"), "an untrusted client certificate"),
         (none, "no certificate"),
         (format!("zk://127.0.0.1:{port}/app?tick=500ms"), "plain text"),
     ] {
@@ -108,7 +107,7 @@ async fn with_tls_a_wrong_authority_a_wrong_name_no_certificate_and_a_downgrade_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_user_makes_is_closed_to_others_and_no_text_shows_the_password() {
+async fn user_nodes_are_private_and_password_is_hidden() {
     let zookeeper = ZooKeeper::start(1);
     let endpoint = &zookeeper.endpoints()[0];
     let good = format!("zk://app:s3cret@{endpoint}/app?tick=500ms");
@@ -118,7 +117,7 @@ async fn what_a_user_makes_is_closed_to_others_and_no_text_shows_the_password() 
     assert!(findings.iter().all(|finding| finding.severity == Severity::Info), "{findings:?}");
     for (url, what) in [
         (format!("zk://app:wr0ng@{endpoint}/app?tick=500ms"), "a wrong password"),
-        (format!("zk://{endpoint}/app?tick=500ms"), "nobody"),
+        (format!("zk://{endpoint}/app?tick=500ms"), "no login"),
     ] {
         let error = open(&url).await.expect_err(what);
         assert_eq!(error.kind(), ErrorKind::Denied, "{what}: {error:?}");
@@ -136,9 +135,9 @@ async fn what_a_user_makes_is_closed_to_others_and_no_text_shows_the_password() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_that_the_servers_know_gets_in_by_sasl_and_one_that_they_do_not_know_does_not() {
-    let folder = tempfile::tempdir().unwrap();
-    let logins = folder.path().join("jaas.conf");
+async fn sasl_accepts_only_known_users() {
+    let dir = tempfile::tempdir().unwrap();
+    let logins = dir.path().join("jaas.conf");
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     std::fs::write(&logins, format!("Server {{ {module} user_app=\"s3cret\"; }};")).unwrap();
     let zookeeper = ZooKeeper::start_configured(
@@ -155,7 +154,7 @@ async fn a_user_that_the_servers_know_gets_in_by_sasl_and_one_that_they_do_not_k
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_nobody_knows_is_named_as_such() {
+async fn unresolvable_host_is_named_in_the_error() {
     let error = open("zk://no-such-host.invalid/app").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     assert!(error.to_string().contains("cannot resolve no-such-host.invalid"), "{error}");

@@ -1,12 +1,15 @@
-"""Contends for locks with kazoo's own classes, as it is told line by line: "share ID PATH KIND" takes a lock of this kind,
-"lock", "read" or "write", and "release ID" gives it back. It says "held ID 0" and "released ID"."""
+"""Contends for locks with kazoo's own classes, driven by one command per input line.
+
+"share ID PATH KIND" acquires a "lock", "read" or "write" lock and prints "held ID 0".
+"release ID" releases it and prints "released ID".
+"""
 
 import sys
 import threading
 
 from kazoo.client import KazooClient
 
-# The words of other programs that it is told to wait for.
+# The node name markers of other programs that kazoo must wait for.
 WRITERS = ["lock-", "__WRIT__"]
 READERS = ["__READ__"]
 

@@ -15,30 +15,29 @@ use crate::fixture::shared_server;
 const JARS: [&str; 7] =
     ["curator-recipes", "curator-framework", "curator-client", "zookeeper", "zookeeper-jute", "guava", "slf4j-nop"];
 
-/// Another program that contends for names at the [shared server](shared_server), as it is told line
-/// by line.
+/// Another program that contends for names on the [shared server](shared_server), driven by one command per line.
 pub(crate) struct Contender {
     process: Process,
     lines: mpsc::Receiver<String>,
-    /// Lines that came before one that was waited for: its threads speak in any order.
+    /// Lines that arrived before the awaited one, since the program's threads print in any order.
     early: RefCell<VecDeque<String>>,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Contender {
     /// A program with Curator's classes: see `Contender.java`.
     pub(crate) fn curator() -> Contender {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let jars: Vec<_> = JARS.iter().map(|jar| format!("/usr/share/java/{jar}.jar")).collect();
-        let path = format!("{}:{}", folder.path().display(), jars.join(":"));
+        let path = format!("{}:{}", dir.path().display(), jars.join(":"));
         let mut javac = Command::new("javac");
-        javac.args(["-cp", &path, "-d"]).arg(folder.path());
+        javac.args(["-cp", &path, "-d"]).arg(dir.path());
         javac.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/zk/Contender.java"));
         let output = javac.output().expect("javac is installed; ./test.sh installs what the tests need");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let mut java = Command::new("java");
         java.args(["-XX:TieredStopAtLevel=1", "-cp", &path, "Contender"]);
-        Contender::start(java, folder)
+        Contender::start(java, dir)
     }
 
     /// A program with kazoo's classes: see `contender.py`.
@@ -48,13 +47,13 @@ impl Contender {
         Contender::start(python, tempfile::tempdir().unwrap())
     }
 
-    fn start(mut program: Command, folder: TempDir) -> Contender {
+    fn start(mut program: Command, dir: TempDir) -> Contender {
         program.arg(&shared_server().endpoints()[0]);
         let mut process = Process::start(program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()));
         let stdout = process.child().stdout.take().unwrap();
         let (line, lines) = mpsc::channel();
         std::thread::spawn(move || BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|l| line.send(l)));
-        let contender = Contender { process, lines, early: RefCell::default(), _folder: folder };
+        let contender = Contender { process, lines, early: RefCell::default(), _dir: dir };
         assert_eq!(contender.read_line(), "ready");
         contender
     }
@@ -69,18 +68,17 @@ impl Contender {
     }
 
     fn receive_line(&self) -> String {
-        self.lines.recv_timeout(WAIT_TIMEOUT * 2).expect("the other program says something")
+        self.lines.recv_timeout(WAIT_TIMEOUT * 2).expect("the other program printed nothing")
     }
 
-    /// Waits until it holds this share; gives the transaction that made its node, for a mutex.
+    /// Waits until the program holds this share. For a mutex, returns the `czxid` of its node.
     pub(crate) fn wait_until_held(&self, id: &str) -> u64 {
         let line = self.read_line();
         let czxid = line.strip_prefix(&format!("held {id} ")).unwrap_or_else(|| panic!("{id}: {line}"));
         czxid.parse().unwrap()
     }
 
-    /// Has it give back this share. The next one may say that it holds before this one says that it has
-    /// released.
+    /// Makes the program release this share. The next grant may be printed before the release is.
     pub(crate) fn release(&mut self, id: &str) {
         self.send(&format!("release {id}"));
         let released = format!("released {id}");

@@ -1,4 +1,4 @@
-//! Writers that become readers, and the other way round: what that does to the nodes.
+//! Upgrades and downgrades, and their effect on the nodes.
 
 use lock_core::{Attempt, BreakMode, Claim, Converter, LockStore, Share};
 use lock_testkit::{ZooKeeper, bounded, eventually};
@@ -6,7 +6,7 @@ use lock_testkit::{ZooKeeper, bounded, eventually};
 use crate::fixture::{client, locks, locks_on, nodes, secs, shared_server, start_writing, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_writer_becomes_a_reader_in_its_very_place_and_keeps_its_token_for_all_who_look() {
+async fn downgrade_keeps_position_and_token() {
     let (name, client) = (unique_name("place"), client(shared_server()).await);
     let locks = locks(shared_server().endpoints(), secs(60)).await;
     let writer = locks.rw_lock(&name).write().await.unwrap();
@@ -22,27 +22,27 @@ async fn a_writer_becomes_a_reader_in_its_very_place_and_keeps_its_token_for_all
     assert_eq!(reader.token_if_any().unwrap().number(), token);
     reader.renew().await.unwrap();
     reader.release().await.unwrap();
-    let next = bounded("its turn", waiter).await.unwrap().unwrap();
+    let next = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
     assert!(next.token_if_any().unwrap().number() > token);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_does_not_become_a_writer_before_one_that_waits() {
+async fn upgrade_does_not_overtake_a_waiting_writer() {
     let name = unique_name("overtaking");
     let locks = locks(shared_server().endpoints(), secs(60)).await;
     let reader = locks.rw_lock(&name).read().await.unwrap();
     let waiter = start_writing(&locks, &name).await;
     let reader = reader.try_upgrade().await.unwrap().unwrap_err();
-    assert!(!waiter.is_finished(), "a writer meets a reader");
+    assert!(!waiter.is_finished(), "a writer was admitted while a reader holds the lock");
     reader.renew().await.unwrap();
     let token = reader.token_if_any().unwrap().number();
     reader.release().await.unwrap();
-    let next = bounded("its turn", waiter).await.unwrap().unwrap();
+    let next = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
     assert!(next.token_if_any().unwrap().number() > token);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_readers_that_come_while_another_tries_to_become_a_writer_none_ever_meets_it() {
+async fn upgrade_excludes_concurrent_readers() {
     let name = unique_name("race");
     let inside = std::sync::Arc::new(std::sync::atomic::AtomicI64::new(0));
     let mut tasks = tokio::task::JoinSet::new();
@@ -54,10 +54,10 @@ async fn of_readers_that_come_while_another_tries_to_become_a_writer_none_ever_m
             let mut upgraded = 0;
             for _ in 0..40 {
                 let reader = locks.rw_lock(&name).read().await.unwrap();
-                assert!(inside.fetch_add(1, SeqCst) < 1000, "a reader meets a writer");
+                assert!(inside.fetch_add(1, SeqCst) < 1000, "a reader was admitted while a writer holds the lock");
                 match reader.try_upgrade().await.unwrap() {
                     Ok(writer) => {
-                        assert_eq!(inside.fetch_add(999, SeqCst), 1, "a writer meets somebody");
+                        assert_eq!(inside.fetch_add(999, SeqCst), 1, "an upgrade succeeded despite other holders");
                         tokio::task::yield_now().await;
                         inside.fetch_sub(1000, SeqCst);
                         upgraded += 1;
@@ -76,18 +76,18 @@ async fn of_readers_that_come_while_another_tries_to_become_a_writer_none_ever_m
     while let Some(task) = bounded("the cycles", tasks.join_next()).await {
         upgraded += task.unwrap();
     }
-    assert!(upgraded > 0, "nobody ever became a writer");
+    assert!(upgraded > 0, "no upgrade ever succeeded");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_conversion_whose_reply_was_lost_is_found_again_renewed_and_released() {
+async fn conversion_with_lost_reply_is_recovered() {
     let zookeeper = ZooKeeper::start(1);
     let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
     let writer = ours.rw_lock("job").write().await.unwrap();
     let token = writer.token_if_any().cloned();
     zookeeper.server(0).proxy().lose_replies();
     let converting = tokio::spawn(writer.downgrade());
-    eventually("its new node", async || nodes(&client, "job").await[0].contains("__READ__")).await;
+    eventually("the new node", async || nodes(&client, "job").await[0].contains("__READ__")).await;
     zookeeper.server(0).proxy().forward();
     let reader = bounded("the reader", converting).await.unwrap().unwrap();
     assert_eq!(reader.token_if_any().map(|token| token.number()), token.map(|token| token.number()));
@@ -97,15 +97,15 @@ async fn a_conversion_whose_reply_was_lost_is_found_again_renewed_and_released()
     let reader = ours.rw_lock("job").read().await.unwrap();
     zookeeper.server(0).proxy().lose_replies();
     let converting = tokio::spawn(reader.try_upgrade());
-    eventually("its new node", async || nodes(&client, "job").await[0].contains("__WRIT__")).await;
-    // Dropped, it gives back what it may have.
+    eventually("the new node", async || nodes(&client, "job").await[0].contains("__WRIT__")).await;
+    // Dropping the future releases whichever share it has.
     converting.abort();
     zookeeper.server(0).proxy().forward();
-    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
+    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_condition_for_writes_ends_with_the_share_that_it_was_given_for() {
+async fn fence_condition_ends_with_a_conversion() {
     let name = unique_name("condition");
     let store = store(shared_server().endpoints()).await;
     let client = client(shared_server()).await;
@@ -125,7 +125,7 @@ async fn a_condition_for_writes_ends_with_the_share_that_it_was_given_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_reader_keeps_writers_out_and_lets_readers_in() {
+async fn revoked_reader_blocks_writers_but_not_readers() {
     let name = unique_name("revoked");
     let locks = locks(shared_server().endpoints(), secs(4)).await;
     let reader = locks.rw_lock(&name).read().await.unwrap();
@@ -140,7 +140,7 @@ async fn a_revoked_reader_keeps_writers_out_and_lets_readers_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_exclusive_request_is_not_granted_after_a_downgrade() {
+async fn exclusive_request_is_not_granted_after_a_downgrade() {
     let ours = store(shared_server().endpoints()).await;
     let claim = Claim::queueing(unique_name("again"), secs(60)).with_share(Share::Write);
     let Attempt::Granted(lease) = ours.request(&claim).await.unwrap() else { panic!("not granted") };

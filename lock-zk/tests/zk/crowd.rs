@@ -1,4 +1,4 @@
-//! Many tasks of one process at once: their load costs the process no lock.
+//! A process loses no lock under the load of many concurrent tasks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,12 +9,12 @@ use tokio::task::JoinSet;
 
 use crate::fixture::{locks, secs};
 
-/// Short: a heartbeat that waits for all requests of the crowd comes too late.
+/// Short enough that a heartbeat queued behind all the waiters' requests would be too late.
 const TTL: Duration = secs(6);
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn fifteen_hundred_waiters_for_one_name_cost_its_holder_nothing() {
+async fn many_waiters_do_not_make_the_holder_lose_its_lock() {
     let zookeeper = ZooKeeper::start(1);
     let locks = locks(zookeeper.endpoints(), TTL).await;
     let holder = locks.lock("hot").acquire().await.unwrap();
@@ -30,7 +30,7 @@ async fn fifteen_hundred_waiters_for_one_name_cost_its_holder_nothing() {
     let until = Instant::now() + 4 * TTL;
     while notified.load(Ordering::Relaxed) < 1_500 || Instant::now() < until {
         tokio::time::sleep(Duration::from_millis(10)).await;
-        assert!(holder.is_valid(), "{:?} after {}", holder.check(), notified.load(Ordering::Relaxed));
+        assert!(holder.is_valid(), "{:?} after {} waiters queued", holder.check(), notified.load(Ordering::Relaxed));
     }
     holder.release().await.unwrap();
     let next = bounded("the next holder", waiters.join_next()).await.unwrap().unwrap().unwrap();

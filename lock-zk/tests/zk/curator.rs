@@ -1,5 +1,4 @@
-//! Interoperation: Curator's `InterProcessMutex` and this store exclude each other, in one queue,
-//! and tokens rise over both.
+//! Interoperation with Curator's `InterProcessMutex`: mutual exclusion, one queue, and increasing tokens.
 
 use lock_testkit::{bounded, equal, eventually};
 use std::io::Write as _;
@@ -9,12 +8,12 @@ use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, u
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn curator_waits_for_ours_and_ours_for_curator_in_the_order_of_their_coming() {
+async fn curator_and_our_lock_share_one_fifo_queue() {
     let (zookeeper, name) = (shared_server(), unique_name("fifo"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(60)).await, client(zookeeper).await);
     let mut curator = Contender::curator();
     let wait_for_entries = async |count: usize| {
-        eventually("a place", async || equal(nodes(&client, name.as_str()).await.len(), count)).await;
+        eventually("the queue length", async || equal(nodes(&client, name.as_str()).await.len(), count)).await;
     };
     let first = locks.lock(&name).acquire().await.unwrap();
     curator.send(&format!("acquire a /app/{name}"));
@@ -23,21 +22,21 @@ async fn curator_waits_for_ours_and_ours_for_curator_in_the_order_of_their_comin
     wait_for_entries(3).await;
     curator.send(&format!("acquire b /app/{name}"));
     wait_for_entries(4).await;
-    assert!(curator.is_quiet(), "Curator holds what we hold");
+    assert!(curator.is_quiet(), "Curator acquired the lock while we hold it");
 
     let mut tokens = vec![first.token_if_any().unwrap().number()];
     first.release().await.unwrap();
     tokens.push(curator.wait_until_held("a"));
-    assert!(!third.is_finished(), "we hold what Curator holds");
+    assert!(!third.is_finished(), "we acquired the lock while Curator holds it");
     let by = locks.inspect(&name).await.unwrap().pop().unwrap();
-    assert_eq!(by.holder, None, "another program holds it: {by:?}");
+    assert_eq!(by.holder, None, "a foreign holder has a holder ID: {by:?}");
     assert_eq!(by.token.unwrap().number(), tokens[1]);
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none());
 
     curator.release("a");
-    let third = bounded("our turn", third).await.unwrap().unwrap();
+    let third = bounded("our grant", third).await.unwrap().unwrap();
     tokens.push(third.token_if_any().unwrap().number());
-    assert!(curator.is_quiet(), "Curator holds what we hold");
+    assert!(curator.is_quiet(), "Curator acquired the lock while we hold it");
     third.release().await.unwrap();
     tokens.push(curator.wait_until_held("b"));
     curator.release("b");
@@ -47,10 +46,10 @@ async fn curator_waits_for_ours_and_ours_for_curator_in_the_order_of_their_comin
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn the_tokens_of_two_hundred_holders_of_both_kinds_rise_strictly() {
+async fn tokens_increase_across_our_lock_and_curator() {
     let (zookeeper, name) = (shared_server(), unique_name("mixed"));
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("tokens");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("tokens");
     let locks = locks(zookeeper.endpoints(), secs(60)).await;
     let mut curator = Contender::curator();
     curator.send(&format!("cycles 20 5 /app/{name} {}", file.display()));
@@ -78,7 +77,7 @@ async fn the_tokens_of_two_hundred_holders_of_both_kinds_rise_strictly() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_holder_of_another_program_can_be_broken_and_no_other() {
+async fn breaking_a_foreign_holder_spares_its_successor() {
     let (zookeeper, name) = (shared_server(), unique_name("foreign"));
     let locks = locks(zookeeper.endpoints(), secs(60)).await;
     let mut curator = Contender::curator();
@@ -90,7 +89,7 @@ async fn a_holder_of_another_program_can_be_broken_and_no_other() {
     assert!(guard.token_if_any() > broken.token.as_ref());
     assert!(
         locks.break_lock(&name, &seen, lock_core::BreakMode::Now).await.unwrap().is_none(),
-        "it is another's by now"
+        "a stale break evicted the next holder"
     );
     guard.release().await.unwrap();
 }

@@ -1,5 +1,4 @@
-//! Interoperation: Curator's read-write lock, semaphore and leader selector exclude this store's, and
-//! are excluded.
+//! Interoperation with Curator's read-write lock, semaphore and leader selector.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,15 +10,15 @@ use tokio::task::JoinSet;
 use crate::contender::Contender;
 use crate::fixture::{client, locks, nodes, notification, secs, shared_server, start_writing, unique_name};
 
-/// Waits until a folder has this number of entries.
-async fn wait_for_entries(folder: &str, count: usize) {
+/// Waits until a directory has this number of entries.
+async fn wait_for_entries(dir: &str, count: usize) {
     let client = client(shared_server()).await;
-    eventually("a place", async || equal(nodes(&client, folder).await.len(), count)).await;
+    eventually("the queue length", async || equal(nodes(&client, dir).await.len(), count)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn curators_readers_hold_beside_ours_and_writers_of_both_wait_in_one_line() {
+async fn curator_read_write_lock_shares_our_queue() {
     let name = unique_name("rw");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
     let path = format!("/app/{name}");
@@ -35,12 +34,12 @@ async fn curators_readers_hold_beside_ours_and_writers_of_both_wait_in_one_line(
     wait_for_entries(name.as_str(), 4).await;
     reader.release().await.unwrap();
     assert!(locks.rw_lock(&name).try_read().await.unwrap().is_none(), "a reader overtook a writer");
-    assert!(!writer.is_finished() && curator.is_quiet(), "a writer meets a reader");
+    assert!(!writer.is_finished() && curator.is_quiet(), "a writer was admitted while a reader holds the lock");
     curator.release("a");
-    let writer = bounded("our turn", writer).await.unwrap().unwrap();
+    let writer = bounded("our grant", writer).await.unwrap().unwrap();
     curator.send(&format!("share c {path} write"));
     wait_for_entries(name.as_str(), 3).await;
-    assert!(curator.is_quiet(), "Curator holds what we write");
+    assert!(curator.is_quiet(), "Curator acquired the lock while our writer holds it");
 
     writer.release().await.unwrap();
     curator.wait_until_held("b");
@@ -54,14 +53,14 @@ async fn curators_readers_hold_beside_ours_and_writers_of_both_wait_in_one_line(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_writer_of_curator_that_waits_is_not_let_in_beside_ours_that_becomes_a_reader() {
+async fn downgrade_does_not_admit_a_waiting_curator_writer() {
     let name = unique_name("downgrade");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
     let writer = locks.rw_lock(&name).write().await.unwrap();
     curator.send(&format!("share a /app/{name} write"));
     wait_for_entries(name.as_str(), 2).await;
     let reader = writer.downgrade().await.unwrap();
-    // It has heard of the change before it answers these.
+    // Curator processes the watch event before it answers these.
     for probe in 0..5 {
         curator.send(&format!("acquire probe /app/{}", unique_name("probe")));
         curator.wait_until_held("probe");
@@ -75,34 +74,34 @@ async fn a_writer_of_curator_that_waits_is_not_let_in_beside_ours_that_becomes_a
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn permits_of_curators_semaphore_are_counted_with_ours() {
+async fn curator_permits_are_counted_with_ours() {
     let name = unique_name("semaphore");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
     let (path, semaphore) = (format!("/app/{name}"), locks.semaphore(&name, 2));
     let ours = semaphore.acquire().await.unwrap();
     curator.send(&format!("share a {path} 2"));
     curator.wait_until_held("a");
-    assert!(semaphore.try_acquire().await.unwrap().is_none(), "there are two permits");
+    assert!(semaphore.try_acquire().await.unwrap().is_none(), "a third permit was granted with a limit of two");
     assert_eq!(locks.inspect_in(Space::Permits, &name).await.unwrap().len(), 2);
-    assert!(locks.inspect(&name).await.unwrap().is_empty(), "the lock of this name is another");
+    assert!(locks.inspect(&name).await.unwrap().is_empty(), "permits were listed as holders of the lock");
 
     curator.send(&format!("share b {path} 2"));
     wait_for_entries(&format!("{name}/leases"), 3).await;
-    assert!(curator.is_quiet(), "there are two permits");
+    assert!(curator.is_quiet(), "a third permit was granted with a limit of two");
     ours.release().await.unwrap();
     curator.wait_until_held("b");
     let (on_wait, waits) = notification();
     let waiter = tokio::spawn(semaphore.on_wait(on_wait).acquire());
     waits.await;
-    assert!(!waiter.is_finished(), "there are two permits");
+    assert!(!waiter.is_finished(), "a third permit was granted with a limit of two");
     curator.release("a");
-    bounded("our turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("our grant", waiter).await.unwrap().unwrap().release().await.unwrap();
     curator.release("b");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_leader_of_curators_selector_and_ours_exclude_and_see_each_other() {
+async fn curator_leader_and_ours_exclude_and_see_each_other() {
     let name = unique_name("leader");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
     let (path, election) = (format!("/app/{name}"), locks.election(&name));
@@ -119,7 +118,7 @@ async fn a_leader_of_curators_selector_and_ours_exclude_and_see_each_other() {
     waits.await;
     assert!(!campaign.is_finished(), "there are two leaders");
     curator.release("theirs");
-    let ours = bounded("our turn", campaign).await.unwrap().unwrap();
+    let ours = bounded("our grant", campaign).await.unwrap().unwrap();
     curator.send(&format!("lead next {path}"));
     wait_for_entries(name.as_str(), 2).await;
     for value in ["ours", "ours-2"] {
@@ -134,7 +133,7 @@ async fn a_leader_of_curators_selector_and_ours_exclude_and_see_each_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_name_that_lingers_is_blocked_for_ours_and_keeps_nobody_of_curator_out_for_ever() {
+async fn lingering_name_blocks_us_but_not_curator() {
     let name = unique_name("linger");
     let (locks, mut curator) = (locks(shared_server().endpoints(), secs(60)).await, Contender::curator());
     let path = format!("/app/{name}");
@@ -152,16 +151,16 @@ async fn a_name_that_lingers_is_blocked_for_ours_and_keeps_nobody_of_curator_out
     assert!(locks.semaphore(&name, 1).try_acquire().await.unwrap().is_none());
 }
 
-/// Notes in a file that somebody has a share with this limit, or gives it back. Who notes it has the
-/// share, so that the lines are in an order in which it can have been.
-fn note(file: &Path, what: char, share: Share) {
+/// Logs a grant (`+`) or release (`-`) with the share's limit. The caller holds the share, so the order of the lines is
+/// a valid history.
+fn log_event(file: &Path, what: char, share: Share) {
     use std::io::Write as _;
     let mut notes = std::fs::File::options().create(true).append(true).open(file).unwrap();
     notes.write_all(format!("{what} {}\n", share.limit()).as_bytes()).unwrap();
 }
 
-/// Checks that there were never more holders than the smallest limit among them; gives how many held
-/// a share, and the most at once.
+/// Checks that the holders never exceeded the smallest limit among them. Returns the number of grants, and the peak
+/// number of holders.
 fn check_limits(file: &Path) -> (usize, usize) {
     let (mut held, mut count, mut most) = (Vec::new(), 0, 0);
     for line in std::fs::read_to_string(file).unwrap().lines() {
@@ -185,13 +184,13 @@ async fn run_load(what: &str, shares: &'static [Share], kinds: &str) -> (usize, 
         for cycle in 0..30 {
             let share = shares[(task + cycle) % shares.len()];
             let pause = Duration::from_millis(cycle as u64 % 4);
-            // Each guard is of another type.
+            // Each guard has a different type.
             macro_rules! hold {
                 ($acquire:expr) => {{
                     let guard = $acquire.await.unwrap();
-                    note(&file, '+', share);
+                    log_event(&file, '+', share);
                     tokio::time::sleep(pause).await;
-                    note(&file, '-', share);
+                    log_event(&file, '-', share);
                     guard.release().await.unwrap();
                 }};
             }
@@ -202,8 +201,8 @@ async fn run_load(what: &str, shares: &'static [Share], kinds: &str) -> (usize, 
             }
         }
     }
-    let (name, folder) = (unique_name(what), tempfile::tempdir().unwrap());
-    let file = folder.path().join("notes");
+    let (name, dir) = (unique_name(what), tempfile::tempdir().unwrap());
+    let file = dir.path().join("notes");
     let locks = locks(shared_server().endpoints(), secs(60)).await;
     locks.require(&lock_core::Guarantees::NONE.offers(Offer::Read.into())).unwrap();
     let mut curator = Contender::curator();
@@ -221,14 +220,14 @@ async fn run_load(what: &str, shares: &'static [Share], kinds: &str) -> (usize, 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn readers_and_writers_of_both_under_load_never_break_the_limit_rule() {
+async fn mixed_readers_and_writers_respect_limits_under_load() {
     let (count, most) = run_load("load", &[Share::Write, Share::Read, Share::Read], "write read read").await;
     assert!(count == 240 && most > 1, "{count} held a share, {most} at once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn permits_of_both_under_load_never_break_the_limit_rule() {
+async fn mixed_permits_respect_limits_under_load() {
     const THREE: Share = Share::Permit(std::num::NonZeroU32::new(3).unwrap());
     let (count, most) = run_load("permits", &[THREE], "3").await;
     assert!(count == 240 && most > 1, "{count} held a permit, {most} at once");

@@ -8,7 +8,7 @@ fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
     findings.iter().filter(|finding| finding.code == code).collect()
 }
 
-/// Asks until one of the servers that are left answers: a busy one may not do so in time.
+/// Repeats the diagnosis until a remaining server responds, since a busy one may time out.
 async fn diagnosis(locks: &Locks) -> Vec<Finding> {
     let diagnose = async || locks.diagnose().await.inspect_err(|error| assert!(error.is_retryable(), "{error:?}"));
     eventually("a diagnosis", diagnose).await
@@ -16,7 +16,7 @@ async fn diagnosis(locks: &Locks) -> Vec<Finding> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_diagnosis_tells_servers_versions_quorum_and_limits() {
+async fn diagnosis_reports_servers_versions_quorum_and_limits() {
     let mut zookeeper = ZooKeeper::start(3);
     // Without a configured tick.
     let store = ZkStore::connect(ZkConfig::new(zookeeper.endpoints(), "/app"), &Clock::system()).await.unwrap();
@@ -41,5 +41,5 @@ async fn a_diagnosis_tells_servers_versions_quorum_and_limits() {
     assert_eq!(text("tick"), "3s");
     assert!(text("shortest-ttl").starts_with("12s;"), "{findings:?}");
     assert!(text("longest-ttl").starts_with("120s;"), "{findings:?}");
-    assert_eq!(with_code(&findings, "access")[0].severity, Severity::Warning, "nobody has logged in");
+    assert_eq!(with_code(&findings, "access")[0].severity, Severity::Warning, "no access warning without a login");
 }

@@ -1,4 +1,4 @@
-//! Refusals name a waiter that is in the way, and operators can evict it.
+//! A refusal names the blocking waiter, and operators can evict it.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ async fn obstacle(store: &dyn LockStore, claim: &Claim) -> Option<HeldBy> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiter_in_the_way_is_named_and_evicted() -> Result<()> {
+async fn blocking_waiter_is_reported_and_evicted() -> Result<()> {
     let store = store(shared_server().endpoints()).await;
     for (shared, narrow) in [(Share::Read, Share::Write), (permit(4), permit(2))] {
         let name = unique_name("evicted");
@@ -44,7 +44,7 @@ async fn waiter_in_the_way_is_named_and_evicted() -> Result<()> {
     Ok(())
 }
 
-/// The eviction races the release. The waiter asks meanwhile, so it must never be both granted and evicted.
+/// The eviction races with the release and the waiter's request. The waiter must never be both granted and evicted.
 #[tokio::test(flavor = "multi_thread")]
 async fn admitted_waiter_is_never_evicted() -> Result<()> {
     let store = store(shared_server().endpoints()).await;

@@ -7,7 +7,7 @@ use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::fixture::{client, locks_on, nodes, secs, shared_server, store, unique_name};
 
-/// Writes by another client under this condition; `true` if it was committed.
+/// Writes with another client under this condition. Returns `true` if the write was committed.
 async fn write(client: &Client, condition: &FenceCondition) -> bool {
     let mut writer = client.new_multi_writer();
     writer.add_check_version(&condition.path, condition.version).unwrap();
@@ -16,12 +16,12 @@ async fn write(client: &Client, condition: &FenceCondition) -> bool {
 }
 
 async fn create_target(client: &Client) {
-    // Another test may have made it.
+    // Another test may have created it.
     let _ = client.create("/target", b"", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_holder_cannot_write_also_where_the_next_has_a_node_of_the_same_version() {
+async fn released_holder_cannot_write_despite_equal_node_version() {
     let (zookeeper, name) = (shared_server(), unique_name("proof"));
     let (store, client) = (store(zookeeper.endpoints()).await, client(zookeeper).await);
     create_target(&client).await;
@@ -30,7 +30,7 @@ async fn a_released_holder_cannot_write_also_where_the_next_has_a_node_of_the_sa
     let condition = store.fence_condition(&name, guard.holder()).await.unwrap().unwrap();
     guard.release().await.unwrap();
     assert!(!write(&client, &condition).await);
-    // The numbers below the lock node begin anew, and so does the version.
+    // Recreating the lock node restarts both the sequence numbers and the version.
     client.delete(&format!("/app/{name}"), None).await.unwrap();
     let next = locks.lock(&name).acquire().await.unwrap();
     let other = store.fence_condition(&name, next.holder()).await.unwrap().unwrap();
@@ -41,7 +41,7 @@ async fn a_released_holder_cannot_write_also_where_the_next_has_a_node_of_the_sa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiter_has_no_proof() {
+async fn waiter_has_no_fence_condition() {
     let (zookeeper, name) = (shared_server(), unique_name("proof"));
     let (store, client) = (store(zookeeper.endpoints()).await, client(zookeeper).await);
     let locks = locks_on(&store, secs(30));
@@ -51,11 +51,14 @@ async fn a_waiter_has_no_proof() {
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
     assert!(store.fence_condition(&name, waiter.holder()).await.unwrap().is_none());
     guard.release().await.unwrap();
-    assert!(store.fence_condition(&name, waiter.holder()).await.unwrap().is_some(), "it is the first now");
+    assert!(
+        store.fence_condition(&name, waiter.holder()).await.unwrap().is_some(),
+        "the head of the queue has no fence condition"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn servers_whose_sessions_are_shorter_than_four_ticks_are_refused() {
+async fn sessions_shorter_than_four_ticks_are_refused() {
     let zookeeper = ZooKeeper::start_configured(&["maxSessionTimeout=1500"], &[]);
     let store = store(zookeeper.endpoints()).await;
     let error = locks_on(&store, secs(30)).lock("job").acquire().await.unwrap_err();
@@ -64,7 +67,7 @@ async fn servers_whose_sessions_are_shorter_than_four_ticks_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_realm_is_seen_by_who_connects_later() {
+async fn new_realm_is_seen_by_later_handles() {
     let zookeeper = ZooKeeper::start(1);
     let first = store(zookeeper.endpoints()).await;
     let old = first.realm();

@@ -1,4 +1,4 @@
-//! The fixture of the tests: a shared server, stores, and waiting for conditions.
+//! Test fixtures: a shared server, stores, clients and waiters.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -10,7 +10,7 @@ use lock_zk::{ZkConfig, ZkDriver, ZkStore};
 use tokio::task::JoinHandle;
 use zookeeper_client::{Acl, AuthId, Client, Permission};
 
-/// One server that all tests share that do not disturb it.
+/// A single server, shared by all tests that inject no faults.
 pub(crate) fn shared_server() -> &'static ZooKeeper {
     static SHARED: OnceLock<ZooKeeper> = OnceLock::new();
     SHARED.get_or_init(|| ZooKeeper::start(1))
@@ -70,13 +70,13 @@ pub(crate) fn for_app(permission: Permission) -> [Acl; 1] {
 
 /// The paths of a lock's entries, as any client sees them, in the order of their creation.
 pub(crate) async fn nodes(client: &Client, name: &str) -> Vec<String> {
-    let folder = format!("/app/{name}");
-    client.sync(&folder).await.unwrap();
-    match client.list_children(&folder).await {
+    let dir = format!("/app/{name}");
+    client.sync(&dir).await.unwrap();
+    match client.list_children(&dir).await {
         Ok(mut children) => {
             let number = |child: &String| child[child.len().saturating_sub(10)..].to_owned();
             children.sort_unstable_by_key(number);
-            children.into_iter().map(|child| format!("{folder}/{child}")).collect()
+            children.into_iter().map(|child| format!("{dir}/{child}")).collect()
         }
         Err(zookeeper_client::Error::NoNode) => Vec::new(),
         Err(error) => panic!("{error}"),
@@ -88,7 +88,7 @@ pub(crate) async fn session_of(client: &Client, path: &str) -> i64 {
     client.check_stat(path).await.unwrap().unwrap().ephemeral_owner
 }
 
-/// Starts a waiter, and returns when it was notified of the holder.
+/// Starts a waiter, and returns once its `on_wait` callback has run.
 pub(crate) async fn start_waiting(locks: &Locks, name: &LockName) -> JoinHandle<Result<LockGuard>> {
     let (on_wait, waits) = notification();
     let waiter = tokio::spawn(locks.lock(name).on_wait(on_wait).acquire());
@@ -96,7 +96,7 @@ pub(crate) async fn start_waiting(locks: &Locks, name: &LockName) -> JoinHandle<
     waiter
 }
 
-/// Starts a writer, and returns when it was notified of the holder.
+/// Starts a waiting writer, and returns once its `on_wait` callback has run.
 pub(crate) async fn start_writing(locks: &Locks, name: &LockName) -> JoinHandle<Result<LockGuard>> {
     let (on_wait, waits) = notification();
     let waiter = tokio::spawn(locks.rw_lock(name).on_wait(on_wait).write());
@@ -104,12 +104,12 @@ pub(crate) async fn start_writing(locks: &Locks, name: &LockName) -> JoinHandle<
     waiter
 }
 
-/// A callback for a waiter, and what completes when it was called.
+/// Returns an `on_wait` callback, and a future that completes when it is called.
 pub(crate) fn notification() -> (impl Fn(&HeldBy) + Send + Sync + 'static, impl Future<Output = ()>) {
     let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
     let on_wait = move |_: &HeldBy| {
         // The receiver is gone after the first call.
         let _ = sender.send(());
     };
-    (on_wait, async move { bounded("a waiter's place", receiver.recv()).await.unwrap() })
+    (on_wait, async move { bounded("the waiter to queue", receiver.recv()).await.unwrap() })
 }

@@ -1,5 +1,4 @@
-//! Interoperation: kazoo's locks are counted here, and count these if they are told the words of
-//! their names.
+//! Interoperation with kazoo, which recognizes our nodes if it is given their markers as `extra_lock_patterns`.
 
 use crate::contender::Contender;
 use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, start_writing, unique_name};
@@ -7,7 +6,7 @@ use lock_testkit::{bounded, equal, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_lock_of_kazoo_and_ours_exclude_each_other() {
+async fn kazoo_lock_and_ours_exclude_each_other() {
     let (name, locks) = (unique_name("kazoo"), locks(shared_server().endpoints(), secs(60)).await);
     let mut kazoo = Contender::kazoo();
     kazoo.send(&format!("share a /app/{name} lock"));
@@ -16,11 +15,11 @@ async fn a_lock_of_kazoo_and_ours_exclude_each_other() {
     let waiter = start_waiting(&locks, &name).await;
     assert!(!waiter.is_finished());
     kazoo.release("a");
-    let guard = bounded("our turn", waiter).await.unwrap().unwrap();
+    let guard = bounded("our grant", waiter).await.unwrap().unwrap();
     kazoo.send(&format!("share b /app/{name} lock"));
     let client = client(shared_server()).await;
-    eventually("its place", async || equal(nodes(&client, name.as_str()).await.len(), 2)).await;
-    assert!(kazoo.is_quiet(), "kazoo holds what we hold");
+    eventually("the waiter to queue", async || equal(nodes(&client, name.as_str()).await.len(), 2)).await;
+    assert!(kazoo.is_quiet(), "kazoo acquired the lock while we hold it");
     guard.release().await.unwrap();
     kazoo.wait_until_held("b");
     kazoo.release("b");
@@ -28,7 +27,7 @@ async fn a_lock_of_kazoo_and_ours_exclude_each_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_reader_of_kazoo_holds_beside_ours_and_keeps_writers_out() {
+async fn kazoo_reader_shares_with_ours_and_blocks_writers() {
     let (name, locks) = (unique_name("kazoo"), locks(shared_server().endpoints(), secs(60)).await);
     let mut kazoo = Contender::kazoo();
     let reader = locks.rw_lock(&name).read().await.unwrap();
@@ -38,13 +37,13 @@ async fn a_reader_of_kazoo_holds_beside_ours_and_keeps_writers_out() {
     let writer = start_writing(&locks, &name).await;
     reader.release().await.unwrap();
     assert!(locks.rw_lock(&name).try_read().await.unwrap().is_none());
-    assert!(!writer.is_finished(), "a writer meets a reader");
+    assert!(!writer.is_finished(), "a writer was admitted while a reader holds the lock");
     kazoo.release("a");
-    let writer = bounded("our turn", writer).await.unwrap().unwrap();
+    let writer = bounded("our grant", writer).await.unwrap().unwrap();
     kazoo.send(&format!("share b /app/{name} write"));
     let client = client(shared_server()).await;
-    eventually("its place", async || equal(nodes(&client, name.as_str()).await.len(), 2)).await;
-    assert!(kazoo.is_quiet(), "kazoo writes what we write");
+    eventually("the waiter to queue", async || equal(nodes(&client, name.as_str()).await.len(), 2)).await;
+    assert!(kazoo.is_quiet(), "kazoo acquired the lock while our writer holds it");
     writer.release().await.unwrap();
     kazoo.wait_until_held("b");
     assert!(locks.rw_lock(&name).try_read().await.unwrap().is_none());

@@ -1,4 +1,4 @@
-//! The layout in ZooKeeper, as other programs see it and make it.
+//! The node layout, as other programs read and write it.
 
 use lock_testkit::{ZooKeeper, bounded};
 use zookeeper_client::{Acls, CreateMode};
@@ -6,7 +6,7 @@ use zookeeper_client::{Acls, CreateMode};
 use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holders_node_is_named_as_curator_names_it_and_its_czxid_is_the_token() {
+async fn holder_node_has_a_curator_name_and_its_czxid_is_the_token() {
     let (zookeeper, name) = (shared_server(), unique_name("layout"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(30)).await, client(zookeeper).await);
     let guard = locks.lock(&name).acquire().await.unwrap();
@@ -20,13 +20,13 @@ async fn a_holders_node_is_named_as_curator_names_it_and_its_czxid_is_the_token(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_line_goes_on_where_the_count_goes_over_its_end() {
+async fn queue_order_survives_sequence_overflow() {
     let (zookeeper, name) = (shared_server(), unique_name("overflow"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(30)).await, client(zookeeper).await);
-    let folder = format!("/app/{name}");
-    client.mkdir(&folder, &CreateMode::Container.with_acls(Acls::anyone_all())).await.unwrap();
-    // The last number, and the one that the server gives after it.
-    let [last, first] = ["lock-2147483647", "lock--2147483648"].map(|node| format!("{folder}/{node}"));
+    let dir = format!("/app/{name}");
+    client.mkdir(&dir, &CreateMode::Container.with_acls(Acls::anyone_all())).await.unwrap();
+    // The last number, and the one that the server assigns after it.
+    let [last, first] = ["lock-2147483647", "lock--2147483648"].map(|node| format!("{dir}/{node}"));
     for node in [&first, &last] {
         client.create(node, b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all())).await.unwrap();
     }
@@ -37,7 +37,7 @@ async fn the_line_goes_on_where_the_count_goes_over_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_that_was_made_anew_counts_from_zero_and_tokens_rise_all_the_same() {
+async fn tokens_increase_across_a_recreated_lock_node() {
     let (zookeeper, name) = (shared_server(), unique_name("anew"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(30)).await, client(zookeeper).await);
     let mut last = 0;
@@ -54,7 +54,7 @@ async fn a_folder_that_was_made_anew_counts_from_zero_and_tokens_rise_all_the_sa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiter_watches_the_one_ahead_of_it_and_no_other() {
+async fn waiter_watches_only_its_predecessor() {
     let zookeeper = ZooKeeper::start(1);
     let name = unique_name("herd");
     let locks = locks(zookeeper.endpoints(), secs(60)).await;
@@ -66,22 +66,22 @@ async fn a_waiter_watches_the_one_ahead_of_it_and_no_other() {
     }
     let entries = nodes(&client, name.as_str()).await;
     assert_eq!(entries.len(), 6);
-    // An entry in the middle goes: the one behind it reads the queue, and has still to wait.
+    // Delete an entry in the middle. Its successor rereads the queue and keeps waiting.
     client.delete(&entries[2], None).await.unwrap();
     holder.release().await.unwrap();
     for (i, waiter) in waiters.into_iter().enumerate() {
         if i != 1 {
-            bounded("a turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+            bounded("a waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
             continue;
         }
-        // Its node was deleted: it makes another, behind the others.
-        tokio::spawn(async move { bounded("a turn", waiter).await.unwrap().unwrap().release().await });
+        // This waiter's node was deleted, so it queues again behind the others.
+        tokio::spawn(async move { bounded("a waiter's grant", waiter).await.unwrap().unwrap().release().await });
     }
     locks.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_that_another_program_asks_to_give_back_is_shown_with_that() {
+async fn curator_revoke_request_is_shown_on_the_holder() {
     let (zookeeper, name) = (shared_server(), unique_name("revoke"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(30)).await, client(zookeeper).await);
     let guard = locks.lock(&name).acquire().await.unwrap();
@@ -95,7 +95,7 @@ async fn a_holder_that_another_program_asks_to_give_back_is_shown_with_that() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_and_without_a_slash_at_its_end_a_path_is_one_place() {
+async fn trailing_slash_in_the_prefix_is_ignored() {
     use lock_core::{Clock, Locks, Registry};
     let zookeeper = shared_server();
     let registry = Registry::new().with(lock_zk::ZkDriver);
@@ -106,6 +106,6 @@ async fn with_and_without_a_slash_at_its_end_a_path_is_one_place() {
     }
     let guard = both[0].lock("job").acquire().await.unwrap();
     assert!(both[1].lock("job").try_acquire().await.unwrap().is_none());
-    assert!(both[1].lock("/job").try_acquire().await.unwrap().is_some(), "another name is another lock");
+    assert!(both[1].lock("/job").try_acquire().await.unwrap().is_some(), "job and /job are the same lock");
     guard.release().await.unwrap();
 }

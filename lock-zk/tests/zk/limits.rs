@@ -12,7 +12,7 @@ use zookeeper_client::{Acls, CreateMode};
 use crate::fixture::{client, config, locks, nodes, open_url, secs, session_of, shared_server, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fixed_lease_or_a_lock_delay_above_the_longest_session_is_refused_before_waiting() {
+async fn fixed_lease_or_delay_above_the_session_limit_is_refused() {
     let zookeeper = ZooKeeper::start_stock(1, &[], &[]);
     let locks = Locks::builder_of(open_url(&format!("zk://{}/app", zookeeper.endpoints()[0])).await.unwrap()).build();
     let promised = locks.guarantees();
@@ -28,7 +28,7 @@ async fn a_fixed_lease_or_a_lock_delay_above_the_longest_session_is_refused_befo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_break_is_refused_if_its_session_would_end_before_the_evicted_lease() {
+async fn break_is_refused_if_it_cannot_outlast_the_lease() {
     let (name, client) = (unique_name("longer"), client(shared_server()).await);
     let locks = locks(shared_server().endpoints(), secs(30)).await;
     // A holder that was granted ten minutes before maxSessionTimeout was lowered.
@@ -44,11 +44,11 @@ async fn a_break_is_refused_if_its_session_would_end_before_the_evicted_lease() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn the_server_restarts_after_a_process_with_megabytes_of_paths_has_died() {
+async fn server_restarts_after_sessions_with_huge_paths_end() {
     let mut zookeeper = ZooKeeper::start(1);
     let (prefix, client) = (format!("/{}", "p".repeat(12_000)), client(&zookeeper).await);
     let store = ZkStore::connect(ZkConfig::new(zookeeper.endpoints(), &prefix), &Clock::system()).await.unwrap();
-    // A holder and nine waiters for each name, all of whom ask for a session at the same time.
+    // A holder and nine waiters for each name, all requesting a session concurrently.
     let claim = |number: usize| Claim::queueing(LockName::new(format!("job-{}", number % 20)).unwrap(), secs(60));
     let claims: Vec<_> = (0..200).map(claim).collect();
     let request = async |claim| {
@@ -59,8 +59,8 @@ async fn the_server_restarts_after_a_process_with_megabytes_of_paths_has_died() 
     bounded("all requests", join_all(claims.iter().map(request))).await;
 
     let mut bytes = HashMap::<i64, usize>::new();
-    for folder in (0..20).map(|number| format!("{prefix}/job-{number}")) {
-        for path in client.list_children(&folder).await.unwrap().iter().map(|node| format!("{folder}/{node}")) {
+    for dir in (0..20).map(|number| format!("{prefix}/job-{number}")) {
+        for path in client.list_children(&dir).await.unwrap().iter().map(|node| format!("{dir}/{node}")) {
             *bytes.entry(session_of(&client, &path).await).or_default() += path.len();
         }
     }
@@ -72,7 +72,7 @@ async fn the_server_restarts_after_a_process_with_megabytes_of_paths_has_died() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_locks_make_room_in_their_session() {
+async fn released_locks_free_space_in_their_session() {
     let (prefix, client) = (format!("/{}", "r".repeat(12_000)), client(shared_server()).await);
     let mut config = config(shared_server().endpoints());
     config.prefix.clone_from(&prefix);

@@ -1,4 +1,4 @@
-//! Names that stay blocked after their release: the node that does it, its clock, and its end.
+//! Names that stay blocked after their release: the vacancy node, its clock, and its expiry.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -10,19 +10,19 @@ use lock_testkit::{WallClock, ZooKeeper, bounded, equal, eventually};
 use crate::fixture::{client, locks, locks_on, nodes, secs, shared_server, start_waiting, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_for_a_name_that_lingers_asks_again_by_itself_when_its_time_is_over() {
+async fn waiter_retries_when_a_vacancy_expires() {
     let (name, time) = (unique_name("linger"), secs(3));
     let (ours, theirs) = (store(shared_server().endpoints()).await, store(shared_server().endpoints()).await);
     let began = Instant::now();
     let guard = locks_on(&ours, secs(60)).lock(&name).hold_at_least(time).acquire().await.unwrap();
     let waiter = start_waiting(&locks_on(&theirs, secs(60)), &name).await;
     guard.release().await.unwrap();
-    let next = bounded("its turn", waiter).await.unwrap().unwrap();
+    let next = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
     assert!(began.elapsed() >= time, "free after {:?}", began.elapsed());
     next.release().await.unwrap();
 
     let (holder, waiter) = (Claim::new(name.clone(), secs(60)), Claim::queueing(name, secs(60)));
-    // As long as possible below the ten seconds after which every waiter asks again.
+    // Just below the ten-second interval at which every waiter retries anyway.
     let time = secs(9);
     ours.request(&holder).await.unwrap();
     ours.release(&holder, time).await.unwrap();
@@ -32,7 +32,7 @@ async fn who_waits_for_a_name_that_lingers_asks_again_by_itself_when_its_time_is
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn permits_linger_too_and_each_blocks_one() {
+async fn each_lingering_permit_blocks_one_permit() {
     let name = unique_name("linger");
     let locks = locks(shared_server().endpoints(), secs(60)).await;
     let semaphore = locks.semaphore(&name, 2);
@@ -40,21 +40,21 @@ async fn permits_linger_too_and_each_blocks_one() {
     other.release().await.unwrap();
     let lingering = semaphore.clone().hold_at_least(secs(600)).acquire().await.unwrap();
     lingering.release().await.unwrap();
-    assert!(semaphore.try_acquire().await.unwrap().is_none(), "one holds, one lingers");
+    assert!(semaphore.try_acquire().await.unwrap().is_none(), "a lingering permit was granted again");
     one.release().await.unwrap();
     let last = semaphore.try_acquire().await.unwrap().unwrap();
     let shown = locks.inspect_in(Space::Permits, &name).await.unwrap();
     assert_eq!(shown.iter().map(|by| by.vacant).collect::<Vec<_>>(), [true, false]);
     let waiter = tokio::spawn(semaphore.acquire());
     let client = client(shared_server()).await;
-    eventually("its place", async || equal(nodes(&client, &format!("{name}/leases")).await.len(), 2)).await;
+    eventually("the waiter to queue", async || equal(nodes(&client, &format!("{name}/leases")).await.len(), 2)).await;
     locks.break_lock(&name, &shown[0], BreakMode::Now).await.unwrap().unwrap();
-    bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
     last.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_frees_a_name_that_lingers_and_whoever_looks_deletes_what_has_ended() {
+async fn vacancy_can_be_broken_and_is_deleted_after_expiry() {
     let (name, client) = (unique_name("linger"), client(shared_server()).await);
     let locks = locks(shared_server().endpoints(), secs(60)).await;
     let linger = async |time| locks.lock(&name).hold_at_least(time).acquire().await.unwrap().release().await.unwrap();
@@ -66,12 +66,15 @@ async fn an_operator_frees_a_name_that_lingers_and_whoever_looks_deletes_what_ha
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none());
     locks.break_lock(&name, &seen, BreakMode::Now).await.unwrap().unwrap();
     linger(Duration::from_millis(300)).await;
-    eventually("its end", async || locks.list(None, 1000).await.unwrap().iter().all(|(held, _)| *held != name)).await;
+    eventually("the node's deletion", async || {
+        locks.list(None, 1000).await.unwrap().iter().all(|(held, _)| *held != name)
+    })
+    .await;
     assert!(nodes(&client, name.as_str()).await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn servers_that_know_nodes_with_a_ttl_delete_what_nobody_looks_at() {
+async fn server_with_ttl_nodes_deletes_expired_vacancies() {
     let properties = ["zookeeper.extendedTypesEnabled=true", "znode.container.checkIntervalMs=200"];
     let zookeeper = ZooKeeper::start_configured(&[], &properties);
     let client = client(&zookeeper).await;
@@ -79,31 +82,31 @@ async fn servers_that_know_nodes_with_a_ttl_delete_what_nobody_looks_at() {
     let (name, began) = (claim.name().as_str(), Instant::now());
     assert!(matches!(store.request(&claim).await.unwrap(), Attempt::Granted(_)));
     store.release(&claim, secs(2)).await.unwrap();
-    eventually("its end", async || nodes(&client, name).await.is_empty()).await;
+    eventually("the node's deletion", async || nodes(&client, name).await.is_empty()).await;
     assert!(began.elapsed() >= secs(2), "deleted after {:?}", began.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clock_that_is_set_back_lengthens_the_time_once_and_not_for_ever() {
+async fn clock_set_back_extends_a_vacancy_only_once() {
     let clock = Arc::new(WallClock::new());
     let zookeeper = ZooKeeper::start_with_clock(&clock);
     let (ours, time) = (locks(zookeeper.endpoints(), secs(60)).await, secs(2));
     ours.lock("job").hold_at_least(time).acquire().await.unwrap().release().await.unwrap();
     clock.set(-24 * 3600);
-    // Another handle asks the servers for their time anew.
+    // A new handle reads the servers' time again.
     let theirs = locks(zookeeper.endpoints(), secs(60)).await;
     assert!(theirs.lock("job").try_acquire().await.unwrap().is_none());
-    bounded("the end of the time", theirs.lock("job").acquire()).await.unwrap().release().await.unwrap();
+    bounded("the vacancy to expire", theirs.lock("job").acquire()).await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_permit_stays_blocked_after_its_empty_container_was_deleted() {
+async fn permit_stays_blocked_after_its_container_is_deleted() {
     let (name, client) = (unique_name("swept"), client(shared_server()).await);
     let ours = store(shared_server().endpoints()).await;
     let semaphore = locks_on(&ours, secs(60)).semaphore(&name, 1);
     semaphore.acquire().await.unwrap().release().await.unwrap();
     semaphore.clone().hold_at_least(secs(600)).acquire().await.unwrap().release().await.unwrap();
-    // As the server's sweep does, which may have come first.
+    // Imitates the server's container sweep, which may already have run.
     drop(client.delete(&format!("/app/{name}/leases"), None).await);
     let waiter = Claim::queueing(name, secs(60)).with_share(Share::Permit(NonZeroU32::MIN));
     let attempt = ours.request(&waiter).await.unwrap();
@@ -111,7 +114,7 @@ async fn a_permit_stays_blocked_after_its_empty_container_was_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_neither_shortens_nor_stretches_a_hold() {
+async fn restart_neither_shortens_nor_stretches_a_hold() {
     let (mut zookeeper, time) = (ZooKeeper::start(1), secs(600));
     let (ours, claim) = (store(zookeeper.endpoints()).await, Claim::new(unique_name("job"), secs(60)));
     assert!(!ours.guarantees().limits.stretches_hold);

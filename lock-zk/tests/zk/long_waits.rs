@@ -20,7 +20,7 @@ fn token(guard: &LockGuard) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_waiter_that_dies_does_not_block_the_name_for_its_ttl() {
+async fn dead_waiter_does_not_block_the_name_for_its_ttl() {
     let zookeeper = start_with_long_sessions();
     let (ours, doomed) = (locks(zookeeper.endpoints(), secs(30)).await, store(zookeeper.proxy_endpoints()).await);
     let (holder, doomed) = (ours.lock("job").acquire().await.unwrap(), locks_on(&doomed, LONG_TTL));
@@ -36,7 +36,7 @@ async fn a_waiter_that_dies_does_not_block_the_name_for_its_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiter_with_a_long_ttl_keeps_its_place_and_gets_the_whole_ttl() {
+async fn long_ttl_waiter_keeps_its_position_and_gets_the_full_ttl() {
     let zookeeper = start_with_long_sessions();
     let (name, endpoints) = (unique_name("long"), zookeeper.endpoints());
     let (long, short) = (locks(endpoints.clone(), LONG_TTL).await, locks(endpoints, secs(10)).await);
@@ -51,7 +51,7 @@ async fn a_waiter_with_a_long_ttl_keeps_its_place_and_gets_the_whole_ttl() {
     let mut previous = token(&holder);
     holder.release().await.unwrap();
     for (waiter, ttl) in waiters.into_iter().chain([last]).zip([LONG_TTL, LONG_TTL, secs(10), secs(10)]) {
-        let guard = bounded("its turn", waiter).await.unwrap().unwrap();
+        let guard = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
         guard.renew().await.unwrap();
         assert!(guard.ttl() == ttl && token(&guard) > previous, "{guard:?} after {previous}");
         let shown = short.inspect(&name).await.unwrap().remove(0);
@@ -62,28 +62,28 @@ async fn a_waiter_with_a_long_ttl_keeps_its_place_and_gets_the_whole_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_share_moves_to_its_long_session_with_its_value_even_if_the_reply_is_lost() {
+async fn move_to_the_long_session_survives_a_lost_reply() {
     let zookeeper = start_with_long_sessions();
     let (ours, theirs) = (store(zookeeper.proxy_endpoints()).await, store(zookeeper.endpoints()).await);
     let (client, proxy, permit) =
         (client(&zookeeper).await, zookeeper.server(0).proxy(), Share::Permit(NonZeroU32::MIN));
     for (first, second) in [(Share::Lock, Share::Lock), (Share::Write, Share::Read), (permit, permit)] {
         let name = unique_name("moved");
-        let folder = if first == permit { format!("{name}/leases") } else { name.to_string() };
+        let dir = if first == permit { format!("{name}/leases") } else { name.to_string() };
         let holder = Claim::new(name.clone(), secs(60)).with_share(first);
         let waiter = Claim::queueing(name.clone(), LONG_TTL).with_share(second).with_value(&b"here"[..]);
         assert!(matches!(theirs.request(&holder).await.unwrap(), Attempt::Granted(_)));
         let Attempt::Held(held) = ours.request(&waiter).await.unwrap() else { panic!("granted twice") };
         assert_eq!(held.session.unwrap().ttl(), secs(10));
         theirs.release(&holder, Duration::ZERO).await.unwrap();
-        let waiting = nodes(&client, &folder).await;
+        let waiting = nodes(&client, &dir).await;
         let token = client.check_stat(&waiting[0]).await.unwrap().unwrap().czxid.unsigned_abs();
 
-        // The request is dropped while the reply to the move is on its way.
+        // The request is dropped while the reply to the move is in flight.
         proxy.delay(Duration::from_millis(300));
         tokio::select! {
             attempt = ours.request(&waiter) => drop(attempt.unwrap()),
-            () = eventually("the move", async || { nodes(&client, &folder).await != waiting }) => {}
+            () = eventually("the move", async || { nodes(&client, &dir).await != waiting }) => {}
         }
         proxy.delay(Duration::ZERO);
         let Attempt::Granted(lease) = ours.request(&waiter).await.unwrap() else { panic!("not granted") };
@@ -91,6 +91,6 @@ async fn every_share_moves_to_its_long_session_with_its_value_even_if_the_reply_
         let shown = theirs.inspect(&name, second.space()).await.unwrap().remove(0);
         assert_eq!((shown.share, shown.token, shown.value), (second, lease.token, Some(b"here".to_vec())));
         ours.release(&waiter, Duration::ZERO).await.unwrap();
-        assert!(nodes(&client, &folder).await.is_empty());
+        assert!(nodes(&client, &dir).await.is_empty());
     }
 }

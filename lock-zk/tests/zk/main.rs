@@ -1,6 +1,6 @@
-//! Tests with real servers: the view of other programs, and faults.
+//! Tests against real ZooKeeper servers: interoperation and faults.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests panic on failure")]
 
 mod access;
 mod contender;

@@ -20,7 +20,7 @@ fn leader_last(zookeeper: &ZooKeeper) -> [usize; 3] {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn locks_survive_a_purge_a_rolling_restart_and_a_rolling_upgrade() {
+async fn locks_survive_purge_rolling_restart_and_upgrade() {
     // Snapshots are taken every 100,000 writes by default.
     let (mut zookeeper, runtime) = (ZooKeeper::start_stock(3, &["snapCount=100"], &[]), Handle::current());
     during("purge", &mut zookeeper, |zookeeper| {
@@ -60,7 +60,7 @@ async fn locks_survive_a_purge_a_rolling_restart_and_a_rolling_upgrade() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn locks_survive_a_reconfig_that_removes_the_leader_and_one_that_adds_a_server() {
+async fn locks_survive_removing_the_leader_and_adding_a_server() {
     let mut zookeeper = ZooKeeper::start_stock(3, &["reconfigEnabled=true", "standaloneEnabled=false"], &[SUPERUSER]);
     let runtime = Handle::current();
     during("reconfig", &mut zookeeper, |zookeeper| {

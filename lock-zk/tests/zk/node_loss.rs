@@ -10,7 +10,7 @@ use crate::fixture::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_on_the_session_that_nobody_claims_is_deleted() {
+async fn orphaned_node_is_deleted() {
     let (zookeeper, name) = (ZooKeeper::start(1), unique_name("orphan"));
     let claim = Claim::new(name.clone(), secs(30));
     let (ours, client) = (store(zookeeper.endpoints()).await, client(&zookeeper).await);
@@ -18,7 +18,7 @@ async fn a_node_on_the_session_that_nobody_claims_is_deleted() {
     let guard = locks.lock(unique_name("other")).acquire().await.unwrap();
     assert!(matches!(LockStore::request(&*ours, &claim).await, Ok(Attempt::Granted(_))));
     guard.renew().await.unwrap();
-    assert_eq!(nodes(&client, name.as_str()).await.len(), 1, "it has a claim");
+    assert_eq!(nodes(&client, name.as_str()).await.len(), 1, "a claimed node was deleted");
     drop(claim);
     guard.renew().await.unwrap();
     assert!(nodes(&client, name.as_str()).await.is_empty());
@@ -27,7 +27,7 @@ async fn a_node_on_the_session_that_nobody_claims_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_whose_own_node_was_deleted_goes_on() {
+async fn session_survives_deletion_of_its_heartbeat_node() {
     let (zookeeper, name) = (ZooKeeper::start(1), unique_name("own"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(4)).await, client(&zookeeper).await);
     let guard = locks.lock(&name).acquire().await.unwrap();
@@ -51,8 +51,8 @@ async fn many_locks_cost_one_heartbeat() {
     for guard in &guards {
         sessions.insert(session_of(&client, &nodes(&client, guard.name().as_str()).await[0]).await);
     }
-    assert_eq!(sessions.len(), 1, "one session carries all");
-    // Rounds that write the times of the grants, into some nodes each.
+    assert_eq!(sessions.len(), 1, "the locks do not share one session");
+    // Each of these renewals writes the grant time into some of the nodes.
     for _ in 0..100 / 16 + 2 {
         guards[0].renew().await.unwrap();
     }
@@ -60,14 +60,14 @@ async fn many_locks_cost_one_heartbeat() {
     let before = client.set_data("/app/%realm", b"zk:0", None).await.unwrap().mzxid;
     guards[0].renew().await.unwrap();
     let writes = client.set_data("/app/%realm", b"zk:0", None).await.unwrap().mzxid - before - 1;
-    assert!((1..=2).contains(&writes), "one round made {writes} writes");
-    assert!(guards.iter().all(|guard| guard.remaining() > secs(50)), "one round renews all");
+    assert!((1..=2).contains(&writes), "one renewal made {writes} writes");
+    assert!(guards.iter().all(|guard| guard.remaining() > secs(50)), "one renewal did not extend every lock");
     drop(guards);
     locks.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_lock_is_passed_on_when_the_old_lease_would_have_ended_and_not_before() {
+async fn revoked_lock_is_blocked_until_the_old_lease_would_end() {
     let (zookeeper, name) = (shared_server(), unique_name("revoked"));
     let (ours, theirs) = (locks(zookeeper.endpoints(), secs(4)).await, locks(zookeeper.endpoints(), secs(4)).await);
     let client = client(zookeeper).await;
@@ -79,10 +79,10 @@ async fn a_revoked_lock_is_passed_on_when_the_old_lease_would_have_ended_and_not
     // The blocking node has the place of the holder's.
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
     assert!(theirs.inspect(&name).await.unwrap().pop().unwrap().vacant);
-    let believed = guard.remaining();
+    let remaining = guard.remaining();
     let began = std::time::Instant::now();
     let next = bounded("the next grant", waiter).await.unwrap().unwrap();
-    assert!(began.elapsed() >= believed, "granted while the evicted holder may still believe");
+    assert!(began.elapsed() >= remaining, "granted while the evicted lease may still be valid");
     assert!(!guard.is_valid());
     let used = broken.token.unwrap();
     assert!(used > *guard.token_if_any().unwrap() && *next.token_if_any().unwrap() >= used);
@@ -90,20 +90,20 @@ async fn a_revoked_lock_is_passed_on_when_the_old_lease_would_have_ended_and_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn folders_that_are_empty_do_not_pile_up() {
+async fn empty_lock_nodes_are_deleted() {
     let zookeeper = ZooKeeper::start_configured(&[], &["znode.container.checkIntervalMs=300"]);
     let (locks, client) = (locks(zookeeper.endpoints(), secs(30)).await, client(&zookeeper).await);
     for i in 0..20 {
         locks.lock(format!("job-{i}")).acquire().await.unwrap().release().await.unwrap();
     }
     let held = locks.lock("held").acquire().await.unwrap();
-    eventually("the end of empty folders", async || {
+    eventually("the deletion of empty lock nodes", async || {
         let mut left = client.list_children("/app").await.unwrap();
         left.retain(|node| !node.starts_with('%'));
         left == ["held"]
     })
     .await;
-    // A lock node that is deleted meanwhile is made again.
+    // A lock node that is deleted meanwhile is recreated.
     let over = std::time::Instant::now() + secs(1);
     while std::time::Instant::now() < over {
         locks.lock("job").acquire().await.unwrap().release().await.unwrap();
@@ -113,11 +113,11 @@ async fn folders_that_are_empty_do_not_pile_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_of_an_older_session_of_the_same_holder_is_no_lease() {
+async fn node_of_an_older_session_is_not_a_lease() {
     let (zookeeper, name) = (shared_server(), unique_name("dying"));
     let (ours, client) = (store(zookeeper.endpoints()).await, client(zookeeper).await);
     let claim = Claim::queueing(name.clone(), secs(30));
-    // As if it had been made on an older session: this client's.
+    // This client's session stands in for an older session of the same holder.
     let digits = claim.holder().to_string();
     let guid = [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-");
     client.mkdir(&format!("/app/{name}"), &CreateMode::Container.with_acls(Acls::anyone_all())).await.unwrap();
@@ -125,7 +125,7 @@ async fn a_node_of_an_older_session_of_the_same_holder_is_no_lease() {
     client.create(&old, b"", &CreateMode::EphemeralSequential.with_acls(Acls::anyone_all())).await.unwrap();
     let other = Claim::queueing(name.clone(), secs(30));
     assert!(matches!(LockStore::request(&*ours, &other).await, Ok(Attempt::Held(_))));
-    // Its first request makes an entry of its own, at the end.
+    // Its first request creates a new entry at the end of the queue.
     assert!(matches!(LockStore::request(&*ours, &claim).await, Ok(Attempt::Held(_))));
     let entries = nodes(&client, name.as_str()).await;
     assert_eq!(entries.len(), 3);
@@ -133,7 +133,7 @@ async fn a_node_of_an_older_session_of_the_same_holder_is_no_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_grant_that_its_caller_reads_after_a_break_and_a_renewal_is_no_lease() {
+async fn grant_polled_after_a_break_and_renewal_is_not_a_lease() {
     let (name, client) = (unique_name("stalled"), client(shared_server()).await);
     let ours = store(shared_server().endpoints()).await;
     let locks = locks_on(&ours, secs(60));
@@ -144,7 +144,7 @@ async fn a_grant_that_its_caller_reads_after_a_break_and_a_renewal_is_no_lease()
     let claim = Claim::queueing(name.clone(), secs(60));
     let mut request = ours.request(&claim);
     assert!((&mut request).now_or_never().is_none());
-    eventually("its node", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
+    eventually("the node's creation", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
     let seen = locks.inspect(&name).await.unwrap().remove(0);
     locks.break_lock(&name, &seen, BreakMode::Revoke).await.unwrap().unwrap();
     other.renew().await.unwrap();

@@ -7,7 +7,7 @@ use zookeeper_client::{Acls, CreateMode};
 use crate::fixture::{client, locks, nodes, secs, shared_server, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_below_a_name_is_reported_as_a_collision_and_never_broken() {
+async fn data_below_a_name_is_reported_and_never_broken() {
     let (locks, client) = (locks(shared_server().endpoints(), secs(30)).await, client(shared_server()).await);
     let persistent = CreateMode::Persistent.with_acls(Acls::anyone_all());
     for node in ["_c_settings", "block-0000000000", "20240000000000", "vacant_rooms"] {
@@ -30,7 +30,7 @@ async fn data_below_a_name_is_reported_as_a_collision_and_never_broken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_looks_like_a_node_or_an_error_is_an_ordinary_name() {
+async fn names_resembling_nodes_or_errors_are_ordinary() {
     let endpoints = shared_server().endpoints();
     let (ours, theirs) = (locks(endpoints.clone(), secs(30)).await, locks(endpoints, secs(30)).await);
     let names = ["session expired", "not authorized", "leases", "%sessions", "_c_x-lock-0000000001", "vacant_x"];

@@ -28,7 +28,7 @@ fn token(guard: &LockGuard) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn holders_stay_exclusive_and_tokens_rise_when_the_sequence_numbers_run_out() {
+async fn exclusion_and_token_order_survive_sequence_overflow() {
     let zookeeper = start_near_overflow();
     let handles: Vec<Locks> = join_all((0..4).map(|_| locks(zookeeper.endpoints(), secs(30)))).await;
     let client = client(&zookeeper).await;
@@ -39,7 +39,7 @@ async fn holders_stay_exclusive_and_tokens_rise_when_the_sequence_numbers_run_ou
     let (callbacks, waits): (Vec<_>, Vec<_>) = (0..8).map(|_| notification()).unzip();
     let turns = handles.iter().cycle().zip(callbacks).map(|(locks, on_wait)| async {
         let guard = locks.lock("job").on_wait(on_wait).acquire().await.unwrap();
-        assert!(latest.swap(token(&guard), Ordering::SeqCst) < token(&guard), "a token fell");
+        assert!(latest.swap(token(&guard), Ordering::SeqCst) < token(&guard), "a token decreased");
         // Long enough for a second holder to show up.
         tokio::time::sleep(Duration::from_millis(50)).await;
         assert_eq!(latest.load(Ordering::SeqCst), token(&guard), "two holders");
@@ -55,8 +55,8 @@ async fn holders_stay_exclusive_and_tokens_rise_when_the_sequence_numbers_run_ou
     for number in ["2147483646", "0000000000"] {
         let writer = handles[0].rw_lock("rw").try_write().await.unwrap().unwrap();
         let permit = handles[0].semaphore("pool", 1).try_acquire().await.unwrap().unwrap();
-        for folder in ["rw", "pool/leases"] {
-            assert!(nodes(&client, folder).await[0].ends_with(number), "{folder}");
+        for dir in ["rw", "pool/leases"] {
+            assert!(nodes(&client, dir).await[0].ends_with(number), "{dir}");
         }
         writer.release().await.unwrap();
         permit.release().await.unwrap();

@@ -11,14 +11,14 @@ async fn lock_once(url: String) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_needs_no_permission_above_an_existing_prefix() {
+async fn user_needs_no_permission_above_an_existing_prefix() {
     let zookeeper = ZooKeeper::start_stock(1, &[], &[SUPERUSER]);
     let (admin, own) = (administrator(&zookeeper).await, for_app(Permission::ALL));
     admin.create("/team", b"", &CreateMode::Persistent.with_acls(Acls::new(&own))).await.unwrap();
     for path in ["/", "/zookeeper/config"] {
         admin.set_acl(path, &Acls::creator_all(), None).await.unwrap();
     }
-    // One address in front of the servers, as a managed service has it.
+    // One address in front of the servers, as with a managed service.
     let url = |prefix: &str| format!("zk://app:secret@{}{prefix}", zookeeper.proxy_endpoints()[0]);
     lock_once(url("/team")).await.unwrap();
     lock_once(url("/team/a/locks")).await.unwrap();
@@ -29,7 +29,7 @@ async fn a_user_needs_no_permission_above_an_existing_prefix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_user_does_not_lock_others_out_of_a_common_parent() {
+async fn first_user_does_not_lock_others_out_of_a_common_parent() {
     let endpoint = &shared_server().endpoints()[0];
     for user in ["a", "b"] {
         lock_once(format!("zk://{user}:secret@{endpoint}/common/locks/{user}?tick=500ms")).await.unwrap();

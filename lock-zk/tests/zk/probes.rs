@@ -1,4 +1,4 @@
-//! What a store learns about its servers when it opens, and what follows if it cannot.
+//! What a store learns about its servers when it opens, and what happens if a probe fails.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ async fn finding(store: &dyn LockStore, code: &str) -> Finding {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_denied_probe_is_unknown_and_neither_strengthens_the_verdict_nor_prevents_locking() {
+async fn denied_probe_neither_adds_guarantees_nor_prevents_locking() {
     let zookeeper = ZooKeeper::start_configured(&[], &[SUPERUSER]);
     let (admin, url) = (administrator(&zookeeper).await, format!("zk://app:secret@{}/app", zookeeper.endpoints()[0]));
     admin.create("/app", b"", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
@@ -33,7 +33,7 @@ async fn a_denied_probe_is_unknown_and_neither_strengthens_the_verdict_nor_preve
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn durable_false_gives_up_power_loss_and_is_named_by_the_refusal() {
+async fn durable_false_removes_the_power_loss_guarantee() {
     let url = |query: &str| format!("zk://{}/app?tick=500ms{query}", shared_server().endpoints()[0]);
     let (assumed, declared) = (open_url(&url("")).await.unwrap(), open_url(&url("&durable=true")).await.unwrap());
     assert_eq!(assumed.guarantees(), declared.guarantees());
@@ -47,7 +47,7 @@ async fn durable_false_gives_up_power_loss_and_is_named_by_the_refusal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_raised_minimum_session_timeout_is_not_taken_for_a_long_tick() {
+async fn raised_min_session_timeout_does_not_imply_a_long_tick() {
     let zookeeper = ZooKeeper::start_stock(1, &["minSessionTimeout=30000"], &[]);
     let locks = Locks::builder_of(open_url(&format!("zk://{}/app", zookeeper.endpoints()[0])).await.unwrap()).build();
     let guard = locks.lock("job").acquire().await.unwrap();
@@ -57,7 +57,7 @@ async fn a_raised_minimum_session_timeout_is_not_taken_for_a_long_tick() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_server_that_answers_in_half_a_second_is_opened() {
+async fn store_opens_with_half_a_second_of_latency() {
     let zookeeper = ZooKeeper::start_stock(1, &[], &[]);
     zookeeper.server(0).proxy().delay(Duration::from_millis(250));
     let store = open_url(&format!("zk://{}/app", zookeeper.proxy_endpoints()[0])).await.unwrap();
@@ -66,7 +66,7 @@ async fn a_server_that_answers_in_half_a_second_is_opened() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn opening_outlasts_a_connection_that_the_server_closes() {
+async fn opening_survives_a_closed_connection() {
     let zookeeper = ZooKeeper::start(1);
     let (admin, proxy) = (client(&zookeeper).await, zookeeper.server(0).proxy());
     let (_, prefix) = admin.check_and_watch_stat("/app").await.unwrap();
@@ -84,7 +84,7 @@ async fn opening_outlasts_a_connection_that_the_server_closes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn an_ensemble_with_unusual_session_timeouts_gets_no_estimate_below_its_tick() {
+async fn unusual_session_timeouts_do_not_underestimate_the_tick() {
     for (lines, tick) in [(&["tickTime=7000", "maxSessionTimeout=40000"][..], 7), (&["minSessionTimeout=1000"], 2)] {
         let zookeeper = ZooKeeper::start_stock(2, lines, &[]);
         let store = open_url(&format!("zk://{}/app", zookeeper.endpoints().join(","))).await.unwrap();
@@ -94,13 +94,13 @@ async fn an_ensemble_with_unusual_session_timeouts_gets_no_estimate_below_its_ti
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_zookeeper_scheme_opens_the_same_store() {
+async fn zookeeper_scheme_opens_the_same_store() {
     let open = async |scheme| open_url(&format!("{scheme}://{}/app", shared_server().endpoints()[0])).await.unwrap();
     assert_eq!(open("zookeeper").await.realm(), open("zk").await.realm());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standalone_server_keeps_its_short_leases_when_the_maximum_session_timeout_is_raised() {
+async fn standalone_server_keeps_short_leases_with_a_raised_maximum() {
     let store = open_url(&format!("zk://{}/app", shared_server().endpoints()[0])).await.unwrap();
     // An ensemble would get twelve seconds. A slow server gets more than its four ticks.
     assert!(store.guarantees().limits.shortest_ttl.unwrap() < secs(12), "{:?}", store.guarantees());

@@ -1,4 +1,4 @@
-//! Realms: an open store gives no tokens of another ensemble, or of older data.
+//! Realms: an open store never issues tokens from another ensemble, or from older data.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,7 @@ use lock_zk::ZkStore;
 
 use crate::fixture::{config, locks_on, secs, store, unique_name};
 
-/// A connection that is silent for less than half of it is given up.
+/// An unresponsive connection is abandoned in less than half of this time.
 const TTL: Duration = secs(10);
 
 /// Acquires, and retries as long as the error is retryable.
@@ -24,7 +24,7 @@ async fn final_answer(locks: &Locks, name: &str) -> Result<LockGuard, Error> {
 }
 
 fn assert_refused(answer: Result<LockGuard, Error>, why: &str) {
-    let error = answer.expect_err("a lock of other data was granted");
+    let error = answer.expect_err("a lock was granted on different data");
     assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
     assert!(error.to_string().contains(why), "{error}");
 }
@@ -53,14 +53,14 @@ fn restart_empty(zookeeper: &mut ZooKeeper) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_handle_is_refused_by_an_ensemble_that_was_emptied() {
+async fn open_handle_refuses_an_emptied_ensemble() {
     let mut zookeeper = ZooKeeper::start(1);
     let (store, locks, held) = used_store(&zookeeper).await;
     restart_empty(&mut zookeeper);
     assert!(matches!(bounded("the loss", held.lost()).await, LossReason::Expired | LossReason::SessionEnded));
     assert_refused(final_answer(&locks, "job").await, "realm");
-    // A read is refused too, and nothing is made there.
-    let seen = bounded("a look", async {
+    // A read is refused too, and creates nothing.
+    let seen = bounded("an inspection", async {
         loop {
             match store.inspect(&LockName::new("job").unwrap(), Space::Locks).await {
                 Err(error) if error.is_retryable() => {}
@@ -74,7 +74,7 @@ async fn an_open_handle_is_refused_by_an_ensemble_that_was_emptied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_handle_is_refused_by_another_ensemble_at_the_same_address() {
+async fn open_handle_refuses_another_ensemble_at_the_same_address() {
     let mut zookeeper = ZooKeeper::start(1);
     let (old, locks, _held) = used_store(&zookeeper).await;
     restart_empty(&mut zookeeper);
@@ -84,15 +84,15 @@ async fn an_open_handle_is_refused_by_another_ensemble_at_the_same_address() {
     assert_refused(final_answer(&locks, "job").await, new.realm().as_str());
     assert_refused(final_answer(&locks, "theirs").await, "realm");
     assert!(old.fence_condition(&LockName::new("theirs").unwrap(), theirs.holder()).await.is_err());
-    // Opened anew, the store is of that ensemble.
-    let anew = locks_on(&store(zookeeper.endpoints()).await, TTL);
-    let guard = anew.lock("job").acquire().await.unwrap();
+    // A new handle belongs to the new ensemble.
+    let reopened = locks_on(&store(zookeeper.endpoints()).await, TTL);
+    let guard = reopened.lock("job").acquire().await.unwrap();
     assert_eq!(guard.token_if_any().unwrap().realm(), &new.realm());
     guard.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_handle_is_refused_by_data_that_are_older_than_what_it_saw() {
+async fn open_handle_refuses_older_data() {
     let mut zookeeper = ZooKeeper::start(1);
     let backup = tempfile::tempdir().unwrap();
     // The backup has the realm, and no session.
@@ -107,7 +107,7 @@ async fn an_open_handle_is_refused_by_data_that_are_older_than_what_it_saw() {
     copy_directory(&backup.path().join("version-2"), &zookeeper.server(0).data());
     zookeeper.server_mut(0).start();
     let again = self::store(zookeeper.endpoints()).await;
-    assert_eq!(again.realm(), store.realm(), "the realm was restored with the rest");
+    assert_eq!(again.realm(), store.realm(), "the restore changed the realm");
     match final_answer(&locks, "job").await {
         Ok(guard) => panic!("{} was granted after {token}", guard.token_if_any().unwrap()),
         refusal => assert_refused(refusal, "older"),
@@ -115,7 +115,7 @@ async fn an_open_handle_is_refused_by_data_that_are_older_than_what_it_saw() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_of_another_ensemble_among_those_that_are_named_is_refused() {
+async fn servers_of_two_ensembles_are_refused_on_connect() {
     let (one, other) = (ZooKeeper::start(1), ZooKeeper::start(1));
     let (ours, theirs) = (one.endpoints().remove(0), other.endpoints().remove(0));
     // Both have a realm.
@@ -128,7 +128,7 @@ async fn a_server_of_another_ensemble_among_those_that_are_named_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_handle_that_begins_a_realm_goes_on_in_it_and_others_are_opened_anew() {
+async fn new_realm_keeps_its_handle_and_invalidates_others() {
     let zookeeper = ZooKeeper::start(1);
     let (ours, locks, held) = used_store(&zookeeper).await;
     let (theirs, other_locks, other_held) = used_store(&zookeeper).await;

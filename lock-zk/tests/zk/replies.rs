@@ -8,7 +8,7 @@ use lock_testkit::{ZooKeeper, bounded, equal, eventually};
 use crate::fixture::{client, locks, locks_on, nodes, secs, store};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_create_whose_reply_was_lost_is_found_again_by_its_guid() {
+async fn create_with_lost_reply_is_found_by_its_guid() {
     let zookeeper = ZooKeeper::start(1);
     let (ours, client) = (store(zookeeper.proxy_endpoints()).await, client(&zookeeper).await);
     let name = LockName::new("job").unwrap();
@@ -17,43 +17,43 @@ async fn a_create_whose_reply_was_lost_is_found_again_by_its_guid() {
     assert!(matches!(ours.request(&first).await.unwrap(), Attempt::Granted(_)));
     locks_on(&ours, secs(60)).lock("job").acquire().await.unwrap().release().await.unwrap();
     zookeeper.server(0).proxy().lose_replies();
-    let asking = tokio::spawn({
+    let request = tokio::spawn({
         let (ours, claim) = (ours.clone(), claim.clone());
         async move { ours.request(&claim).await }
     });
-    eventually("its node", async || equal(nodes(&client, "job").await.len(), 1)).await;
-    let made = nodes(&client, "job").await;
+    eventually("the node's creation", async || equal(nodes(&client, "job").await.len(), 1)).await;
+    let created = nodes(&client, "job").await;
     zookeeper.server(0).proxy().forward();
-    let lost = bounded("the failure", asking).await.unwrap().unwrap_err();
+    let lost = bounded("the failure", request).await.unwrap().unwrap_err();
     assert!(lost.may_have_taken_effect(), "{lost:?}");
     let Attempt::Granted(lease) = bounded("the answer", ours.request(&claim)).await.unwrap() else {
         panic!("not granted")
     };
-    assert_eq!(nodes(&client, "job").await, made, "it has one node, the first");
-    let czxid = client.check_stat(&made[0]).await.unwrap().unwrap().czxid;
+    assert_eq!(nodes(&client, "job").await, created, "the retry did not reuse the first node");
+    let czxid = client.check_stat(&created[0]).await.unwrap().unwrap().czxid;
     assert_eq!(lease.token.unwrap().number(), czxid.unsigned_abs());
     ours.release(&claim, Duration::ZERO).await.unwrap();
     assert!(nodes(&client, "job").await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_create_whose_reply_was_lost_is_deleted_when_it_is_given_up() {
+async fn create_with_lost_reply_is_deleted_on_cancellation() {
     let zookeeper = ZooKeeper::start(1);
     let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
     let other = ours.lock("other").acquire().await.unwrap();
     ours.lock("job").acquire().await.unwrap().release().await.unwrap();
     zookeeper.server(0).proxy().lose_replies();
     let acquire = tokio::spawn(ours.lock("job").acquire());
-    eventually("its node", async || equal(nodes(&client, "job").await.len(), 1)).await;
+    eventually("the node's creation", async || equal(nodes(&client, "job").await.len(), 1)).await;
     acquire.abort();
     zookeeper.server(0).proxy().forward();
-    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
+    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
     assert!(other.is_valid());
     other.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_entry_whose_reply_was_lost_with_that_of_its_lock_node_is_deleted() {
+async fn first_entry_of_a_new_lock_is_deleted_after_a_lost_reply() {
     let zookeeper = ZooKeeper::start(1);
     // The delayed round trips before the node is created take most of the default timeouts.
     let mut config = crate::fixture::config(zookeeper.proxy_endpoints());
@@ -61,23 +61,23 @@ async fn a_first_entry_whose_reply_was_lost_with_that_of_its_lock_node_is_delete
     let ours = lock_core::Locks::builder(lock_zk::ZkStore::connect(config, &lock_core::Clock::system()).await.unwrap());
     let (ours, client) = (ours.ttl(secs(60)).call_timeout(secs(20)).build(), client(&zookeeper).await);
     let other = ours.lock("other").acquire().await.unwrap();
-    // The replies are under way when the node is seen.
+    // The replies are still in flight when the node becomes visible.
     zookeeper.server(0).proxy().delay(Duration::from_millis(1_200));
     let lock = ours.lock("job");
     let trying = tokio::spawn(async move { lock.try_acquire().await });
-    eventually("its node", async || equal(nodes(&client, "job").await.len(), 1)).await;
+    eventually("the node's creation", async || equal(nodes(&client, "job").await.len(), 1)).await;
     zookeeper.server(0).proxy().lose_replies();
     let lost = bounded("the failure", trying).await.unwrap().unwrap_err();
     assert!(lost.may_have_taken_effect(), "{lost:?}");
     zookeeper.server(0).proxy().delay(Duration::ZERO);
     zookeeper.server(0).proxy().forward();
-    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
+    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
     assert!(other.is_valid(), "{:?}", other.check());
     other.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_that_failed_is_made_again_after_the_reconnect() {
+async fn failed_release_is_retried_after_reconnecting() {
     let zookeeper = ZooKeeper::start(1);
     let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
     let other = ours.lock("other").acquire().await.unwrap();
@@ -88,15 +88,15 @@ async fn a_release_that_failed_is_made_again_after_the_reconnect() {
     let released = tokio::time::timeout(secs(1), release).await;
     drop(released);
     zookeeper.server(0).proxy().forward();
-    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
-    let next = bounded("the next", ours.lock("job").acquire()).await.unwrap();
+    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
+    let next = bounded("the next grant", ours.lock("job").acquire()).await.unwrap();
     next.release().await.unwrap();
     assert!(other.is_valid(), "{:?}", other.check());
     other.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_acquire_that_is_dropped_while_the_connection_is_down_leaves_nothing() {
+async fn acquire_dropped_while_disconnected_leaves_no_node() {
     let zookeeper = ZooKeeper::start(1);
     let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
     let other = ours.lock("other").acquire().await.unwrap();
@@ -108,7 +108,7 @@ async fn an_acquire_that_is_dropped_while_the_connection_is_down_leaves_nothing(
     zookeeper.server(0).proxy().forward();
     // Older requests of this session have been served when this one is answered.
     bounded("a renewal", async { while other.renew().await.is_err() {} }).await;
-    eventually("its end", async || nodes(&client, "job").await.is_empty()).await;
+    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
     assert!(other.is_valid());
     other.release().await.unwrap();
 }

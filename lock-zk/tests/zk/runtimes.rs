@@ -1,5 +1,4 @@
-//! A lease depends on no runtime: neither on the one that opened the store, nor on the one that
-//! acquired first.
+//! A lease depends neither on the runtime that opened the store, nor on the one that acquired first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +32,7 @@ fn opened_elsewhere() -> Locks {
     std::thread::spawn(opening).join().unwrap()
 }
 
-/// Uses locks in every way, over three TTLs.
+/// Exercises acquiring, waiting, renewing and releasing for three TTLs.
 async fn assert_locks_work(locks: &Locks, name: &LockName) {
     locks.lock("elsewhere").acquire().await.unwrap().release().await.unwrap();
     let guard = locks.lock(name).acquire().await.unwrap();
@@ -47,23 +46,22 @@ async fn assert_locks_work(locks: &Locks, name: &LockName) {
     }
     guard.renew().await.unwrap();
     guard.release().await.unwrap();
-    let next = bounded("the waiter's turn", waiter).await.unwrap().unwrap();
+    let next = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
     assert!(locks.lock(name).try_acquire().await.unwrap().is_none());
     assert_eq!(locks.inspect(name).await.unwrap().pop().unwrap().holder, Some(next.holder()));
     next.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn after_the_end_of_the_runtime_that_opened_the_store_all_goes_on() {
+async fn store_outlives_the_runtime_that_opened_it() {
     let locks = opened_elsewhere();
     assert_locks_work(&locks, &unique_name("opened")).await;
 }
 
 #[test]
-fn who_has_a_runtime_without_timers_and_sockets_is_served() {
+fn runtime_without_timers_or_io_can_hold_a_lock() {
     let (_, name) = (shared_server(), unique_name("bare"));
     let locks = runtime().block_on(locks(shared_server().endpoints(), TTL));
-    // It has neither timers nor sockets.
     let bare = Builder::new_current_thread().build().unwrap();
     let guard = bare.block_on(locks.lock(&name).acquire()).unwrap();
     std::thread::sleep(2 * TTL);
@@ -71,8 +69,7 @@ fn who_has_a_runtime_without_timers_and_sockets_is_served() {
     bare.block_on(guard.release()).unwrap();
 }
 
-/// A runtime that holds a lock, has tasks in the middle of requests, and is not driven any more
-/// until `over` is set.
+/// Starts a runtime that holds a lock and has requests in flight, and is not driven again until `over` is set.
 fn start_idle_runtime(locks: &Locks, name: &LockName, over: &Arc<AtomicBool>) -> JoinHandle<()> {
     let (locks, name, over) = (locks.clone(), name.clone(), over.clone());
     let (ready, is_ready) = std::sync::mpsc::channel();
@@ -101,7 +98,7 @@ fn start_idle_runtime(locks: &Locks, name: &LockName, over: &Arc<AtomicBool>) ->
 }
 
 #[tokio::test]
-async fn while_a_runtime_is_idle_in_the_middle_of_its_tasks_all_goes_on_elsewhere() {
+async fn stalled_runtime_does_not_block_others() {
     let zookeeper = ZooKeeper::start(1);
     let locks = locks(zookeeper.endpoints(), TTL).await;
     let over = Arc::new(AtomicBool::new(false));
@@ -110,14 +107,14 @@ async fn while_a_runtime_is_idle_in_the_middle_of_its_tasks_all_goes_on_elsewher
     for _ in 0..10 {
         locks.lock(unique_name("next")).acquire().await.unwrap().release().await.unwrap();
     }
-    assert!(before.elapsed() < 5 * TTL, "what an idle runtime has under way holds up others");
+    assert!(before.elapsed() < 5 * TTL, "an idle runtime's requests delayed others");
     assert_locks_work(&locks, &unique_name("beside")).await;
     over.store(true, Ordering::Relaxed);
     idle.join().unwrap();
 }
 
 #[tokio::test]
-async fn guards_and_waiters_that_are_dropped_after_the_end_of_their_runtime_leave_nothing() {
+async fn guards_and_waiters_dropped_after_their_runtime_leave_no_node() {
     let (zookeeper, name) = (shared_server(), unique_name("orphans"));
     let locks = locks(zookeeper.endpoints(), secs(60)).await;
     let (own, elsewhere) = (locks.clone(), name.clone());
@@ -134,9 +131,9 @@ async fn guards_and_waiters_that_are_dropped_after_the_end_of_their_runtime_leav
     });
     let guard = tokio::task::spawn_blocking(|| ended.join().unwrap()).await.unwrap();
     let client = client(zookeeper).await;
-    eventually("the waiter's end", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
+    eventually("the deletion of the waiter's node", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
     assert!(guard.is_valid());
     std::thread::spawn(move || drop(guard)).join().unwrap();
-    eventually("the holder's end", async || nodes(&client, name.as_str()).await.is_empty()).await;
-    bounded("the end of all", locks.close()).await;
+    eventually("the deletion of the holder's node", async || nodes(&client, name.as_str()).await.is_empty()).await;
+    bounded("the handle to close", locks.close()).await;
 }

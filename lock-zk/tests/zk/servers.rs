@@ -1,4 +1,4 @@
-//! The loss of servers of an ensemble of three.
+//! The loss of one server in an ensemble of three.
 
 use lock_core::{LockGuard, Locks};
 use lock_testkit::{ZooKeeper, bounded};
@@ -48,8 +48,8 @@ async fn renew(held: &LockGuard) {
     }
 }
 
-/// With one server gone, a held lock stays valid, and acquiring, renewing and releasing go on.
-async fn assert_goes_on(fault: Fault) {
+/// With one server down, a held lock must stay valid, and acquiring, renewing and releasing must continue.
+async fn assert_survives(fault: Fault) {
     let mut zookeeper = ZooKeeper::start(3);
     let leader = zookeeper.leader();
     for server in [(leader + 1) % 3, leader] {
@@ -70,25 +70,25 @@ async fn assert_goes_on(fault: Fault) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn with_one_of_three_servers_killed_all_goes_on() {
-    assert_goes_on(Fault::Killed).await;
+async fn locks_survive_a_killed_server() {
+    assert_survives(Fault::Killed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn with_one_of_three_servers_paused_all_goes_on() {
-    assert_goes_on(Fault::Paused).await;
+async fn locks_survive_a_paused_server() {
+    assert_survives(Fault::Paused).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn with_one_of_three_servers_silent_all_goes_on() {
-    assert_goes_on(Fault::Silent).await;
+async fn locks_survive_an_unresponsive_server() {
+    assert_survives(Fault::Silent).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_waiter_whose_server_was_killed_is_served() {
+async fn waiter_is_granted_after_its_server_is_killed() {
     let mut zookeeper = ZooKeeper::start(3);
     let follower = (zookeeper.leader() + 1) % 3;
     let name = lock_core::LockName::new("job").unwrap();
@@ -98,6 +98,6 @@ async fn a_waiter_whose_server_was_killed_is_served() {
     let waiter = start_waiting(&ours, &name).await;
     zookeeper.server_mut(follower).kill();
     bounded("a release", holder.release()).await.ok();
-    let guard = bounded("the waiter's turn", waiter).await.unwrap().unwrap();
+    let guard = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
     guard.release().await.ok();
 }

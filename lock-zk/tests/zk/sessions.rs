@@ -1,4 +1,4 @@
-//! Sessions that end while somebody waits or holds.
+//! Sessions that end while a claim waits or holds.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::fixture::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_ends_is_lost_with_all_its_leases_at_once_and_a_new_one_is_opened() {
+async fn ended_session_loses_all_leases_and_is_replaced() {
     let (zookeeper, name) = (shared_server(), unique_name("ended"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(60)).await, client(zookeeper).await);
     let guards = [locks.lock(&name).acquire().await.unwrap(), locks.lock(unique_name("too")).acquire().await.unwrap()];
@@ -22,7 +22,7 @@ async fn a_session_that_ends_is_lost_with_all_its_leases_at_once_and_a_new_one_i
     }
     let next = locks.lock(&name).acquire().await.unwrap();
     let entries = nodes(&client, name.as_str()).await;
-    assert_eq!(entries.len(), 1, "the old session's node is gone");
+    assert_eq!(entries.len(), 1, "the old session's node remains");
     assert_ne!(session_of(&client, &entries[0]).await, ended);
     assert!(next.is_valid());
     next.release().await.unwrap();
@@ -37,33 +37,33 @@ async fn a_waiter_whose_session_ends_takes_a_new_place_and_is_served() {
     let waiter = start_waiting(&ours, &name).await;
     let place = nodes(&client, name.as_str()).await.remove(1);
     zookeeper.end_session(session_of(&client, &place).await);
-    eventually("a new place", async || {
+    eventually("the waiter to queue again", async || {
         let entries = nodes(&client, name.as_str()).await;
         entries.len() == 2 && entries[1] != place
     })
     .await;
     assert!(!waiter.is_finished());
     holder.release().await.unwrap();
-    let guard = bounded("its turn", waiter).await.unwrap().unwrap();
+    let guard = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
     assert!(guard.is_valid());
     guard.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_is_cut_ends_no_lease_before_its_deadline_and_all_at_it() {
+async fn disconnected_lease_ends_at_its_deadline() {
     let zookeeper = ZooKeeper::start(1);
     let ours = locks(zookeeper.proxy_endpoints(), secs(4)).await;
     let theirs = locks(zookeeper.endpoints(), secs(4)).await;
     let name = unique_name("suspended");
     let guard = ours.lock(&name).acquire().await.unwrap();
-    let believed = guard.remaining();
+    let remaining = guard.remaining();
     let began = Instant::now();
     zookeeper.server(0).proxy().cut();
-    assert!(guard.is_valid(), "a suspended connection says nothing of the lease");
+    assert!(guard.is_valid(), "a disconnect invalidated the lease");
     assert_eq!(bounded("the loss", guard.lost()).await, LossReason::Expired);
-    assert!(began.elapsed() >= believed / 2, "it was lost as soon as the connection was");
+    assert!(began.elapsed() >= remaining / 2, "the lease was lost long before its deadline");
     let next = bounded("the next grant", theirs.lock(&name).acquire()).await.unwrap();
-    // Nothing of the old session comes back.
+    // Reconnecting does not restore the old session's nodes.
     zookeeper.server(0).proxy().forward();
     drop(guard);
     let client = client(&zookeeper).await;
@@ -75,7 +75,7 @@ async fn a_connection_that_is_cut_ends_no_lease_before_its_deadline_and_all_at_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_comes_back_in_time_costs_nothing() {
+async fn reconnecting_in_time_keeps_the_lease() {
     let zookeeper = ZooKeeper::start(1);
     let ours = locks(zookeeper.proxy_endpoints(), secs(20)).await;
     let guard = ours.lock("job").acquire().await.unwrap();
@@ -89,7 +89,7 @@ async fn a_connection_that_comes_back_in_time_costs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fixed_lease_has_a_session_of_its_own_and_ends_without_renewal() {
+async fn fixed_lease_has_a_dedicated_session_and_expires() {
     let (zookeeper, name) = (shared_server(), unique_name("fixed"));
     let (locks, client) = (locks(zookeeper.endpoints(), secs(4)).await, client(zookeeper).await);
     let renewed = locks.lock(unique_name("renewed")).acquire().await.unwrap();
@@ -97,14 +97,14 @@ async fn a_fixed_lease_has_a_session_of_its_own_and_ends_without_renewal() {
     let (one, other) = (nodes(&client, renewed.name().as_str()).await, nodes(&client, name.as_str()).await);
     assert_ne!(session_of(&client, &one[0]).await, session_of(&client, &other[0]).await);
     fixed.renew().await.unwrap();
-    assert_eq!(bounded("its end", fixed.lost()).await, LossReason::Expired);
-    eventually("its node's end", async || nodes(&client, name.as_str()).await.is_empty()).await;
+    assert_eq!(bounded("the lease to expire", fixed.lost()).await, LossReason::Expired);
+    eventually("the node's deletion", async || nodes(&client, name.as_str()).await.is_empty()).await;
     assert!(renewed.is_valid());
     renewed.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fixed_lease_that_is_renewed_by_hand_lasts_on() {
+async fn manually_renewed_fixed_lease_stays_valid() {
     let (zookeeper, name) = (shared_server(), unique_name("by-hand"));
     let locks = locks(zookeeper.endpoints(), secs(8)).await;
     let fixed = locks.lock(&name).fixed().acquire().await.unwrap();
@@ -120,7 +120,7 @@ async fn a_fixed_lease_that_is_renewed_by_hand_lasts_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ttl_that_is_too_short_is_raised_and_one_that_is_too_long_is_lowered_and_the_guard_says_so() {
+async fn ttl_is_clamped_to_the_server_limits() {
     let locks = locks(shared_server().endpoints(), secs(10)).await;
     let guard = locks.lock(unique_name("short")).ttl(ZooKeeper::TICK).acquire().await.unwrap();
     assert_eq!(guard.ttl(), ZooKeeper::TICK * 4);
@@ -131,7 +131,7 @@ async fn a_ttl_that_is_too_short_is_raised_and_one_that_is_too_long_is_lowered_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_whose_session_is_over_is_withdrawn_by_another_session() {
+async fn claim_of_an_ended_session_is_withdrawn_by_another() {
     let (zookeeper, name) = (shared_server(), unique_name("withdrawn"));
     let (ours, client) = (store(zookeeper.endpoints()).await, client(zookeeper).await);
     let claim = Claim::new(name.clone(), secs(60));
@@ -145,5 +145,5 @@ async fn a_claim_whose_session_is_over_is_withdrawn_by_another_session() {
     assert!(nodes(&client, name.as_str()).await.is_empty());
     assert_eq!(ours.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::NotHeld);
     let guard = locks_on(&ours, secs(30)).lock(&name).try_acquire().await.unwrap();
-    guard.expect("it is free").release().await.unwrap();
+    guard.expect("the lock is still held").release().await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! Readers and permits: their nodes, their cost, and many that wait.
+//! Readers and permits: their node names, and many concurrent waiters.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -11,18 +11,18 @@ use tokio::task::JoinSet;
 use crate::fixture::{client, locks, nodes, secs, shared_server, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readers_writers_and_permits_are_named_as_curator_names_them() {
+async fn shares_use_curator_node_names() {
     let (name, client) = (unique_name("names"), client(shared_server()).await);
     let store = store(shared_server().endpoints()).await;
     let three = Share::Permit(NonZeroU32::new(3).unwrap());
-    for (share, folder, end) in [
+    for (share, dir, end) in [
         (Share::Write, name.to_string(), "-__WRIT__"),
         (Share::Read, name.to_string(), "-__READ__"),
         (three, format!("{name}/leases"), "-of-3-lease-"),
     ] {
         let claim = Claim::new(name.clone(), secs(60)).with_share(share);
         store.request(&claim).await.unwrap();
-        let node = nodes(&client, &folder).await.pop().unwrap();
+        let node = nodes(&client, &dir).await.pop().unwrap();
         assert!(node[..node.len() - 10].ends_with(end), "{node}");
         store.release(&claim, std::time::Duration::ZERO).await.unwrap();
     }
@@ -30,7 +30,7 @@ async fn readers_writers_and_permits_are_named_as_curator_names_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn two_hundred_that_wait_for_three_permits_are_all_served_and_never_four_at_once() {
+async fn many_waiters_get_permits_within_the_limit() {
     let name = unique_name("permits");
     let (inside, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let handles =
@@ -49,7 +49,7 @@ async fn two_hundred_that_wait_for_three_permits_are_all_served_and_never_four_a
     while let Some(served) = bounded("a permit", tasks.join_next()).await {
         served.unwrap();
     }
-    assert!(most.load(Ordering::SeqCst) <= 3, "{} at once", most.load(Ordering::SeqCst));
+    assert!(most.load(Ordering::SeqCst) <= 3, "{} concurrent holders", most.load(Ordering::SeqCst));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! A follower that is cut off goes on answering its clients for a while: no guard may rely on it.
+//! A partitioned follower keeps answering its clients for a while. No guard may rely on those answers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,16 +11,16 @@ use zookeeper_client::Client;
 
 use crate::fixture::{client, locks, nodes, secs};
 
-/// The number of cuts: three, or that in the environment.
+/// The number of partitions: `LEASEHOLD_CUTS`, or three.
 fn cuts() -> u32 {
     std::env::var("LEASEHOLD_CUTS").ok().and_then(|cuts| cuts.parse().ok()).unwrap_or(3)
 }
 
 const TTL: Duration = secs(2);
 
-/// Reads the holder's node from the follower, as a client does that takes an answer for a sign of
-/// life; gives the times of the answers that still had the node. Says when it has begun.
-async fn plain_readings(
+/// Polls the holder's node on the follower, like a client that treats any reply as proof of its lease. Signals `begun`
+/// after the first read, and returns the times of the replies that still had the node.
+async fn plain_reads(
     follower: String,
     node: String,
     begun: oneshot::Sender<()>,
@@ -52,9 +52,9 @@ async fn acquire(locks: Locks, name: LockName) -> LockGuard {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_follower_that_is_cut_off_makes_no_guard_believe_past_the_next_grant() {
+async fn stale_follower_keeps_no_guard_valid_past_the_next_grant() {
     let zookeeper = Arc::new(ZooKeeper::start_linked(3));
-    let (mut stale_readings, mut caught) = (0, 0);
+    let (mut stale_reads, mut caught) = (0, 0);
     for cut in 0..cuts() {
         let name = LockName::new(format!("job-{cut}")).unwrap();
         let (leader, endpoints) = (zookeeper.leader(), zookeeper.endpoints());
@@ -68,26 +68,26 @@ async fn a_follower_that_is_cut_off_makes_no_guard_believe_past_the_next_grant()
         let node = nodes(&client(&zookeeper).await, name.as_str()).await.remove(0);
         let over = Arc::new(AtomicBool::new(false));
         let (begun, reads) = oneshot::channel();
-        let plain = tokio::spawn(plain_readings(endpoints[follower].clone(), node, begun, over.clone()));
-        bounded("the first reading", reads).await.unwrap();
+        let plain = tokio::spawn(plain_reads(endpoints[follower].clone(), node, begun, over.clone()));
+        bounded("the first read", reads).await.unwrap();
         let waiter = tokio::spawn(acquire(next, name.clone()));
-        // Another phase of the renewals at each cut.
+        // Vary the renewal phase between partitions.
         tokio::time::sleep(Duration::from_millis(500 + u64::from(cut) * 370 % 1_000)).await;
         zookeeper.isolate(follower);
 
         let granted = bounded("the next grant", waiter).await.unwrap();
         let at = Instant::now();
-        assert!(!holder.is_valid(), "cut {cut}: believed {:?} past the next grant", holder.remaining());
-        // The follower gives up by itself, after its limit.
+        assert!(!holder.is_valid(), "cut {cut}: valid for {:?} past the next grant", holder.remaining());
+        // The follower stops serving after its sync limit.
         tokio::time::sleep(ZooKeeper::TICK).await;
         over.store(true, Ordering::Relaxed);
-        let answered = bounded("the readings", plain).await.unwrap();
+        let answered = bounded("the plain client's reads", plain).await.unwrap();
         let past = answered.iter().filter(|answer| **answer > at).count();
-        stale_readings += past;
-        // A plain rule believes for a TTL from the last answer, or at least from its request.
+        stale_reads += past;
+        // A naive client would consider its lease valid for a TTL from the last reply, or at least from its request.
         caught += u32::from(answered.last().is_some_and(|last| *last + TTL - Duration::from_millis(200) > at));
 
-        // A late write is fenced all the same.
+        // A late write is still fenced.
         let resource = Fence::in_memory();
         drop(resource.enter(&name, granted.token_if_any().unwrap()).await.unwrap());
         assert!(resource.enter(&name, &old).await.is_err());
@@ -101,6 +101,6 @@ async fn a_follower_that_is_cut_off_makes_no_guard_believe_past_the_next_grant()
         tokio::task::spawn_blocking(all).await.unwrap();
     }
     let cuts = cuts();
-    println!("{cuts} cuts: {stale_readings} readings answered past the next grant; a plain rule was wrong in {caught}");
-    assert!(caught > 0, "no cut would have caught a plain heartbeat: this test shows nothing");
+    println!("{cuts} cuts: {stale_reads} reads answered past the next grant; a naive client was wrong in {caught}");
+    assert!(caught > 0, "no cut misled a naive client, so this test proves nothing");
 }

@@ -1,5 +1,4 @@
-//! Locks that are used repeatedly: an uncontended acquire saves the read of the queue, and is never
-//! wrong about it.
+//! Repeatedly used locks: an uncontended acquire skips the read of the queue, but only when that is safe.
 
 use std::collections::VecDeque;
 use std::io::{Read, Write};
@@ -18,7 +17,7 @@ use crate::fixture::{
     client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name,
 };
 
-/// The uses of a lock before its acquires save the read.
+/// The number of uses after which acquiring a lock skips the read.
 const WARM_UP_CYCLES: i64 = 4;
 
 async fn cycle(locks: &Locks, name: &LockName) {
@@ -31,7 +30,7 @@ async fn warm_up(locks: &Locks, name: &LockName) {
     }
 }
 
-/// A lock after its warm-up, the store of that, and another program's client.
+/// Returns a warmed-up lock's name, its handle, and another program's client.
 async fn warm_lock(zookeeper: &ZooKeeper, endpoints: Vec<String>, what: &str) -> (LockName, Locks, Client) {
     let (name, ours) = (unique_name(what), locks(endpoints, secs(60)).await);
     warm_up(&ours, &name).await;
@@ -46,12 +45,12 @@ async fn enter_queue(client: &Client, name: &LockName) -> String {
     format!("{prefix}{number}")
 }
 
-/// Deletes and makes the lock node again, and uses it until the next number is the one that would
-/// have come without that.
+/// Recreates the lock node, and uses it until its next sequence number is the one that the old node would have
+/// assigned.
 async fn recreate_lock_node(client: &Client, name: &LockName) -> String {
-    let folder = format!("/app/{name}");
-    client.delete(&folder, None).await.unwrap();
-    client.create(&folder, b"", &CreateMode::Container.with_acls(Acls::anyone_all())).await.unwrap();
+    let dir = format!("/app/{name}");
+    client.delete(&dir, None).await.unwrap();
+    client.create(&dir, b"", &CreateMode::Container.with_acls(Acls::anyone_all())).await.unwrap();
     for _ in 1..WARM_UP_CYCLES {
         client.delete(&enter_queue(client, name).await, None).await.unwrap();
     }
@@ -78,7 +77,7 @@ async fn with_at_most<T>(limit: u64, zookeeper: &ZooKeeper, work: impl Future<Ou
 }
 
 /// Starts all calls before the server can answer any, so that batching does not depend on the scheduler.
-async fn together<F: Future>(zookeeper: &ZooKeeper, calls: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+async fn run_batched<F: Future>(zookeeper: &ZooKeeper, calls: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let (proxy, mut calls) = (zookeeper.server(0).proxy(), pin!(tokio::task::unconstrained(join_all(calls))));
     proxy.hold();
     let early = calls.as_mut().now_or_never();
@@ -106,7 +105,7 @@ async fn release(store: &ZkStore, claim: &Claim) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_that_is_used_often_costs_a_request_to_acquire_and_one_to_release() {
+async fn warm_lock_costs_one_request_each_to_acquire_and_release() {
     let zookeeper = ZooKeeper::start(1);
     let (ours, name) = (locks(zookeeper.endpoints(), secs(100)).await, unique_name("often"));
     warm_up(&ours, &name).await;
@@ -121,7 +120,7 @@ async fn a_lock_that_is_used_often_costs_a_request_to_acquire_and_one_to_release
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn locks_that_are_used_at_the_same_time_share_requests_and_each_has_tokens_of_its_own() {
+async fn concurrent_locks_share_requests_and_tokens_increase() {
     const NAMES: usize = 64;
     const CYCLES: usize = 50;
     let zookeeper = ZooKeeper::start(1);
@@ -131,10 +130,10 @@ async fn locks_that_are_used_at_the_same_time_share_requests_and_each_has_tokens
     let mut run_cycles = async |count| {
         for _ in 0..count {
             let claims: Vec<_> = names.iter().map(claim).collect();
-            let tokens = together(&zookeeper, claims.iter().map(|claim| grant(&ours, claim))).await;
+            let tokens = run_batched(&zookeeper, claims.iter().map(|claim| grant(&ours, claim))).await;
             assert!(tokens.iter().zip(&last).all(|(token, last)| token > last), "{tokens:?} after {last:?}");
             last = tokens;
-            together(&zookeeper, claims.iter().map(|claim| release(&ours, claim))).await;
+            run_batched(&zookeeper, claims.iter().map(|claim| release(&ours, claim))).await;
         }
     };
     run_cycles(WARM_UP_CYCLES as usize).await;
@@ -142,16 +141,16 @@ async fn locks_that_are_used_at_the_same_time_share_requests_and_each_has_tokens
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_names_share_requests_and_one_that_another_program_holds_keeps_none_of_them() {
+async fn new_names_share_requests_and_a_held_one_blocks_no_other() {
     const LOCKS: u64 = 200;
     let zookeeper = ZooKeeper::start(1);
     let (store, client) = (store(zookeeper.proxy_endpoints()).await, client(&zookeeper).await);
     let ours = locks_on(&store, secs(100));
     let new_names = || -> Vec<_> { (0..LOCKS).map(|_| unique_name("new")).collect() };
-    // After this one it expects new names.
+    // After this, the session expects new names.
     cycle(&ours, &unique_name("first")).await;
     let claims: Vec<_> = new_names().iter().map(claim).collect();
-    with_at_most(LOCKS / 2, &zookeeper, together(&zookeeper, claims.iter().map(|claim| grant(&store, claim)))).await;
+    with_at_most(LOCKS / 2, &zookeeper, run_batched(&zookeeper, claims.iter().map(|claim| grant(&store, claim)))).await;
 
     let (names, held) = (new_names(), unique_name("held"));
     client.mkdir(&format!("/app/{held}"), &CreateMode::Container.with_acls(Acls::anyone_all())).await.unwrap();
@@ -162,13 +161,13 @@ async fn new_names_share_requests_and_one_that_another_program_holds_keeps_none_
     for name in claims.iter().map(Claim::name).chain(others.iter().map(|guard| guard.name())) {
         assert_eq!(nodes(&client, name.as_str()).await.len(), 1);
     }
-    assert!(!waiting.is_finished(), "another program holds it");
+    assert!(!waiting.is_finished(), "granted while another program holds the lock");
     client.delete(&entry, None).await.unwrap();
     waiting.await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_somebody_deleted_keeps_no_other_from_being_released() {
+async fn deleted_node_does_not_fail_other_releases() {
     const LOCKS: usize = 100;
     let zookeeper = shared_server();
     let (ours, client) = (locks(zookeeper.endpoints(), secs(100)).await, client(zookeeper).await);
@@ -185,7 +184,7 @@ async fn a_node_that_somebody_deleted_keeps_no_other_from_being_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn acquires_that_travel_together_and_are_dropped_when_their_replies_were_lost_leave_nothing() {
+async fn batched_acquires_dropped_after_lost_replies_leave_no_node() {
     const LOCKS: usize = 40;
     let zookeeper = ZooKeeper::start(1);
     let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
@@ -205,14 +204,14 @@ async fn acquires_that_travel_together_and_are_dropped_when_their_replies_were_l
     eventually("some nodes", async || count().await > 2).await;
     acquires.iter().for_each(tokio::task::JoinHandle::abort);
     zookeeper.server(0).proxy().forward();
-    eventually("their end", async || equal(count().await, 0)).await;
+    eventually("the deletion of all nodes", async || equal(count().await, 0)).await;
     for name in &names {
         cycle(&ours, name).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiter_behind_another_of_its_process_costs_a_request_to_wait_one_to_look_and_one_to_release() {
+async fn local_handover_costs_three_requests() {
     const CYCLES: u64 = 100;
     let zookeeper = ZooKeeper::start(1);
     let (ours, name) = (store(zookeeper.endpoints()).await, unique_name("behind"));
@@ -226,7 +225,7 @@ async fn a_waiter_behind_another_of_its_process_costs_a_request_to_wait_one_to_l
             let mut wait = ours.wait(&waiter, &held);
             assert!((&mut wait).now_or_never().is_none());
             release(&ours, &holder).await;
-            bounded("its turn", wait).await.unwrap();
+            bounded("the waiter's grant", wait).await.unwrap();
             grant(&ours, &waiter).await;
             holder = waiter;
         }
@@ -235,7 +234,7 @@ async fn a_waiter_behind_another_of_its_process_costs_a_request_to_wait_one_to_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handover_between_processes_costs_six_requests_and_wakes_one_waiter() {
+async fn remote_handover_costs_six_requests_and_wakes_one_waiter() {
     const PROCESSES: u64 = 4;
     const HANDOVERS: u64 = 100;
     let (zookeeper, name) = (ZooKeeper::start(1), unique_name("fleet"));
@@ -254,7 +253,7 @@ async fn a_handover_between_processes_costs_six_requests_and_wakes_one_waiter() 
     let handovers = async {
         for _ in 0..HANDOVERS {
             release(&holder.0, &holder.1).await;
-            let next = bounded("its turn", waiters.pop_front().unwrap()).await.unwrap().unwrap();
+            let next = bounded("the waiter's grant", waiters.pop_front().unwrap()).await.unwrap().unwrap();
             grant(&next.0, &next.1).await;
             assert!(waiters.iter().all(|waiter| !waiter.is_finished()), "another waiter was woken");
             waiters.push_back(enqueue(std::mem::replace(&mut holder, next).0).await);
@@ -270,7 +269,7 @@ async fn a_handover_between_processes_costs_six_requests_and_wakes_one_waiter() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiter_whose_node_was_deleted_does_not_get_the_lock_that_was_passed_on_to_it() {
+async fn waiter_with_deleted_node_is_not_handed_the_lock() {
     let zookeeper = shared_server();
     let (name, ours, client) = warm_lock(zookeeper, zookeeper.endpoints(), "passed").await;
     let first = ours.lock(&name).acquire().await.unwrap();
@@ -278,52 +277,52 @@ async fn a_waiter_whose_node_was_deleted_does_not_get_the_lock_that_was_passed_o
     client.delete(&nodes(&client, name.as_str()).await[1], None).await.unwrap();
     let theirs = enter_queue(&client, &name).await;
     first.release().await.unwrap();
-    // It enters again, behind whom the lock went to.
-    eventually("its new node", async || equal(nodes(&client, name.as_str()).await.len(), 2)).await;
+    // It queues again, behind the new holder.
+    eventually("the new node", async || equal(nodes(&client, name.as_str()).await.len(), 2)).await;
     assert!(theirs.ends_with(nodes(&client, name.as_str()).await[0].rsplit('/').next().unwrap()));
     assert!(!second.is_finished());
     client.delete(&theirs, None).await.unwrap();
-    bounded("its turn", second).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the waiter's grant", second).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_came_since_is_seen() {
+async fn foreign_entry_since_the_last_use_is_seen() {
     let zookeeper = shared_server();
     let (name, ours, client) = warm_lock(zookeeper, zookeeper.endpoints(), "since").await;
     let theirs = enter_queue(&client, &name).await;
     let waiter = start_waiting(&ours, &name).await;
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
     client.delete(&theirs, None).await.unwrap();
-    bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_tasks_that_use_a_lock_often_never_hold_it_both() {
+async fn two_tasks_never_both_hold_a_warm_lock() {
     let zookeeper = shared_server();
     let (name, ours, client) = warm_lock(zookeeper, zookeeper.endpoints(), "both").await;
     let first = ours.lock(&name).acquire().await.unwrap();
     let second = start_waiting(&ours, &name).await;
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
     first.release().await.unwrap();
-    bounded("its turn", second).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the waiter's grant", second).await.unwrap().unwrap().release().await.unwrap();
     cycle(&ours, &name).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_whose_node_was_deleted_and_made_anew_is_looked_at() {
+async fn recreated_lock_node_is_read_again() {
     let zookeeper = shared_server();
     let (name, ours, client) = warm_lock(zookeeper, zookeeper.endpoints(), "anew").await;
     let theirs = recreate_lock_node(&client, &name).await;
     let waiter = start_waiting(&ours, &name).await;
-    // It has the number that it would have had, and is not the first.
+    // It has the expected sequence number, but is not the head.
     let entries = nodes(&client, name.as_str()).await;
     assert!(entries[1].ends_with(&format!("-lock-{WARM_UP_CYCLES:010}")), "{entries:?}");
     client.delete(&theirs, None).await.unwrap();
-    bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_whose_node_was_made_anew_while_the_connection_was_cut_is_looked_at() {
+async fn lock_node_recreated_while_disconnected_is_read_again() {
     let zookeeper = ZooKeeper::start(1);
     let (name, ours, client) = warm_lock(&zookeeper, zookeeper.proxy_endpoints(), "cut").await;
     zookeeper.server(0).proxy().cut();
@@ -331,14 +330,14 @@ async fn a_lock_whose_node_was_made_anew_while_the_connection_was_cut_is_looked_
     zookeeper.server(0).proxy().forward();
     let acquire = || ours.lock(&name).wait(Duration::from_secs(1)).acquire();
     // The first attempt may fail with the connection; none may find the lock free.
-    let mut ends = bounded("an answer", acquire()).await.unwrap_err();
-    while ends.kind() != ErrorKind::Contended {
-        ends = bounded("an answer", acquire()).await.unwrap_err();
+    let mut error = bounded("a reply", acquire()).await.unwrap_err();
+    while error.kind() != ErrorKind::Contended {
+        error = bounded("a reply", acquire()).await.unwrap_err();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_ended_takes_what_it_knew_with_it() {
+async fn ended_session_forgets_its_warm_locks() {
     let zookeeper = shared_server();
     let (name, ours, client) = warm_lock(zookeeper, zookeeper.endpoints(), "ended").await;
     let guard = ours.lock(&name).acquire().await.unwrap();
@@ -348,20 +347,20 @@ async fn a_session_that_ended_takes_what_it_knew_with_it() {
     let theirs = enter_queue(&client, &name).await;
     let waiter = start_waiting(&ours, &name).await;
     client.delete(&theirs, None).await.unwrap();
-    bounded("its turn", waiter).await.unwrap().unwrap().release().await.unwrap();
+    bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
     warm_up(&ours, &name).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_acquire_that_is_dropped_when_its_reply_was_lost_leaves_nothing_and_who_came_since_is_seen() {
+async fn foreign_entry_after_a_cancelled_acquire_is_seen() {
     let zookeeper = ZooKeeper::start(1);
     let (name, ours, client) = warm_lock(&zookeeper, zookeeper.proxy_endpoints(), "dropped").await;
     zookeeper.server(0).proxy().lose_replies();
     let acquire = tokio::spawn(ours.lock(&name).acquire());
-    eventually("its node", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
+    eventually("the node's creation", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
     acquire.abort();
     zookeeper.server(0).proxy().forward();
-    eventually("its end", async || nodes(&client, name.as_str()).await.is_empty()).await;
+    eventually("the node's deletion", async || nodes(&client, name.as_str()).await.is_empty()).await;
     enter_queue(&client, &name).await;
     let waiter = start_waiting(&ours, &name).await;
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
@@ -369,24 +368,24 @@ async fn an_acquire_that_is_dropped_when_its_reply_was_lost_leaves_nothing_and_w
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_came_after_a_release_whose_reply_was_lost_is_seen() {
+async fn foreign_entry_after_a_lost_release_reply_is_seen() {
     let zookeeper = ZooKeeper::start(1);
     let (name, ours, client) = warm_lock(&zookeeper, zookeeper.proxy_endpoints(), "released").await;
     let guard = ours.lock(&name).acquire().await.unwrap();
     zookeeper.server(0).proxy().lose_replies();
     let release = tokio::spawn(guard.release());
-    eventually("its end", async || nodes(&client, name.as_str()).await.is_empty()).await;
+    eventually("the node's deletion", async || nodes(&client, name.as_str()).await.is_empty()).await;
     enter_queue(&client, &name).await;
     zookeeper.server(0).proxy().forward();
     // It may have succeeded, or its effect may be unknown.
-    drop(bounded("an answer", release).await.unwrap());
+    drop(bounded("a reply", release).await.unwrap());
     let waiter = start_waiting(&ours, &name).await;
     assert_eq!(nodes(&client, name.as_str()).await.len(), 2);
     waiter.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_whose_node_was_made_anew_after_the_server_was_killed_and_came_back_is_looked_at() {
+async fn lock_node_recreated_after_a_restart_is_read_again() {
     let mut zookeeper = ZooKeeper::start(1);
     let (name, ours, _) = warm_lock(&zookeeper, zookeeper.endpoints(), "killed").await;
     zookeeper.kill_all();
@@ -394,8 +393,8 @@ async fn a_lock_whose_node_was_made_anew_after_the_server_was_killed_and_came_ba
     let client = client(&zookeeper).await;
     recreate_lock_node(&client, &name).await;
     let acquire = || ours.lock(&name).wait(Duration::from_secs(1)).acquire();
-    let mut ends = bounded("an answer", acquire()).await.unwrap_err();
-    while ends.kind() != ErrorKind::Contended {
-        ends = bounded("an answer", acquire()).await.unwrap_err();
+    let mut error = bounded("a reply", acquire()).await.unwrap_err();
+    while error.kind() != ErrorKind::Contended {
+        error = bounded("a reply", acquire()).await.unwrap_err();
     }
 }

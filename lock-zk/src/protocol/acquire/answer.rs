@@ -31,18 +31,18 @@ pub(super) async fn answer(
     {
         return admit(cx, claim, entry, node).await;
     }
-    let (session, folder, predecessor) = (&entry.session, &entry.folder, queue.predecessor(position));
-    let awaited = predecessor.map(|name| Predecessor { path: folder.entry_path(name), end: None, is_adjacent: false });
+    let (session, dir, predecessor) = (&entry.session, &entry.dir, queue.predecessor(position));
+    let awaited = predecessor.map(|name| Predecessor { path: dir.entry_path(name), end: None, is_adjacent: false });
     entry.update(claim, |entry| entry.predecessor = awaited);
     let (obstacle, is_waiter) = queue.obstacle(claim.share()).expect("BUG: the queue has this entry");
     let mut by = cx.obstacle(entry.read_node(obstacle).await?, is_waiter)?;
     if !is_waiter {
-        session.last_entries.set_holder(&folder.path, by.clone());
+        session.last_entries.set_holder(&dir.path, by.clone());
     }
     by.ahead = claim.queues().then(|| u32::try_from(position).unwrap_or(u32::MAX));
     let mut held = contention(claim, session, by).with_version(queue.entries_before(position) as u64);
     if predecessor.is_some_and(|name| name.form == Form::Vacancy) {
-        // An ended vacancy may stay until somebody reads it.
+        // An expired vacancy may remain until a client reads it.
         held.retry_after = queue.vacant_for.unwrap_or_default().min(held.retry_after);
     }
     Ok(Attempt::Held(held))
@@ -81,6 +81,6 @@ fn grant(cx: &Context, claim: &Claim, entry: &QueueEntry, node: &EntryNode) -> A
     let mut by = HeldBy::holder(claim.holder());
     (by.info, by.token) = (Some(claim.info().clone()), Some(cx.token(node.token)));
     (by.share, by.value) = (claim.share(), claim.value().map(|value| value.to_vec()));
-    entry.session.last_entries.set_holder(&entry.folder.path, by);
+    entry.session.last_entries.set_holder(&entry.dir.path, by);
     Attempt::Granted(cx.lease(&entry.session, node.token))
 }

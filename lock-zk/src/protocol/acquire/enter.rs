@@ -27,26 +27,26 @@ const SHARED_READ_THRESHOLD: usize = 3;
 /// The queue after a creation, if it was read in the same round trip.
 type Listing = Option<CallResult<Arc<Queue>>>;
 
-/// Enters the queue at its end. With `lacks_folder`, the folder is created too.
+/// Enters the queue at its end. With `lacks_dir`, the directory is created too.
 pub(super) async fn enter(
     cx: &Arc<Context>,
     claim: &Claim,
     entry: &QueueEntry,
-    mut lacks_folder: bool,
+    mut lacks_dir: bool,
 ) -> CallResult<Attempt> {
-    let (session, folder) = (&entry.session, &entry.folder);
+    let (session, dir) = (&entry.session, &entry.dir);
     // A claim that does not queue has just read the queue, and needs no guess.
-    let may_be_new = claim.queues() && folder.space == Space::Locks;
-    lacks_folder |= may_be_new && session.uncontended.is_probably_new(&folder.path);
+    let may_be_new = claim.queues() && dir.space == Space::Locks;
+    lacks_dir |= may_be_new && session.uncontended.is_probably_new(&dir.path);
     for _ in 0..MAX_CREATE_ATTEMPTS {
         entry.update(claim, QueueEntry::creating);
-        let (_interest, others) = session.queue_reader.register(folder, false);
+        let (_interest, others) = session.queue_reader.register(dir, false);
         let plan = plan(claim, entry, others);
-        let (created, listing) = create(entry, node_spec(cx, claim, entry, lacks_folder), plan).await?;
+        let (created, listing) = create(entry, node_spec(cx, claim, entry, lacks_dir), plan).await?;
         let created = record_creation(claim, entry, created)?;
-        let lacked_folder = created.as_ref().is_none_or(|(new, _)| new.has_new_folder);
-        if may_be_new && (lacked_folder || lacks_folder) {
-            session.uncontended.set_last_was_new(lacked_folder);
+        let lacked_dir = created.as_ref().is_none_or(|(new, _)| new.has_new_dir);
+        if may_be_new && (lacked_dir || lacks_dir) {
+            session.uncontended.set_last_was_new(lacked_dir);
         }
         match created {
             Some((new, node)) if overflow::is_overflowed(new.number) => {
@@ -58,15 +58,15 @@ pub(super) async fn enter(
                 Some(held) => return Ok(held),
                 None => return settle(cx, claim, entry, &new, &node, listing).await,
             },
-            // The folder's ancestors are missing too.
-            None if lacks_folder => {
-                let (path, acls) = (folder.path.clone(), cx.acls);
+            // The directory's ancestors are missing too.
+            None if lacks_dir => {
+                let (path, acls) = (dir.path.clone(), cx.acls);
                 let make = move |client| async move { make_container(&client, &path, acls).await };
                 Box::pin(session.client.call(make)).await?;
             }
             None => {}
         }
-        lacks_folder = true;
+        lacks_dir = true;
     }
     let text = format!("the node of \"{}\" was deleted repeatedly", claim.name());
     Err(Error::refused(ErrorKind::Unavailable, text).into())
@@ -74,18 +74,18 @@ pub(super) async fn enter(
 
 /// Chooses the requests that accompany the creation.
 fn plan(claim: &Claim, entry: &QueueEntry, others: usize) -> Plan {
-    let (session, path) = (&entry.session, &entry.folder.path);
-    let plan = match entry.folder.space {
+    let (session, path) = (&entry.session, &entry.dir.path);
+    let plan = match entry.dir.space {
         // It is probably directly behind that entry.
         Space::Locks if may_follow(claim, entry) && session.last_entries.contains(path) => Plan::NoRead,
         Space::Locks => session.uncontended.plan(path),
-        // The sequence numbers of permits say nothing about their vacancies, which are in another folder.
+        // The sequence numbers of permits say nothing about their vacancies, which are in another directory.
         Space::Permits => Plan::List,
     };
     if others >= SHARED_READ_THRESHOLD && plan == Plan::List { Plan::NoRead } else { plan }
 }
 
-fn node_spec(cx: &Context, claim: &Claim, entry: &QueueEntry, lacks_folder: bool) -> NodeSpec {
+fn node_spec(cx: &Context, claim: &Claim, entry: &QueueEntry, lacks_dir: bool) -> NodeSpec {
     // Only a claim that does not queue knows the time of its grant.
     let (ttl, since) = (entry.session.ttl, unix_seconds().filter(|_| !claim.queues()));
     let (form, data) = match claim.value().filter(|_| claim.share() == Share::Lock) {
@@ -93,32 +93,32 @@ fn node_spec(cx: &Context, claim: &Claim, entry: &QueueEntry, lacks_folder: bool
         Some(value) => (Form::Value(ttl), value.to_vec()),
         None => (Form::Record, claim_record(claim, ttl, since, None).encode()),
     };
-    let path = entry.folder.node_path(&entry_prefix(claim.holder(), claim.share(), form));
-    NodeSpec { folder: entry.folder.path.clone(), path, data, acls: cx.acls, lacks_folder }
+    let path = entry.dir.node_path(&entry_prefix(claim.holder(), claim.share(), form));
+    NodeSpec { dir: entry.dir.path.clone(), path, data, acls: cx.acls, lacks_dir }
 }
 
 async fn create(entry: &QueueEntry, node: NodeSpec, plan: Plan) -> CallResult<(Result<NewNode, ZkError>, Listing)> {
-    let (session, folder) = (&entry.session, entry.folder.clone());
-    let is_first = plan == Plan::Sole || node.lacks_folder;
-    if is_first && folder.space == Space::Locks && node.data.len() <= MAX_BATCHED_BYTES {
+    let (session, dir) = (&entry.session, entry.dir.clone());
+    let is_first = plan == Plan::Sole || node.lacks_dir;
+    if is_first && dir.space == Space::Locks && node.data.len() <= MAX_BATCHED_BYTES {
         return Ok((session.writes.create(node).await?, None));
     }
     // A session's requests are served in order: the watch precedes the creation, and the listing follows it.
     let send = move |client: ZkClient| async move {
-        let watch = (plan == Plan::ListAndWatch).then(|| client.check_and_watch_stat(&folder.path));
-        let list = matches!(plan, Plan::List | Plan::ListAndWatch).then(|| read_queue(&client, &folder, false));
+        let watch = (plan == Plan::ListAndWatch).then(|| client.check_and_watch_stat(&dir.path));
+        let list = matches!(plan, Plan::List | Plan::ListAndWatch).then(|| read_queue(&client, &dir, false));
         let replies = join(node.create(&client), OptionFuture::from(list)).await;
         Ok((replies, OptionFuture::from(watch).await))
     };
     let (replies, watch) = session.client.call(send).await?;
-    // A folder that was missing is watched at its next use.
+    // A directory that was missing is watched at its next use.
     if let Some(Ok((Some(_), watcher))) = watch {
-        session.uncontended.set_watch(&entry.folder.path, watcher);
+        session.uncontended.set_watch(&entry.dir.path, watcher);
     }
     Ok(replies)
 }
 
-/// Records the new node. Returns `None` if the folder was missing.
+/// Records the new node. Returns `None` if the directory was missing.
 fn record_creation(
     claim: &Claim,
     entry: &QueueEntry,
@@ -139,10 +139,10 @@ fn record_creation(
 
 /// Registers the session's last entry in this queue. Answers without a read if the previous one is directly ahead.
 fn follow_last_entry(claim: &Claim, new: &NewNode) -> Option<Attempt> {
-    let entry = QueueEntry::of(claim).filter(|entry| entry.folder.space == Space::Locks)?;
-    let (path, end) = (entry.folder.node_path(&new.name), entry.end.clone());
+    let entry = QueueEntry::of(claim).filter(|entry| entry.dir.space == Space::Locks)?;
+    let (path, end) = (entry.dir.node_path(&new.name), entry.end.clone());
     let added = LastEntry { number: new.number, path, end, holder: None };
-    let last = entry.session.last_entries.add(&entry.folder.path, added).filter(|_| may_follow(claim, &entry))?;
+    let last = entry.session.last_entries.add(&entry.dir.path, added).filter(|_| may_follow(claim, &entry))?;
     let predecessor = Predecessor { path: last.path, is_adjacent: !last.end.is_leaving(), end: Some(last.end) };
     entry.update(claim, |entry| entry.predecessor = Some(predecessor));
     Some(Attempt::Held(contention(claim, &entry.session, last.holder.as_deref().cloned().unwrap_or_default())))
@@ -162,22 +162,22 @@ async fn settle(
     node: &EntryNode,
     listing: Listing,
 ) -> CallResult<Attempt> {
-    let (session, folder) = (&entry.session, &entry.folder);
+    let (session, dir) = (&entry.session, &entry.dir);
     let queue = match listing {
         Some(queue) => queue,
-        None if new.has_new_folder || session.uncontended.is_sole(&folder.path, new.number) => {
-            Ok(Arc::new(Queue::of(vec![new.name.clone()], folder.space)))
+        None if new.has_new_dir || session.uncontended.is_sole(&dir.path, new.number) => {
+            Ok(Arc::new(Queue::of(vec![new.name.clone()], dir.space)))
         }
-        None => Box::pin(session.queue_reader.read(&session.client, folder, false)).await,
+        None => Box::pin(session.queue_reader.read(&session.client, dir, false)).await,
     };
     let queue = queue.map_err(with_unknown_effect)?;
-    let queue = vacancy::without_ended(cx, folder, queue).await.map_err(with_unknown_effect)?;
+    let queue = vacancy::without_ended(cx, dir, queue).await.map_err(with_unknown_effect)?;
     let Some(position) = queue.position_of(&new.name) else {
         let text = "a ZooKeeper node was deleted immediately after it was created";
         return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text).into());
     };
     if queue.entries.len() == 1 {
-        let sole = session.uncontended.sole_entry(&folder.path, new.number);
+        let sole = session.uncontended.sole_entry(&dir.path, new.number);
         entry.update(claim, |entry| entry.sole = sole);
     }
     if !queue.is_admitted(position) && !claim.queues() {

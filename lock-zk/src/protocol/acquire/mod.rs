@@ -27,7 +27,7 @@ use crate::layout::queue::Queue;
 /// The result of reading a lock without entering its queue.
 enum Availability {
     Held(Box<Contention>),
-    Free { lacks_folder: bool },
+    Free { lacks_dir: bool },
 }
 
 /// Requests the claim's lock. If its session has ended, the request is repeated on a new one.
@@ -81,17 +81,17 @@ async fn resume_or_enter(cx: &Arc<Context>, claim: &Claim, sent: Moment) -> Call
             }
         }
     }
-    // A claim that queues assumes that the folder exists, because most locks are used repeatedly.
-    let lacks_folder = !claim.queues()
+    // A claim that queues assumes that the directory exists, because most locks are used repeatedly.
+    let lacks_dir = !claim.queues()
         && match Box::pin(read_availability(cx, claim)).await? {
             Availability::Held(held) => return Ok(Attempt::Held(*held)),
-            Availability::Free { lacks_folder } => lacks_folder,
+            Availability::Free { lacks_dir } => lacks_dir,
         };
     let entry = match QueueEntry::of(claim) {
         Some(entry) => entry,
         None => cx.new_entry(claim).await.inspect(|entry| entry.attach(claim))?,
     };
-    enter(cx, claim, &entry, lacks_folder).await
+    enter(cx, claim, &entry, lacks_dir).await
 }
 
 async fn enter_with_placeholder(cx: &Arc<Context>, claim: &Claim, entry: &QueueEntry) -> CallResult<Attempt> {
@@ -113,8 +113,8 @@ async fn keep_session(cx: &Context, claim: &Claim, session: &ZkSession, sent: Mo
 
 /// Reads the queue for a claim that enters it only if it would be admitted immediately.
 async fn read_availability(cx: &Context, claim: &Claim) -> CallResult<Availability> {
-    let (folder, share) = (cx.layout.folder(claim.name(), claim.share().space()), claim.share());
-    let own = folder.clone();
+    let (dir, share) = (cx.layout.dir(claim.name(), claim.share().space()), claim.share());
+    let own = dir.clone();
     let read = move |client: ZkClient| async move {
         let Some(queue) = read_existing_queue(&client, &own, true).await? else { return Ok(None) };
         let first = match queue.obstacle(share).filter(|_| !queue.has_room(share)) {
@@ -124,11 +124,11 @@ async fn read_availability(cx: &Context, claim: &Claim) -> CallResult<Availabili
         Ok(Some((queue, first)))
     };
     let Some((queue, first)) = cx.client.read(read).await? else {
-        return Ok(Availability::Free { lacks_folder: true });
+        return Ok(Availability::Free { lacks_dir: true });
     };
-    let queue = vacancy::without_ended(cx, &folder, queue).await?;
+    let queue = vacancy::without_ended(cx, &dir, queue).await?;
     if queue.has_room(share) {
-        return Ok(Availability::Free { lacks_folder: false });
+        return Ok(Availability::Free { lacks_dir: false });
     }
     let (obstacle, is_waiter) = queue.obstacle(share).unzip();
     let by = cx.obstacle(first.filter(|first| obstacle == Some(&first.entry_name)), is_waiter == Some(true))?;
@@ -143,16 +143,16 @@ async fn read_availability(cx: &Context, claim: &Claim) -> CallResult<Availabili
 /// unanswered creation took effect.
 async fn resume(cx: &Arc<Context>, claim: &Claim, mut entry: QueueEntry) -> CallResult<Option<Attempt>> {
     let (session, known) = (&entry.session, entry.node.as_ref().filter(|_| !entry.in_doubt));
-    let found = if let Some(node) = known.filter(|_| is_passed_on(&entry)) {
+    let found = if let Some(node) = known.filter(|_| is_handed_over(&entry)) {
         // An operator may have deleted it.
-        let path = entry.folder.node_path(&node.name);
+        let path = entry.dir.node_path(&node.name);
         if session.client.call(|client| node_exists(client, path, "inspecting a lock")).await? {
             return admit(cx, claim, &entry, node).await.map(Some);
         }
         None
     } else {
-        let queue = session.queue_reader.read(&session.client, &entry.folder, known.is_none()).await?;
-        let queue = vacancy::without_ended(cx, &entry.folder, queue).await?;
+        let queue = session.queue_reader.read(&session.client, &entry.dir, known.is_none()).await?;
+        let queue = vacancy::without_ended(cx, &entry.dir, queue).await?;
         let found = match known {
             Some(node) => queue.position_of(&node.name).map(|position| (position, node.clone())),
             None => recover_node(claim, &entry, &queue).await?,
@@ -178,12 +178,13 @@ async fn resume(cx: &Arc<Context>, claim: &Claim, mut entry: QueueEntry) -> Call
     answer(cx, claim, &entry, &queue, position).await.map(Some)
 }
 
-/// Returns `true` if the only holder was directly ahead of this entry and has released, so that nobody is ahead.
+/// Returns `true` if the sole holder was directly ahead of this entry and has released, which makes this entry the
+/// head.
 ///
-/// Lower numbers are not reused while the folder exists, and it was never empty between the two entries.
-fn is_passed_on(entry: &QueueEntry) -> bool {
+/// Lower numbers are not reused while the directory exists, and it was never empty between the two entries.
+fn is_handed_over(entry: &QueueEntry) -> bool {
     let adjacent = entry.predecessor.as_ref().filter(|predecessor| predecessor.is_adjacent);
-    !entry.granted && adjacent.and_then(|predecessor| predecessor.end.as_ref()).is_some_and(|end| end.passed_on())
+    !entry.granted && adjacent.and_then(|predecessor| predecessor.end.as_ref()).is_some_and(|end| end.handed_over())
 }
 
 /// Finds the claim's node and its position by the holder in its name.

@@ -14,10 +14,10 @@ use crate::protocol::claim::{EntryNode, QueueEntry};
 use crate::protocol::queue::read_queue;
 use crate::protocol::{Context, vacancy};
 
-/// How often a claim asks again while the old queue drains.
+/// How often a claim retries while the old queue drains.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns `true` if this sequence number does not tell a node's place.
+/// Returns `true` if this sequence number does not determine a node's position.
 pub(super) fn is_overflowed(number: i64) -> bool {
     !(0..i64::from(i32::MAX)).contains(&number)
 }
@@ -32,9 +32,9 @@ pub(super) async fn leave(
 ) -> CallResult<Option<Attempt>> {
     entry.delete_node(&node.name).await.map_err(with_unknown_effect)?;
     entry.update(claim, QueueEntry::lost);
-    let (client, folder, path) = (&entry.session.client, entry.folder.clone(), entry.folder.path.clone());
-    let queue = client.call(|client| async move { read_queue(&client, &folder, false).await }).await?;
-    match vacancy::without_ended(cx, &entry.folder, queue).await?.entries.first() {
+    let (client, dir, path) = (&entry.session.client, entry.dir.clone(), entry.dir.path.clone());
+    let queue = client.call(|client| async move { read_queue(&client, &dir, false).await }).await?;
+    match vacancy::without_ended(cx, &entry.dir, queue).await?.entries.first() {
         Some(first) => {
             let by = cx.obstacle(entry.read_node(first).await?, false)?;
             Ok(Some(Attempt::Held(Contention::new(by, DRAIN_INTERVAL))))

@@ -56,12 +56,12 @@ pub(super) async fn replace(
     placeholder: &QueueEntry,
     node: &EntryNode,
 ) -> CallResult<(QueueEntry, EntryNode)> {
-    let (folder, token) = (&placeholder.folder, node.token);
-    let old = EntryName::parse(node.name.clone(), folder.space);
+    let (dir, token) = (&placeholder.dir, node.token);
+    let old = EntryName::parse(node.name.clone(), dir.space);
     let old = old.ok_or_else(|| Error::unexpected_reply("invalid node name"))?;
     let mut entry = cx.new_entry(claim).await?;
 
-    let _is_no_orphan = placeholder.session.moves.read().await;
+    let _move_guard = placeholder.session.moves.read().await;
     entry.creating();
     entry.attach(claim);
     if entry.session.shared.is_none() {
@@ -72,7 +72,7 @@ pub(super) async fn replace(
     placeholder.announce_end(false);
 
     let name = old.converted(claim.holder(), claim.share(), Form::Held);
-    let (old, new, mode) = (folder.entry_path(&old), folder.node_path(&name), CreateMode::Ephemeral.with_acls(cx.acls));
+    let (old, new, mode) = (dir.entry_path(&old), dir.node_path(&name), CreateMode::Ephemeral.with_acls(cx.acls));
     let data = claim_record(claim, entry.session.ttl, unix_seconds(), Some(token)).encode();
     let replace = |zk| async move { replace_node(&zk, &old, &new, &data, &mode).await.writing("acquiring a lock") };
     let was_there = entry.session.client.call(replace).await?;
