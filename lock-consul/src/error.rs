@@ -1,4 +1,4 @@
-//! [`Failure`]: the meaning of a failed call.
+//! Classification of failed calls.
 
 use std::error::Error as StdError;
 
@@ -24,16 +24,16 @@ impl Failure {
     }
 }
 
-/// Consul's words for a session whose node is not in the catalog.
+/// Consul's error text for a session whose node is not in the catalog.
 pub(crate) const MISSING_NODE: &str = "Missing node registration";
-/// Consul's words for a TTL outside its range.
+/// Consul's error text for a TTL outside its range.
 pub(crate) const INVALID_TTL: &str = "Invalid Session TTL";
 /// A client agent opens no session in another datacenter, but a server does.
 const NEEDS_SERVER: &str = "cross datacenter lock";
 /// The leader's rate limit, which applies through every agent.
 const LEADER_RATE_LIMIT: &str = "rate limit exceeded for operation that can only be performed by the leader";
 
-/// Errors of Consul by a part of their text, since nearly all come with the status 500.
+/// Consul's errors, identified by a substring because nearly all have the status 500.
 const SERVER_ERRORS: [(&str, ErrorKind, Effect); 15] = [
     ("Permission denied", ErrorKind::Denied, Effect::None),
     ("ACL not found", ErrorKind::Denied, Effect::None),
@@ -52,16 +52,16 @@ const SERVER_ERRORS: [(&str, ErrorKind, Effect); 15] = [
     ("timed out", ErrorKind::TimedOut, Effect::Unknown),
 ];
 
-/// The failure in this reply; `None` if it is an answer.
+/// Returns the failure that this reply reports, if any.
 pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>) -> Option<Failure> {
     let status = reply.status();
     if status.is_success() || status == StatusCode::NOT_FOUND || status == StatusCode::CONFLICT {
         return None;
     }
     let body = String::from_utf8_lossy(reply.body());
-    let says = body.trim().lines().next().unwrap_or_default();
-    let words = without_quoted(&body);
-    let known = SERVER_ERRORS.iter().find(|(sign, ..)| words.contains(sign));
+    let message = body.trim().lines().next().unwrap_or_default();
+    let unquoted = without_quoted(&body);
+    let known = SERVER_ERRORS.iter().find(|(pattern, ..)| unquoted.contains(pattern));
     let (kind, effect) = match (known, status) {
         (Some((_, kind, effect)), _) => (*kind, *effect),
         (None, StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED) => (ErrorKind::Denied, Effect::None),
@@ -74,11 +74,11 @@ pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>)
         Some((LEADER_RATE_LIMIT, ..)) => false,
         _ => matches!(kind, ErrorKind::Unavailable | ErrorKind::TimedOut),
     };
-    let text = format!("{action} failed at Consul agent {agent}: {says} ({})", status.as_u16());
+    let text = format!("{action} failed at Consul agent {agent}: {message} ({})", status.as_u16());
     Some(Failure { error: Error::new(kind, effect, text), fail_over })
 }
 
-/// Consul's own words in an error. It quotes keys, which can contain any text.
+/// Removes the quoted part of an error. Consul quotes keys, which can contain any text.
 pub(crate) fn without_quoted(text: &str) -> String {
     match text.split_once('"') {
         Some((before, rest)) => format!("{before}{}", rest.rsplit_once('"').map_or("", |(_, after)| after)),
@@ -115,9 +115,9 @@ pub(crate) fn not_a_lock(key: &str) -> Error {
     Error::invalid_config(format!("the Consul key {key} is in use for something other than a lock"))
 }
 
-/// The failure of a connection. Certificates are refused before a request is read.
+/// Classifies a connection failure. A certificate is rejected before any request is read.
 pub(crate) fn classify_transport(action: &str, agent: &str, why: &(dyn StdError + 'static), effect: Effect) -> Failure {
-    // The innermost cause is the one that people can remove.
+    // The innermost cause is the most actionable one.
     let mut cause = why;
     while let Some(inner) = cause.source() {
         cause = inner;
@@ -141,13 +141,13 @@ mod tests {
     }
 
     #[test]
-    fn a_client_certificate_that_is_refused_is_denied() {
+    fn rejected_client_certificate_is_denied() {
         let alert = std::io::Error::other("received fatal alert: UnknownCA");
         assert_eq!(classify_transport("asking", "a:1", &alert, Effect::Unknown).error.kind(), ErrorKind::Denied);
     }
 
     #[test]
-    fn answers_are_told_from_failures() {
+    fn replies_are_classified_by_status_and_text() {
         for status in [200, 404, 409] {
             assert!(classified(status, "").is_none(), "{status}");
         }

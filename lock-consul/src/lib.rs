@@ -18,10 +18,10 @@
 //!
 //! # Layout
 //!
-//! The key layout follows Consul's own client, so these locks and those of `consul lock` or Go's `api.Lock`
-//! exclude each other when they use the same key; see `docs/stores/consul.md`. A lock is the key
-//! `<prefix><name>`, held by a session. A semaphore is the key `<prefix><name>/.lock`, which lists its
-//! holders, plus a key per holder, as in Go's `api.Semaphore`. The realm is stored at `<prefix>%realm`.
+//! The key layout follows Consul's own client, so these locks and those of `consul lock` or Go's `api.Lock` exclude
+//! each other when they use the same key. A lock is the key `<prefix><name>`, held by a session. A semaphore is the key
+//! `<prefix><name>/.lock`, which lists its holders, plus a key per holder, as in Go's `api.Semaphore`. The realm is
+//! stored at `<prefix>%realm`.
 //!
 //! Renewed leases with the same TTL share a session, so thousands of held locks cost one renewal. Fixed
 //! leases, leaders and permit holders have dedicated sessions. The fencing token is the Raft index at which

@@ -1,4 +1,4 @@
-//! [`ConsulStore`]: the store's contract.
+//! [`ConsulStore`] and its trait implementations.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub struct ConsulStore {
 }
 
 impl ConsulStore {
-    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    /// The finding codes that every diagnosis includes. The store's page in the manual explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
     /// Connects and probes the servers, the TTL range and the realm. `clock` timestamps the sessions, and must

@@ -14,8 +14,7 @@ use lock_testkit::Consul;
 #[path = "consul/privileges.rs"]
 mod privileges;
 
-/// A datacenter with this number of servers, which the cases share that do not disturb it. Each
-/// case has its own prefix.
+/// A datacenter with `count` servers, shared by the cases that inject no faults. Each case has a separate prefix.
 struct Datacenter {
     count: usize,
     /// `None` for the default, which is as long as the TTL.
@@ -71,7 +70,7 @@ impl Factory for Datacenter {
         if self.count < 3 { any } else { any | Faults::of(&[Fault::FailOver, Fault::MinorityLoss]) }
     }
 
-    /// The lock-delay lasts as long as the long TTL of these cases, which no case waits for.
+    /// The default lock-delay equals the long TTL of these cases, which is too long to wait for.
     fn ends_sessions(&self) -> bool {
         self.lock_delay.is_some()
     }
@@ -83,7 +82,7 @@ impl Deployment for Prefix {
         let mut config = ConsulConfig::new(locked(&self.consul).endpoints()).prefix(&self.prefix);
         config.lock_delay = self.lock_delay;
         config.token.clone_from(&self.token);
-        // Long, for a busy machine.
+        // Generous, for a busy machine.
         config.response_timeout = Duration::from_secs(10);
         Ok(Arc::new(ConsulStore::connect(config, &Clock::system()).await?))
     }
@@ -106,19 +105,20 @@ fn locked(consul: &Mutex<Consul>) -> std::sync::MutexGuard<'_, Consul> {
 /// Ends the sessions that have keys with this prefix.
 fn end_sessions(consul: &Consul, prefix: &str) {
     let server = consul.server(0);
-    let (_, keys) = server.http("GET", &format!("/v1/kv/{prefix}?recurse&consistent"), "").expect("an answer");
+    let (_, keys) =
+        server.http("GET", &format!("/v1/kv/{prefix}?recurse&consistent"), "").expect("Consul should respond");
     let mut ended = Vec::new();
     for (_, rest) in keys.match_indices("\"Session\"").map(|(at, sign)| keys.split_at(at + sign.len())) {
         let session = rest.split('"').nth(1).expect("a session has an id").to_owned();
         if !ended.contains(&session) {
-            server.http("PUT", &format!("/v1/session/destroy/{session}"), "").expect("an answer");
+            server.http("PUT", &format!("/v1/session/destroy/{session}"), "").expect("Consul should respond");
             ended.push(session);
         }
     }
 }
 
 fn inflict(consul: &mut Consul, fault: Fault) {
-    // Lost servers come back first: a fault hits a whole datacenter.
+    // Restart the servers that earlier faults stopped, so that each fault hits a healthy datacenter.
     consul.start_all();
     let leader = consul.leader();
     match fault {
@@ -129,7 +129,7 @@ fn inflict(consul: &mut Consul, fault: Fault) {
         Fault::MinorityLoss => consul.server_mut((leader + 1) % 3).kill(),
         Fault::Pause => {
             consul.server(leader).process().pause();
-            // With other servers, the pause lasts until it is deposed.
+            // With several servers, the pause lasts until the leader is deposed.
             match consul.endpoints().len() {
                 1 => std::thread::sleep(Duration::from_secs(1)),
                 _ => _ = consul.leader_other_than(leader),

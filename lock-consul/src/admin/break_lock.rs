@@ -39,7 +39,7 @@ pub(crate) async fn evict(cx: &Context, name: &LockName, seen: &HeldBy, mode: Br
         let index = holders.replace(pair, Some(&blocker)).await;
         // After a lost reply, the blocker may have replaced the holder and must stay.
         if matches!(index, Ok(None)) || (index.is_ok() && mode == BreakMode::Now) {
-            // Its key goes with it, without a lock-delay.
+            // Destroying the session deletes its key, without a lock-delay.
             cx.client.destroy_session(&blocker.id).await;
         }
         // The keys have changed, perhaps only because the holder published a value.
@@ -82,8 +82,8 @@ fn block_time(cx: &Context, name: &LockName, session: &SessionInfo) -> Result<Du
     )))
 }
 
-/// Consul answers alike for a session that has ended and one that the token may not read. Only the first has lost
-/// its key.
+/// Consul returns the same reply for an ended session and for one that the token may not read. Only an ended session
+/// has lost its key.
 async fn check_session_ended(cx: &Context, name: &LockName, pair: &Pair) -> Result<()> {
     if cx.client.read_key(CallKind::Request, &pair.key).await?.session != pair.session {
         return Ok(());

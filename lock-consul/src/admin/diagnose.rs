@@ -13,7 +13,7 @@ use crate::error::Failure;
 use crate::protocol::Context;
 use crate::protocol::realm::RealmMark;
 
-/// The codes of the findings. Every answer has each of them.
+/// The finding codes that every diagnosis includes.
 pub(crate) const FINDING_CODES: &[&str] = &[
     "endpoint",
     "version",
@@ -27,11 +27,10 @@ pub(crate) const FINDING_CODES: &[&str] = &[
     "namespace",
 ];
 
-/// Time limit for each question: Consul keeps a call for up to seven seconds while it elects a
-/// leader.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(4);
+/// The timeout of each probe. Consul holds a call for up to seven seconds during a leader election.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Where an ACL token belongs. Only Consul Enterprise has these fields.
+/// The scope of an ACL token. Only Consul Enterprise has these fields.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct TokenScope {
@@ -43,13 +42,13 @@ struct TokenScope {
 pub(crate) async fn diagnose(cx: &Context, at_connect: &Facts) -> Result<Vec<Finding>> {
     let call = &Call::get(CallKind::Request, AgentFacts::ACTION, AgentFacts::PATH);
     let ask = |index| async move {
-        let reply = cx.client.call_agent(index, call, QUESTION_TIMEOUT).await?;
+        let reply = cx.client.call_agent(index, call, PROBE_TIMEOUT).await?;
         AgentFacts::parse(reply.body()).map_err(Failure::permanent)
     };
     let agents = &cx.client.agents;
     let (facts, datacenter) = join(join_all((0..agents.len()).map(ask)), datacenter_findings(cx, at_connect)).await;
-    let is_silent = |failure: &Failure| failure.error.kind() != ErrorKind::Denied;
-    if facts.iter().all(|facts| facts.as_ref().is_err_and(is_silent)) {
+    let is_unreachable = |failure: &Failure| failure.error.kind() != ErrorKind::Denied;
+    if facts.iter().all(|facts| facts.as_ref().is_err_and(is_unreachable)) {
         return Err(facts.into_iter().find_map(Result::err).expect("BUG: there is an agent").error);
     }
     let of_agents = agents.iter().zip(facts).flat_map(|(agent, facts)| {
@@ -60,7 +59,7 @@ pub(crate) async fn diagnose(cx: &Context, at_connect: &Facts) -> Result<Vec<Fin
 }
 
 async fn datacenter_findings(cx: &Context, at_connect: &Facts) -> [Finding; 8] {
-    let probes = Probes { client: &cx.client, deadline: Some(Instant::now() + QUESTION_TIMEOUT) };
+    let probes = Probes { client: &cx.client, deadline: Some(Instant::now() + PROBE_TIMEOUT) };
     let ((facts, ttl_range), leader, mark, scope) = join4(
         probes.run(),
         probes.get::<String>("looking up the leader", "/v1/status/leader"),
@@ -138,7 +137,7 @@ fn unknown_agent_findings(failure: &Failure) -> [Finding; 2] {
     [endpoint, Finding::warning("version", "unknown: requires an ACL token with agent:read")]
 }
 
-/// True for servers before 1.14, and for texts that are no version.
+/// True for versions before 1.14, and for unparsable ones.
 fn is_too_old(version: &str) -> bool {
     let mut numbers = version.split(['.', '-', '+']).map(|part| part.parse::<u32>().ok());
     match (numbers.next().flatten(), numbers.next().flatten()) {
@@ -154,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_agents_are_named() {
+    fn old_agent_version_is_an_error() {
         for (version, severity) in
             [("1.14.11", Severity::Info), ("1.13.9", Severity::Error), ("1.21.0+ent", Severity::Info)]
         {

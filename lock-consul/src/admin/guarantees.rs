@@ -105,7 +105,7 @@ impl Facts {
     }
 }
 
-/// Questions to a datacenter, which all end at a deadline if there is one.
+/// Queries to a datacenter, with an optional common deadline.
 #[derive(Clone, Copy)]
 pub(crate) struct Probes<'a> {
     pub(crate) client: &'a Client,
@@ -126,14 +126,14 @@ impl Probes<'_> {
         (Facts { leaving, persistence, quorum: quorum.protects(Fault::MinorityLoss), voters: voters.ok() }, ttl_range)
     }
 
-    pub(crate) async fn limited<T>(self, question: impl Future<Output = Result<T>>) -> Result<T> {
-        let Some(deadline) = self.deadline else { return question.await };
-        let answer = tokio::time::timeout_at(deadline, question).await;
+    pub(crate) async fn limited<T>(self, query: impl Future<Output = Result<T>>) -> Result<T> {
+        let Some(deadline) = self.deadline else { return query.await };
+        let answer = tokio::time::timeout_at(deadline, query).await;
         answer.unwrap_or_else(|_| Err(Error::refused(ErrorKind::TimedOut, "Consul did not answer in time")))
     }
 
-    /// Repeats a probe once after a passing failure, since its result lasts as long as the handle. A follower
-    /// may not know a token that was just issued.
+    /// Retries a probe once after a transient failure, since its result lasts as long as the handle. A follower may not
+    /// know a token that was just issued.
     async fn retried<T, F: Future<Output = Result<T>>>(self, probe: impl Fn() -> F) -> Result<T> {
         self.limited(async {
             match probe().await {

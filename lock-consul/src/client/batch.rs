@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_split_where_consul_would_refuse_it() {
+    fn batch_is_split_at_transaction_limits() {
         let small = vec![KvOp::delete("a"); 3];
         assert_eq!(lengths(&vec![small.clone(); MAX_BATCH_ENTRIES]), [MAX_BATCH_ENTRIES]);
         let many = vec![KvOp::delete("a"); MAX_TXN_OPS - 3];
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_belongs_to_the_transaction_with_its_operation() {
+    fn errors_are_attributed_to_their_transaction() {
         let errors = [2, 3, 7].map(|op_index| TxnError { op_index, what: op_index.to_string() });
         let of = |first, count| errors_in(&errors, first, count).iter().map(|error| error.op_index).collect::<Vec<_>>();
         assert_eq!((of(0, 3), of(3, 4), of(7, 1)), (vec![2], vec![0], vec![0]));

@@ -125,8 +125,8 @@ impl Client {
         })
     }
 
-    /// A counter that rises whenever a call may still be applied later, even if another agent then answered
-    /// it. If it is unchanged after a call, no copy of that call is on its way.
+    /// A counter that increases whenever a call may still be applied later, even if another agent then answered it. If
+    /// it is unchanged after a call, no copy of that call is in flight.
     pub(crate) fn lost_calls(&self) -> u64 {
         self.lost_calls.load(Ordering::Acquire)
     }
@@ -291,8 +291,8 @@ impl Client {
     fn request(&self, agent: &Agent, call: &Call) -> Request<Full<Bytes>> {
         let mut path = call.path.clone();
         if let Some(datacenter) = &self.config.datacenter {
-            let joint = if path.contains('?') { '&' } else { '?' };
-            path = format!("{path}{joint}dc={}", encode(datacenter));
+            let separator = if path.contains('?') { '&' } else { '?' };
+            path = format!("{path}{separator}dc={}", encode(datacenter));
         }
         let request = Request::builder().method(&call.method).uri(path).header(HOST, &agent.address);
         let request = request.header(CONTENT_TYPE, "application/json").body(Full::new(call.body.clone()));

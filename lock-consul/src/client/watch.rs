@@ -18,9 +18,9 @@ use super::{Call, CallKind, Client, encode, parse};
 use crate::layout::kv::{MAX_TXN_OPS, Pair};
 
 /// The length of a blocking query. Consul keeps a query and counts its connection even after the client has
-/// hung up, so it must end before an observer looks again.
+/// hung up, so it must end before an observer polls again.
 const QUERY_TIME: Duration = Duration::from_millis(1500);
-/// The length for a caller that looks again sooner, such as one with an entry in a queue.
+/// The query length for a caller that retries sooner, such as a queued waiter.
 const SHORT_QUERY_TIME: Duration = Duration::from_millis(800);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -46,13 +46,13 @@ impl Client {
         Ok((pair, seen))
     }
 
-    /// Waits until a key may differ from how it was `seen`. It returns early rather than start a second
-    /// query that could outlast the caller's `patience`.
-    pub(crate) async fn wait_for_change(self: &Arc<Self>, seen: SeenKey, patience: Duration) -> Result<()> {
-        let (started, time) = (Instant::now(), if patience > QUERY_TIME { QUERY_TIME } else { SHORT_QUERY_TIME });
+    /// Waits until a key may differ from how it was `seen`. Returns early rather than start a second query that could
+    /// outlast the caller's `wait_limit`.
+    pub(crate) async fn wait_for_change(self: &Arc<Self>, seen: SeenKey, wait_limit: Duration) -> Result<()> {
+        let (started, time) = (Instant::now(), if wait_limit > QUERY_TIME { QUERY_TIME } else { SHORT_QUERY_TIME });
         loop {
             match self.query(&seen, time).await {
-                Some(Ok(index)) if index == seen.query_index && started.elapsed() + QUERY_TIME * 2 < patience => {}
+                Some(Ok(index)) if index == seen.query_index && started.elapsed() + QUERY_TIME * 2 < wait_limit => {}
                 Some(Ok(_)) => return Ok(()),
                 Some(Err(error)) if error.is_retryable() => return Err(error),
                 Some(Err(_)) | None => break,
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_key_wakes_its_waiters_and_one_that_nobody_waits_for_is_not_read() {
+    fn polling_wakes_changed_keys_and_drops_unwatched_ones() {
         let mut polled = Polled::default();
         let mut wait = |key: &'static str, seen: u64| (key, seen, polled.entry(key.into()).or_default().subscribe());
         let mut waiting = vec![wait("deleted", 5), wait("deleted", 5), wait("unchanged", 6), wait("created", 0)];

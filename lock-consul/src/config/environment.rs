@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_files_apply_only_to_tls_and_only_where_the_url_has_none() {
+    fn tls_variables_fill_in_only_missing_tls_settings() {
         let files = [("CONSUL_CACERT", "env.pem"), ("CONSUL_CLIENT_CERT", "c.pem"), ("CONSUL_CLIENT_KEY", "k.pem")];
         assert_eq!(applied("consul://h", &files).tls, None);
         assert_eq!(applied("consul://h", &[(SSL, "0")]).tls, None);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_file_comes_before_the_token_variable_unless_it_is_empty() {
+    fn nonempty_token_file_overrides_token_variable() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let variables = [("CONSUL_HTTP_TOKEN_FILE", file.path().to_str().unwrap()), ("CONSUL_HTTP_TOKEN", "variable")];
         assert_eq!(applied("consul://h", &variables).token.as_deref(), Some("variable"));

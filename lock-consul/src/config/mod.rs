@@ -43,13 +43,13 @@ pub struct ConsulConfig {
 }
 
 const URL_KEYS: [&str; 5] = ["connect_timeout", "dc", "durable", "lock_delay", "response_timeout"];
-/// What Consul's other editions have.
+/// The URL parameters that only Consul Enterprise could support.
 const ENTERPRISE_KEYS: [&str; 3] = ["namespace", "ns", "partition"];
 const DEFAULT_PORT: u16 = 8500;
 const DEFAULT_TLS_PORT: u16 = 8501;
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest lock-delay that Consul keeps.
+/// The longest lock-delay that Consul honours.
 pub(crate) const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
 
 impl ConsulConfig {
@@ -135,7 +135,7 @@ impl ConsulConfig {
     }
 }
 
-/// The token, which stands where other URLs have a user: Consul knows none.
+/// Returns the ACL token, which takes the place of the user in the URL because Consul has no users.
 fn token(url: &StoreUrl) -> Result<Option<String>> {
     let given = |text: &&str| !text.is_empty();
     match (url.user().filter(given), url.password().filter(given)) {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_says_agents_prefix_token_and_times() {
+    fn url_sets_agents_prefix_token_and_timeouts() {
         let config =
             config("consul://s3cret@10.0.0.1,[::1]:77/app?dc=east&response_timeout=200ms&lock_delay=0s").unwrap();
         assert_eq!(config.endpoints, ["10.0.0.1:8500", "[::1]:77"]);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_has_a_port_of_its_own_and_files() {
+    fn tls_url_sets_default_port_and_files() {
         let config = config("consuls://h?ca=ca.pem").unwrap();
         assert_eq!(config.endpoints, ["h:8501"]);
         assert_eq!(config.tls, Some(Tls::with_ca("ca.pem")));
@@ -201,8 +201,8 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_kept_is_refused_and_no_token_is_shown() {
-        for (url, says) in [
+    fn invalid_urls_are_refused_without_leaking_the_token() {
+        for (url, expected_text) in [
             ("consul://s3cret@h?ns=team", "Consul Enterprise"),
             ("consul://s3cret@h?partition=a", "Consul Enterprise"),
             ("consul://user:s3cret@h", "consul://token@host"),
@@ -212,7 +212,7 @@ mod tests {
         ] {
             let error = config(url).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}");
-            assert!(error.to_string().contains(says) && !format!("{error:?}").contains("s3cret"), "{error}");
+            assert!(error.to_string().contains(expected_text) && !format!("{error:?}").contains("s3cret"), "{error}");
         }
     }
 }

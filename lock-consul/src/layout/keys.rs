@@ -11,7 +11,7 @@ use lock_core::{LockName, Space};
 
 /// As in Consul's own client.
 const SEMAPHORE_SUFFIX: &str = "/.lock";
-const QUEUE_FOLDER: &str = "/%waiting/";
+const QUEUE_SEGMENT: &str = "/%waiting/";
 
 pub(crate) struct Keys {
     pub(crate) prefix: String,
@@ -34,13 +34,13 @@ impl Keys {
         format!("{}/{session}", self.lock_key(name))
     }
 
-    /// It is below the name, so that a token that may take the permits may also wait for them.
+    /// The queue is below the name, so that a token that may acquire the name may also wait for it.
     pub(crate) fn queue_prefix(&self, name: &LockName, space: Space) -> String {
-        self.lock_key(name) + QUEUE_FOLDER + if space == Space::Permits { "permits/" } else { "lock/" }
+        self.lock_key(name) + QUEUE_SEGMENT + if space == Space::Permits { "permits/" } else { "lock/" }
     }
 
     pub(crate) fn is_in_queue(&self, key: &str) -> bool {
-        key.split_once(QUEUE_FOLDER).is_some_and(|(lock_key, _)| self.name_of_lock(lock_key).is_some())
+        key.split_once(QUEUE_SEGMENT).is_some_and(|(lock_key, _)| self.name_of_lock(lock_key).is_some())
     }
 
     /// The key that changes whenever the name is acquired or released.
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn ordinary_names_are_the_keys_where_other_programs_look_for_them() {
+    fn ordinary_names_map_to_standard_keys() {
         let layout = Keys::new("app/");
         for text in ["job", "invoice/42", "a.b/..c", "é ☃", "job/.lock"] {
             assert_eq!(layout.lock_key(&name(text)), format!("app/{text}"));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_path_would_lose_is_encoded_and_read_back() {
+    fn unsafe_path_segments_round_trip() {
         let layout = Keys::new("");
         let encoded = [
             ("/a", "%2Fa"),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_others_are_no_locks() {
+    fn foreign_keys_are_not_locks() {
         let layout = Keys::new("app/");
         for key in [
             "other/a",

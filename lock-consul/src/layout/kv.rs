@@ -4,14 +4,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The flags that Consul's own client gives to the key of a lock.
+/// The flags that Consul's own client sets on a lock key.
 pub(crate) const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
-/// The flags that Consul's own client gives to the keys of a semaphore.
+/// The flags that Consul's own client sets on semaphore keys.
 pub(crate) const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 /// Maximum number of operations in one transaction.
 pub(crate) const MAX_TXN_OPS: usize = 128;
-/// Maximum size of a transaction in bytes, unless the agent is set otherwise.
+/// The default maximum size of a transaction, in bytes.
 pub(crate) const MAX_TXN_BYTES: usize = 512 * 1024;
 
 /// The entries that a transaction read or wrote, or the reasons why it changed nothing.
@@ -70,17 +70,17 @@ impl KvOp {
         KvOp::new("check-not-exists", key)
     }
 
-    /// Fails unless this session has the key.
+    /// Fails unless this session holds the key.
     pub(crate) fn check_session(key: &str, session: &str) -> KvOp {
         KvOp { session: Some(session.to_owned()), ..KvOp::new("check-session", key) }
     }
 
-    /// Gives the key to this session. Fails if another one has it, or if its lock-delay lasts.
+    /// Locks the key for this session. Fails if another session holds it, or during its lock-delay.
     pub(crate) fn lock(key: &str, session: &str, value: &[u8], flags: u64) -> KvOp {
         KvOp { session: Some(session.to_owned()), ..KvOp::new("lock", key) }.with_value(value, flags)
     }
 
-    /// Replaces the value; a session that has the key keeps it.
+    /// Replaces the value, without affecting the session that holds the key.
     pub(crate) fn set(key: &str, value: &[u8], flags: u64) -> KvOp {
         KvOp::new("set", key).with_value(value, flags)
     }
@@ -99,14 +99,13 @@ impl KvOp {
         KvOp { index: Some(index), ..KvOp::new("delete-cas", key) }
     }
 
-    /// Upper bound of its size in a transaction, in bytes.
+    /// An upper bound of the operation's encoded size, in bytes.
     pub(crate) fn max_bytes(&self) -> usize {
-        // The names of its fields and its numbers; a byte of the key has up to six in JSON.
+        // Covers the field names and numbers. JSON escaping can turn one byte of the key into six.
         const FIXED_BYTES: usize = 200;
         FIXED_BYTES + 6 * self.key.len() + self.value.as_ref().map_or(0, String::len)
     }
 
-    /// True if it changes nothing.
     pub(crate) fn is_read(&self) -> bool {
         matches!(self.verb, "get-or-empty" | "get-tree")
     }
@@ -121,7 +120,7 @@ pub(crate) struct Pair {
     pub(crate) flags: u64,
     #[serde(default, deserialize_with = "from_base64")]
     pub(crate) value: Vec<u8>,
-    /// The session that has it; empty if none does.
+    /// The session that holds the key; empty if there is none.
     #[serde(default)]
     pub(crate) session: String,
     #[serde(default)]
@@ -136,7 +135,6 @@ impl Pair {
         self.modify_index != 0
     }
 
-    /// True if a session has it.
     pub(crate) fn is_held(&self) -> bool {
         self.exists() && !self.session.is_empty()
     }
@@ -152,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_operation_has_the_fields_that_its_verb_needs() {
+    fn operation_serializes_only_the_fields_of_its_verb() {
         let json = |op: KvOp| serde_json::to_string(&op).unwrap();
         assert_eq!(json(KvOp::check_absent("a")), r#"{"Verb":"check-not-exists","Key":"a"}"#);
         assert_eq!(json(KvOp::check_index("a", 7)), r#"{"Verb":"check-index","Key":"a","Index":7}"#);
@@ -161,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_without_value_or_session_is_read() {
+    fn entry_without_value_or_session_is_parsed() {
         let text = r#"{"LockIndex":0,"Key":"a","Flags":0,"Value":null,"CreateIndex":5,"ModifyIndex":9}"#;
         let pair: Pair = serde_json::from_str(text).unwrap();
         assert!(pair.exists() && !pair.is_held() && pair.value.is_empty());

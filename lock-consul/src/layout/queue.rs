@@ -107,7 +107,7 @@ impl Ticket {
         age(self.record.extra.at) > EXPIRY_AGE
     }
 
-    /// True if its waiter should show that it is alive.
+    /// True if the waiter should rewrite the ticket to prove that it is alive.
     pub(crate) fn needs_rewrite(&self) -> bool {
         self.record.extra.called.is_some() || age(self.record.extra.at) > REFRESH_AGE
     }
@@ -163,12 +163,12 @@ impl Queue {
         self.tickets.iter().find(|ticket| ticket.holder() == holder)
     }
 
-    /// The tickets that count.
+    /// The live tickets, in order.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &Ticket> {
         self.tickets.iter().filter(|ticket| !ticket.is_evicted() && !ticket.is_expired())
     }
 
-    /// The tickets that count before this position, or all of them for a newcomer.
+    /// The live tickets before this position, or all of them for a new waiter.
     pub(crate) fn ahead_of(&self, position: Option<Position>) -> Vec<&Ticket> {
         let place = position.map_or(u64::MAX, |position| position.place);
         self.waiting().take_while(|ticket| ticket.position.place < place).collect()
@@ -190,8 +190,8 @@ impl Queue {
         ops
     }
 
-    /// Removes the tickets of other holders that were not written after the `called` one. That goes last, so the
-    /// next sweep continues one that was too large.
+    /// Removes the tickets of other holders that were not written after the `called` one. That ticket is removed last,
+    /// so that the next sweep continues if there were too many.
     pub(crate) fn sweep(&self, called: &Ticket, own: Holder) -> Vec<KvOp> {
         let unanswered: Vec<_> = self.waiting().filter(|it| it.index <= called.index && it.holder() != own).collect();
         unanswered.iter().rev().take(MAX_SWEPT).map(|ticket| KvOp::delete_if(&ticket.key, ticket.index)).collect()
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn restored_ticket_keeps_its_place_and_expired_or_evicted_ones_do_not_count() {
+    fn restored_ticket_keeps_its_position_among_live_ones() {
         let evicted = r#","evicted":true"#;
         let queue = queue(&[(2, 2, 61, ""), (3, 3, 0, evicted), (5, 5, 0, ""), (9, 9, 0, r#","place":4"#)]);
         let ahead = |position| queue.ahead_of(position).iter().map(|it| it.key.clone()).collect::<Vec<_>>();

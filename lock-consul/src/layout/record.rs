@@ -139,7 +139,7 @@ impl Hold {
         Duration::from_millis(self.until).checked_sub(wall_clock()).filter(|time| !time.is_zero())
     }
 
-    /// When a waiter should look again. Nothing notifies it of the end, and a restarted timer can run for hours.
+    /// When a waiter should retry. Nothing notifies it of the end, and a restarted timer can run for hours.
     pub(crate) fn retry_after(self) -> Duration {
         const SHORTEST: Duration = Duration::from_millis(200);
         let overdue = wall_clock().saturating_sub(Duration::from_millis(self.until));
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_value_that_names_its_own_session_is_a_record() {
+    fn record_must_name_its_own_session() {
         let json = format!(r#"{{"holder":"{:032x}","host":"h","pid":7,"session":"s","permits":3}}"#, 0xab);
         let pair = |session: &str| Pair {
             value: json.clone().into_bytes(),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_is_read_back_and_a_random_holder_is_none() {
+    fn hold_round_trips_and_random_holder_is_not_a_hold() {
         let session = "5ca1ab1e-0000-0001-0000-000000000001";
         for timer in [Timer::None, Timer::LockDelay, Timer::Session] {
             let hold = Hold { timer, ..Hold::lasting(Duration::from_secs(3600)) };
@@ -182,13 +182,13 @@ mod tests {
     }
 
     #[test]
-    fn the_stored_form_is_fixed() {
+    fn hold_encoding_is_stable() {
         let holder = Hold { timer: Timer::Session, until: 0x1234 }.encode("5ca1ab1e-0000-0001-0000-000000000001");
         assert_eq!(holder.as_u128(), 0x5ca1_ab1e_0000_0001_0002_0000_0000_1234);
     }
 
     #[test]
-    fn a_session_has_the_number_that_its_id_begins_with() {
+    fn session_number_is_the_id_prefix() {
         assert_eq!(session_number("5ca1ab1e-0000-0000-0000-000000000001"), 0x5ca1_ab1e_0000_0000);
     }
 }

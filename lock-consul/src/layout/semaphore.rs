@@ -59,7 +59,7 @@ impl Semaphore {
         self.document.holders.keys().cloned().collect()
     }
 
-    /// The keys of the holders whose sessions last.
+    /// The keys of the holders with live sessions.
     pub(crate) fn live(&self) -> impl Iterator<Item = &Pair> {
         self.holders.iter().filter(|(session, pair)| pair.session == **session).map(|(_, pair)| pair)
     }
@@ -68,7 +68,7 @@ impl Semaphore {
         self.holders.iter().filter(|(session, pair)| pair.session != **session)
     }
 
-    /// The number that a holder was told; that of the document for a holder of another program.
+    /// The limit that a holder requested, or the document's limit if the holder is another program.
     pub(crate) fn limit_of(&self, pair: &Pair) -> u32 {
         let permits = record_in(pair).and_then(|record| record.extra.permits);
         permits.map_or(self.document.limit, NonZeroU32::get)
@@ -80,12 +80,11 @@ impl Semaphore {
         self.live().map(|pair| self.limit_of(pair)).chain(limits.iter().copied()).all(|limit| limit as usize >= count)
     }
 
-    /// The operations that add a holder with this limit, whom the semaphore must admit; without it,
-    /// as far as there are too many that have ended to be removed at once.
+    /// Returns the operations that add a holder with this limit, which the semaphore must admit. If too many ended
+    /// holders must be removed first, the operations only remove some of them.
     ///
-    /// A holder that has ended counts as one where there is room for it. Otherwise its key is
-    /// locked and deleted: Consul refuses that during the lock-delay, while a holder whose session
-    /// was ended early may still believe in its permit.
+    /// An ended holder stays in the document while there is room. Otherwise its key is locked and deleted. Consul
+    /// refuses that during the lock-delay, when a holder whose session ended early may still be using its permit.
     pub(crate) fn add(&self, session: &str, permits: u32) -> Addition {
         let (mut document, mut ops) = (self.document.clone(), Vec::new());
         let has_room = |document: &Document| {
@@ -110,19 +109,18 @@ impl Semaphore {
     pub(crate) fn replace(&self, session: &str, by: Option<&str>) -> Vec<KvOp> {
         let mut document = self.document.clone();
         document.holders.remove(session);
-        // What blocks its place keeps its limit.
+        // A blocker inherits the limit of the holder that it replaces.
         let own = self.holders.get(session).filter(|_| by.is_some()).map_or(u32::MAX, |pair| self.limit_of(pair));
         document.limit = self.limit(&document, own);
         document.holders.extend(by.map(|session| (session.to_owned(), true)));
         if document.holders.is_empty() {
-            // Consul tells the index of a change, and not that of a deletion.
+            // Consul returns the index of a write, but not that of a deletion.
             return vec![self.write(&document), KvOp::delete(&self.key)];
         }
         vec![self.write(&document)]
     }
 
-    /// The smallest limit among the holders of a new document: other programs take it for that of
-    /// all.
+    /// The smallest limit among the holders of a new document. Other programs apply it to all holders.
     fn limit(&self, document: &Document, own: u32) -> u32 {
         let others = document.holders.keys().filter_map(|session| self.holders.get(session));
         let limits = others.map(|pair| if pair.is_held() { self.limit_of(pair) } else { self.document.limit });
@@ -172,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_limit_counts_and_ended_holders_do_not() {
+    fn admission_uses_smallest_limit_of_live_holders() {
         assert!(semaphore(3, &[3, 3]).admits(&[3]) && !semaphore(3, &[3, 3]).admits(&[2]));
         assert!(!semaphore(2, &[3, 2]).admits(&[4]));
         assert!(semaphore(3, &[3, 0, 0]).admits(&[2]));
@@ -180,30 +178,34 @@ mod tests {
     }
 
     #[test]
-    fn an_ended_holder_is_removed_only_where_its_place_is_needed() {
+    fn ended_holder_is_removed_only_when_room_is_needed() {
         let locks_ended =
             |semaphore: Semaphore| texts(&semaphore.add("new", 3).ops).contains(r#""Verb":"lock","Key":"n/s0""#);
         assert!(!locks_ended(semaphore(3, &[0])) && !locks_ended(semaphore(3, &[0, 3])));
         assert!(locks_ended(semaphore(3, &[0, 3, 3])));
-        assert!(locks_ended(semaphore(1, &[0])), "it was told that it is alone");
+        assert!(locks_ended(semaphore(1, &[0])), "an ended holder with the limit 1 should be removed");
     }
 
     #[test]
-    fn more_ended_holders_than_one_step_can_remove_are_removed_first() {
+    fn excess_ended_holders_are_removed_first() {
         let many = semaphore(30, &[0; 30]);
         assert!(!many.add("new", 5).is_complete && many.add("new", 7).is_complete);
     }
 
     #[test]
-    fn the_document_has_the_smallest_limit_of_those_that_stay() {
+    fn document_has_smallest_limit_of_remaining_holders() {
         let limit = |ops: &[KvOp]| {
             let json = serde_json::to_value(ops.last().unwrap()).unwrap();
             let value = STANDARD.decode(json["Value"].as_str().unwrap()).unwrap();
             serde_json::from_slice::<Document>(&value).unwrap().limit
         };
-        assert_eq!(limit(&semaphore(2, &[3, 2]).replace("s1", None)), 3, "it rises when the lower one leaves");
+        assert_eq!(limit(&semaphore(2, &[3, 2]).replace("s1", None)), 3, "the limit should rise");
         assert_eq!(limit(&semaphore(2, &[3, 2]).replace("s1", Some("blocker"))), 2);
         assert_eq!(limit(&semaphore(3, &[3]).add("new", 2).ops), 2);
-        assert_eq!(texts(&semaphore(3, &[3]).replace("s0", None)).matches("Verb").count(), 2, "nothing is left");
+        assert_eq!(
+            texts(&semaphore(3, &[3]).replace("s0", None)).matches("Verb").count(),
+            2,
+            "the document should be deleted"
+        );
     }
 }

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_refusal_names_the_shortest_ttl() {
+    fn shortest_ttl_is_parsed_from_the_refusal() {
         let text = "opening a session failed: Invalid Session TTL '1', must be between [10s=24h0m0s] (500)";
         assert_eq!(shortest_in(text), Some(Duration::from_secs(10)));
         assert_eq!(shortest_in("Invalid Session TTL"), None);
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ttl_is_raised_or_lowered_into_the_range() {
+    fn ttl_is_clamped_to_the_range() {
         let range = TtlRange::DEFAULT;
         assert_eq!(range.fit(Duration::from_secs(1)), Duration::from_secs(10));
         assert_eq!(range.fit(Duration::from_nanos(15_000_000_001)), Duration::from_millis(15_001));

@@ -18,7 +18,7 @@ pub(super) struct ClaimState {
     pub(super) carrier: Option<Carrier>,
     /// The modify index of the key that the claim holds.
     pub(super) held: Option<u64>,
-    /// Keeps the connection for renewals open while it does.
+    /// Keeps the renewal connection open while the claim holds its key.
     pub(super) kept_alive: Option<Arc<()>>,
     /// A transaction was sent, and may have been applied.
     pub(super) may_be_written: bool,
@@ -32,7 +32,7 @@ pub(super) struct ClaimState {
     pub(super) ignores_queue: bool,
     pub(super) may_have_ticket: bool,
     pub(super) position: Option<Position>,
-    pub(super) follows: Option<Follows>,
+    pub(super) follows: Option<WatchedTicket>,
     pub(super) poll: QueuePoll,
     pub(super) stall: Option<Stall>,
     /// When it was granted, if it had to wait.
@@ -43,18 +43,18 @@ pub(super) struct ClaimState {
 
 /// The ticket that a waiter watches.
 #[derive(Clone)]
-pub(super) struct Follows {
+pub(super) struct WatchedTicket {
     pub(super) key: String,
-    /// How long it sleeps instead if too many others are watching.
+    /// How long the waiter sleeps instead if too many others are watching.
     pub(super) pause: Duration,
 }
 
-/// A first waiter that could take its turn, and has not.
+/// A first waiter that could be granted, but has not made its request.
 pub(super) struct Stall {
     /// The modify index of its ticket.
     pub(super) index: u64,
     pub(super) seen: Instant,
-    /// How long the ticket had been called by then.
+    /// How long the ticket had already been called when it was first `seen`.
     pub(super) before: Duration,
 }
 

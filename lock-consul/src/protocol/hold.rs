@@ -22,7 +22,7 @@ fn timer_name(blocker: &str) -> String {
 pub(crate) async fn open_blocker(cx: &Context, time: Duration, hold: Option<Hold>) -> Result<Blocker> {
     // It has no holder, so only Consul limits its TTL.
     let ttl = TtlRange { longest: LONGEST, ..cx.ttl_range }.fit(time);
-    // A session for no time at all is destroyed at once, which must free the name.
+    // A session for a zero `time` is destroyed at once, which must free the name.
     let delay = cx.needed_delay(if time.is_zero() { time } else { ttl });
     let mut session = cx.new_session("leasehold: blocked after a release".to_owned(), ttl, delay);
     if hold.is_some() && !cx.has_node {

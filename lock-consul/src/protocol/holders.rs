@@ -58,7 +58,7 @@ impl<'a> Holders<'a> {
         }
     }
 
-    /// The keys that keep others out.
+    /// The keys that exclude other claims.
     pub(super) fn keys(&self) -> Vec<&Pair> {
         match self.space {
             Space::Locks => Some(&self.main).into_iter().filter(|pair| pair.is_held()).collect(),

@@ -31,7 +31,7 @@ use crate::layout::kv::{KvOp, Pair, TxnError};
 use crate::layout::ttl::TtlRange;
 
 const ACQUIRING: &str = "acquiring a lock";
-/// Only a handle's first requests look for the key of `consul lock`, so that a busy process does not pay for it.
+/// Only a handle's first requests check for the key of `consul lock`, to spare a busy process the cost.
 const NEIGHBOUR_CHECKS: u32 = 100;
 
 /// The state of one handle.
@@ -178,12 +178,12 @@ impl Context {
 }
 
 fn refusal(errors: &[TxnError]) -> Option<Refusal> {
-    let says = |sign: &str| errors.iter().any(|error| without_quoted(&error.what).contains(sign));
+    let mentions = |pattern: &str| errors.iter().any(|error| without_quoted(&error.what).contains(pattern));
     let changed = ["exist", "index", "already held", "isn't held", "session"];
     match () {
-        () if says("invalid session") => Some(Refusal::SessionGone),
-        () if says("lock delay") => Some(Refusal::Delayed),
-        () if changed.iter().any(|sign| says(sign)) => Some(Refusal::Changed),
+        () if mentions("invalid session") => Some(Refusal::SessionGone),
+        () if mentions("lock delay") => Some(Refusal::Delayed),
+        () if changed.iter().any(|pattern| mentions(pattern)) => Some(Refusal::Changed),
         () => None,
     }
 }
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_known_by_what_consul_says() {
+    fn refusal_is_classified_by_error_text() {
         for (what, expected) in [
             (r#"invalid session "5ca1ab1e""#, Some(Refusal::SessionGone)),
             (r#"failed to lock key "a" due to lock delay"#, Some(Refusal::Delayed)),

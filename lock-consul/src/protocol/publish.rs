@@ -31,6 +31,6 @@ pub(crate) async fn changed(cx: &Context, name: &LockName, seen: &[HeldBy]) -> R
     if has_news(&Holders::of(cx, CallKind::Request, name, Space::Locks, pair).await?.describe_all().await?, seen) {
         return Ok(());
     }
-    // An observer looks again after this time, and would abandon a second query.
+    // An observer polls again after this time, and would abandon a second query.
     cx.client.wait_for_change(key, Duration::from_secs(2)).await
 }

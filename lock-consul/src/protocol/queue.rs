@@ -1,8 +1,8 @@
 //! Joining and leaving a queue, and getting past waiters that are gone.
 //!
-//! Waiters prove that they are alive only when the queue stalls. Whoever finds that the first waiter does not take
-//! its turn *calls* its ticket. Live waiters *answer* by rewriting theirs, and two seconds after the call the others
-//! are *swept*, all at once. A slow waiter whose ticket was swept restores it at its old place.
+//! Waiters prove that they are alive only when the queue stalls. A client that finds that the first waiter does not
+//! take its turn *calls* that ticket. Live waiters *answer* by rewriting theirs, and two seconds after the call all
+//! other tickets are *swept*. A slow waiter whose ticket was swept restores it at its old position.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use lock_core::{Claim, Contention, ErrorKind, PollInterval, Result, Space};
 use tokio::time::Instant;
 
 use super::Context;
-use super::claim::{Follows, Stall, state};
+use super::claim::{Stall, WatchedTicket, state};
 use super::holders::Holders;
 use crate::client::CallKind;
 use crate::layout::kv::{KvOp, TxnOutcome};
@@ -96,7 +96,7 @@ pub(super) async fn refuse(
         } else if time >= HANDOVER_TIME || !claim.queues() {
             _ = write(cx, "calling a waiter", &[first.call()]).await?;
         }
-        // Those who poll see many ordinary handovers, and must not hurry for each.
+        // Polling waiters see many ordinary handovers, and must not retry early for each.
         if is_called || time >= HANDOVER_TIME || ahead.len() <= MAX_FOLLOWERS {
             let next_step = if is_called && time >= HANDOVER_TIME { grace } else { HANDOVER_TIME };
             held.retry_after = held.retry_after.min(next_step.saturating_sub(time));
@@ -115,7 +115,7 @@ pub(super) async fn refuse(
     Ok(Some(held))
 }
 
-/// Returns for how long the `stalled` ticket has not taken its turn, or since when it is called.
+/// Returns how long the `stalled` ticket has been stalled, or how long ago it was called.
 fn note_stall(claim: &Claim, stalled: Option<&Ticket>) -> Option<Duration> {
     let mut state = state(claim);
     state.stall.take_if(|stall| stalled.is_none_or(|first| first.index != stall.index));
@@ -139,7 +139,7 @@ fn plan_wait(claim: &Claim, ahead: &[&Ticket], held: &mut Contention) {
         None => RETRY_INTERVAL,
         Some(predecessor) if ahead.len() <= MAX_FOLLOWERS => {
             held.version = predecessor.index;
-            state.follows = Some(Follows { key: predecessor.key.clone(), pause });
+            state.follows = Some(WatchedTicket { key: predecessor.key.clone(), pause });
             RETRY_INTERVAL
         }
         Some(_) => {

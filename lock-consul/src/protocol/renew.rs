@@ -19,8 +19,8 @@ use crate::layout::record::{holder_in, session_number};
 /// A key and its holder. Another claim on the same session may have the key later.
 type HeldLock = (String, Holder);
 
-/// Reads these keys if the realm is unchanged. Even without keys, it asks a leader that a majority has confirmed.
-/// Unreadable keys are left out, so that a request for one such name does not cost the session its other locks.
+/// Reads these keys if the realm is unchanged. Even without keys, it queries a leader that a majority has confirmed.
+/// Unreadable keys are omitted, so that a request for one such name does not cost the session its other locks.
 async fn read_in_realm(cx: &Context, keys: &[String]) -> Result<Vec<Pair>> {
     let mark = cx.mark();
     let read = |keys: &[String]| {

@@ -94,12 +94,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_was_added_while_others_were_compared_stays() {
+    fn key_added_during_orphan_check_is_retained() {
         let session = Session::start(&Clock::system()).established(1, Duration::from_secs(10));
         let shared = SharedSession::new(session, "5ca1ab1e".to_owned());
         ["released", "taken again", "wanted"].iter().for_each(|key| shared.add_key(key));
         let additions = shared.additions();
-        // Their claims are not among those that were compared.
+        // The orphan check has not seen the claims of these keys.
         ["taken again", "new"].iter().for_each(|key| shared.add_key(key));
         shared.retain_keys(additions, |key| key == "wanted");
         let mut keys = shared.keys();

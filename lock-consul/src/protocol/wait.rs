@@ -10,7 +10,7 @@ use super::holders::Holders;
 use crate::client::SeenKey;
 use crate::layout::record::{Hold, hold_in};
 
-/// The agent that runs a blocking query may hang. Queued waiters ask more often.
+/// The agent that runs a blocking query may hang. Queued waiters poll more often.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The end of a lock-delay notifies nobody.
 const DELAY_POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -20,35 +20,31 @@ async fn open(url: &str) -> Result<()> {
     locks.lock("job").acquire().await?.release().await
 }
 
-fn openssl(folder: &Path, line: &str) {
+fn openssl(dir: &Path, line: &str) {
     let mut command = Command::new("openssl");
-    command.args(line.split_whitespace()).current_dir(folder).stdout(Stdio::null()).stderr(Stdio::null());
+    command.args(line.split_whitespace()).current_dir(dir).stdout(Stdio::null()).stderr(Stdio::null());
     assert!(command.status().unwrap().success(), "openssl {line}; ./test.sh installs what the tests need");
 }
 
-/// Creates an authority `NAME.pem`, and the certificates `NAME-server` and `NAME-client` that it has
-/// signed.
-fn authority(folder: &Path, name: &str) {
+/// Creates the CA `NAME.pem`, and the certificates `NAME-server` and `NAME-client` signed by it.
+fn create_ca(dir: &Path, name: &str) {
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
-    openssl(folder, &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -days 2 -subj /CN={name}"));
-    std::fs::write(
-        folder.join("ext"),
-        "subjectAltName=IP:127.0.0.1,DNS:server.dc1.consul\nbasicConstraints=CA:FALSE\n",
-    )
-    .unwrap();
-    for whose in ["server", "client"] {
-        openssl(folder, &format!("req {key} -keyout {name}-{whose}.key -out {name}-{whose}.csr -subj /CN={whose}"));
+    openssl(dir, &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -days 2 -subj /CN={name}"));
+    std::fs::write(dir.join("ext"), "subjectAltName=IP:127.0.0.1,DNS:server.dc1.consul\nbasicConstraints=CA:FALSE\n")
+        .unwrap();
+    for role in ["server", "client"] {
+        openssl(dir, &format!("req {key} -keyout {name}-{role}.key -out {name}-{role}.csr -subj /CN={role}"));
         let sign = format!("-CA {name}.pem -CAkey {name}.key -CAcreateserial -days 2 -extfile ext");
-        openssl(folder, &format!("x509 -req -in {name}-{whose}.csr -out {name}-{whose}.pem {sign}"));
+        openssl(dir, &format!("x509 -req -in {name}-{role}.csr -out {name}-{role}.pem {sign}"));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_tls_a_wrong_authority_a_wrong_name_and_no_certificate_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let at = |file: &str| folder.path().join(file).display().to_string();
-    authority(folder.path(), "right");
-    authority(folder.path(), "wrong");
+async fn tls_refuses_wrong_ca_name_or_client_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |file: &str| dir.path().join(file).display().to_string();
+    create_ca(dir.path(), "right");
+    create_ca(dir.path(), "wrong");
     let port = free_port();
     let settings = format!(
         r#""tls": {{ "https": {{ "verify_incoming": true,
@@ -64,13 +60,13 @@ async fn with_tls_a_wrong_authority_a_wrong_name_and_no_certificate_are_refused(
         format!("consuls://{host}:{port}/app?ca={ca}&certificate={certificate}&key={key}")
     };
     open(&url("127.0.0.1", "right", "right")).await.unwrap();
-    let wrong_authority = open(&url("127.0.0.1", "wrong", "right")).await.unwrap_err();
-    assert_eq!(wrong_authority.kind(), ErrorKind::Denied, "{wrong_authority:?}");
+    let wrong_ca = open(&url("127.0.0.1", "wrong", "right")).await.unwrap_err();
+    assert_eq!(wrong_ca.kind(), ErrorKind::Denied, "{wrong_ca:?}");
     let wrong_name = open(&url("localhost", "right", "right")).await.unwrap_err();
     assert_eq!(wrong_name.kind(), ErrorKind::Denied, "{wrong_name:?}");
-    assert!(open(&url("127.0.0.1", "right", "wrong")).await.is_err(), "a stranger's certificate was accepted");
+    assert!(open(&url("127.0.0.1", "right", "wrong")).await.is_err(), "a certificate from another CA was accepted");
     let none = format!("consuls://127.0.0.1:{port}/app?ca={}", at("right.pem"));
-    assert!(open(&none).await.is_err(), "no certificate was accepted");
+    assert!(open(&none).await.is_err(), "a client without a certificate was accepted");
     assert!(open(&format!("consul://127.0.0.1:{port}/app")).await.is_err(), "plain text was accepted");
 
     let (ca, certificate, key) = (at("right.pem"), at("right-client.pem"), at("right-client.key"));
@@ -81,15 +77,15 @@ async fn with_tls_a_wrong_authority_a_wrong_name_and_no_certificate_are_refused(
     let name = [("CONSUL_TLS_SERVER_NAME", "server.dc1.consul")];
     assert_eq!(with(&format!("consuls://localhost:{port}/app"), &name), "locked\n");
     assert!(with(&url("127.0.0.1", "wrong", "right"), &[]).starts_with("Denied"), "the URL's CA comes first");
-    let said = with(&url("127.0.0.1", "right", "right"), &[("CONSUL_TLS_SERVER_NAME", "other.dc1.consul")]);
-    assert!(said.contains("CONSUL_TLS_SERVER_NAME") && said.ends_with("locked\n"), "{said}");
+    let output = with(&url("127.0.0.1", "right", "right"), &[("CONSUL_TLS_SERVER_NAME", "other.dc1.consul")]);
+    assert!(output.contains("CONSUL_TLS_SERVER_NAME") && output.ends_with("locked\n"), "{output}");
 
     std::fs::write(at("bom.pem"), format!("\u{feff}{}", std::fs::read_to_string(&ca).unwrap())).unwrap();
     open(&url("127.0.0.1", "bom", "right")).await.unwrap();
 }
 
 #[test]
-fn the_token_comes_from_consuls_variables_unless_the_url_has_one() {
+fn token_comes_from_environment_unless_url_has_one() {
     let (consul, file) = (shared_acl_server(), tempfile::NamedTempFile::new().unwrap());
     let (token, place) = (consul.create_token(&privileges::documented()), consul.server(0).endpoint() + "/app/env");
     std::fs::write(&file, format!("{token} \n\n")).unwrap();
@@ -104,21 +100,21 @@ fn the_token_comes_from_consuls_variables_unless_the_url_has_one() {
 }
 
 #[test]
-fn a_url_that_works_alone_still_connects_and_names_the_unused_variable() {
+fn unusable_variable_is_ignored_with_a_warning() {
     let url = format!("consul://{}/unused", shared_server().server(0).endpoint());
     for (variable, value) in [("CONSUL_HTTP_SSL", "true"), ("CONSUL_HTTP_TOKEN_FILE", "/missing/token")] {
-        let said = lock_with(&url, &[(variable, value)]);
-        assert!(said.contains(variable) && said.ends_with("locked\n"), "{said}");
+        let output = lock_with(&url, &[(variable, value)]);
+        assert!(output.contains(variable) && output.ends_with("locked\n"), "{output}");
     }
 }
 
-/// What a token needs to use the locks below `app/`.
+/// The ACL rules for the locks below `app/`.
 const RULES: &str = r#"key_prefix \"app/\" { policy = \"write\" } session_prefix \"\" { policy = \"write\" }"#;
 
 const ROOT: &str = "5ca1ab1e-0000-0000-0000-000000000001";
 const APP: &str = "5ca1ab1e-0000-0000-0000-000000000002";
 
-/// A server with tokens, of which [`APP`] may use the locks below `app/`.
+/// Starts a server with ACLs, on which [`APP`] may use the locks below `app/`.
 fn start_with_tokens() -> Consul {
     let acl = format!(
         r#""acl": {{ "enabled": true, "default_policy": "deny", "tokens": {{ "initial_management": "{ROOT}", "agent": "{ROOT}" }} }},"#
@@ -133,18 +129,18 @@ fn add_token(consul: &Consul, token: &str) -> String {
     call(consul, "PUT", "/v1/acl/token", &format!(r#"{{"SecretID":"{token}","Policies":[{{"Name":"app"}}]}}"#))
 }
 
-/// The answer to a call with the token that may do everything.
+/// Makes a call with the management token, and returns the response body.
 fn call(consul: &Consul, method: &str, path: &str, body: &str) -> String {
-    // The leader makes the first token some time after its election.
+    // The leader creates the management token some time after its election.
     let call = || {
         let reply = consul.server(0).http(method, &format!("{path}?token={ROOT}"), body);
         reply.filter(|(status, _)| *status == 200).map(|(_, reply)| reply)
     };
-    until("a token that may do everything", call)
+    until("the management token", call)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_gets_into_its_own_prefix_and_no_text_shows_it() {
+async fn token_is_limited_to_its_prefix_and_never_leaked() {
     let (consul, app) = (start_with_tokens(), APP);
     let endpoint = &consul.endpoints()[0];
     open(&format!("consul://{app}@{endpoint}/app")).await.unwrap();
@@ -156,7 +152,7 @@ async fn a_token_gets_into_its_own_prefix_and_no_text_shows_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_replaced_while_locks_are_held_and_nothing_is_lost() {
+async fn held_locks_survive_token_rotation() {
     const NEXT: &str = "5ca1ab1e-0000-0000-0000-000000000003";
     let consul = start_with_tokens();
     let url = format!("consul://{}/app", consul.endpoints()[0]);
@@ -167,9 +163,9 @@ async fn a_token_is_replaced_while_locks_are_held_and_nothing_is_lost() {
         let accessor = accessor.split("AccessorID\":\"").nth(1).unwrap().split('"').next().unwrap();
         add_token(&consul, NEXT);
         call(&consul, "DELETE", &format!("/v1/acl/token/{accessor}"), "");
-        // An agent keeps what it knows of a token for a while.
+        // An agent caches tokens for a while.
         let denied = || consul.server(0).http("GET", &format!("/v1/acl/token/self?token={APP}"), "");
-        until("the end of a token", || denied().filter(|(status, _)| *status == 403));
+        until("the rejection of the deleted token", || denied().filter(|(status, _)| *status == 403));
     })
     .await;
 }

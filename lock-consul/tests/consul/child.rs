@@ -10,10 +10,11 @@ const URL: &str = "CONSUL_TEST_CHILD_URL";
 
 /// Locks `job` at `url` with only these variables set. Returns its warnings, and `locked` or the error.
 pub(crate) fn lock_with(url: &str, variables: &[(&str, &str)]) -> String {
-    let joint = if url.contains('?') { '&' } else { '?' };
+    let separator = if url.contains('?') { '&' } else { '?' };
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "child::main", "--ignored", "--nocapture"]).env_clear().envs(variables.iter().copied());
-    let output = command.env(URL, format!("{url}{joint}response_timeout=10s&connect_timeout=10s")).output().unwrap();
+    let output =
+        command.env(URL, format!("{url}{separator}response_timeout=10s&connect_timeout=10s")).output().unwrap();
     String::from_utf8(output.stderr).unwrap()
 }
 

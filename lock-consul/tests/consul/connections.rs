@@ -1,4 +1,4 @@
-//! An agent takes 200 connections from one address, and counts those of abandoned blocking queries.
+//! An agent accepts 200 connections from one address, including those of abandoned blocking queries.
 
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -49,21 +49,21 @@ fn count_queries() -> (Relay, Arc<Queries>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_observer_leaves_no_queries_behind() {
+async fn observer_leaves_no_queries_behind() {
     let ((relay, queries), name) = (count_queries(), unique_name("observed"));
     let _guard = locks(shared_server().endpoints(), secs(60)).await.lock(&name).acquire().await.unwrap();
     let _observer = locks(vec![relay.endpoint], secs(60)).await.election(&name).observe().await.unwrap();
     until("four queries", || (queries.started.load(Ordering::SeqCst) >= 4).then_some(()));
-    // On a busy machine, one may outlast the observer's patience.
+    // On a busy machine, one query may outlast the observer's wait.
     assert!(queries.most.load(Ordering::SeqCst) <= 2, "{:?} queries at once", queries.most);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_waiters_that_give_up_share_a_few_queries() {
+async fn abandoned_waits_share_a_few_queries() {
     let ((relay, queries), name) = (count_queries(), unique_name("impatient"));
     let _guard = locks(shared_server().endpoints(), secs(60)).await.lock(&name).acquire().await.unwrap();
     let (store, claim) = (store(vec![relay.endpoint]).await, Claim::new(name, secs(60)));
-    let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("two hold one lock") };
+    let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("the lock was granted twice") };
     for _ in 0..3 {
         join_all((0..20).map(|_| tokio::time::timeout(Duration::from_millis(300), store.wait(&claim, &held)))).await;
     }
@@ -73,11 +73,11 @@ async fn many_waiters_that_give_up_share_a_few_queries() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_holder_renews_while_others_use_up_the_connections_of_its_host() {
+async fn holder_renews_when_the_connection_limit_is_reached() {
     let consul = Consul::start(1);
     let server = consul.server(0);
     let guard = locks(consul.endpoints(), secs(24)).await.lock("job").acquire().await.unwrap();
-    until("the end of the idle connections", || (count_connections(server) <= 1).then_some(()));
+    until("the closing of idle connections", || (count_connections(server) <= 1).then_some(()));
     let _others: Vec<_> = (0..200).map(|_| TcpStream::connect(server.endpoint()).unwrap()).collect();
     until("a refusal", || {
         server.http("GET", "/v1/status/leader", "").is_none_or(|(status, _)| status == 429).then_some(())
@@ -86,7 +86,7 @@ async fn a_holder_renews_while_others_use_up_the_connections_of_its_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_that_nobody_needs_are_closed() {
+async fn idle_connections_are_closed() {
     let consul = Consul::start(1);
     let store = store(consul.endpoints()).await;
     let claims: Vec<_> = (0..20).map(|_| Claim::new(unique_name("burst"), secs(60))).collect();
@@ -97,5 +97,5 @@ async fn connections_that_nobody_needs_are_closed() {
     for claim in &claims {
         store.release(claim, Duration::ZERO).await.unwrap();
     }
-    wait_until("the end of the connections", || equal(count_connections(consul.server(0)), 0));
+    wait_until("the closing of all connections", || equal(count_connections(consul.server(0)), 0));
 }

@@ -10,7 +10,7 @@ fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_agent_is_no_weakness() {
+async fn client_agent_causes_no_warning() {
     let consul = Consul::start(1);
     let client = consul.start_client("client");
     let endpoints = vec![consul.server(0).endpoint(), client.endpoint()];

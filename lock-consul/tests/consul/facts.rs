@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use lock_core::{Evidence, Fault, Finding, Guarantees, Locks, Result, Severity};
 use lock_testkit::{Consul, ConsulServer, until};
 
-use crate::fixture::{FIRST_PRIVILEGES, locks_at, secs, shared_server, unique_name};
+use crate::fixture::{FIRST_RELEASE_PRIVILEGES, locks_at, secs, shared_server, unique_name};
 use crate::privileges;
 use crate::relay::{Relay, response};
 
@@ -33,7 +33,7 @@ async fn deny_each_probe(agent: &ConsulServer) -> Guarantees {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn denying_a_probe_never_strengthens_the_verdict_nor_prevents_locking() {
+async fn failed_probe_adds_no_guarantee_and_allows_locking() {
     assert_eq!(deny_each_probe(shared_server().server(0)).await.shortfalls(&Guarantees::FOR_CORRECTNESS), []);
     let in_memory = Consul::start_in_memory();
     assert_ne!(deny_each_probe(in_memory.server(0)).await.shortfalls(&Guarantees::FOR_CORRECTNESS), []);
@@ -56,7 +56,7 @@ async fn durability_that_cannot_be_probed_can_be_declared() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_that_the_agent_learns_a_moment_later_costs_no_guarantee() -> Result<()> {
+async fn probe_is_retried_for_a_newly_issued_token() -> Result<()> {
     let is_first = AtomicBool::new(true);
     let relay = Relay::to(shared_server().server(0), move |request| {
         match request.line.contains("/v1/agent/self") && is_first.swap(false, Ordering::SeqCst) {
@@ -68,7 +68,7 @@ async fn a_token_that_the_agent_learns_a_moment_later_costs_no_guarantee() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_without_a_vote_and_several_servers_in_memory_prove_nothing() {
+async fn peer_count_proves_neither_durability_nor_quorum() {
     let consul = Consul::start_in_memory();
     let relay = Relay::to(consul.server(0), |request| match request.line.contains("/v1/status/peers") {
         true => response(200, r#"["10.0.0.1:8300","10.0.0.2:8300","10.0.0.3:8300"]"#),
@@ -81,7 +81,7 @@ async fn peers_without_a_vote_and_several_servers_in_memory_prove_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_of_another_namespace_is_reported() {
+async fn token_of_another_namespace_is_reported() {
     let server = shared_server().server(0);
     let relay = Relay::to(server, |request| match request.line.contains("/v1/acl/token/self") {
         true => response(200, r#"{"Namespace":"billing","Partition":"default"}"#),
@@ -94,7 +94,7 @@ async fn a_token_of_another_namespace_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn the_documented_privileges_confirm_everything_through_a_client_agent() {
+async fn documented_privileges_suffice_through_a_client_agent() {
     let consul = Consul::start_with_acl(3);
     let client = consul.start_client("client");
     let locks =
@@ -103,7 +103,7 @@ async fn the_documented_privileges_confirm_everything_through_a_client_agent() {
     let findings = documented.diagnose().await.unwrap();
     assert!(findings.iter().all(|finding| finding.severity == Severity::Info), "{findings:?}");
     assert_eq!(documented.guarantees().records_survive, Guarantees::of_consensus(3).records_survive);
-    let first = locks(FIRST_PRIVILEGES).await;
+    let first = locks(FIRST_RELEASE_PRIVILEGES).await;
     for code in ["persistence", "quorum"] {
         assert_eq!(finding(&first, code).await.evidence, Some(Evidence::Unknown), "{code}");
     }

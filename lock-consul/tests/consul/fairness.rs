@@ -25,7 +25,7 @@ pub(crate) fn entries(name: &LockName) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_smaller_limit_gets_in_although_larger_ones_overlap_for_ever() -> Result<()> {
+async fn smaller_limit_is_not_starved_by_larger_ones() -> Result<()> {
     let endpoints = shared_server().endpoints();
     let (busy, other) = (locks(endpoints.clone(), secs(60)).await, locks(endpoints, secs(60)).await);
     for limit in [1, 2] {
@@ -54,7 +54,7 @@ async fn a_smaller_limit_gets_in_although_larger_ones_overlap_for_ever() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_waiter_is_passed_long_before_its_ttl_and_then_excluded() -> Result<()> {
+async fn paused_waiter_is_passed_quickly_and_then_excluded() -> Result<()> {
     let (endpoints, name) = (shared_server().endpoints(), unique_name("paused"));
     let (paused, others) = (store(endpoints.clone()).await, locks(endpoints, secs(60)).await);
     let (semaphore, claim) = (others.semaphore(&name, 3), waiter(&name, 1));
@@ -111,7 +111,7 @@ async fn single_try_passes_waiters_that_died_before_the_release() {
     for share in SHARES {
         let name = unique_name("dead");
         queue_behind_release(&store, &[(); 8].map(|()| waiter_of(&name, share))).await;
-        // The passing of this time is the subject: nobody may look at the queue meanwhile.
+        // Nothing may read the queue until the entries have lapsed, so this cannot poll.
         tokio::time::sleep(Contention::ENTRY_TTL + Duration::from_millis(100)).await;
         assert!(is_granted(&store, &claim_of(&name, share)).await);
         assert_eq!(entries(&name), [""; 0]);
@@ -119,7 +119,7 @@ async fn single_try_passes_waiters_that_died_before_the_release() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tries_and_short_waits_pass_a_dead_waiter_that_no_release_has_called() {
+async fn short_attempts_pass_an_uncalled_dead_waiter() {
     let (store, server) = (store(shared_server().endpoints()).await, shared_server().server(0));
     for new_claim in [claim_of, waiter_of] {
         let name = unique_name("uncalled");
@@ -137,7 +137,7 @@ async fn tries_and_short_waits_pass_a_dead_waiter_that_no_release_has_called() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn swept_waiters_get_their_places_back() -> Result<()> {
+async fn swept_waiters_regain_their_positions() -> Result<()> {
     let store = store(shared_server().endpoints()).await;
     for share in SHARES {
         let name = unique_name("swept");

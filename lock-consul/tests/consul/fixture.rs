@@ -1,4 +1,4 @@
-//! The fixture of the tests: a shared server, locks, and keys as any client sees them.
+//! Shared servers, lock handles, and raw access to keys.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -8,7 +8,7 @@ use lock_consul::{ConsulConfig, ConsulDriver, ConsulStore};
 use lock_core::{Clock, LockName, LockStore, Locks, Registry, Result};
 use lock_testkit::{Consul, ConsulServer};
 
-/// One server that all tests share that do not disturb it.
+/// A server shared by all tests that inject no faults.
 pub(crate) fn shared_server() -> &'static Consul {
     static SHARED: OnceLock<Consul> = OnceLock::new();
     SHARED.get_or_init(|| Consul::start(1))
@@ -21,7 +21,7 @@ pub(crate) fn shared_acl_server() -> &'static Consul {
 }
 
 /// The privileges of the first release, which do not include the node of the sessions.
-pub(crate) const FIRST_PRIVILEGES: &str = r#"
+pub(crate) const FIRST_RELEASE_PRIVILEGES: &str = r#"
     key_prefix "app/" { policy = "write" }
     session_prefix "" { policy = "write" }
     agent_prefix "" { policy = "read" }"#;
@@ -32,8 +32,8 @@ pub(crate) async fn open(url: &str) -> Result<Arc<dyn LockStore>> {
 
 /// Locks at `consul://{place}`, with timeouts for a busy machine.
 pub(crate) async fn locks_at(place: &str) -> Locks {
-    let joint = if place.contains('?') { '&' } else { '?' };
-    let url = format!("consul://{place}{joint}response_timeout=10s&connect_timeout=10s");
+    let separator = if place.contains('?') { '&' } else { '?' };
+    let url = format!("consul://{place}{separator}response_timeout=10s&connect_timeout=10s");
     Locks::builder_of(open(&url).await.unwrap()).build()
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn wait_for_removal(server: &ConsulServer, node: &str) {
     lock_testkit::until("the removal of a node", || read().filter(|(_, checks)| checks.trim() == "[]"));
 }
 
-/// A name that no other test has.
+/// Returns a name that no other test uses.
 pub(crate) fn unique_name(what: &str) -> LockName {
     static LAST: AtomicU32 = AtomicU32::new(0);
     LockName::new(format!("{what}-{}", LAST.fetch_add(1, Ordering::Relaxed))).unwrap()
@@ -56,7 +56,7 @@ pub(crate) fn unique_name(what: &str) -> LockName {
 
 pub(crate) async fn store(endpoints: Vec<String>) -> ConsulStore {
     let mut config = ConsulConfig::new(endpoints);
-    // Long, for a busy machine.
+    // Generous, for a busy machine.
     config.response_timeout = secs(10);
     ConsulStore::connect(config, &Clock::system()).await.unwrap()
 }
@@ -69,7 +69,7 @@ pub(crate) const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// The names of the keys with this prefix, as any client of Consul sees them.
+/// Lists the keys with this prefix through the HTTP API.
 pub(crate) fn keys(server: &ConsulServer, prefix: &str) -> Vec<String> {
     let (_, list) = server.http("GET", &format!("/v1/kv/{prefix}?keys&consistent"), "").unwrap();
     list.split('"').skip(1).step_by(2).map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! Go's `api.Lock` and this store exclude each other, and tokens rise over both.
+//! Go's `api.Lock` and this store exclude each other, and tokens increase across both.
 
 use std::sync::{Arc, Mutex};
 
@@ -18,13 +18,13 @@ impl GoLock {
         GoLock(PROGRAMS.start("go-lock", &[&consul.server(0).endpoint(), name, &times.to_string()]))
     }
 
-    /// The index of its next grant, when it comes.
+    /// Waits for the next grant, and returns its index.
     fn granted(&self) -> u64 {
-        let mut said = self.0.says();
-        if said == "waits" {
-            said = self.0.says();
+        let mut output = self.0.says();
+        if output == "waits" {
+            output = self.0.says();
         }
-        said.parse().unwrap()
+        output.parse().unwrap()
     }
 
     fn unlock(&mut self) {
@@ -35,19 +35,19 @@ impl GoLock {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn gos_lock_waits_for_ours_and_ours_for_gos_lock() {
+async fn go_lock_and_leasehold_exclude_each_other() {
     let (consul, name) = (shared_server(), unique_name("go"));
     let locks = locks(consul.endpoints(), secs(60)).await;
     let first = locks.lock(&name).acquire().await.unwrap();
     let mut go = GoLock::start(consul, name.as_str(), 1);
-    assert_eq!(go.0.says(), "waits", "Go holds what we hold");
+    assert_eq!(go.0.says(), "waits", "Go acquired a lock that leasehold holds");
     let mut tokens = vec![first.token_if_any().unwrap().number()];
     first.release().await.unwrap();
     tokens.push(go.granted());
-    assert!(locks.lock(&name).try_acquire().await.unwrap().is_none(), "we hold what Go holds");
+    assert!(locks.lock(&name).try_acquire().await.unwrap().is_none(), "leasehold acquired a lock that Go holds");
     let waiting = tokio::spawn(locks.lock(&name).acquire());
     go.unlock();
-    // What Go leaves behind is a key without a session.
+    // Go's release leaves a key without a session.
     let last = waiting.await.unwrap().unwrap();
     tokens.push(last.token_if_any().unwrap().number());
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
@@ -58,7 +58,7 @@ async fn gos_lock_waits_for_ours_and_ours_for_gos_lock() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn the_tokens_of_forty_holders_of_ours_and_of_go_rise_strictly() {
+async fn tokens_increase_strictly_across_go_and_leasehold() {
     let (consul, name) = (shared_server(), unique_name("go-many"));
     let locks = locks(consul.endpoints(), secs(60)).await;
     let tokens = Arc::new(Mutex::new(Vec::new()));
@@ -73,7 +73,7 @@ async fn the_tokens_of_forty_holders_of_ours_and_of_go_rise_strictly() {
             }
         }));
     }
-    // Go's client waits for five seconds whenever it loses a race: a few are enough.
+    // Go's client waits for five seconds whenever it loses a race, so it gets only a few rounds.
     for _ in 0..2 {
         let (name, tokens) = (name.clone(), tokens.clone());
         theirs.push(tokio::task::spawn_blocking(move || {

@@ -10,7 +10,7 @@ use lock_testkit::{Consul, ConsulServer, WAIT_TIMEOUT};
 use serde_json::Value;
 
 use crate::fixture::{
-    FIRST_PRIVILEGES, keys, locks, locks_at, secs, shared_server, store, unique_name, value, wait_for_removal,
+    FIRST_RELEASE_PRIVILEGES, keys, locks, locks_at, secs, shared_server, store, unique_name, value, wait_for_removal,
 };
 use crate::relay::{Relay, response};
 
@@ -20,7 +20,7 @@ fn default_server() -> &'static ConsulServer {
     SHARED.get_or_init(|| Consul::start_with(1, r#""session_ttl_min": "10s","#)).server(0)
 }
 
-/// Leaves a hold on a lock and on a permit, as a process does that then exits.
+/// Simulates a process that leaves a hold on a lock and on a permit, and then exits.
 async fn hold_and_exit(server: &ConsulServer, name: &LockName, hold: Duration) -> Result<()> {
     let has_exited = Arc::new(AtomicBool::new(false));
     let is_cut = has_exited.clone();
@@ -44,7 +44,7 @@ fn blocks(server: &ConsulServer, name: &LockName) -> Vec<(String, Value)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hold_ends_without_its_process_and_before_its_session() -> Result<()> {
+async fn hold_ends_on_time_after_its_process_exits() -> Result<()> {
     let check = async |server: &ConsulServer| {
         let (name, hold, started) = (unique_name("ending"), secs(3), Instant::now());
         let others = locks(vec![server.endpoint()], secs(60)).await;
@@ -69,7 +69,7 @@ async fn a_hold_ends_without_its_process_and_before_its_session() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_clock_does_not_end_a_hold() -> Result<()> {
+async fn wrong_clock_does_not_end_a_hold() -> Result<()> {
     let server = default_server();
     let others = locks(vec![server.endpoint()], secs(60)).await;
     assert_eq!(others.guarantees().limits.shortest_ttl, Some(secs(10)));
@@ -77,7 +77,7 @@ async fn a_wrong_clock_does_not_end_a_hold() -> Result<()> {
         let (name, started) = (unique_name("skewed"), Instant::now());
         hold_and_exit(server, &name, hold).await?;
         for (key, mut record) in blocks(server, &name) {
-            // The end of the hold, as a host writes it whose clock shows 1970.
+            // The end of the hold, as written by a host whose clock shows 1970.
             record["holder"] = format!("{}{:012x}", &record["holder"].as_str().unwrap()[..20], 1).into();
             let flags: u64 = if key.contains('/') { 0xe0f6_9a2b_aa41_4de0 } else { 0x2ddc_cbc0_58a5_0c18 };
             server.http("PUT", &format!("/v1/kv/{key}?flags={flags}"), &record.to_string()).unwrap();
@@ -90,9 +90,9 @@ async fn a_wrong_clock_does_not_end_a_hold() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_node_a_hold_outlives_its_agent_and_can_be_broken() -> Result<()> {
+async fn hold_on_agent_node_outlives_agent_and_can_be_broken() -> Result<()> {
     let consul = Consul::start_with_acl(1);
-    let (mut client, token) = (consul.start_client("client"), consul.create_token(FIRST_PRIVILEGES));
+    let (mut client, token) = (consul.start_client("client"), consul.create_token(FIRST_RELEASE_PRIVILEGES));
     let others = locks_at(&format!("{token}@{}/app", consul.server(0).endpoint())).await;
     let ours = locks_at(&format!("{token}@{}/app", client.endpoint())).await;
     ours.lock("nightly").hold_at_least(secs(3600)).acquire().await?.release().await?;
@@ -111,7 +111,7 @@ async fn without_the_node_a_hold_outlives_its_agent_and_can_be_broken() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_refuses_a_hold_that_no_session_can_keep() -> Result<()> {
+async fn release_refuses_a_hold_beyond_the_longest_session() -> Result<()> {
     let (store, claim) = (store(shared_server().endpoints()).await, Claim::new(unique_name("week"), secs(60)));
     store.request(&claim).await?;
     assert_eq!(store.release(&claim, secs(6 * 86_400)).await.unwrap_err().kind(), ErrorKind::InvalidConfig);
@@ -119,7 +119,7 @@ async fn a_release_refuses_a_hold_that_no_session_can_keep() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn contended_permits_are_all_granted_and_all_keep_their_hold() -> Result<()> {
+async fn contended_permits_are_all_granted_and_keep_their_hold() -> Result<()> {
     const COUNT: u32 = 30;
     // A try that times out can occupy a permit until it is withdrawn, and the others are then rightly refused.
     let ours =
@@ -140,7 +140,7 @@ async fn contended_permits_are_all_granted_and_all_keep_their_hold() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_permit_that_loses_every_race_is_neither_refused_nor_released_without_its_hold() -> Result<()> {
+async fn permit_calls_that_lose_every_race_are_retryable() -> Result<()> {
     let (name, loses) = (unique_name("raced"), Arc::new(AtomicBool::new(false)));
     let is_losing = loses.clone();
     let relay = Relay::to(shared_server().server(0), move |request| {

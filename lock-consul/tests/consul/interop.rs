@@ -1,5 +1,4 @@
-//! `consul lock`, which is made of Go's `api.Lock` and `api.Semaphore`, and this store exclude each
-//! other.
+//! This store and `consul lock`, which uses Go's `api.Lock` and `api.Semaphore`, exclude each other.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -10,8 +9,7 @@ use lock_testkit::{Consul, Process, until};
 use crate::child::lock_with;
 use crate::fixture::{keys, locks, secs, shared_server, unique_name, value};
 
-/// `consul lock`, which runs a command while it holds the lock: one that creates `inside`, and ends
-/// when `go` is there.
+/// Builds a `consul lock` command whose child creates the file `inside`, and exits once the file `go` exists.
 fn consul_lock(consul: &Consul, options: &[&str], name: &str, inside: &Path, go: &Path) -> Command {
     let script = format!("touch {}; while [ ! -e {} ]; do sleep 0.01; done", inside.display(), go.display());
     let mut command = consul.command("lock");
@@ -21,55 +19,58 @@ fn consul_lock(consul: &Consul, options: &[&str], name: &str, inside: &Path, go:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_waits_for_consul_lock_and_holds_it_up() {
+async fn consul_lock_and_leasehold_exclude_each_other() {
     let (consul, name) = (shared_server(), unique_name("exclusive"));
-    let folder = tempfile::tempdir().unwrap();
-    let (inside, go) = (folder.path().join("inside"), folder.path().join("go"));
+    let dir = tempfile::tempdir().unwrap();
+    let (inside, go) = (dir.path().join("inside"), dir.path().join("go"));
     let locks = locks(consul.endpoints(), secs(60)).await;
     // The key that `consul lock NAME` takes.
     let lock = locks.lock(format!("{name}/.lock"));
     let ours = lock.acquire().await.unwrap();
     let tried = consul_lock(consul, &["-try=300ms"], name.as_str(), &inside, &go).status().unwrap();
-    assert!(!tried.success() && !inside.exists(), "consul lock holds what we hold");
+    assert!(!tried.success() && !inside.exists(), "consul lock acquired a lock that leasehold holds");
 
     let mut theirs = Process::start(&mut consul_lock(consul, &[], name.as_str(), &inside, &go));
     let first = ours.token_if_any().unwrap().clone();
     ours.release().await.unwrap();
     until("the turn of consul lock", || inside.exists().then_some(()));
-    assert!(lock.try_acquire().await.unwrap().is_none(), "we hold what consul lock holds");
+    assert!(lock.try_acquire().await.unwrap().is_none(), "leasehold acquired a lock that consul lock holds");
     let by = locks.inspect(format!("{name}/.lock")).await.unwrap().pop().unwrap();
     let session = format!("at '{name}'");
-    assert!(by.holder.is_none() && by.info.unwrap().text.contains(&session), "another program holds it");
+    assert!(
+        by.holder.is_none() && by.info.unwrap().text.contains(&session),
+        "the holder should be shown as another program"
+    );
     let waiting = tokio::spawn(lock.acquire());
     std::fs::write(&go, "").unwrap();
     let ours = waiting.await.unwrap().unwrap();
-    assert!(*ours.token_if_any().unwrap() > first, "tokens rise over both");
+    assert!(*ours.token_if_any().unwrap() > first, "the token did not increase");
     ours.release().await.unwrap();
     theirs.wait();
     assert!(keys(consul.server(0), name.as_str()).is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn permits_are_counted_together_with_those_of_consul_lock() {
+async fn permits_are_shared_with_consul_lock() {
     let (consul, name) = (shared_server(), unique_name("permits"));
-    let folder = tempfile::tempdir().unwrap();
-    let (inside, go) = (folder.path().join("inside"), folder.path().join("go"));
+    let dir = tempfile::tempdir().unwrap();
+    let (inside, go) = (dir.path().join("inside"), dir.path().join("go"));
     let locks = locks(consul.endpoints(), secs(60)).await;
     let semaphore = locks.semaphore(&name, 2);
     let first = semaphore.acquire().await.unwrap();
 
     let mut theirs = Process::start(&mut consul_lock(consul, &["-n=2"], name.as_str(), &inside, &go));
     until("a permit for consul lock", || inside.exists().then_some(()));
-    assert!(semaphore.try_acquire().await.unwrap().is_none(), "three hold two permits");
+    assert!(semaphore.try_acquire().await.unwrap().is_none(), "a third permit was granted with the limit 2");
     assert_eq!(locks.inspect_in(Space::Permits, &name).await.unwrap().len(), 2);
     std::fs::write(&go, "").unwrap();
     let second = semaphore.acquire().await.unwrap();
     theirs.wait();
 
-    // Now it is we who hold it up.
-    let inside = folder.path().join("again");
+    // Now leasehold holds both permits.
+    let inside = dir.path().join("again");
     let tried = consul_lock(consul, &["-n=2", "-try=300ms"], name.as_str(), &inside, &go).status().unwrap();
-    assert!(!tried.success() && !inside.exists(), "consul lock has a third of two permits");
+    assert!(!tried.success() && !inside.exists(), "consul lock got a third permit with the limit 2");
     first.release().await.unwrap();
     let last = consul_lock(consul, &["-n=2"], name.as_str(), &inside, &go).status().unwrap();
     assert!(last.success() && inside.exists());
@@ -77,29 +78,30 @@ async fn permits_are_counted_together_with_those_of_consul_lock() {
 }
 
 #[test]
-fn a_lock_beside_consul_lock_warns_and_names_the_spelling_that_excludes_it() {
+fn lock_beside_consul_lock_warns_with_the_right_name() {
     let (consul, prefix) = (shared_server(), unique_name("beside"));
-    let folder = tempfile::tempdir().unwrap();
-    let (inside, go) = (folder.path().join("inside"), folder.path().join("go"));
+    let dir = tempfile::tempdir().unwrap();
+    let (inside, go) = (dir.path().join("inside"), dir.path().join("go"));
     let url = format!("consul://{}/{prefix}", consul.server(0).endpoint());
     assert_eq!(lock_with(&url, &[]), "locked\n");
     let mut theirs = Process::start(&mut consul_lock(consul, &[], &format!("{prefix}/job"), &inside, &go));
     until("the turn of consul lock", || inside.exists().then_some(()));
-    let said = lock_with(&url, &[]);
+    let output = lock_with(&url, &[]);
     std::fs::write(&go, "").unwrap();
     theirs.wait();
-    assert!(said.contains("\"job/.lock\"") && said.ends_with("locked\n"), "{said}");
+    assert!(output.contains("\"job/.lock\"") && output.ends_with("locked\n"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn consul_lock_ignores_the_queue_and_still_excludes_its_waiters() {
+async fn consul_lock_ignores_the_queue_but_excludes_waiters() {
     let (consul, name) = (shared_server(), unique_name("queued"));
-    let folder = tempfile::tempdir().unwrap();
-    let (inside, go) = (folder.path().join("inside"), folder.path().join("go"));
+    let dir = tempfile::tempdir().unwrap();
+    let (inside, go) = (dir.path().join("inside"), dir.path().join("go"));
     let (ours, others) = (locks(consul.endpoints(), secs(60)).await, locks(consul.endpoints(), secs(60)).await);
     let first = ours.semaphore(&name, 2).acquire().await.unwrap();
     let waiting = tokio::spawn(others.semaphore(&name, 1).acquire());
-    let entry = until("its entry", || keys(consul.server(0), &format!("{name}/%25waiting/")).pop()).replace('%', "%25");
+    let entry = until("the waiter's ticket", || keys(consul.server(0), &format!("{name}/%25waiting/")).pop())
+        .replace('%', "%25");
 
     let mut theirs = Process::start(&mut consul_lock(consul, &["-n=2"], name.as_str(), &inside, &go));
     until("a permit for consul lock", || inside.exists().then_some(()));

@@ -23,7 +23,7 @@ fn delaying_agent() -> (Relay, Receiver<Request>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_copy_of_a_request_that_another_agent_answered_locks_nothing() {
+async fn late_copy_of_an_answered_request_locks_nothing() {
     let server = shared_server().server(0);
     for is_contended in [false, true] {
         let ((agent, kept), name) = (delaying_agent(), unique_name("late-copy"));
@@ -38,7 +38,7 @@ async fn a_late_copy_of_a_request_that_another_agent_answered_locks_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_arrives_after_its_withdrawal_locks_nothing() {
+async fn request_arriving_after_withdrawal_locks_nothing() {
     let ((agent, kept), name) = (delaying_agent(), unique_name("withdrawn"));
     let (store, claim) = (store(vec![agent.endpoint]).await, Claim::new(name.clone(), secs(600)));
     assert!(store.request(&claim).await.unwrap_err().may_have_taken_effect());

@@ -1,4 +1,4 @@
-//! What is written in Consul, and what is left.
+//! The keys that the store writes and removes.
 
 use lock_core::ErrorKind;
 use lock_testkit::until;
@@ -6,7 +6,7 @@ use lock_testkit::until;
 use crate::fixture::{keys, locks, secs, shared_server, unique_name, value};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_left_of_locks_and_semaphores_that_were_released() {
+async fn release_leaves_no_keys() {
     let (consul, name) = (shared_server(), unique_name("left"));
     let locks = locks(consul.endpoints(), secs(60)).await;
     let guard = locks.lock(&name).acquire().await.unwrap();
@@ -19,7 +19,7 @@ async fn nothing_is_left_of_locks_and_semaphores_that_were_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_is_read_by_programs_that_know_the_key_alone() {
+async fn leader_value_is_readable_at_the_plain_key() {
     let (consul, name) = (shared_server(), unique_name("leader"));
     let locks = locks(consul.endpoints(), secs(60)).await;
     let leader = locks.election(&name).campaign("10.0.0.7:8080").await.unwrap();
@@ -27,11 +27,11 @@ async fn a_leader_is_read_by_programs_that_know_the_key_alone() {
     leader.proclaim("10.0.0.7:9090").await.unwrap();
     assert_eq!(value(consul.server(0), name.as_str()), "10.0.0.7:9090");
     leader.resign().await.unwrap();
-    until("its end", || keys(consul.server(0), name.as_str()).is_empty().then_some(()));
+    until("the deletion of the leader's key", || keys(consul.server(0), name.as_str()).is_empty().then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_is_no_lock_is_neither_taken_nor_changed() {
+async fn non_lock_key_is_refused_and_unchanged() {
     let (consul, name) = (shared_server(), unique_name("data"));
     let server = consul.server(0);
     server.http("PUT", &format!("/v1/kv/{name}"), "settings").unwrap();
@@ -43,7 +43,7 @@ async fn a_key_that_is_no_lock_is_neither_taken_nor_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_value_of_a_leader_is_a_value() {
+async fn empty_leader_value_is_preserved() {
     let (locks, name) = (locks(shared_server().endpoints(), secs(60)).await, unique_name("empty"));
     let _leader = locks.election(&name).campaign("").await.unwrap();
     assert_eq!(locks.inspect(&name).await.unwrap()[0].value, Some(Vec::new()));

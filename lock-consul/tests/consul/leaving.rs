@@ -1,20 +1,20 @@
-//! Sessions that end without a release: nobody may get their locks while a holder still believes in
-//! them. An agent that leaves the cluster ends the sessions of its node at once.
+//! Sessions that end without a release, such as those of an agent that leaves the cluster. Their locks must not be
+//! granted again while a holder's guard is valid.
 
 use std::time::Instant;
 
 use lock_core::{BreakMode, ErrorKind, Fault, LossReason, Result};
 use lock_testkit::Consul;
 
-use crate::fixture::{FIRST_PRIVILEGES, locks, locks_at, secs, shared_server, unique_name, wait_for_removal};
+use crate::fixture::{FIRST_RELEASE_PRIVILEGES, locks, locks_at, secs, shared_server, unique_name, wait_for_removal};
 use crate::privileges;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_and_blocked_names_outlive_the_agent_that_opened_their_sessions() -> Result<()> {
+async fn leases_and_holds_outlive_their_agent() -> Result<()> {
     let consul = Consul::start(1);
     let mut client = consul.start_client("client");
     let server = consul.server(0);
-    lock_testkit::until("its node", || {
+    lock_testkit::until("the registration of the client's node", || {
         server.http("GET", "/v1/catalog/nodes", "").filter(|(_, nodes)| nodes.contains("\"client\""))
     });
     let ours = locks_at(&format!("{},{}/app?lock_delay=0s", client.endpoint(), server.endpoint())).await;
@@ -36,28 +36,28 @@ async fn leases_and_blocked_names_outlive_the_agent_that_opened_their_sessions()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_node_nobody_gets_the_lock_of_an_agent_that_left_before_its_holder_knows() -> Result<()> {
+async fn lock_on_departed_agent_stays_blocked_until_expiry() -> Result<()> {
     let consul = Consul::start_with_acl(1);
-    let (mut client, token) = (consul.start_client("client"), consul.create_token(FIRST_PRIVILEGES));
+    let (mut client, token) = (consul.start_client("client"), consul.create_token(FIRST_RELEASE_PRIVILEGES));
     let others = locks_at(&format!("{token}@{}/app", consul.server(0).endpoint())).await;
     let ours = locks_at(&format!("{token}@127.0.0.1:{}/app?lock_delay=0s", client.proxy().port())).await;
     let guard = ours.lock("job").ttl(secs(10)).acquire().await?;
     let permit = ours.semaphore("job", 1).ttl(secs(10)).acquire().await?;
     let started = Instant::now();
     ours.lock("nightly").hold_at_least(secs(10)).acquire().await?.release().await?;
-    // It is cut off, and its agent leaves: it cannot learn that its session has ended.
+    // The holder is partitioned before its agent leaves, so it cannot learn that its session has ended.
     client.proxy().cut();
     client.stop();
     wait_for_removal(consul.server(0), "client");
     assert!(guard.is_valid() && permit.is_valid(), "the test was too slow");
-    // All are granted to others only when their time is over.
+    // Each name is granted to another client only after its lease or hold has expired.
     let lock = async {
         let _next = others.lock("job").wait(secs(60)).acquire().await.unwrap();
-        assert_eq!(guard.check(), Err(LossReason::Expired), "two hold one lock");
+        assert_eq!(guard.check(), Err(LossReason::Expired), "the lock was granted twice");
     };
     let semaphore = async {
         let _next = others.semaphore("job", 1).wait(secs(60)).acquire().await.unwrap();
-        assert_eq!(permit.check(), Err(LossReason::Expired), "two hold one permit");
+        assert_eq!(permit.check(), Err(LossReason::Expired), "the permit was granted twice");
     };
     let nightly = async {
         let _next = others.lock("nightly").wait(secs(60)).acquire().await.unwrap();
@@ -68,10 +68,10 @@ async fn without_the_node_nobody_gets_the_lock_of_an_agent_that_left_before_its_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn until_the_node_is_registered_only_leases_that_the_lock_delay_covers_are_granted() -> Result<()> {
+async fn ttl_is_limited_until_the_node_is_registered() -> Result<()> {
     let consul = Consul::start_with_acl(1);
     let place = |rules: &str| format!("{}@{}/app", consul.create_token(rules), consul.server(0).endpoint());
-    let ours = locks_at(&place(FIRST_PRIVILEGES)).await;
+    let ours = locks_at(&place(FIRST_RELEASE_PRIVILEGES)).await;
     let guard = ours.for_correctness()?.lock("job").ttl(secs(360)).acquire().await?;
     assert_eq!(guard.ttl(), secs(60));
     assert!(!ours.guarantees().records_survive.contains(Fault::Crash.into()));
@@ -89,14 +89,14 @@ async fn until_the_node_is_registered_only_leases_that_the_lock_delay_covers_are
     assert_eq!(refused.kind(), ErrorKind::InvalidConfig, "{refused}");
     long.release().await?;
 
-    let ours = locks_at(&place(FIRST_PRIVILEGES)).await;
+    let ours = locks_at(&place(FIRST_RELEASE_PRIVILEGES)).await;
     assert!(ours.guarantees().records_survive.contains(Fault::Crash.into()));
     assert_eq!(ours.lock("long").ttl(secs(360)).fixed().acquire().await?.ttl(), secs(360));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_an_operator_removed_is_registered_again() -> Result<()> {
+async fn deregistered_node_is_registered_again() -> Result<()> {
     let consul = Consul::start(1);
     let ours = locks(consul.endpoints(), secs(60)).await;
     consul.server(0).http("PUT", "/v1/catalog/deregister", r#"{"Node":"leasehold-sessions"}"#).unwrap();
@@ -107,7 +107,7 @@ async fn a_node_that_an_operator_removed_is_registered_again() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn times_that_no_session_can_keep_are_refused() {
+async fn durations_beyond_the_longest_session_are_refused() {
     const DAY: u64 = 86_400;
     let ours = locks(shared_server().endpoints(), secs(60)).await;
     let lock = || ours.lock(unique_name("long"));
@@ -120,7 +120,7 @@ async fn times_that_no_session_can_keep_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lock_of_a_holder_that_vanished_is_free_after_its_session_and_the_lock_delay() -> Result<()> {
+async fn vanished_holder_blocks_for_ttl_and_lock_delay() -> Result<()> {
     let (consul, name, ttl) = (Consul::start(1), unique_name("vanished"), secs(2));
     let vanishing = locks(consul.proxy_endpoints(), ttl).await;
     let others = locks(consul.endpoints(), ttl).await;
@@ -131,6 +131,9 @@ async fn the_lock_of_a_holder_that_vanished_is_free_after_its_session_and_the_lo
     let next = others.lock(&name).wait(secs(60)).acquire().await?;
     let free_after = renewed_at.elapsed();
     println!("free after {:.1} TTLs", free_after.as_secs_f64() / ttl.as_secs_f64());
-    assert!(!guard.is_valid() && free_after >= ttl * 2, "a TTL and a lock-delay at least: {free_after:?}");
+    assert!(
+        !guard.is_valid() && free_after >= ttl * 2,
+        "the lock should stay blocked for a TTL and a lock-delay: {free_after:?}"
+    );
     next.release().await
 }

@@ -1,14 +1,13 @@
-//! Tests of this store alone, on real servers.
+//! Consul-specific tests, on real servers.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod access;
-mod callers;
 mod child;
 mod connections;
 mod diagnosis;
 mod facts;
-mod fail_over;
+mod failover;
 mod fairness;
 mod fixture;
 mod go;
@@ -18,6 +17,7 @@ mod late_requests;
 mod layout;
 mod leaving;
 mod maintenance;
+mod many_waiters;
 mod operators;
 mod privileges;
 mod refusals;

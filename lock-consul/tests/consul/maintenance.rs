@@ -1,4 +1,4 @@
-//! Routine operations on three servers. There is no lock-delay, so a session that ends early shows.
+//! Routine maintenance on three servers. The lock-delay is off, so that it cannot mask a session that ends early.
 
 use lock_testkit::{Consul, Maintenance, until};
 
@@ -26,7 +26,7 @@ fn restart_each(consul: &mut Consul) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn leases_survive_changes_of_the_leader_restarts_and_snapshots() {
+async fn leases_survive_elections_restarts_and_snapshots() {
     let mut consul = Consul::start(3);
     let (leader, endpoints) = leader_first(&consul);
     during("the leader steps down and keeps running", endpoints, || {
@@ -37,9 +37,9 @@ async fn leases_survive_changes_of_the_leader_restarts_and_snapshots() {
     })
     .await;
     during("rolling restart", consul.endpoints(), || restart_each(&mut consul)).await;
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     during("snapshot", consul.endpoints(), || {
-        let saved = consul.command("snapshot").arg("save").arg(folder.path().join("backup.snap")).output().unwrap();
+        let saved = consul.command("snapshot").arg("save").arg(dir.path().join("backup.snap")).output().unwrap();
         assert!(saved.status.success(), "{saved:?}");
     })
     .await;
@@ -73,7 +73,7 @@ async fn leases_survive_the_removal_and_replacement_of_servers() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn leases_survive_a_rolling_restart_of_servers_that_leave_when_stopped() {
+async fn leases_survive_rolling_restart_with_leave_on_terminate() {
     let mut consul = Consul::start_with(3, r#""leave_on_terminate": true,"#);
     let nodes = || consul.server(0).http("GET", "/v1/catalog/nodes", "");
     until("all nodes", || nodes().filter(|(_, nodes)| nodes.matches("\"server").count() == 3));

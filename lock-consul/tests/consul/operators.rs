@@ -7,7 +7,7 @@ use crate::fixture::{locks, locks_at, secs, shared_acl_server, shared_server, un
 use crate::privileges;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_break_is_refused_if_the_token_cannot_read_the_holders_session() -> Result<()> {
+async fn revoke_requires_reading_the_holders_session() -> Result<()> {
     let (consul, name) = (shared_acl_server(), unique_name("hidden"));
     let client = consul.start_client("operator");
     let narrow = r#"key_prefix "app/" { policy = "write" } session "operator" { policy = "write" }"#;
@@ -25,7 +25,7 @@ async fn a_break_is_refused_if_the_token_cannot_read_the_holders_session() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_that_a_session_of_another_program_holds_is_not_broken() -> Result<()> {
+async fn break_refuses_a_non_lock_key_with_a_session() -> Result<()> {
     let (server, name) = (shared_server().server(0), unique_name("member"));
     let (_, created) = server.http("PUT", "/v1/session/create", r#"{"NodeChecks":[]}"#).unwrap();
     let session = created.split('"').nth(3).unwrap();
@@ -40,7 +40,7 @@ async fn data_that_a_session_of_another_program_holds_is_not_broken() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn closing_ends_the_sessions_without_locks_and_no_others() -> Result<()> {
+async fn close_destroys_only_sessions_without_locks() -> Result<()> {
     let consul = Consul::start(1);
     let count = || consul.server(0).http("GET", "/v1/session/list?consistent", "").unwrap().1.matches("\"ID\"").count();
     let (holder, other) = (locks(consul.endpoints(), secs(3600)).await, locks(consul.endpoints(), secs(3600)).await);

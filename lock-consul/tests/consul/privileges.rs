@@ -1,4 +1,4 @@
-//! The ACL rules of the store's page.
+//! The ACL rules that the manual documents.
 
 /// The documented rules, for the prefix `app`.
 pub(crate) fn documented() -> String {

@@ -12,7 +12,7 @@ use crate::privileges;
 use crate::relay::{Relay, response};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn words_in_a_name_are_not_taken_for_an_error_of_consul() -> Result<()> {
+async fn lock_name_is_not_parsed_as_a_consul_error() -> Result<()> {
     let endpoints = shared_server().endpoints();
     let (ours, others) = (locks(endpoints.clone(), secs(60)).await, locks(endpoints, secs(60)).await);
     let unrelated = ours.lock(unique_name("unrelated")).acquire().await?;
@@ -26,7 +26,7 @@ async fn words_in_a_name_are_not_taken_for_an_error_of_consul() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn batches_and_renewals_that_are_too_large_for_the_agent_are_split() -> Result<()> {
+async fn oversized_batches_and_renewals_are_split() -> Result<()> {
     let consul = Consul::start_with(1, r#""limits": { "txn_max_req_len": 2048, "kv_max_value_size": 2048 },"#);
     let ours = locks(consul.endpoints(), secs(60)).await;
     let guards = try_join_all((0..100).map(|number| ours.lock(format!("{number:040}")).acquire())).await?;
@@ -36,7 +36,7 @@ async fn batches_and_renewals_that_are_too_large_for_the_agent_are_split() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_the_token_may_not_use_costs_no_other_lock() -> Result<()> {
+async fn denied_name_does_not_affect_other_locks() -> Result<()> {
     let consul = shared_acl_server();
     let token = consul.create_token(&(privileges::documented() + r#"key "app/secret" { policy = "deny" }"#));
     let ours = locks_at(&format!("{token}@{}/app", consul.server(0).endpoint())).await;
@@ -46,7 +46,7 @@ async fn a_name_that_the_token_may_not_use_costs_no_other_lock() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_for_single_keys_can_still_lock_them() -> Result<()> {
+async fn single_key_token_can_lock_its_key() -> Result<()> {
     let consul = shared_acl_server();
     let rules = r#"key "app/%realm" { policy = "write" } key "app/single" { policy = "write" }
         session_prefix "" { policy = "write" }"#;
@@ -57,7 +57,7 @@ async fn a_token_for_single_keys_can_still_lock_them() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_validates_keys_still_serves_waiters_lists_and_other_locks() -> Result<()> {
+async fn key_validating_agent_serves_waiters_lists_and_locks() -> Result<()> {
     let relay = Relay::to(shared_server().server(0), |request| {
         match request.line.contains("/v1/kv/") || request.body.contains("trailing \"") {
             true => response(500, "invalid key name, keys should respect the format"),
@@ -71,12 +71,12 @@ async fn an_agent_that_validates_keys_still_serves_waiters_lists_and_other_locks
     guard.renew().await?;
     assert!(ours.list(None, usize::MAX).await?.iter().any(|(listed, _)| *listed == name));
     let (store, claim) = (open(&format!("consul://{place}?response_timeout=10s")).await?, Claim::new(name, secs(60)));
-    let Attempt::Held(held) = store.request(&claim).await? else { panic!("two hold one lock") };
+    let Attempt::Held(held) = store.request(&claim).await? else { panic!("the lock was granted twice") };
     tokio::try_join!(store.wait(&claim, &held), guard.release()).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rate_limit_of_the_leader_has_no_effect_and_no_other_agent_is_asked() {
+async fn leader_rate_limit_has_no_effect_and_no_failover() {
     let refused = Arc::new(AtomicUsize::new(0));
     let agents = [refused.clone(), refused.clone()].map(|refused| {
         let relay = Relay::to(shared_server().server(0), move |request| {

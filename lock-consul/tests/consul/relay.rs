@@ -1,4 +1,4 @@
-//! [`Relay`]: an HTTP proxy with which a test sees, keeps or answers single requests.
+//! An HTTP proxy that lets a test observe, delay or answer individual requests.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use lock_testkit::ConsulServer;
 
-/// A request on its way to the server.
+/// An intercepted request.
 #[derive(Clone)]
 pub(crate) struct Request {
     /// The method and path, such as `PUT /v1/txn`.
@@ -16,7 +16,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Sends it to the server, and returns the whole response.
+    /// Sends the request to the server, and returns the whole response.
     pub(crate) fn forward(&self) -> String {
         let Request { line, body, server } = self;
         let (mut stream, mut response) = (TcpStream::connect(server).unwrap(), String::new());
@@ -27,7 +27,7 @@ impl Request {
     }
 }
 
-/// A response of the relay's own.
+/// Builds a response that replaces the server's.
 pub(crate) fn response(status: u16, text: &str) -> String {
     format!("HTTP/1.0 {status} Refused\r\n\r\n{text}")
 }

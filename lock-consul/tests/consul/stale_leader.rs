@@ -12,12 +12,12 @@ use crate::fixture::{secs, unique_name};
 
 const TTL: Duration = secs(1);
 
-/// Number of cuts: a few, or the number in the environment.
+/// The number of times that the leader is paused: 3, or `LEASEHOLD_CUTS`.
 fn cuts() -> usize {
     std::env::var("LEASEHOLD_CUTS").ok().and_then(|cuts| cuts.parse().ok()).unwrap_or(3)
 }
 
-/// Locks over these agents, without a lock-delay: nothing but the holder's own reckoning protects it.
+/// Connects without a lock-delay, so that only the guard's own deadline protects the holder.
 async fn locks(endpoints: Vec<String>, ttl: Duration) -> Locks {
     let mut config = ConsulConfig::new(endpoints);
     config.lock_delay = Some(Duration::ZERO);
@@ -25,7 +25,7 @@ async fn locks(endpoints: Vec<String>, ttl: Duration) -> Locks {
     Locks::builder(ConsulStore::connect(config, &Clock::system()).await.unwrap()).ttl(ttl).build()
 }
 
-/// A lock that is taken and renewed by bare requests to one server, as a plain client does it.
+/// A lock that a naive client acquires and renews with raw requests to one server.
 struct Plain {
     consul: Arc<Consul>,
     server: usize,
@@ -40,7 +40,7 @@ impl Plain {
         Plain { consul: consul.clone(), server, key, session }
     }
 
-    /// Renews once; when the server says that it did, the end of the lease by the client's reckoning.
+    /// Renews once. On success, returns when the client expects the lease to end.
     fn renew(&self) -> Option<Instant> {
         let path = format!("/v1/session/renew/{}", self.session);
         let reply = self.consul.server(self.server).http("PUT", &path, "");
@@ -49,9 +49,9 @@ impl Plain {
 
     /// Waits until another client can take the lock at this server.
     fn wait_until_free(&self, server: usize) -> Instant {
-        // It must not end while its client waits.
+        // This session must outlast the wait.
         let session = until("a session", || open_session(&self.consul, server, "60s"));
-        until("the end of a plain lock", || take(&self.consul, server, &self.key, &session).then(Instant::now))
+        until("the expiry of the plain lock", || take(&self.consul, server, &self.key, &session).then(Instant::now))
     }
 }
 
@@ -72,7 +72,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
+async fn stale_leader_keeps_no_guard_valid_past_the_next_grant() {
     let (consul, mut random) = (Arc::new(Consul::start(3)), Random::new(7));
     let (mut answered, mut fooled, mut latest) = (0, 0, Duration::ZERO);
     for cut in 0..cuts() {
@@ -87,7 +87,7 @@ async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
         tokio::time::sleep(random.duration_below(TTL)).await;
 
         consul.server(stale).process().pause();
-        // They wait at the server, and are answered when it goes on.
+        // These renewals queue up at the paused server, which answers them when it resumes.
         let renewals: Vec<_> = (0..8).map(|_| plain.clone()).map(|plain| blocking(move || plain.renew())).collect();
         let renewals = tokio::spawn(futures_util::future::join_all(renewals));
         let waiter = tokio::spawn(async move { next.lock(&name).acquire().await });
@@ -101,7 +101,7 @@ async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
         consul.server(stale).process().resume();
 
         let granted = waiter.await.unwrap().unwrap();
-        assert!(!holder.is_valid(), "cut {cut}: believed {:?} past the next grant", holder.remaining());
+        assert!(!holder.is_valid(), "cut {cut}: the guard was valid for {:?} after the next grant", holder.remaining());
         let (freed, renewals) = (freed.await.unwrap(), renewals.await.unwrap());
         answered += renewals.iter().flatten().count();
         let past = renewals.into_iter().flatten().max().unwrap_or(freed).saturating_duration_since(freed);
@@ -110,6 +110,6 @@ async fn a_stale_leader_makes_no_guard_believe_past_the_next_grant() {
         granted.release().await.unwrap();
         drop(holder);
     }
-    println!("{} cuts: deposed leaders answered {answered} renewals of a plain client, which believed", cuts());
-    println!("past the next grant in {fooled} of them, for up to {latest:.1?}; our guards in none");
+    println!("{} cuts: deposed leaders confirmed {answered} renewals of a plain client, whose lease outlasted", cuts());
+    println!("the next grant in {fooled} cuts, by up to {latest:.1?}; no guard did");
 }

@@ -34,7 +34,7 @@ async fn evicted_waiter_fails_and_no_longer_blocks_others() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn read_only_token_sees_the_queue_and_narrow_token_waits_without_it() -> Result<()> {
+async fn queue_access_follows_the_tokens_privileges() -> Result<()> {
     let (consul, name) = (shared_acl_server(), unique_name("shown"));
     let place = |rules: &str| format!("{}@{}/app", consul.create_token(rules), consul.server(0).endpoint());
     let ours = locks_at(&place(&privileges::documented())).await;

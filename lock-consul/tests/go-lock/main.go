@@ -1,10 +1,9 @@
-// Holds a lock of Consul's own client, Go's api.Lock, again and again.
+// Repeatedly acquires and releases a lock with Go's api.Lock.
 //
 // usage: go-lock ADDRESS KEY TIMES
 //
-// At every grant it prints the index at which the key was last changed; before that "waits", if somebody else has the
-// lock for longer than a moment. Then it waits for a line, unlocks, and prints "unlocked"; where its input has ended, it
-// does not wait.
+// On each grant it prints the key's modify index, preceded by "waits" if the lock was not free within 300 ms. It then
+// reads a line (or the end of its input), unlocks, and prints "unlocked".
 package main
 
 import (

@@ -52,8 +52,8 @@ pub(super) fn withdrawal_key(cx: &Context, claim: &Claim, session: &str) -> Stri
     cx.keys.withdrawal_key(session, number)
 }
 
-/// Makes the claim's unanswered transactions fail, whenever they arrive. The key that does so ends with the
-/// session. A dedicated session needs none, since it ends with its claim.
+/// Makes the claim's unanswered transactions fail, whenever they arrive. The withdrawal key is deleted with the
+/// session. A dedicated session needs no such key, since it ends with its claim.
 pub(in crate::protocol) async fn withdraw(cx: &Context, claim: &Claim, carrier: &Carrier) -> Result<()> {
     if let Carrier::Shared(shared) = carrier {
         // This is refused only if the session has ended, which makes them fail too.

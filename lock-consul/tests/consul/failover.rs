@@ -1,11 +1,11 @@
-//! Three servers, of which one dies or stands still.
+//! Three servers, of which the leader is killed or paused.
 
 use lock_testkit::Consul;
 
 use crate::fixture::{locks, secs, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_held_lock_survives_the_death_of_the_leader_and_its_return() {
+async fn held_lock_survives_leader_crash_and_restart() {
     let mut consul = Consul::start(3);
     let (name, ttl) = (unique_name("death"), secs(10));
     let (one, other) = (locks(consul.endpoints(), ttl).await, locks(consul.endpoints(), ttl).await);
@@ -23,34 +23,33 @@ async fn a_held_lock_survives_the_death_of_the_leader_and_its_return() {
     next.release().await.unwrap();
 }
 
-/// The renewal that a deposed leader answers must not extend the belief in a lease that its
-/// successor has ended.
+/// A renewal that a deposed leader confirms must not keep a guard valid after the new leader has ended its lease.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_was_paused_confirms_no_lease_that_another_holds() {
+async fn paused_leader_confirms_no_superseded_lease() {
     let consul = Consul::start(3);
     let (name, ttl) = (unique_name("stale"), secs(3));
     let leader = consul.leader();
-    // Both know one agent only: the holder the leader, the other one its successor.
+    // Each client knows one agent only: the holder uses the old leader, and the waiter its successor.
     let stale = locks(vec![consul.server(leader).endpoint()], ttl).await;
     let guard = stale.lock(&name).acquire().await.unwrap();
     consul.server(leader).process().pause();
     let successor = consul.leader_other_than(leader);
     let others = locks(vec![consul.server(successor).endpoint()], ttl).await;
     let mut waiting = tokio::spawn(others.lock(&name).wait(secs(60)).acquire());
-    // Renewals are waiting at the paused one, and are answered at once when it goes on.
+    // Renewals queue up at the paused leader, which answers them as soon as it resumes.
     tokio::time::sleep(ttl / 2).await;
     consul.server(leader).process().resume();
     let next = tokio::select! {
         next = &mut waiting => next,
         () = tokio::time::sleep(ttl * 5) => {
             if guard.is_valid() {
-                // It was renewed in time at the successor.
+                // The lease was renewed in time at the successor.
                 return;
             }
             waiting.await
         }
     };
-    let next = next.unwrap().expect("nobody holds it, and nobody gets it");
-    assert!(!guard.is_valid(), "two hold one lock");
+    let next = next.unwrap().expect("the waiter should get the free lock");
+    assert!(!guard.is_valid(), "the lock was granted twice");
     next.release().await.unwrap();
 }

@@ -14,7 +14,7 @@ async fn is_granted(store: &ConsulStore, claim: &Claim) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_is_noticed_by_whoever_waits_for_one_of_a_hundred_names() {
+async fn release_wakes_waiters_on_a_hundred_names() {
     let (consul, prefix) = (shared_server(), unique_name("many"));
     let (ours, theirs) = (store(consul.endpoints()).await, Arc::new(store(consul.endpoints()).await));
     let (mut held, mut waits) = (Vec::new(), Vec::new());
@@ -23,7 +23,9 @@ async fn a_release_is_noticed_by_whoever_waits_for_one_of_a_hundred_names() {
         let (holder, waiter) = (Claim::new(name.clone(), secs(60)), Claim::new(name, secs(60)));
         assert!(is_granted(&ours, &holder).await);
         held.push(holder);
-        let Attempt::Held(contention) = theirs.request(&waiter).await.unwrap() else { panic!("two hold one lock") };
+        let Attempt::Held(contention) = theirs.request(&waiter).await.unwrap() else {
+            panic!("the lock was granted twice")
+        };
         let theirs = theirs.clone();
         waits.push(tokio::spawn(async move { theirs.wait(&waiter, &contention).await }));
     }
@@ -31,6 +33,10 @@ async fn a_release_is_noticed_by_whoever_waits_for_one_of_a_hundred_names() {
         assert_eq!(ours.release(holder, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     }
     for wait in waits {
-        tokio::time::timeout(WAIT_TIMEOUT / 2, wait).await.expect("a release is noticed").unwrap().unwrap();
+        tokio::time::timeout(WAIT_TIMEOUT / 2, wait)
+            .await
+            .expect("the release should wake the waiter")
+            .unwrap()
+            .unwrap();
     }
 }
