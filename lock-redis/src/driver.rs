@@ -1,4 +1,4 @@
-//! [`RedisDriver`].
+//! Opens stores by URL.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Classification of the client crate's errors: their kind, and whether anything was done.
+//! Classification of the client crate's errors by kind and effect.
 
 use std::error::Error as _;
 use std::fmt::Display;
@@ -12,7 +12,7 @@ use redis::RedisError;
 pub(crate) enum CallError {
     /// From the server or the connection.
     Redis(RedisError),
-    /// An error of the contract already.
+    /// Already converted to a leasehold error.
     Converted(Error),
 }
 
@@ -44,17 +44,17 @@ fn code(error: &RedisError) -> &str {
     error.code().unwrap_or_default()
 }
 
-/// The server's own words in an error. They end at the first quotation, which may repeat a name or a login.
-fn own_words(error: &RedisError) -> &str {
+/// The server's error text up to the first quote, since quoted text may contain a lock name or a login.
+fn unquoted_text(error: &RedisError) -> &str {
     error.detail().and_then(|detail| detail.split(['\'', '`', '"']).next()).unwrap_or_default()
 }
 
-/// The report of a script's failure on a server before 7.0, which has the cause inside it.
+/// The text of a script failure before Redis 7.0, which embeds the cause.
 fn old_script_failure(error: &RedisError) -> Option<&str> {
-    own_words(error).strip_prefix("Error running script")
+    unquoted_text(error).strip_prefix("Error running script")
 }
 
-/// Error codes of a server that did nothing and may do it later.
+/// The error codes of commands that had no effect and may succeed later.
 const RETRYABLE_CODES: [&str; 10] = [
     "LOADING",
     "BUSY",
@@ -71,21 +71,20 @@ const RETRYABLE_CODES: [&str; 10] = [
 const OVERLOAD_PHRASES: [&str; 7] =
     ["max number of clients", "too many", "too busy", "overload", "try again", "not ready", "max clients"];
 
-/// The code of [`RETRYABLE_CODES`] in an error. Servers before 7.0 have it after a dash, within the
-/// sentence that reports the failure of a script.
+/// Finds one of the [`RETRYABLE_CODES`] in an error. Before 7.0, a script failure embeds the code after a dash.
 fn retryable_code(error: &RedisError) -> Option<&'static str> {
     let known = |word: &str| RETRYABLE_CODES.into_iter().find(|known| *known == word);
     let embedded = || old_script_failure(error)?.split_whitespace().find_map(|word| known(word.strip_prefix('-')?));
     known(code(error)).or_else(embedded)
 }
 
-/// True if the server, or a proxy before it, reports that it is overloaded.
+/// True if the server or a proxy reports that it is overloaded.
 fn is_overloaded(error: &RedisError) -> bool {
-    let detail = own_words(error).to_ascii_lowercase();
+    let detail = unquoted_text(error).to_ascii_lowercase();
     OVERLOAD_PHRASES.iter().any(|words| detail.contains(words))
 }
 
-/// True if the connection is of no more use: it broke, or its server may not write.
+/// True if the connection is unusable, because it broke or its server cannot write.
 pub(crate) fn ends_connection(error: &RedisError) -> bool {
     code(error).is_empty() || matches!(retryable_code(error), Some("READONLY" | "MASTERDOWN" | "LOADING"))
 }
@@ -95,25 +94,25 @@ pub(crate) fn is_read_only(error: &RedisError) -> bool {
     retryable_code(error) == Some("READONLY")
 }
 
-/// True if the server is no cluster node.
+/// True if the server is not a cluster node.
 pub(crate) fn is_cluster_disabled(error: &RedisError) -> bool {
-    own_words(error).contains("cluster support disabled")
+    unquoted_text(error).contains("cluster support disabled")
 }
 
-const NOT_NOW: &str = "the server is temporarily unavailable";
+const UNAVAILABLE: &str = "the server is temporarily unavailable";
 const DENIED: &str = "permission denied; grant the user the keys and channels of the prefix (by default ~lock:* &lock:*) \
     and the commands that `ACL LOG` shows as refused";
 
-/// True if a script did what its user may not. There is no error code for it, and the wording changed
-/// in 7.0 and in 7.2.
+/// True if the ACL denied a command inside a script. There is no error code for this, and the wording changed in 7.0
+/// and in 7.2.
 fn is_denied_in_script(error: &RedisError) -> bool {
     const BEFORE_7_2: &str = "The user executing the script can";
-    [BEFORE_7_2, "ACL failure in script"].iter().any(|start| own_words(error).starts_with(start))
+    [BEFORE_7_2, "ACL failure in script"].iter().any(|start| unquoted_text(error).starts_with(start))
         || old_script_failure(error).is_some_and(|report| report.contains(BEFORE_7_2))
 }
 
-/// The error of a call. A refusal with an error code means that nothing was done; without a code
-/// the connection broke, and the outcome is unknown.
+/// Classifies a failed call. An error code means that the call had no effect. Without one, the connection broke and the
+/// outcome is unknown.
 pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
     let (kind, what) = match code(&error) {
         "" => {
@@ -122,7 +121,7 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
         }
         _ if is_denied_in_script(&error) => (ErrorKind::Denied, DENIED),
         "NOPERM" | "NOAUTH" | "WRONGPASS" => (ErrorKind::Denied, DENIED),
-        "MOVED" | "ASK" => (ErrorKind::Unavailable, NOT_NOW),
+        "MOVED" | "ASK" => (ErrorKind::Unavailable, UNAVAILABLE),
         _ => match retryable_code(&error) {
             Some("READONLY") => (ErrorKind::Unavailable, "the server is now a read-only replica"),
             Some("OOM") => (ErrorKind::Unavailable, "the server is out of memory"),
@@ -131,10 +130,10 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
             Some("TRYAGAIN") => {
                 (ErrorKind::Unavailable, "the slot is migrating to another node; retry when the migration finishes")
             }
-            Some(_) => (ErrorKind::Unavailable, NOT_NOW),
-            // A proxy may say the first after the server has done it. A migrating slot stops a script halfway.
-            None if is_overloaded(&error) || own_words(&error).contains("access a non local key") => {
-                let text = format!("{server}: {action}: {NOT_NOW}; the outcome is unknown");
+            Some(_) => (ErrorKind::Unavailable, UNAVAILABLE),
+            // A proxy may report overload after the server has run the call. A migrating slot stops a script halfway.
+            None if is_overloaded(&error) || unquoted_text(&error).contains("access a non local key") => {
+                let text = format!("{server}: {action}: {UNAVAILABLE}; the outcome is unknown");
                 return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error);
             }
             None => (ErrorKind::Protocol, "unexpected response"),
@@ -143,14 +142,14 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
     Error::refused(kind, format!("{server}: {action}: {what}")).with_source(error)
 }
 
-/// The error of connecting. Only the error code is shown of the server's text, since old servers
-/// repeat the words of a login that they do not know.
+/// Classifies a connection error. Only the code of the server's error is shown, because old servers echo the arguments
+/// of an unknown login command.
 ///
-/// An error is final only if it is known to need an operator. A plain `ERR` can be anything, such
-/// as no connection left.
+/// An error is permanent only if it is known to need an operator. A plain `ERR` can be transient, such as a reached
+/// connection limit.
 pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
     const LOGIN: &str = "invalid user name or password";
-    let says = |words: &str| own_words(error).contains(words);
+    let mentions = |words: &str| unquoted_text(error).contains(words);
     let is_login = error.kind() == redis::ErrorKind::AuthenticationFailed;
     let (kind, what) = match code(error) {
         "NOAUTH" => (
@@ -161,12 +160,14 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
         ),
         "WRONGPASS" | "NOPERM" => (ErrorKind::Denied, LOGIN.to_owned()),
         _ if is_login => (ErrorKind::Denied, LOGIN.to_owned()),
-        "ERR" if says("AUTH") || says("invalid password") => (ErrorKind::Denied, LOGIN.to_owned()),
-        "ERR" if says("DB index") => (ErrorKind::InvalidConfig, "the database does not exist".to_owned()),
+        "ERR" if mentions("AUTH") || mentions("invalid password") => (ErrorKind::Denied, LOGIN.to_owned()),
+        "ERR" if mentions("DB index") => (ErrorKind::InvalidConfig, "the database does not exist".to_owned()),
         "NOPROTO" => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
-        "ERR" if says("unknown command") => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
+        "ERR" if mentions("unknown command") => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
         "" if error.kind() == redis::ErrorKind::RESP3NotSupported => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
-        "ERR" if says("max number of clients") => (ErrorKind::Unavailable, lock_core::internal::SERVER_FULL.to_owned()),
+        "ERR" if mentions("max number of clients") => {
+            (ErrorKind::Unavailable, lock_core::internal::SERVER_FULL.to_owned())
+        }
         _ if retryable_code(error).is_some() => (ErrorKind::Unavailable, "the server is not ready".to_owned()),
         "" => match tls_failure(error) {
             Some(what) => (ErrorKind::Denied, what),
@@ -200,7 +201,7 @@ pub(crate) fn tls_cause(error: &RedisError) -> Option<&rustls::Error> {
     io_cause.and_then(|error| error.downcast_ref()).or_else(|| cause.downcast_ref())
 }
 
-/// The reason for which a TLS handshake failed, and on which side; `None` for another failure.
+/// Describes why a TLS handshake failed, and on which side; `None` for another failure.
 fn tls_failure(error: &RedisError) -> Option<String> {
     let tls = tls_cause(error)?;
     Some(match tls {
@@ -215,7 +216,7 @@ fn tls_failure(error: &RedisError) -> Option<String> {
     })
 }
 
-/// The error for a reply that no script gives.
+/// The error for a malformed reply.
 pub(crate) fn unexpected_reply(server: impl Display, action: &str) -> Error {
     Error::unexpected_reply(format!("{server}: {action}: unexpected response"))
 }
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_server_cannot_do_now_is_asked_again() {
+    fn transient_server_errors_are_retryable() {
         for words in [
             "OOM command not allowed when used memory > 'maxmemory'. script: 0, on @user_script:20.",
             "ERR Error running script (call to f_0): @user_script:20: @user_script: 20: -OOM command not allowed",
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_needs_a_hand_is_final_while_connecting() {
+    fn connect_errors_are_permanent_only_if_known() {
         for (words, kind) in [
             ("ERR max number of clients reached", ErrorKind::Unavailable),
             ("ERR max number of clients + cluster connections reached", ErrorKind::Unavailable),
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn words_of_a_name_or_a_login_are_not_read_as_the_servers() {
+    fn quoted_text_does_not_affect_classification() {
         for name in ["too many", "x -READONLY x", "x -OOM x", "cluster support disabled"] {
             let error = server_error(&format!("ERR unknown command 'EVALSHA', with args beginning with: '{name}'"));
             assert!(!ends_connection(&error) && !is_cluster_disabled(&error), "{name}");
@@ -292,14 +293,14 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_not_there_is_not_said_to_want_tls() {
+    fn refused_connection_does_not_suggest_tls() {
         let text = |kind: std::io::ErrorKind| classify_connect("redis", &std::io::Error::from(kind).into()).to_string();
         assert_eq!(text(std::io::ErrorKind::ConnectionRefused), "redis: cannot connect: connection refused");
         assert!(text(std::io::ErrorKind::ConnectionReset).contains("if it requires TLS, use rediss:"));
     }
 
     #[test]
-    fn who_is_no_more_a_master_is_left() {
+    fn connection_to_a_demoted_master_is_dropped() {
         for words in ["READONLY You can't write", "MASTERDOWN x", "LOADING x", "ERR Error running script: -READONLY x"]
         {
             assert!(ends_connection(&server_error(words)), "{words}");

@@ -23,7 +23,7 @@
 //!   guarantees accordingly.
 //! - Leases expire by the server's wall clock. If that jumps forward, they end while their holders still
 //!   rely on them; if it jumps back, they end late.
-//! - Processes are not served in order: the first request after a release gets the lock.
+//! - Waiters are served in order only if the user has the privileges for the queue. Other clients can overtake them.
 //!
 //! # Source layout
 //!

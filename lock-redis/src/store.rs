@@ -39,7 +39,7 @@ pub struct RedisStore {
 }
 
 impl RedisStore {
-    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    /// The finding codes that every diagnosis includes. The store's page in the manual explains them.
     pub const FINDING_CODES: &'static [&'static str] = &[
         "server",
         "version",
@@ -60,10 +60,10 @@ impl RedisStore {
     ///
     /// # Errors
     ///
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, or a server that is too
-    /// old or is a replica; [`Denied`](lock_core::ErrorKind::Denied) for wrong credentials or missing
-    /// privileges; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
-    /// [`TimedOut`](lock_core::ErrorKind::TimedOut) within the connect timeout.
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings or a server that is too old;
+    /// [`Denied`](lock_core::ErrorKind::Denied) for wrong credentials or missing privileges;
+    /// [`Unavailable`](lock_core::ErrorKind::Unavailable) for a replica or an unreachable server;
+    /// [`TimedOut`](lock_core::ErrorKind::TimedOut) after the connect timeout.
     ///
     /// # Cancel safety
     ///
@@ -124,7 +124,7 @@ impl RedisStore {
             tracing::warn!(target: "leasehold", store = "redis", "{finding}");
         }
         cx.tokens.adopt(&realm::read(&cx).await?);
-        // A passing failure must not cost the queue for good: the scripts do without it where they have to.
+        // A transient failure must not disable the queue permanently. The scripts skip the queue if they are denied.
         let access = guarantees::Access::probe(&cx).await;
         let has_queue = access.map_or_else(|error| error.is_retryable(), |access| access.allows_queue());
         cx.queue.set_enabled(has_queue);

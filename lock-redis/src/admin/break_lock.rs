@@ -55,7 +55,7 @@ pub(crate) async fn break_lock(
             warn_if_raised(raised, name, token);
             if how == BreakMode::Now {
                 // A separate call, so that an absent queue does not delay the break in a migrating slot. If it
-                // fails, the waiters ask again within a second.
+                // fails, the waiters retry within a second.
                 let wake = Call::new(&script::WAKE, slot, &[&key, &cx.keys.queue(space, name)], NO_ARGUMENTS);
                 let _ = async { cx.client()?.run_splittable(wake).await }.await;
             }

@@ -93,7 +93,7 @@ impl ServerInfo {
         state.into_iter().chain(facts).chain([about(clock)]).collect()
     }
 
-    /// The findings to warn of.
+    /// The findings that are warnings or errors.
     pub(crate) fn warnings(&self, config: &RedisConfig) -> impl Iterator<Item = Finding> + use<> {
         self.findings(config).into_iter().filter(|finding| finding.severity > Severity::Info)
     }
@@ -127,7 +127,7 @@ impl ServerInfo {
         }
     }
 
-    /// The finding of a fact. That about replicas also depends on the number that `wait` asks for.
+    /// Converts a fact to a finding. The severity of the `replicas` finding also depends on `wait`.
     fn fact_finding(&self, fact: &Fact, wait: u32) -> Finding {
         let mut finding = fact.finding();
         match self.replicas.filter(|_| fact.code == REPLICAS && wait > 0) {
@@ -151,7 +151,7 @@ mod tests {
     use crate::layout::server_info::tests::server;
 
     #[test]
-    fn every_fact_is_found_whatever_is_known_of_it() {
+    fn every_fact_has_a_finding() {
         let silent = ServerInfo { name: "s".to_owned(), ..ServerInfo::default() };
         for server in [server("always", Some(0), "noeviction"), server("", Some(2), "allkeys-lru"), silent] {
             let codes: Vec<_> = server.findings(&RedisConfig::default()).iter().map(|finding| finding.code).collect();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_wait_asks_for_and_that_are_missing_are_an_error() {
+    fn fewer_replicas_than_wait_is_an_error() {
         let server = server("always", Some(1), "noeviction");
         let severity = |wait| {
             let findings = server.findings(&RedisConfig { wait, ..RedisConfig::default() });
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_master_that_was_demoted_is_an_error() {
+    fn demoted_master_is_an_error() {
         let demoted = ServerInfo { is_replica: true, ..server("always", Some(0), "noeviction") };
         let warnings: Vec<_> =
             demoted.warnings(&RedisConfig::default()).map(|finding| (finding.severity, finding.code)).collect();

@@ -9,9 +9,8 @@ use crate::layout::script::{self, Call};
 use crate::layout::server_info::{CRASH_AND_POWER_LOSS, ServerInfo};
 use crate::protocol::Context;
 
-/// The guarantees of one server that syncs every write before it answers and has no replica that
-/// could take over. An expiry is a moment of its wall clock, so that a step of that clock ends or
-/// prolongs a lease; a counter is not affected.
+/// The guarantees of a single server that syncs every write before it replies and has no replica. Keys expire by its
+/// wall clock, so a clock step shortens or extends leases, but does not affect counters.
 pub(crate) const BEST_GUARANTEES: Guarantees = Guarantees::NONE
     .records_survive(CRASH_AND_POWER_LOSS)
     .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
@@ -48,7 +47,7 @@ impl Access {
     /// Needs the realm key, which reading the realm creates.
     pub(crate) async fn probe(cx: &Context) -> Result<Access> {
         let key = cx.keys.realm();
-        let call = Call::new(&script::MISSING_RIGHTS, cx.keys.slot(&key), &[&key], &cx.queue.inbox);
+        let call = Call::new(&script::MISSING_PRIVILEGES, cx.keys.slot(&key), &[&key], &cx.queue.inbox);
         let (missing_commands, has_inbox, is_out_of_memory): (_, bool, _) = cx.client()?.run(call).await?.parse()?;
         Ok(Access { missing_commands, lacks_inbox: !has_inbox && cx.is_notified(), is_out_of_memory })
     }
@@ -58,7 +57,7 @@ impl Access {
     }
 }
 
-/// Queries all masters. One that is down costs a cluster only the locks of its slots, and promises nothing.
+/// Queries all masters. A cluster node that is down affects only the locks in its slots, and confirms no fact.
 pub(crate) async fn probe(cx: &Context) -> Result<Vec<ServerInfo>> {
     let nodes = cx.client()?.masters().await?;
     let answers = join_all(nodes.iter().map(|node| async move {
@@ -124,8 +123,8 @@ impl ServerInfo {
             let remedy = format!("set appendonly yes, appendfsync always and no-appendfsync-on-rewrite no, {DECLARE}");
             Fact::refuted(CODE, format!("{seen}: locks and tokens may not survive {faults}"), remedy)
         };
-        let at_stake = if durable.is_some() || lost.is_empty() { CRASH_AND_POWER_LOSS } else { lost };
-        fact.protects(at_stake).declared_durable(durable)
+        let protected = if durable.is_some() || lost.is_empty() { CRASH_AND_POWER_LOSS } else { lost };
+        fact.protects(protected).declared_durable(durable)
     }
 
     fn replicas_fact(&self, config: &RedisConfig) -> Fact {
@@ -171,7 +170,7 @@ mod tests {
         guarantees(servers, false).tokens_survive.unwrap()
     }
 
-    /// The codes of what an operator should look at.
+    /// The codes of the server's warnings and errors.
     fn codes(server: &ServerInfo) -> Vec<&'static str> {
         server.warnings(&RedisConfig::default()).map(|finding| finding.code).collect()
     }
@@ -181,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_server_that_syncs_every_write_is_for_correctness() {
+    fn only_a_single_synced_server_is_for_correctness() {
         let best = server("always", Some(0), "noeviction");
         assert_eq!(guarantees(std::slice::from_ref(&best), false), BEST_GUARANTEES);
         assert!(is_for_correctness(std::slice::from_ref(&best)) && codes(&best).is_empty());
@@ -201,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_server_does_not_say_it_does_not_promise() {
+    fn unknown_settings_give_no_guarantees() {
         let silent = ServerInfo { name: "s".to_owned(), ..ServerInfo::default() };
         assert_eq!(guarantees(&[], false).records_survive, Faults::NONE);
         assert_eq!(guarantees(std::slice::from_ref(&silent), false).records_survive, Faults::NONE);
@@ -210,18 +209,18 @@ mod tests {
     }
 
     #[test]
-    fn what_replicas_leave_behind_is_known() {
+    fn former_replicas_are_detected() {
         let none = "role:master\r\nconnected_slaves:0\r\nmaster_replid2:0000000000000000000000000000000000000000\r\nmaster_repl_offset:0\r\nsecond_repl_offset:-1\r\nrepl_backlog_active:0\r\n";
         let server = |version: &str, replication: &str| {
-            let said = format!("redis_version:{version}\r\n{replication}");
-            let said = ServerInfo::parse("s", vec![Value::BulkString(said.into_bytes())]);
+            let reply = format!("redis_version:{version}\r\n{replication}");
+            let parsed = ServerInfo::parse("s", vec![Value::BulkString(reply.into_bytes())]);
             ServerInfo {
                 settings: crate::layout::server_info::tests::server("always", Some(0), "noeviction").settings,
-                ..said
+                ..parsed
             }
         };
         assert!(is_for_correctness(&[server("7.0.15", none)]));
-        // From 7.2 on it counts what was never sent, too.
+        // From 7.2 on, the offset also advances without replicas.
         assert!(is_for_correctness(&[server("7.2.4", &none.replace("repl_offset:0", "repl_offset:9"))]));
         for left in [
             none.replace("active:0", "active:1"),
@@ -235,13 +234,13 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_every_second_survives_no_crash_and_none_at_all_does() {
+    fn appendfsync_no_survives_a_crash_but_everysec_does_not() {
         assert_eq!(guarantees(&[server("everysec", Some(0), "noeviction")], false).records_survive, Faults::NONE);
         assert_eq!(guarantees(&[server("no", Some(0), "noeviction")], false).records_survive, Fault::Crash.into());
     }
 
     #[test]
-    fn eviction_of_keys_with_an_expiry_spares_the_counters() {
+    fn volatile_eviction_spares_the_counters() {
         let evicting = guarantees(&[server("always", Some(0), "volatile-lru")], false);
         assert_eq!(evicting.records_survive, Faults::NONE);
         assert_eq!(evicting.tokens_survive, BEST_GUARANTEES.tokens_survive);

@@ -13,7 +13,7 @@ use crate::layout::reply::{parsed, remaining_from_pttl};
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
 use crate::protocol::Context;
 
-/// Limit of keys that one call reads.
+/// The most keys that one call reads.
 const MAX_BATCH: usize = 256;
 
 /// A name, the value at its key, and its remaining time.
@@ -96,7 +96,7 @@ async fn values<'a>(cx: &Context, slot: u16, space: Space, names: &[&'a LockName
 }
 
 /// The sharers of a name whose key is not a string, sorted by token. The holder is unknown if the key belongs to
-/// another program, or if this user may not look at sharers.
+/// another program, or if this user may not read the sharers.
 async fn sharers(cx: &Context, space: Space, name: &LockName, remaining: Option<Duration>) -> Result<Vec<HeldBy>> {
     let keys = [cx.keys.of_name(space, name), cx.keys.shares(space, name)];
     let call = Call::new(&script::INSPECT_SHARES, cx.keys.lock_slot(name), &keys, NO_ARGUMENTS);

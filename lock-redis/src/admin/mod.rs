@@ -1,4 +1,4 @@
-//! Looking at locks and servers, and breaking locks.
+//! Inspection, diagnosis, and breaking locks.
 
 pub(crate) mod break_lock;
 pub(crate) mod diagnose;

@@ -29,8 +29,8 @@ pub(crate) async fn changed(cx: &Context, name: &LockName, seen: &[HeldBy]) -> R
     Ok(())
 }
 
-/// True if the holders are others than those that were `seen`, or show other values. An observer that
-/// has seen only the first of several is told of that one. A name that is only blocked has none.
+/// True if the holders or their values differ from `seen`. Only as many holders are compared as were seen, and at least
+/// one. Vacant entries do not count.
 fn differs(now: &[HeldBy], seen: &[HeldBy]) -> bool {
     let identity = |by: &HeldBy| (by.holder, by.token.as_ref().map(|token| token.number()), by.value.clone());
     let holders = |all: &[HeldBy]| {
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_observer_is_told_of_other_holders_and_other_values_and_of_nothing_else() {
+    fn observer_wakes_only_for_changed_holders_or_values() {
         let by = |holder: u128, value: &str| {
             let mut by = HeldBy::holder(Holder::from_u128(holder));
             by.value = Some(value.into());
@@ -58,7 +58,7 @@ mod tests {
         let two = [one[0].clone(), by(2, "x")];
         assert!(differs(&one, &[]) && differs(&[], &one) && differs(&changed, &one));
         assert!(!differs(&vacant, &[]) && differs(&vacant, &one));
-        assert!(!differs(&two, &one), "the first is the same");
+        assert!(!differs(&two, &one), "only the first holder should be compared");
         assert!(differs(&one, &two));
     }
 }

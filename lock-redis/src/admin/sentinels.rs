@@ -1,4 +1,4 @@
-//! [`sentinels_finding`]: whether the sentinels can order a fail-over, also with one less.
+//! Checks whether the sentinels can fail over, even after losing one of them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,16 +9,16 @@ use lock_core::Finding;
 use crate::client::connect::Connector;
 use crate::config::{RedisConfig, Topology};
 
-/// What one sentinel says of the group that watches the master.
+/// One sentinel's view of the group that monitors the master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Group {
-    /// Number of the sentinels that it knows, itself included.
+    /// The number of sentinels that it knows, including itself.
     sentinels: u32,
-    /// Number of those that must agree that the master is down.
+    /// The number of sentinels that must agree that the master is down.
     quorum: u32,
 }
 
-/// The finding `sentinels`, with the view of every sentinel of the URL.
+/// Builds the `sentinels` finding from the views of all sentinels in the URL.
 pub(crate) async fn sentinels_finding(config: &Arc<RedisConfig>) -> Finding {
     let Topology::Sentinels { hosts, service } = &config.topology else {
         return Finding::info(CODE, "not using sentinels");
@@ -45,7 +45,7 @@ async fn ask(sentinel: &Connector, service: &str) -> Option<Group> {
 
 fn finding_of(groups: &[Option<Group>]) -> Finding {
     let answers = groups.iter().flatten().count();
-    // One that has just come knows fewer than the others.
+    // A newly started sentinel knows fewer peers than the others.
     let Some(group) = groups.iter().flatten().max_by_key(|group| group.sentinels) else {
         return Finding::warning(CODE, "no sentinel reported the number of sentinels");
     };
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_few_sentinels_and_those_that_are_silent_are_a_warning() {
+    fn too_few_or_unreachable_sentinels_are_a_warning() {
         let severity = |sentinels, quorum, silent: usize| {
             let mut groups = vec![Some(Group { sentinels, quorum }); 3];
             groups.extend(vec![None; silent]);

@@ -18,12 +18,12 @@ use super::slot_map::SlotMap;
 use crate::layout::keys::SLOT_COUNT;
 use crate::layout::script::Call;
 
-/// The nodes of a cluster, and the slots that each owns as far as it is known here.
+/// The nodes of a cluster, and the cached slot map.
 pub(crate) struct Cluster {
     connector: Connector,
     seeds: Vec<(String, u16)>,
     state: Mutex<Members>,
-    /// Held while the slot map is read. Holds when the last read began, and its outcome.
+    /// Held while the slot map is read. Contains the start time and outcome of the last read.
     refreshing: tokio::sync::Mutex<Option<(Instant, Result<()>)>>,
 }
 
@@ -36,15 +36,13 @@ struct Members {
     stale: bool,
 }
 
-/// Redirections of one call that are followed before there is a pause.
+/// The number of redirections that a call follows before it backs off.
 const MAX_REDIRECTIONS: usize = 5;
-/// First pause before a call is retried; each later pause is twice as long.
+/// The first delay before a retry; it doubles each time.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(4);
-/// Longest pause.
 const MAX_RETRY_PAUSE: Duration = Duration::from_millis(128);
 
 impl Members {
-    /// The owner of a slot.
     fn owner(&self, slot: u16) -> Option<Arc<Node>> {
         let at = self.ranges.partition_point(|(_, last, _)| *last < slot);
         self.ranges.get(at).filter(|(first, ..)| *first <= slot).map(|(.., node)| node.clone())
@@ -60,8 +58,8 @@ impl Cluster {
         locked(&self.state)
     }
 
-    /// The node at an address that `source` gave. A node that does not know its own host leaves it
-    /// empty: the host is then that of `source`.
+    /// Returns the node at an address that `source` reported. A node that does not know its own host reports an empty
+    /// one, which stands for the host of `source`.
     fn node_at(&self, host: &str, port: u16, source: &Node) -> Arc<Node> {
         let host = match (host, &source.connector.endpoint) {
             ("" | "?", Endpoint::Address(host, _)) => host,
@@ -71,12 +69,12 @@ impl Cluster {
         self.state().nodes.entry((host.to_owned(), port)).or_insert_with(node).clone()
     }
 
-    /// The owner of a slot, as far as it is known; asks nothing.
+    /// The cached owner of a slot.
     fn owner(&self, slot: u16) -> Option<Arc<Node>> {
         self.state().owner(slot)
     }
 
-    /// The owner of a slot; asks the cluster if what is known may be stale.
+    /// Returns the owner of a slot, after refreshing the slot map if it may be stale.
     pub(crate) async fn node(self: &Arc<Self>, slot: u16) -> Result<Arc<Node>> {
         let known = {
             let state = self.state();
@@ -166,9 +164,9 @@ impl Cluster {
         state.nodes.values().cloned().collect()
     }
 
-    /// Asks all known nodes at once for their slot map, and returns the best map and its source.
-    /// Polling stops when more than half of the nodes have given a complete map; with at least one
-    /// it stops after half of the connect time-out, since some nodes may be gone.
+    /// Queries all known nodes concurrently, and returns the best slot map and its source. Polling stops when more than
+    /// half of the nodes have returned a complete map. Since some nodes may be down, one complete map is enough after
+    /// half of the connect timeout.
     async fn poll_members(&self) -> Result<(SlotMap, Arc<Node>)> {
         let known = self.known_nodes();
         let (count, straggler_timeout) = (known.len(), tokio::time::sleep(self.connector.config.connect_timeout / 2));
@@ -200,8 +198,7 @@ impl Cluster {
         best.ok_or(failure)
     }
 
-    /// Replaces the slot map by the one that `source` gave. Nodes that own no slot and are no seeds
-    /// are forgotten.
+    /// Installs the slot map from `source`, and drops the nodes that are neither slot owners nor seeds.
     fn install(&self, map: SlotMap, source: &Node) {
         let mut ranges: Vec<_> = map
             .ranges

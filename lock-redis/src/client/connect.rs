@@ -59,7 +59,7 @@ impl Connector {
     }
 
     /// Connects, and returns the endpoint that was reached, which with sentinels is the master's address. The
-    /// connect timeout covers all servers that are asked on the way.
+    /// connect timeout covers all servers that this involves.
     pub(super) async fn connect(&self, subscriptions: Arc<Subscriptions>) -> Result<(Handle, Endpoint)> {
         if let Some(own) = &self.own {
             return Ok((own.clone(), self.endpoint.clone()));
@@ -131,7 +131,7 @@ impl Connector {
         }
     }
 
-    /// The error of connecting, with what the settings tell about its cause.
+    /// Classifies a connection error, and adds the likely cause that the settings suggest.
     fn explain(&self, error: &RedisError, login: &RedisConnectionInfo, from_env: Option<&EnvPassword>) -> Error {
         let failure = error::classify_connect(&self.endpoint.to_string(), error);
         let hint = match (error::tls_cause(error), from_env) {
@@ -184,9 +184,8 @@ impl Connector {
         client.get_multiplexed_async_connection_with_config(&settings).await.map(Multiplexed::from)
     }
 
-    /// Asks all sentinels at once for the master, and connects to the one that most of them name
-    /// and that reports the role of a master itself. A sentinel can be behind, and a former
-    /// master that comes back still takes itself for one.
+    /// Connects to the master that most sentinels name, provided that it reports the master role itself. Both checks
+    /// are needed: a sentinel can lag, and a restarted former master still reports that role.
     async fn connect_to_master(
         &self,
         sentinels: &[(String, u16)],
@@ -205,7 +204,7 @@ impl Connector {
     }
 
     /// The master that a majority of the responding sentinels names. Polling stops when more than half of all
-    /// sentinels agree, or after half of the connect time-out, since one may be gone.
+    /// sentinels agree, or after half of the connect timeout, since one may be down.
     async fn nominated_master(&self, sentinels: &[(String, u16)], service: &str) -> Result<(String, u16)> {
         let unavailable = |why: &str| Error::refused(ErrorKind::Unavailable, format!("{}: {why}", self.endpoint));
         let mut last = unavailable("no sentinel knows this service");
@@ -227,7 +226,7 @@ impl Connector {
                 }
             }
         };
-        // On a time-out the votes that have arrived count.
+        // After a timeout, the votes received so far decide.
         let _ = tokio::time::timeout(self.config.connect_timeout / 2, polling).await;
         let total: usize = votes.values().sum();
         match votes.into_iter().find(|(_, count)| *count > total / 2) {
@@ -237,7 +236,7 @@ impl Connector {
         }
     }
 
-    /// The answer of the sentinel at this address, over a connection of its own.
+    /// Queries the sentinel at this address over a dedicated connection.
     pub(crate) async fn ask_sentinel<T: FromRedisValue>(&self, query: &Cmd) -> Result<T> {
         let answer = query.query_async(&mut *self.open_sentinel(Arc::default()).await?).await;
         answer.map_err(|error| error::classify_connect(&self.endpoint.to_string(), &error))
@@ -262,8 +261,7 @@ pub(crate) fn master_query(service: &str) -> Cmd {
     query
 }
 
-/// The role that a server reports; `None` if this user may not ask. The first write then fails on
-/// a replica.
+/// Returns the server's role, or `None` if this user may not run `ROLE`. A replica is then detected by the first write.
 async fn query_role(connection: &mut Multiplexed) -> Option<String> {
     let role: Vec<redis::Value> = redis::cmd("ROLE").query_async(&mut **connection).await.ok()?;
     redis::from_redis_value(role.into_iter().next()?).ok()

@@ -5,21 +5,20 @@ use std::path::PathBuf;
 
 use lock_core::kit::host_and_port;
 
-/// The address of one server.
 #[derive(Clone, Debug)]
 pub(crate) enum Endpoint {
-    /// Host and port.
+    /// A host and port.
     Address(String, u16),
-    /// A unix socket of this machine.
+    /// A Unix socket.
     Socket(PathBuf),
     /// The master that the sentinels name for this service.
     Master { sentinels: Vec<(String, u16)>, service: String },
-    /// The server to which a connection of the program leads.
+    /// The server behind the application's connection.
     Own,
 }
 
 impl Endpoint {
-    /// The text for a server that belongs to a cluster but was given as a single one.
+    /// The error text for a cluster node that was configured as a single server.
     pub(crate) fn cluster_hint(&self) -> String {
         let host = match self {
             Endpoint::Address(host, port) => host_and_port(host, *port),

@@ -18,9 +18,9 @@ use crate::error::{self, CallError};
 use crate::layout::script::{AT_CONNECT, Call};
 use crate::layout::server_info::ServerInfo;
 
-/// Limit of script calls in flight at one server, besides the batcher's: a few milliseconds of work.
+/// The most unbatched script calls in flight per server, which is a few milliseconds of work.
 const MAX_IN_FLIGHT: usize = 256;
-/// Limit of channels in one `SUBSCRIBE`.
+/// The most channels in one `SUBSCRIBE`.
 const MAX_SUBSCRIBE_BATCH: usize = 512;
 
 /// One server, with a connection that all callers share and that is reopened when needed. A call is resent only if

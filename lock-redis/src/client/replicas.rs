@@ -18,9 +18,8 @@ use crate::layout::record::millis;
 
 const ACTION: &str = "waiting for replicas";
 
-/// Writes the marker. `WAIT` covers the last write of its own connection, which must be one that
-/// goes to replicas. The `PEXPIRE` comes first because a server without memory refuses a `SET` except
-/// after a write that cannot take more.
+/// Writes the marker. `WAIT` covers the last write of its own connection, so that connection needs a replicated write.
+/// `PEXPIRE` comes first because a server that is out of memory refuses `SET` unless the script has already written.
 const WRITE_MARKER: &str = "redis.call('PEXPIRE', KEYS[1], 1000) return redis.call('SET', KEYS[1], '', 'PX', 1000)";
 
 pub(crate) struct Replicas {

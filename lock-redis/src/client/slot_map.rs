@@ -15,8 +15,7 @@ use crate::layout::reply::parsed;
 pub(crate) struct SlotMap {
     /// First slot, last slot, and the host and port of the master.
     pub(crate) ranges: Vec<(u16, u16, String, u16)>,
-    /// The node's `cluster_current_epoch`, the newest configuration that it has seen; 0 if this
-    /// user may not ask.
+    /// The node's `cluster_current_epoch`, the newest configuration that it has seen; 0 if this user may not read it.
     epoch: u64,
 }
 
@@ -31,13 +30,12 @@ impl SlotMap {
         self.ranges.iter().map(|(first, last, ..)| last.saturating_sub(*first) + 1).fold(0, u16::saturating_add)
     }
 
-    /// True if this map is to be preferred. A node that was removed from the cluster knows fewer
-    /// slots, or has an older epoch.
+    /// True if this map is preferable. A node that was removed from the cluster knows fewer slots, or has an older
+    /// epoch.
     pub(crate) fn is_newer_than(&self, other: &SlotMap) -> bool {
         (self.slot_count(), self.epoch) > (other.slot_count(), other.epoch)
     }
 
-    /// Asks a node for its map.
     pub(crate) async fn query(node: &Arc<Node>) -> Result<SlotMap> {
         const ACTION: &str = "reading the slot map";
         let mut queries = redis::pipe();
@@ -80,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn who_knows_of_more_slots_is_believed_and_of_those_who_is_not_behind() {
+    fn map_with_more_slots_or_newer_epoch_is_preferred() {
         let whole = map(&[(0, 5_000), (5_001, SLOT_COUNT - 1)], 7);
         assert_eq!(whole.slot_count(), SLOT_COUNT);
         for worse in [map(&[], 9), map(&[(0, SLOT_COUNT - 2)], 9), map(&[(0, SLOT_COUNT - 1)], 6)] {

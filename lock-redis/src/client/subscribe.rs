@@ -11,13 +11,12 @@ use super::node::Node;
 use super::watch::Channel;
 
 impl Node {
-    /// Returns the channel, and subscribes to it if necessary. Channels that are asked for while a
-    /// `SUBSCRIBE` is in flight share the next one.
+    /// Returns the channel, and subscribes to it if necessary. Channels requested while a `SUBSCRIBE` is in flight
+    /// share the next one.
     ///
     /// # Cancel safety
     ///
-    /// A channel whose subscription is not confirmed is forgotten, and its waiters ask the store
-    /// again.
+    /// A channel whose subscription is not confirmed is removed, and its waiters retry.
     pub(crate) async fn subscribe(self: &Arc<Self>, channel: &str) -> Result<Arc<Channel>> {
         let subscribed = self.live_connection().and_then(|connection| connection.subscriptions.find(channel));
         match subscribed {
@@ -64,7 +63,7 @@ impl Node {
             channels.iter().for_each(|channel| connection.subscriptions.remove(channel));
             return Err(self.error(ACTION, failure));
         }
-        // A release may have been published before the subscription: earlier waiters ask again.
+        // A release may have been published before the subscription, so earlier waiters must retry.
         subscribed.iter().for_each(|channel| channel.notify());
         Ok(subscribed)
     }

@@ -1,4 +1,4 @@
-//! [`TlsSettings`]: TLS connections, and how far the server is verified.
+//! TLS connections and server verification.
 //!
 //! The store does its own handshake. The `redis` crate's TLS features would change the application's connections too.
 
@@ -19,7 +19,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::config::RedisConfig;
 
-/// The certificates, and how far the server is verified.
+/// The certificates and verification settings.
 #[derive(Clone)]
 pub(crate) struct TlsSettings {
     /// `None` if the system has no CAs. The application may have compiled some into the `redis` crate, so that crate

@@ -16,7 +16,7 @@ pub(crate) struct Subscriptions(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     channels: HashMap<String, Arc<Channel>>,
-    /// The connection has ended, and receives no message any more.
+    /// The connection has ended.
     closed: bool,
 }
 
@@ -41,8 +41,7 @@ struct Recipients {
 /// How long a message is kept for a recipient that is not waiting.
 const MESSAGE_TTL: Duration = Duration::from_secs(2);
 
-/// Time without a waiter after which a channel is unsubscribed: within it the next waiter need not
-/// subscribe again.
+/// How long a channel without waiters stays subscribed, so that the next waiter can reuse it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 static VERSIONS: AtomicU64 = AtomicU64::new(0);
@@ -78,14 +77,14 @@ impl Subscriptions {
         locked(&self.0).channels.entry(channel.to_owned()).or_insert_with(new).clone()
     }
 
-    /// Forgets a channel; its waiters ask the store again.
+    /// Removes a channel, and wakes its waiters so that they retry.
     pub(crate) fn remove(&self, channel: &str) {
         if let Some(channel) = locked(&self.0).channels.remove(channel) {
             channel.notify();
         }
     }
 
-    /// Forgets the idle channels, and returns their names: the caller unsubscribes.
+    /// Removes the idle channels, and returns their names for the caller to unsubscribe from.
     pub(crate) fn remove_idle(&self) -> Vec<String> {
         locked(&self.0).channels.extract_if(|_, channel| channel.is_idle()).map(|(name, _)| name).collect()
     }
@@ -108,7 +107,7 @@ impl Subscriptions {
         }
     }
 
-    /// Ends with the connection; all waiters ask the store again.
+    /// Marks the connection as ended, and wakes all waiters so that they retry.
     pub(crate) fn close(&self) {
         let mut state = locked(&self.0);
         state.closed = true;
@@ -145,7 +144,7 @@ impl Channel {
 
     /// Changes the version, and wakes the waiters.
     pub(crate) fn notify(&self) {
-        // Also without waiters: a request before it must find that the version has changed.
+        // Even without waiters, because a claim between its request and its wait must see the change.
         self.version.send_modify(|version| *version = next_version());
     }
 
@@ -157,7 +156,7 @@ impl Channel {
     pub(crate) async fn changed_since(&self, seen: u64) {
         *locked(&self.last_used) = Instant::now();
         let mut versions = self.version.subscribe();
-        // No error: the sender lives, since it is borrowed here.
+        // This cannot fail, because `self` keeps the sender alive.
         let _ = versions.wait_for(|version| *version > seen).await;
         *locked(&self.last_used) = Instant::now();
     }

@@ -8,9 +8,9 @@ use lock_core::{Error, Result, StoreUrl};
 /// What a parameter of another client means here.
 #[derive(Clone, Copy)]
 enum Meaning {
-    /// This parameter.
+    /// An alias of this parameter.
     Same(&'static str),
-    /// This parameter, whose values are `true` and `false`.
+    /// An alias of this boolean parameter.
     Flag(&'static str),
     /// The opposite of `verify_certificate`.
     Insecure,

@@ -44,16 +44,13 @@ pub struct RedisConfig {
     /// The prefix of every key, before the lock's name; by default
     /// [`DEFAULT_PREFIX`](RedisConfig::DEFAULT_PREFIX).
     pub prefix: String,
-    /// Time limit for connecting, by default
-    /// [`DEFAULT_CONNECT_TIMEOUT`](RedisConfig::DEFAULT_CONNECT_TIMEOUT).
+    /// The timeout for connecting; by default [`DEFAULT_CONNECT_TIMEOUT`](RedisConfig::DEFAULT_CONNECT_TIMEOUT).
     pub connect_timeout: Duration,
-    /// Time limit for one call to a server, by default
-    /// [`DEFAULT_RESPONSE_TIMEOUT`](RedisConfig::DEFAULT_RESPONSE_TIMEOUT).
+    /// The timeout for one call; by default [`DEFAULT_RESPONSE_TIMEOUT`](RedisConfig::DEFAULT_RESPONSE_TIMEOUT).
     pub response_timeout: Duration,
     /// Number of replicas that must acknowledge a grant, a renewal or a run record; by default 0.
     pub wait: u32,
-    /// Time limit for their acknowledgement, by default
-    /// [`DEFAULT_WAIT_TIMEOUT`](RedisConfig::DEFAULT_WAIT_TIMEOUT).
+    /// The timeout for those acknowledgements; by default [`DEFAULT_WAIT_TIMEOUT`](RedisConfig::DEFAULT_WAIT_TIMEOUT).
     pub wait_timeout: Duration,
     /// Declares whether an acknowledged write survives a crash and a power loss, on a service whose storage
     /// cannot be probed. With `None`, the server's settings decide.
@@ -74,7 +71,7 @@ impl RedisConfig {
     /// 500 milliseconds.
     pub const DEFAULT_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 
-    /// The URL keys of every scheme.
+    /// The URL parameters common to all schemes.
     const KEYS: [&str; 14] = [
         "prefix",
         "connect_timeout",
@@ -159,7 +156,7 @@ impl RedisConfig {
         Ok(config)
     }
 
-    /// Checks that the scheme is one of Redis and has all keys of the URL.
+    /// Checks that the scheme is a Redis scheme, and accepts all of the URL's parameters.
     fn check_keys(url: &StoreUrl) -> Result<()> {
         let more: &[&str] = match url.scheme() {
             "redis" | "rediss" | "redis+unix" | "redis-cluster" => &[],
@@ -245,7 +242,7 @@ pub(crate) struct EnvPassword {
 }
 
 impl EnvPassword {
-    /// Those that are set, in the order in which they are tried.
+    /// Returns the passwords that are set, in the order in which they are tried.
     pub(crate) fn all() -> Vec<EnvPassword> {
         let read = |variable| {
             let password = std::env::var(variable).ok().filter(|password| !password.is_empty())?;
@@ -294,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_url_is_read() {
+    fn every_url_form_is_parsed() {
         let server = |host: &str, port| Topology::Server(host.to_owned(), port);
         let config = read("redis://me:p%40ss@h:7000/2?prefix=app:&wait=1&wait_timeout=1s&response_timeout=3s").unwrap();
         assert_eq!((config.topology, config.database, config.tls), (server("h", 7000), 2, None));
@@ -308,15 +305,15 @@ mod tests {
             Topology::Socket("/run/r.sock".into())
         );
         let Topology::Sentinels { hosts, service } = read("redis-sentinel://a,b:1/locks").unwrap().topology else {
-            panic!("sentinels")
+            panic!("expected a sentinel topology")
         };
         assert_eq!((hosts, service.as_str()), (vec![("a".to_owned(), 26379), ("b".to_owned(), 1)], "locks"));
         assert_eq!(read("redis-cluster://a").unwrap().topology, Topology::Cluster(vec![("a".to_owned(), 6379)]));
     }
 
     #[test]
-    fn what_is_not_accepted_is_refused_with_what_would_be() {
-        for (url, says) in [
+    fn invalid_urls_are_refused_with_a_remedy() {
+        for (url, expected_text) in [
             ("redis:", "one host"),
             ("redis://a,b", "one host"),
             ("redis://a/x", "a number"),
@@ -347,12 +344,12 @@ mod tests {
         ] {
             let error = read(url).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}");
-            assert!(error.to_string().contains(says), "{url}: {error}");
+            assert!(error.to_string().contains(expected_text), "{url}: {error}");
         }
     }
 
     #[test]
-    fn urls_of_other_clients_mean_the_same_as_ours() {
+    fn urls_of_other_clients_are_translated() {
         for (theirs, ours) in [
             ("valkeys://pw@h/1/", "rediss://:pw@h/1"),
             ("redis://me@h/2?password=pw&db=2&ssl=True", "rediss://me:pw@h/2"),
@@ -380,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn no_debug_shows_a_password() {
+    fn debug_hides_passwords() {
         let config = read("redis-sentinel://me:hunter2@a/s?sentinel_password=hunter3").unwrap();
         assert!(!format!("{config:?}").contains("hunter"), "{config:?}");
     }

@@ -10,7 +10,7 @@ use lock_core::{Error, Result, StoreUrl};
 pub enum Topology {
     /// One server at a host and port: `redis://` and `rediss://`.
     Server(String, u16),
-    /// One server of this machine at a unix socket: `redis+unix:///path`.
+    /// One server at a Unix socket: `redis+unix:///path`.
     Socket(PathBuf),
     /// The master that these sentinels name: `redis-sentinel://h1,h2,h3/service`.
     Sentinels {
@@ -29,11 +29,8 @@ const DEFAULT_PORT: u16 = 6379;
 const DEFAULT_SENTINEL_PORT: u16 = 26379;
 
 impl Topology {
-    /// The topology and the number of the database in a URL whose scheme is one of Redis.
-    ///
-    /// # Errors
-    ///
-    /// Invalid configuration for hosts, a path or a database that the scheme does not take.
+    /// Parses the topology and database number of a Redis URL. Fails if the scheme does not accept its hosts, path or
+    /// database.
     pub(crate) fn from_url(url: &StoreUrl) -> Result<(Topology, u32)> {
         let path = url.path().trim_start_matches('/');
         let number = |text: &str| match text.trim_end_matches('/') {
@@ -77,7 +74,7 @@ impl Topology {
         }
     }
 
-    /// True if another server may take over, whatever replicas there are now.
+    /// True if the deployment can fail over, regardless of its current replicas.
     pub(crate) fn may_fail_over(&self) -> bool {
         matches!(self, Topology::Sentinels { .. } | Topology::Cluster(_))
     }

@@ -4,11 +4,10 @@ use std::sync::OnceLock;
 
 use lock_core::{Claim, Error, Holder, LockName, Result, Space};
 
-/// The layout of the keys. The key of a lock is the prefix and its name, unchanged.
+/// The key layout. A lock's key is the prefix followed by its unchanged name.
 ///
-/// An auxiliary key has a control character after the prefix, which no lock's name can have: so no
-/// name collides with it, and one pattern grants or finds all of them. On a cluster it carries the
-/// hash tag of the slot of the lock that it belongs to.
+/// An auxiliary key has a control character after the prefix, which no lock name can contain. So no name collides with
+/// it, and one pattern covers all keys in an ACL or a scan. On a cluster, it has a hash tag for its lock's slot.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
     prefix: String,
@@ -19,16 +18,13 @@ pub(crate) struct Keys {
 pub(crate) const SLOT_COUNT: u16 = 16_384;
 /// Separates the prefix from an auxiliary key.
 const SEPARATOR: &str = "\u{1f}";
-/// Begins the name of a semaphore in its key.
+/// Precedes the name in a semaphore's key.
 const PERMITS: &str = "permits:";
-/// Begins the name of a job in the key of its run records.
+/// Precedes the name in a job's run record key.
 const RUNS: &str = "runs:";
 
 impl Keys {
-    /// # Errors
-    ///
-    /// Invalid configuration for a prefix with a control character, or with an open hash tag on a
-    /// cluster: a name could close it.
+    /// Fails if the prefix has a control character, or on a cluster an unclosed hash tag, which a name could close.
     pub(crate) fn new(prefix: &str, cluster: bool) -> Result<Keys> {
         let open = prefix.find('{').is_some_and(|at| tag(&prefix[at..]).is_none());
         if cluster && open {
@@ -61,8 +57,7 @@ impl Keys {
         self.of_name(claim.share().space(), claim.name())
     }
 
-    /// The details of the sharers of a name, which is also the channel on which new values of its
-    /// holders are published.
+    /// The key with the details of a name's sharers. It is also the channel on which new values are published.
     pub(crate) fn shares(&self, space: Space, name: &LockName) -> String {
         let what = if space == Space::Locks { "shares:" } else { "permit-shares:" };
         self.auxiliary(self.lock_slot(name), what, name.as_str())
@@ -114,12 +109,12 @@ impl Keys {
         self.name_in_auxiliary(RUNS, key)
     }
 
-    /// The pattern of the keys of all run records, and of some others.
+    /// A pattern that matches all run record keys, and possibly others.
     pub(crate) fn all_runs(&self) -> String {
         format!("{}{RUNS}*", self.pattern())
     }
 
-    /// The pattern of the keys of all names of a space, and of some others.
+    /// A pattern that matches the keys of all names in a space, and possibly others.
     pub(crate) fn names(&self, space: Space) -> String {
         match space {
             Space::Locks => self.pattern(),
@@ -148,7 +143,7 @@ impl Keys {
         self.auxiliary(slot, "token:", realm)
     }
 
-    /// The pattern of the counters of a realm, and of some other keys.
+    /// A pattern that matches all counters of a realm, and possibly other keys.
     pub(crate) fn counters(&self, realm: &str) -> String {
         format!("{}token:{realm}", self.pattern())
     }
@@ -173,7 +168,7 @@ impl Keys {
         self.auxiliary(slot, "acknowledged", "")
     }
 
-    /// The identity of the data.
+    /// The key of the realm ID, which identifies the data.
     pub(crate) fn realm(&self) -> String {
         format!("{}{SEPARATOR}realm", self.prefix)
     }
@@ -203,7 +198,7 @@ fn slot(key: &[u8]) -> u16 {
     crc16(whole) % SLOT_COUNT
 }
 
-/// CRC-16/XMODEM, as the cluster specification names it.
+/// CRC-16/XMODEM, as the cluster specification requires.
 fn crc16(bytes: &[u8]) -> u16 {
     static XMODEM: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
     XMODEM.checksum(bytes)
@@ -236,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_those_of_the_cluster_specification() {
+    fn slots_match_the_cluster_specification() {
         assert_eq!(crc16(b"123456789"), 0x31c3);
         assert_eq!(slot(b"foo"), 12_182);
         assert_eq!(slot(b"{user1000}.following"), slot(b"user1000"));
@@ -245,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_a_lock_is_in_its_slot() {
+    fn auxiliary_keys_share_their_locks_slot() {
         for prefix in ["lock:", "{app}:", ""] {
             let keys = Keys::new(prefix, true).unwrap();
             for name in ["job", "{a}b", "{}", "}{", "a{b", "\u{10ffff}"] {
@@ -275,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_different_spaces_have_no_key_in_common() {
+    fn spaces_have_disjoint_keys() {
         let keys = Keys::new("lock:", false).unwrap();
         let names =
             ["x", "permits:x", "permit-x", "shares:x", "waiting:x", "queue:x"].map(|name| LockName::new(name).unwrap());
@@ -287,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_that_a_name_could_close_is_refused_on_a_cluster() {
+    fn unclosed_hash_tag_is_refused_on_a_cluster() {
         for prefix in ["a{", "a{}", "{}:{x}"] {
             assert!(Keys::new(prefix, true).is_err(), "{prefix}");
             assert!(Keys::new(prefix, false).is_ok(), "{prefix}");
@@ -296,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_means_its_prefix_and_nothing_else() {
+    fn pattern_escapes_the_prefix() {
         assert_eq!(Keys::new("a*[b]", false).unwrap().pattern(), "a\\*\\[b\\]*");
     }
 }

@@ -4,7 +4,7 @@ use lock_core::{Claim, HeldBy, HolderInfo, Share, Space};
 
 use super::record::{holder_prefix, info_suffix, share_with_limit};
 
-/// Tells a writer from a plain lock. Every version reads it as the number 1.
+/// Distinguishes a writer from a plain lock. Every version parses it as the number 1.
 const WRITER_LIMIT: &str = "01";
 
 /// The part of an entry between the holder and the information. `inbox` is empty for a waiter that polls.
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_describes_its_waiter() {
+    fn entry_round_trips() {
         let claim = Claim::queueing(LockName::new("job").unwrap(), Duration::from_secs(1)).with_share(Share::Read);
         let info = HolderInfo::new("a.b", 7, "nightly");
         for inbox in ["", "0f"] {
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_script_has_the_entry_ttl_of_the_contract() {
+    fn script_entry_ttl_matches_the_core() {
         let marker = Contention::LONG_ENTRY_MARKER;
         let [long, usual] =
             [marker, "job"].map(|name| Contention::entry_ttl(&LockName::new(name).unwrap()).as_millis());

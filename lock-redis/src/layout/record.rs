@@ -9,18 +9,17 @@ use lock_core::kit::locked;
 use lock_core::{Claim, FencingToken, HeldBy, Holder, HolderInfo, Realm, Share, Space};
 use serde_json::Value as Json;
 
-/// The value at the key of a held lock: `<32 hexadecimal digits>.<token>[.<information>]`. One key
-/// with one expiry answers a retry with the same token, and excludes clients that keep another text
-/// at the same key.
+/// The value at a held lock's key: `<32 hexadecimal digits>.<token>[.<information>]`. A single expiring key lets a
+/// retry get the same token, and excludes clients that store another string at that key.
 #[derive(Debug, Default)]
 pub(crate) struct LockValue {
-    /// `None` for the value of another program, which has no token and no information for us.
+    /// `None` for another program's value, which has no token or holder information.
     holder: Option<Holder>,
     pub(crate) token: u64,
     info: Option<HolderInfo>,
-    /// The value that it publishes.
+    /// The published value.
     value: Option<Vec<u8>>,
-    /// Nobody holds it, and it keeps its name blocked.
+    /// The name is blocked, but has no holder.
     vacant: bool,
     /// False for an empty string or a key of another type, which belongs to sharers or another program.
     pub(crate) is_text: bool,
@@ -48,11 +47,11 @@ pub(crate) fn info_suffix(info: &HolderInfo) -> String {
     if *info == HolderInfo::default() {
         return String::new();
     }
-    // No error: the information is for people and decides nothing.
+    // The information is only descriptive, so a serialization failure is ignored.
     serde_json::to_string(info).map(|json| format!(".{json}")).unwrap_or_default()
 }
 
-/// As [`info_suffix`], with the value that the holder publishes, as a text where it is one.
+/// Like [`info_suffix`], but includes the published value, as a string if it is valid UTF-8.
 pub(crate) fn information(info: &HolderInfo, value: Option<&[u8]>) -> String {
     let Some(value) = value else { return info_suffix(info) };
     let value = match std::str::from_utf8(value) {
@@ -66,12 +65,12 @@ pub(crate) fn information(info: &HolderInfo, value: Option<&[u8]>) -> String {
     format!(".{json}")
 }
 
-/// The field of the information that has the published value.
+/// The JSON field with the published value.
 const VALUE: &str = "value";
 
-/// The value in the information of a lock.
+/// Extracts the published value from a lock's information.
 fn published(info: &str) -> Option<Vec<u8>> {
-    // Most have none, and are parsed once only.
+    // Most locks publish nothing, so avoid a second parse.
     if !info.contains("\"value\":") {
         return None;
     }
@@ -90,7 +89,7 @@ pub(crate) fn share_with_limit(space: Space, limit: u32) -> Share {
     }
 }
 
-/// The last [`info_suffix`] that was made, since most locks of a process have the same.
+/// Caches the last [`info_suffix`], which most locks of a process share.
 #[derive(Debug, Default)]
 pub(crate) struct InfoSuffixCache(Mutex<(HolderInfo, Arc<str>)>);
 
@@ -104,13 +103,12 @@ impl InfoSuffixCache {
     }
 }
 
-/// A time in the server's unit; a shorter time is one unit.
+/// Converts a duration to milliseconds, with a minimum of 1.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX).clamp(1, i64::MAX as u64 / 4)
 }
 
-/// Lifetime of the tombstone of a withdrawn request, in ms: longer than the lease that it withdraws
-/// could last, and than a connection lives that does not answer.
+/// The TTL of a withdrawn request's tombstone. It outlasts both the withdrawn lease and an unresponsive connection.
 pub(crate) fn tombstone_ttl_ms(claim: &Claim) -> u64 {
     const MARGIN: Duration = Duration::from_secs(60);
     millis(claim.ttl() + MARGIN)
@@ -126,7 +124,7 @@ impl LockValue {
         let text = std::str::from_utf8(bytes).ok()?;
         let (holder, rest) = text.split_once('.')?;
         let (token, info) = rest.split_once('.').unwrap_or((rest, ""));
-        // The lease was revoked, or released before the time for which it was to be held at least.
+        // `!` marks a lease that was revoked, or released before its minimum hold time.
         let (vacant, info) = info.strip_prefix('!').map_or((false, info), |info| (true, info));
         Some(LockValue {
             holder: Some(holder.parse().ok()?),
@@ -142,7 +140,6 @@ impl LockValue {
         self.holder.is_some()
     }
 
-    /// The holder as the contract describes it.
     pub(crate) fn into_held_by(self, realm: &Realm, share: Share, remaining: Option<Duration>) -> HeldBy {
         let mut by = HeldBy::default();
         by.holder = self.holder;
@@ -163,7 +160,7 @@ mod tests {
     const HOLDER: &str = "0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn what_was_written_is_read() {
+    fn value_round_trips() {
         let info = HolderInfo::new("h", 7, "a.b.!{}");
         let value = LockValue::parse(format!("{HOLDER}.18446744073709551615{}", info_suffix(&info)).as_bytes());
         assert_eq!(value.holder, Some(HOLDER.parse().unwrap()));
@@ -175,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_published_value_is_read_beside_the_information_and_goes_with_its_holder() {
+    fn published_value_round_trips_unless_vacant() {
         for info in [HolderInfo::new("h", 7, "nightly"), HolderInfo::default()] {
             for value in [&b"10.0.0.7:8080"[..], b"", b"\"}.!\n", &[0, 255, 7]] {
                 let text = information(&info, Some(value));
@@ -190,14 +187,14 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_known_by_its_limit() {
+    fn share_is_derived_from_its_limit() {
         for share in [Share::Lock, Share::Read, Share::Permit(NonZeroU32::MIN), Share::Permit(NonZeroU32::MAX)] {
             assert_eq!(share_with_limit(share.space(), share.limit()), share);
         }
     }
 
     #[test]
-    fn each_information_has_its_own_ending() {
+    fn suffix_cache_follows_changed_info() {
         let cache = InfoSuffixCache::default();
         let (one, other) = (HolderInfo::new("h", 7, "one"), HolderInfo::new("h", 7, "other"));
         for info in [&one, &one, &other, &HolderInfo::default(), &one] {
@@ -206,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_program_wrote_has_no_holder() {
+    fn foreign_value_has_no_holder() {
         for text in ["", "1", HOLDER, "a.b", "0123456789abcdef0123456789abcdef.", "0123456789abcdef0123456789abcdef.+1"]
         {
             assert!(!LockValue::parse(text.as_bytes()).is_ours(), "{text}");

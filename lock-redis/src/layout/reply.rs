@@ -56,9 +56,9 @@ impl Outcome {
     }
 }
 
-/// What the queue adds to a refusal.
+/// The queue state that accompanies a refusal.
 #[derive(Clone, Copy)]
-pub(crate) struct Standing {
+pub(crate) struct QueuePosition {
     /// 0 for the first waiter, and `None` without an entry. With an inbox, it is 1 for the others, or 2
     /// if the entry was extended for longer because it is far from the front.
     pub(crate) rank: Option<u32>,
@@ -66,13 +66,13 @@ pub(crate) struct Standing {
     pub(crate) next_lapse: Duration,
 }
 
-impl Standing {
+impl QueuePosition {
     /// Splits the reply to a request into its [`Outcome`] part and the queue's part, if any.
-    pub(crate) fn split(reply: &Value) -> (&Value, Option<Standing>) {
+    pub(crate) fn split(reply: &Value) -> (&Value, Option<QueuePosition>) {
         match (status(reply), reply.as_sequence()) {
             (Some("queued"), Some([_, refusal, Value::Int(rank), Value::Int(ms)])) => {
                 let next_lapse = remaining_from_pttl(*ms).unwrap_or_default();
-                (refusal, Some(Standing { rank: u32::try_from(*rank).ok(), next_lapse }))
+                (refusal, Some(QueuePosition { rank: u32::try_from(*rank).ok(), next_lapse }))
             }
             _ => (reply, None),
         }

@@ -73,12 +73,12 @@ scripts! {
     EVICT, "evicting a waiter": [queue evict]
     WAKE, "waking waiters": [queue wake]
     BREAK, "breaking a lock": [read lease compare next_token break]
-    MISSING_RIGHTS, "checking this user's privileges": [missing_rights]
+    MISSING_PRIVILEGES, "checking this user's privileges": [missing_privileges]
 }
 
 /// The scripts that are loaded on connecting. The others are sent when a server replies `NOSCRIPT`.
 pub(crate) static AT_CONNECT: [&Script; 10] =
-    [&REQUEST, &RENEW, &RELEASE, &BATCH, &INSPECT, &RAISE, &REALM, &MOVE_COUNTER, &RECORD, &MISSING_RIGHTS];
+    [&REQUEST, &RENEW, &RELEASE, &BATCH, &INSPECT, &RAISE, &REALM, &MOVE_COUNTER, &RECORD, &MISSING_PRIVILEGES];
 
 /// For a script that takes only keys.
 pub(crate) const NO_ARGUMENTS: Option<&str> = None;

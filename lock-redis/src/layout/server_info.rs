@@ -1,4 +1,4 @@
-//! [`ServerInfo`]: a server's own report of its state and settings.
+//! The state and settings that a server reports.
 
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
@@ -7,8 +7,7 @@ use lock_core::kit::ClockOffset;
 use lock_core::{Fault, Faults, Retention};
 use redis::{Pipeline, Value};
 
-/// A server's own report of its state and settings, as far as this user may ask. An unknown part
-/// promises nothing.
+/// The state and settings of a server, as far as this user may read them. Unknown parts support no guarantee.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerInfo {
     pub(crate) name: String,
@@ -19,13 +18,13 @@ pub(crate) struct ServerInfo {
     pub(crate) run_id: Option<String>,
     pub(crate) uptime: Option<Duration>,
     pub(crate) replicas: Option<u32>,
-    /// It has had replicas that may come back.
+    /// The server has had replicas, which may reconnect.
     pub(crate) has_had_replicas: bool,
     pub(crate) is_replica: bool,
     /// `standalone`, `cluster` or `sentinel`.
     pub(crate) mode: Option<String>,
     pub(crate) clock: Option<ClockOffset>,
-    /// The answers to `CONFIG GET`, and what `INFO` shows of them.
+    /// The replies to `CONFIG GET`, supplemented from `INFO`.
     pub(crate) settings: HashMap<String, String>,
 }
 
@@ -37,7 +36,7 @@ const INFO_SECTIONS: [&str; 5] = ["server", "replication", "memory", "persistenc
 const CONFIG_SETTINGS: [&str; 4] = ["maxmemory-policy", "appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
 
 impl ServerInfo {
-    /// The queries, one pipeline; [`read`](ServerInfo::read) reads the answers.
+    /// The pipeline whose replies [`read`](ServerInfo::read) parses.
     pub(crate) fn queries() -> Pipeline {
         let mut queries = redis::pipe();
         for section in INFO_SECTIONS {
@@ -50,7 +49,7 @@ impl ServerInfo {
         queries
     }
 
-    /// The state and settings in the answers of the server `name`, which was `asked` at this time.
+    /// Parses the replies of the server `name`, including its clock offset from the time when it was `asked`.
     pub(crate) fn read(name: &str, asked: SystemTime, mut answers: Vec<Value>) -> ServerInfo {
         let time = answers.pop().and_then(|time| redis::from_redis_value::<(u64, u64)>(time).ok());
         let shown = time.map(|(seconds, micros)| Duration::from_secs(seconds) + Duration::from_micros(micros));
@@ -58,7 +57,7 @@ impl ServerInfo {
         ServerInfo { clock, ..ServerInfo::parse(name, answers) }
     }
 
-    /// The state and settings in the answers of the server `name`. An error counts as no answer.
+    /// Parses the `INFO` and `CONFIG GET` replies of the server `name`. Error replies are ignored.
     pub(crate) fn parse(name: &str, answers: Vec<Value>) -> ServerInfo {
         let mut server = ServerInfo { name: name.to_owned(), ..ServerInfo::default() };
         let mut info = String::new();
@@ -94,9 +93,8 @@ impl ServerInfo {
                 server.settings.entry(name.to_owned()).or_insert_with(|| value.to_owned());
             }
         }
-        // Traces that replicas leave: the backlog, for an hour unless it is set otherwise; the
-        // history of a replica that became this master; and the offset of what was sent, in
-        // versions that count nothing else there.
+        // Former replicas leave three traces: the backlog (for an hour by default), the previous replication ID of a
+        // promoted replica, and, before 7.2, a nonzero replication offset.
         let is_set =
             |name: &str| field(name).is_some_and(|value| value.bytes().any(|byte| !matches!(byte, b'0' | b'-')));
         let sent = is_set("master_repl_offset")
@@ -106,8 +104,8 @@ impl ServerInfo {
         server
     }
 
-    /// Retention that was certain when the server was asked; `None` if it says nothing of itself, or
-    /// may evict locks at any time: then it has none later either. `durable` is the operator's declaration.
+    /// The server's retention at the time of the query. It is `None`, and stays so, if the eviction policy is unknown
+    /// or can evict locks. `durable` is the operator's declaration.
     pub(crate) fn retention(&self, durable: Option<bool>) -> Option<Retention> {
         if self.setting("maxmemory-policy") != Some("noeviction") {
             return None;
@@ -119,16 +117,14 @@ impl ServerInfo {
         Some(Retention::Since(self.uptime.unwrap_or_default().saturating_sub(Duration::from_secs(2))))
     }
 
-    /// A setting, if it is known.
     pub(crate) fn setting(&self, name: &str) -> Option<&str> {
         self.settings.get(name).map(String::as_str)
     }
 
-    /// The faults that a write survives once it is answered.
+    /// The faults that an acknowledged write survives.
     ///
-    /// With `everysec` the server may answer before it has written at all, while an earlier sync is
-    /// slow: then even a crash of the process loses what was answered. With `no` it always writes
-    /// first, and never syncs.
+    /// With `everysec`, the server may reply before writing while an earlier sync is slow, so even a process crash can
+    /// lose the write. With `no`, it always writes first, but never syncs.
     pub(crate) fn durability(&self) -> Faults {
         match (self.setting("appendonly"), self.setting("appendfsync"), self.setting("no-appendfsync-on-rewrite")) {
             (Some("yes"), Some("always"), Some("no")) => CRASH_AND_POWER_LOSS,
@@ -169,7 +165,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_server_remembers_everything_if_it_keeps_every_write_and_else_for_as_long_as_it_has_run() {
+    fn retention_is_complete_if_synced_and_uptime_otherwise() {
         assert_eq!(server("always", Some(0), "noeviction").retention(None), Some(Retention::Complete));
         for weaker in ["everysec", "no", ""] {
             let since = Retention::Since(Duration::from_secs(98));
@@ -184,22 +180,24 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_running_backup_is_no_replica() {
+    fn running_backup_is_not_a_replica() {
         let replicas = |port: u16, command: &str| {
-            let said =
+            let reply =
                 format!("connected_slaves:1\r\nslave0:ip=h,port={port},state=x\r\ncmdstat_{command}:calls=1\r\n");
-            ServerInfo::parse("s", vec![Value::BulkString(said.into_bytes())]).replicas
+            ServerInfo::parse("s", vec![Value::BulkString(reply.into_bytes())]).replicas
         };
         assert_eq!([replicas(0, "sync"), replicas(6379, "sync"), replicas(0, "psync")], [Some(0), Some(1), Some(1)]);
     }
 
     #[test]
-    fn what_a_server_says_is_read() {
+    fn info_and_config_replies_are_parsed() {
         let text = |text: &str| Value::BulkString(text.as_bytes().to_vec());
         let setting = Value::Map(vec![(text("appendonly"), text("yes"))]);
-        let said = "# Server\r\nredis_version:7.0.15\r\nuptime_in_seconds:7\r\n";
-        let server =
-            ServerInfo::parse("s", vec![text(said), text("role:slave\r\nconnected_slaves:2\r\n"), setting, Value::Nil]);
+        let reply = "# Server\r\nredis_version:7.0.15\r\nuptime_in_seconds:7\r\n";
+        let server = ServerInfo::parse(
+            "s",
+            vec![text(reply), text("role:slave\r\nconnected_slaves:2\r\n"), setting, Value::Nil],
+        );
         assert!(server.is_replica);
         assert_eq!((server.uptime, server.replicas), (Some(Duration::from_secs(7)), Some(2)));
         assert_eq!((server.version.as_deref(), server.setting("appendonly")), (Some("7.0.15"), Some("yes")));

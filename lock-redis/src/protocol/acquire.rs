@@ -20,7 +20,7 @@ use crate::client::watch::current_version;
 use crate::config::RedisConfig;
 use crate::layout::queue::waiter;
 use crate::layout::record::{holder_prefix, information, millis, share_with_limit};
-use crate::layout::reply::{Outcome, Standing, status};
+use crate::layout::reply::{Outcome, QueuePosition, status};
 use crate::layout::script::{self, Call};
 
 /// The longest retry interval for a lock of another program, which publishes no release.
@@ -45,8 +45,8 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
         true => send_plain(cx, &batchers, slot, &key, claim).await?,
         false => Box::pin(send_general(cx, slot, &key, claim)).await?,
     };
-    let (outcome, standing) = Standing::split(&reply.value);
-    let held = |by, retry_after| Attempt::Held(contention(cx, claim, by, retry_after, standing).with_version(version));
+    let (outcome, position) = QueuePosition::split(&reply.value);
+    let held = |by, retry_after| Attempt::Held(contention(cx, claim, by, retry_after, position).with_version(version));
     match Outcome::parse(outcome) {
         Some(Outcome::Granted { token, raised }) => {
             warn_if_raised(raised, name, token);
@@ -70,7 +70,7 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
                      counter is not raised"
                 );
             }
-            let is_behind = standing.and_then(|standing| standing.rank).is_some_and(|rank| rank > 0);
+            let is_behind = position.and_then(|position| position.rank).is_some_and(|rank| rank > 0);
             let mut retry_after = match remaining {
                 Some(remaining) if by.is_ours() || is_behind => remaining,
                 Some(remaining) => remaining.min(FOREIGN_POLL_INTERVAL),
@@ -81,7 +81,7 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
                 retry_after = retry_after.min(mark_interval(claim));
             }
             if is_plain && !by.is_text {
-                // Sharers may hold the name. A user who may not look at them waits as for another program.
+                // Sharers may hold the name. A user who may not read them waits as for another program's lock.
                 state(claim).has_met_sharers = true;
                 match Box::pin(request(cx, claim)).await {
                     Err(error) if error.kind() == ErrorKind::Denied => state(claim).has_met_sharers = false,
@@ -113,10 +113,10 @@ fn contention(
     claim: &Claim,
     by: HeldBy,
     retry_after: Duration,
-    standing: Option<Standing>,
+    position: Option<QueuePosition>,
 ) -> Contention {
-    let mut retry_after = standing.map_or(retry_after, |standing| retry_after.min(standing.next_lapse));
-    let rank = standing.and_then(|standing| standing.rank);
+    let mut retry_after = position.map_or(retry_after, |position| retry_after.min(position.next_lapse));
+    let rank = position.and_then(|position| position.rank);
     if !cx.is_notified() {
         retry_after = retry_after.min(rank.map_or(POLL_INTERVAL, |rank| poll_interval(claim, rank)));
     }

@@ -19,9 +19,9 @@ use crate::layout::script::{self, Call};
 /// With this many calls of a slot in flight, operations are batched. It keeps both the server and this process busy,
 /// and on a slow network an operation waits for only part of a round trip.
 const TARGET_IN_FLIGHT: usize = 4;
-/// Limit of a slot's calls in flight, so that one process cannot queue ahead of all others at a slow server.
+/// The most calls in flight per slot, so that one process cannot queue ahead of all others at a slow server.
 const MAX_IN_FLIGHT: usize = 8;
-/// Limit of operations in one call, during which the server is blocked.
+/// The most operations in one call, during which the server is blocked.
 const MAX_BATCH: usize = 128;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

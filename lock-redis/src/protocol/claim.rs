@@ -33,7 +33,7 @@ fn state_if_any(claim: &Claim) -> Option<MutexGuard<'_, ClaimState>> {
     claim.store_state_if_any::<Mutex<ClaimState>>().map(locked)
 }
 
-/// Gives a claim that has met a tombstone another name for its own. Returns false if the tombstone was its own.
+/// Switches a claim that has met a tombstone to a fresh tombstone ID. Returns false if the tombstone was its own.
 pub(super) fn avoid_tombstone(claim: &Claim) -> bool {
     let mut state = state(claim);
     let is_foreign = !state.is_withdrawn && state.tombstone_id.is_none();

@@ -39,7 +39,7 @@ pub(crate) struct Context {
     batchers: Arc<PerRuntime<Batchers>>,
     info_suffixes: InfoSuffixCache,
     has_warned_of_token: AtomicBool,
-    /// Whether the background runtime, which renews leases, has been told to connect.
+    /// Whether a connection was started on the background runtime, which renews leases.
     is_background_warm: AtomicBool,
 }
 

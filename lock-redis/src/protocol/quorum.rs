@@ -1,4 +1,4 @@
-//! The duties of a quorum member: raising a token, and keeping the quorum's record.
+//! The operations of a quorum member: raising a token, and storing the quorum's record.
 
 use lock_core::{Claim, Error, ErrorKind, RaiseOutcome, Result, StoredRecord, random};
 

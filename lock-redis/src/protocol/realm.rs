@@ -12,7 +12,7 @@ use super::tokens::{Counter, TokenReply, is_realm_id, realm_from_id};
 use crate::layout::reply::status;
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
 
-/// Limit of attempts while the realm keeps changing.
+/// The most attempts while the realm keeps changing.
 const MAX_REALM_CHANGES: usize = 4;
 
 /// The id of the realm, which is created if there is none.

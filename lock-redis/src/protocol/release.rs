@@ -87,7 +87,7 @@ mod tests {
     use crate::{RedisConfig, RedisStore};
 
     #[tokio::test]
-    async fn a_tombstone_rejects_only_the_claim_that_left_it() {
+    async fn tombstone_rejects_only_its_own_claim() {
         let server = RedisServer::start(&[]);
         let url = format!("{}?connect_timeout=30s&response_timeout=30s", server.url());
         let store = RedisStore::connect(RedisConfig::from_url(&url.parse().unwrap()).unwrap()).await.unwrap();

@@ -49,7 +49,7 @@ async fn renew_group(cx: &Context, slot: u16, shared: bool, entries: Vec<Entry<'
     for (entry, claim) in renewed {
         entry.answer(RenewalOutcome::HeldFor(claim.ttl()));
     }
-    // Alone, an entry gets the server's own error.
+    // Retried alone, an entry gets the server's actual error.
     renew_each(failed).await.into_iter().collect()
 }
 

@@ -9,8 +9,8 @@ use lock_core::{FencingToken, Holder, LockName, Realm};
 use crate::client::connection::Reply;
 use crate::layout::keys::Keys;
 
-/// The realm, and the highest tokens that this process has seen in it. A token that was seen is
-/// never given again, even if the server has forgotten it.
+/// The realm, and the highest tokens that this process has seen in it. This process is never granted such a token
+/// again, even if the server has lost its counter.
 #[derive(Debug, Default)]
 pub(crate) struct Tokens(Mutex<State>);
 
@@ -19,7 +19,7 @@ struct State {
     /// 32 hexadecimal digits; empty until it is read.
     id: Arc<str>,
     realm: Option<Realm>,
-    /// By slot, since each slot has a counter of its own.
+    /// By slot, since each slot has a separate counter.
     highest: BTreeMap<u16, u64>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Counter {
 /// The reply of a script that may take a token, and the id of that token's realm.
 pub(crate) type TokenReply = (Reply, Arc<str>);
 
-/// True for the id of a realm, as the store keeps it.
+/// True if the text is a valid realm ID.
 pub(crate) fn is_realm_id(text: &str) -> bool {
     text.parse::<Holder>().is_ok()
 }
@@ -58,7 +58,7 @@ impl Tokens {
         locked(&self.0).realm.clone().unwrap_or_else(|| realm_from_id(""))
     }
 
-    /// Notes the realm of the data; true if it is another than before.
+    /// Records the current realm. Returns true if it has changed.
     pub(crate) fn adopt(&self, id: &str) -> bool {
         let mut state = locked(&self.0);
         let is_new = *state.id != *id;
@@ -68,10 +68,9 @@ impl Tokens {
         is_new
     }
 
-    /// Notes the token of a lock in the realm `id`, whose counter stands at `counter`, so that the
-    /// counter is raised above it if that has fallen back. Returns false if the token is so far
-    /// ahead that the counter cannot have given it: then another program or a hand wrote it, and it
-    /// is ignored, since it would spoil the counter of all locks.
+    /// Records a token seen on a lock in the realm `id`, so that a counter that has fallen back is raised above it.
+    /// Returns false if the token is too far ahead of `counter` to have come from it. Such a token was written by
+    /// another program or manually, and is ignored because it would corrupt the counter that all locks share.
     pub(crate) fn observe(&self, id: &str, slot: u16, number: u64, counter: u64) -> bool {
         let mut state = locked(&self.0);
         if *state.id != *id {
@@ -85,7 +84,7 @@ impl Tokens {
         is_plausible
     }
 
-    /// Notes a token that was given in the realm `id`.
+    /// Records a token that was granted in the realm `id`.
     pub(crate) fn record(&self, id: &str, slot: u16, number: u64) -> FencingToken {
         let mut state = locked(&self.0);
         if *state.id != *id {
@@ -97,8 +96,7 @@ impl Tokens {
     }
 }
 
-/// Limit of the tokens that a counter gives between two observations: a million a second for a
-/// week.
+/// The most tokens that a counter can issue between two observations: a million per second for a week.
 pub(crate) const MAX_TOKEN_LEAD: u64 = 1 << 40;
 
 pub(crate) fn realm_from_id(id: &str) -> Realm {
@@ -123,15 +121,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_far_ahead_of_its_counter_is_not_remembered() {
+    fn implausible_token_is_ignored() {
         let tokens = Tokens::default();
         tokens.adopt("r");
         let known = || tokens.snapshot(0).1;
-        assert!(tokens.observe("r", 0, 1_000, 7) && known() == 1_000, "the counter has fallen back");
-        assert!(tokens.observe("r", 0, 1 << 60, 1 << 60) && known() == 1 << 60, "it has come as far");
+        assert!(
+            tokens.observe("r", 0, 1_000, 7) && known() == 1_000,
+            "a token above a lost counter should be recorded"
+        );
+        assert!(
+            tokens.observe("r", 0, 1 << 60, 1 << 60) && known() == 1 << 60,
+            "a token that matches its counter should be recorded"
+        );
         assert!(tokens.observe("r", 1, MAX_TOKEN_LEAD, 0));
         assert!(!tokens.observe("r", 2, MAX_TOKEN_LEAD + 1, 0) && tokens.snapshot(2).1 == 0);
         assert!(!tokens.observe("r", 2, u64::MAX, 9) && tokens.snapshot(2).1 == 0);
-        assert!(tokens.observe("another", 2, u64::MAX, 9) && tokens.snapshot(2).1 == 0, "of another realm");
+        assert!(
+            tokens.observe("another", 2, u64::MAX, 9) && tokens.snapshot(2).1 == 0,
+            "a token of another realm should be ignored"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! The conformance suite on Redis, in every topology and over a connection of the program.
+//! The conformance suite on Redis, in every topology and over the application's connection.
 
 mod shared;
 mod single;
@@ -14,7 +14,7 @@ use self::single::Single;
 /// The settings of a server that syncs every write.
 const SYNCED: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
-/// The settings of such a server whose user has the documented privileges, and these.
+/// The settings of a synced server whose user has the documented privileges plus `privileges`.
 fn synced_for_user(privileges: &[&'static str]) -> Vec<&'static str> {
     RedisUser::settings(&[privileges, SYNCED].concat())
 }

@@ -1,4 +1,4 @@
-//! Servers that all cases share; each case has a prefix of its own.
+//! Servers that all cases share, each with a separate prefix.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ fn by_url(url: StoreUrl) -> BoxFuture<'static, lock_core::Result<Arc<dyn LockSto
     Box::pin(async move { known.open(&url, &Clock::system()).await })
 }
 
-/// Over a connection of the program, with the prefix and the time-out of the URL.
+/// Opens a store over an application connection, with the URL's prefix and timeout.
 #[cfg(feature = "redis-connection")]
 fn over_connection(url: StoreUrl) -> BoxFuture<'static, lock_core::Result<Arc<dyn LockStore>>> {
     Box::pin(async move {
@@ -38,8 +38,8 @@ fn over_connection(url: StoreUrl) -> BoxFuture<'static, lock_core::Result<Arc<dy
         let server = url.reveal().split('?').next().unwrap_or_default().to_owned();
         let refused = |error: redis::RedisError| lock_core::Error::invalid_config(error.to_string());
         let client = redis::Client::open(server).map_err(refused)?;
-        let patience = redis::aio::ConnectionManagerConfig::new().set_response_timeout(Some(all.response_timeout));
-        let connection = client.get_connection_manager_with_config(patience).await;
+        let timeouts = redis::aio::ConnectionManagerConfig::new().set_response_timeout(Some(all.response_timeout));
+        let connection = client.get_connection_manager_with_config(timeouts).await;
         let mut config = RedisConfig::default();
         (config.prefix, config.response_timeout) = (all.prefix, all.response_timeout);
         Ok(Arc::new(RedisStore::from_connection(connection.map_err(refused)?, config).await?) as _)
@@ -47,12 +47,12 @@ fn over_connection(url: StoreUrl) -> BoxFuture<'static, lock_core::Result<Arc<dy
 }
 
 impl Shared {
-    /// Servers at this URL, with these keys, each followed by `&`.
+    /// Uses the servers at `url`. `keys` are extra URL parameters, each followed by `&`.
     pub(crate) fn at(url: &str, keys: &str) -> Arc<dyn Factory> {
         Arc::new(Shared { url: format!("{url}?{keys}"), open: by_url })
     }
 
-    /// The server at this URL, over connections of the program.
+    /// Uses the server at `url` over application connections.
     #[cfg(feature = "redis-connection")]
     pub(crate) fn over_connection(url: &str) -> Arc<dyn Factory> {
         Arc::new(Shared { url: format!("{url}?"), open: over_connection })
@@ -62,9 +62,9 @@ impl Shared {
 #[async_trait]
 impl Factory for Shared {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
-        // Generous, for a machine that is busy.
-        let patience = "connect_timeout=30s&response_timeout=30s";
-        let url = format!("{}{patience}&prefix=lock:{}", RedisUser::login(&self.url), unique_prefix());
+        // Generous, for a busy machine.
+        let timeouts = "connect_timeout=30s&response_timeout=30s";
+        let url = format!("{}{timeouts}&prefix=lock:{}", RedisUser::login(&self.url), unique_prefix());
         Ok(Arc::new(Prefix { url, open: self.open }))
     }
 
@@ -74,7 +74,7 @@ impl Factory for Shared {
     }
 
     fn finding_codes(&self) -> &'static [&'static str] {
-        // A quorum has codes of its own beside those of its members.
+        // A quorum adds finding codes to those of its members.
         if self.url.starts_with("redlock:") { &[] } else { RedisStore::FINDING_CODES }
     }
 }

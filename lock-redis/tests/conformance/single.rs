@@ -1,4 +1,4 @@
-//! One server for each case, which syncs every write and is restarted and paused.
+//! A dedicated server for each case, which syncs every write and can be restarted and paused.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,7 +10,6 @@ use lock_testkit::{RedisServer, RedisUser};
 
 use crate::synced_for_user;
 
-/// One server for each case.
 pub(crate) struct Single;
 
 struct Server(Mutex<RedisServer>);
@@ -39,7 +38,7 @@ impl Factory for Single {
 #[async_trait]
 impl Deployment for Server {
     async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
-        // Generous, for a machine that is busy.
+        // Generous, for a busy machine.
         let url = self.0.lock().map_err(|_| "poisoned")?.url() + "?connect_timeout=30s&response_timeout=30s";
         let url = RedisUser::login(&url).parse()?;
         Ok(Arc::new(RedisStore::connect(RedisConfig::from_url(&url)?).await?))

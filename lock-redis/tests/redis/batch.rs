@@ -1,4 +1,4 @@
-//! Requests and releases that are sent in one batch, for the tests of batching.
+//! Helpers that force requests and releases into one batch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,13 @@ pub(crate) fn numbered(count: usize) -> Vec<Claim> {
     claims((0..count).map(|number| format!("job {number}")))
 }
 
-/// Runs `all` while the server is paused, so that its calls come at the same time.
+/// Starts `all` while the server is paused, so that its calls are concurrent.
 pub(crate) async fn at_once<T>(server: &RedisServer, all: impl Future<Output = T>) -> T {
     let mut all = Box::pin(all);
     server.pause();
     tokio::select! {
         biased;
-        _ = &mut all => panic!("a server that stands still answers nobody"),
+        _ = &mut all => panic!("a paused server responded"),
         () = tokio::task::yield_now() => {}
     }
     server.resume();
@@ -35,10 +35,10 @@ pub(crate) async fn request(store: &Arc<RedisStore>, claims: &[Claim], server: &
     at_once(server, join_all(claims.iter().map(|claim| store.request(claim)))).await
 }
 
-/// Number of calls in flight behind which others gather.
+/// The number of calls in flight from which further ones are batched.
 pub(crate) const CALLS_AHEAD: u64 = 4;
 
-/// The answers to releases and requests of one batch, behind [`CALLS_AHEAD`] that change nothing.
+/// Sends releases and requests in one batch, behind [`CALLS_AHEAD`] no-op releases.
 pub(crate) async fn batch(
     server: &RedisServer,
     store: &Arc<RedisStore>,
@@ -50,7 +50,7 @@ pub(crate) async fn batch(
     let requests = asked.iter().map(|claim| store.request(claim));
     let before = calls(server, "evalsha");
     let (mut releases, requests) = at_once(server, join(join_all(releases), join_all(requests))).await;
-    assert!(calls(server, "evalsha") > before + CALLS_AHEAD, "those ahead, and one for the others");
+    assert!(calls(server, "evalsha") > before + CALLS_AHEAD, "expected the leading calls and one for the batch");
     (releases.split_off(ahead.len()), requests)
 }
 
@@ -81,17 +81,17 @@ pub(crate) fn set_counter(server: &RedisServer, number: u64) {
 pub(crate) fn held_by(attempt: &Result<Attempt>) -> &HeldBy {
     match attempt {
         Ok(Attempt::Held(waiting)) => &waiting.by,
-        other => panic!("it must be held: {other:?}"),
+        other => panic!("expected a refusal: {other:?}"),
     }
 }
 
-pub(crate) fn set_rights(server: &RedisServer, rules: &[&str]) {
+pub(crate) fn set_privileges(server: &RedisServer, rules: &[&str]) {
     assert_eq!(server.cli(&[&["ACL", "SETUSER", "default"], rules].concat()), "OK");
 }
 
 pub(crate) fn token(attempt: &Result<Attempt>) -> u64 {
     match attempt {
         Ok(Attempt::Granted(lease)) => lease.token.as_ref().unwrap().number(),
-        other => panic!("it must be free: {other:?}"),
+        other => panic!("expected a grant: {other:?}"),
     }
 }

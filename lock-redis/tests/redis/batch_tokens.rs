@@ -9,7 +9,7 @@ use crate::batch::{at_once, counter, numbered, release_together, request_togethe
 use crate::fixture::{LONG, grant, name, open, server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tokens_rise_and_none_is_given_twice_where_a_scripts_numbers_end() {
+async fn tokens_are_exact_beyond_lua_precision() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -24,7 +24,7 @@ async fn tokens_rise_and_none_is_given_twice_where_a_scripts_numbers_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_last_tokens_that_there_are_are_given_once() {
+async fn last_tokens_are_issued_once() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -38,7 +38,7 @@ async fn the_last_tokens_that_there_are_are_given_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_counter_that_fell_back_is_raised_above_what_was_seen() {
+async fn lowered_counter_is_raised_above_seen_tokens() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -49,13 +49,13 @@ async fn a_counter_that_fell_back_is_raised_above_what_was_seen() {
         set_counter(&server, known - fallen_by);
         let all = numbered(5);
         let tokens: Vec<_> = request_together(&server, &store, &all).await.iter().map(token).collect();
-        assert_eq!(tokens, (known + 1..=known + 5).collect::<Vec<_>>(), "it fell by {fallen_by}");
+        assert_eq!(tokens, (known + 1..=known + 5).collect::<Vec<_>>(), "the counter was lowered by {fallen_by}");
         release_together(&server, &store, &all).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_counter_that_is_new_begins_with_many_at_once() {
+async fn new_counter_serves_a_batch() {
     let server = server();
     let store = open(&server.url()).await;
     let answers = request_together(&server, &store, &numbered(10)).await;
@@ -64,7 +64,7 @@ async fn a_counter_that_is_new_begins_with_many_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_learn_of_a_new_realm_at_once() {
+async fn batch_adopts_a_new_realm() {
     let server = server();
     let (store, other) = (open(&server.url()).await, open(&server.url()).await);
     let before = grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -77,7 +77,7 @@ async fn many_learn_of_a_new_realm_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_stores_that_ask_for_many_at_once_share_no_token() {
+async fn concurrent_batches_of_two_stores_share_no_token() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
     grant(&a, &Claim::new(name("first"), LONG)).await;

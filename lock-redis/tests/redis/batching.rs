@@ -1,4 +1,4 @@
-//! Requests and releases that come at the same time.
+//! Concurrent requests and releases.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc;
@@ -10,13 +10,13 @@ use lock_core::{Attempt, BreakMode, Claim, ErrorKind, LockStore, ReleaseOutcome,
 use lock_testkit::{RedisCluster, WAIT_TIMEOUT, until};
 
 use crate::batch::{
-    CALLS_AHEAD, at_once, batch, claims, held_by, numbered, release_together, request, request_together, set_rights,
-    token,
+    CALLS_AHEAD, at_once, batch, claims, held_by, numbered, release_together, request, request_together,
+    set_privileges, token,
 };
 use crate::fixture::{LONG, calls, grant, is_held, locks, name, open, server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_cost_a_few_calls_and_each_has_its_own_answer() {
+async fn concurrent_operations_share_a_few_calls() {
     let server = server();
     let store = open(&server.url()).await;
     let held = Claim::new(name("held"), LONG);
@@ -28,8 +28,8 @@ async fn many_cost_a_few_calls_and_each_has_its_own_answer() {
     assert!(calls(&server, "evalsha") - before < 10, "{} calls", calls(&server, "evalsha") - before);
     assert!(matches!(answers.last(), Some(Ok(Attempt::Held(_)))), "{:?}", answers.last());
     let tokens: BTreeSet<_> = answers[..100].iter().map(token).collect();
-    assert_eq!(tokens.len(), 100, "each has a token of its own");
-    // Asked again, each has the same.
+    assert_eq!(tokens.len(), 100, "tokens should be distinct");
+    // Repeated requests return the same tokens.
     let again: BTreeSet<_> = request(&store, &all[..100], &server).await.iter().map(token).collect();
     assert_eq!(again, tokens);
     let before = calls(&server, "evalsha");
@@ -39,11 +39,11 @@ async fn many_cost_a_few_calls_and_each_has_its_own_answer() {
     assert_eq!(released.iter().filter(held_until_now).count(), 100, "{released:?}");
     assert!(matches!(released.last(), Some(Ok(ReleaseOutcome::NotHeld))), "{:?}", released.last());
     let next: Vec<_> = request(&store, &numbered(100), &server).await.iter().map(token).collect();
-    assert!(next.iter().min() > tokens.iter().max(), "later tokens are greater");
+    assert!(next.iter().min() > tokens.iter().max(), "later tokens should be greater");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_that_comes_alone_is_one_call() {
+async fn lone_operation_is_one_call() {
     let server = server();
     let store = open(&server.url()).await;
     let before = calls(&server, "evalsha");
@@ -51,14 +51,14 @@ async fn one_that_comes_alone_is_one_call() {
         grant(&store, &claim).await;
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     }
-    // The first found a counter that is new, and asked for the realm.
+    // The first request found no counter, and checked the realm.
     assert!(calls(&server, "evalsha") - before <= 10 * 2 + 2, "{} calls", calls(&server, "evalsha") - before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_that_is_denied_spoils_no_other() {
+async fn denied_request_does_not_affect_its_batch() {
     let server = server();
-    set_rights(&server, &["resetkeys", "~lock:job*", "~lock:\u{1f}*"]);
+    set_privileges(&server, &["resetkeys", "~lock:job*", "~lock:\u{1f}*"]);
     let store = open(&server.url()).await;
     let all = claims((0..20).map(|number| if number == 13 { "denied".to_owned() } else { format!("job {number}") }));
     for (claim, answer) in all.iter().zip(request(&store, &all, &server).await) {
@@ -70,7 +70,7 @@ async fn one_that_is_denied_spoils_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_goes_away_while_others_are_asked_for_keeps_nobody_waiting() {
+async fn dropped_requests_do_not_block_others() {
     let server = server();
     let store = open(&server.url()).await;
     let all = numbered(40);
@@ -79,13 +79,13 @@ async fn who_goes_away_while_others_are_asked_for_keeps_nobody_waiting() {
         let mut gone = Box::pin(join_all(all[..20].iter().map(|claim| store.request(claim))));
         tokio::select! {
             biased;
-            _ = &mut gone => panic!("a server that stands still answers nobody"),
+            _ = &mut gone => panic!("a paused server responded"),
             () = tokio::task::yield_now() => {}
         }
     }
     let rest = request(&store, &all[20..], &server).await;
     assert!(rest.iter().all(|answer| token(answer) > 0));
-    // Those that went away were sent all the same, or not: whoever cut them off gives them back.
+    // The dropped requests may have been sent, so their caller must release them.
     for claim in &all {
         store.release(claim, Duration::ZERO).await.unwrap();
     }
@@ -93,7 +93,7 @@ async fn who_goes_away_while_others_are_asked_for_keeps_nobody_waiting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_look_at_its_answer_keeps_nobody_waiting() {
+async fn unpolled_requests_do_not_block_others() {
     let server = server();
     let store = open(&server.url()).await;
     let all = numbered(20);
@@ -106,13 +106,13 @@ async fn who_does_not_look_at_its_answer_keeps_nobody_waiting() {
         }
     }
     let awake = join_all(all[10..].iter().map(|claim| store.request(claim)));
-    let answers = tokio::time::timeout(WAIT_TIMEOUT, awake).await.expect("nobody waits for who is asleep");
+    let answers = tokio::time::timeout(WAIT_TIMEOUT, awake).await.expect("unpolled requests should not block others");
     assert!(answers.iter().all(|answer| token(answer) > 0));
     drop(asleep);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_that_are_free_cost_one_look_and_one_step_of_the_counter() {
+async fn batched_grants_use_one_exists_and_one_incrby() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -121,12 +121,12 @@ async fn locks_that_are_free_cost_one_look_and_one_step_of_the_counter() {
     let answers = request_together(&server, &store, &numbered(20)).await;
     assert!(answers.iter().all(|answer| token(answer) > 0));
     let [exists, incrby, incr, get] = before;
-    // Those ahead are releases, which read their lock.
+    // The leading calls are releases, each of which reads its lock.
     assert_eq!(count(), [exists + 1, incrby + 1, incr, get + CALLS_AHEAD]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_that_are_released_cost_one_look_and_one_deletion() {
+async fn batched_releases_use_one_mget_and_one_del() {
     let server = server();
     let store = open(&server.url()).await;
     let all = numbered(20);
@@ -139,7 +139,7 @@ async fn locks_that_are_released_cost_one_look_and_one_deletion() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_that_is_asked_for_twice_is_granted_once_and_the_other_is_told_who_holds_it() {
+async fn duplicate_name_in_a_batch_is_granted_once() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -150,7 +150,7 @@ async fn a_lock_that_is_asked_for_twice_is_granted_once_and_the_other_is_told_wh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_claim_that_is_asked_for_twice_has_one_token() {
+async fn duplicate_claim_in_a_batch_gets_one_token() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -160,7 +160,7 @@ async fn a_claim_that_is_asked_for_twice_has_one_token() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lease_that_is_released_twice_is_released_once() {
+async fn duplicate_release_in_a_batch_releases_once() {
     let server = server();
     let store = open(&server.url()).await;
     let claim = Claim::new(name("job"), LONG);
@@ -170,7 +170,7 @@ async fn a_lease_that_is_released_twice_is_released_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_that_is_held_keeps_no_other_from_being_granted() {
+async fn held_lock_does_not_affect_its_batch() {
     let server = server();
     let store = open(&server.url()).await;
     let holder = Claim::new(name("job 1"), LONG);
@@ -181,7 +181,7 @@ async fn a_lock_that_is_held_keeps_no_other_from_being_granted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_release_and_a_request_of_one_lock_hand_it_over() {
+async fn release_and_request_in_one_batch_hand_over() {
     let server = server();
     let store = open(&server.url()).await;
     let (before, after) = (Claim::new(name("job"), LONG), Claim::new(name("job"), LONG));
@@ -193,7 +193,7 @@ async fn a_release_and_a_request_of_one_lock_hand_it_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_releases_what_another_holds() {
+async fn batched_release_checks_the_holder() {
     let server = server();
     let store = open(&server.url()).await;
     let held = numbered(2);
@@ -205,7 +205,7 @@ async fn nobody_releases_what_another_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_of_another_type_counts_as_held_and_is_not_released() {
+async fn key_of_another_type_is_held_and_not_released() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -219,7 +219,7 @@ async fn a_key_of_another_type_counts_as_held_and_is_not_released() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_grants_nothing_beside_a_tombstone_and_grants_the_others() {
+async fn tombstone_does_not_affect_its_batch() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -233,14 +233,14 @@ async fn a_batch_grants_nothing_beside_a_tombstone_and_grants_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_may_not_tell_of_a_release_releases_nothing() {
+async fn release_without_publish_privilege_changes_nothing() {
     let server = server();
     let store = open(&server.url()).await;
     let all = numbered(3);
     for claim in &all {
         grant(&store, claim).await;
     }
-    set_rights(&server, &["-publish"]);
+    set_privileges(&server, &["-publish"]);
     assert_eq!(store.release(&all[0], Duration::ZERO).await.unwrap_err().kind(), ErrorKind::Denied);
     for answer in release_together(&server, &store, &all).await {
         assert_eq!(answer.unwrap_err().kind(), ErrorKind::Denied);
@@ -248,26 +248,26 @@ async fn who_may_not_tell_of_a_release_releases_nothing() {
     let seen = store.inspect(all[0].name(), Space::Locks).await.unwrap().pop().unwrap();
     let broken = store.break_lock(all[0].name(), &seen, BreakMode::Now).await;
     assert_eq!(broken.unwrap_err().kind(), ErrorKind::Denied);
-    assert_eq!(store.list(Space::Locks, None, 10).await.unwrap().len(), 3, "all are held as before");
+    assert_eq!(store.list(Space::Locks, None, 10).await.unwrap().len(), 3, "all locks should still be held");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_may_not_use_the_commands_for_many_has_them_one_by_one() {
+async fn batch_works_without_mget_and_incrby() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
-    set_rights(&server, &["-mget", "-incrby"]);
+    set_privileges(&server, &["-mget", "-incrby"]);
     let all = numbered(10);
     let before = calls(&server, "evalsha");
     let tokens: BTreeSet<_> = request(&store, &all, &server).await.iter().map(token).collect();
     assert_eq!(tokens.len(), 10);
     let answers = release_together(&server, &store, &all).await;
     assert!(answers.iter().all(|answer| matches!(answer, Ok(ReleaseOutcome::Held))), "{answers:?}");
-    assert!(calls(&server, "evalsha") - before < 15, "in few calls all the same");
+    assert!(calls(&server, "evalsha") - before < 15, "the operations should still be batched");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_without_memory_grants_nothing_and_releases_all() {
+async fn out_of_memory_refuses_grants_but_allows_releases() {
     let server = server();
     let store = open(&server.url()).await;
     let held = numbered(5);
@@ -275,7 +275,7 @@ async fn a_server_without_memory_grants_nothing_and_releases_all() {
     assert_eq!(server.cli(&["CONFIG", "SET", "maxmemory", "1"]), "OK");
     let refused = claims((0..5).map(|number| format!("other {number}")));
     for answer in request_together(&server, &store, &refused).await {
-        let error = answer.expect_err("it has no memory");
+        let error = answer.expect_err("the server is out of memory, so the request should fail");
         assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
     }
     assert_eq!(store.list(Space::Locks, None, 10).await.unwrap().len(), 5);
@@ -284,27 +284,27 @@ async fn a_server_without_memory_grants_nothing_and_releases_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_release_among_others_wakes_who_waits() {
+async fn batched_release_wakes_a_waiter() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
     let held = numbered(3);
     request(&a, &held, &server).await;
     let waiter = tokio::spawn(locks(&b).lock("job 1").wait(LONG).acquire());
-    until("a waiter that listens", || server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job 1").then_some(()));
+    until("a subscribed waiter", || server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job 1").then_some(()));
     release_together(&server, &a, &held).await;
-    let served = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("long before the lease would have ended");
+    let served = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("the release should wake the waiter");
     assert!(served.unwrap().unwrap().is_valid());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_comes_from_a_runtime_that_has_ended_keeps_nobody_waiting() {
+async fn call_from_a_dropped_runtime_does_not_block_others() {
     let server = server();
     let store = open(&server.url()).await;
     let all = numbered(3);
     server.pause();
     let mut in_flight: Vec<_> = all[..2].iter().map(|claim| Box::pin(store.request(claim))).collect();
     assert!(in_flight.iter_mut().all(|one| one.now_or_never().is_none()));
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     std::thread::spawn({
         let (store, claim) = (store.clone(), all[2].clone());
         move || {
@@ -312,14 +312,14 @@ async fn who_comes_from_a_runtime_that_has_ended_keeps_nobody_waiting() {
             let ended = runtime.handle().clone();
             drop(runtime);
             let _in_it = ended.enter();
-            let _ = tell.send(store.request(&claim).now_or_never());
+            let _ = sender.send(store.request(&claim).now_or_never());
         }
     });
-    let Ok(answer) = told.recv_timeout(WAIT_TIMEOUT) else {
+    let Ok(answer) = receiver.recv_timeout(WAIT_TIMEOUT) else {
         std::mem::forget(in_flight);
-        panic!("it waits for itself");
+        panic!("the request deadlocked");
     };
-    let error = answer.expect("nobody can send it").expect_err("nobody can send it");
+    let error = answer.expect("the request should end at once").expect_err("the request should fail");
     assert!(error.is_retryable(), "{error:?}");
     server.resume();
     assert!(join_all(in_flight).await.iter().all(|answer| token(answer) > 0));
@@ -327,10 +327,10 @@ async fn who_comes_from_a_runtime_that_has_ended_keeps_nobody_waiting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_of_a_slot_that_is_on_its_way_are_late_and_no_error() {
+async fn batch_in_a_migrating_slot_is_retried() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let store = open(&format!("{}?response_timeout=60s", cluster.url())).await;
-    // All are of one slot.
+    // All names share one slot.
     let of_slot = |what: &str| claims((0..10).map(|number| format!("{{lock:job}}{what}{number}")));
     let (held, asked) = (of_slot("held"), of_slot("asked"));
     for claim in &held {
@@ -345,14 +345,15 @@ async fn many_of_a_slot_that_is_on_its_way_are_late_and_no_error() {
     let owner = cluster.servers().iter().find(|server| server.port() == moving.from).unwrap();
     until("a refusal", || owner.cli(&["INFO", "errorstats"]).contains("TRYAGAIN").then_some(()));
     moving.finish();
-    let (released, asked) = tokio::time::timeout(WAIT_TIMEOUT, all).await.expect("they are asked again").unwrap();
+    let (released, asked) =
+        tokio::time::timeout(WAIT_TIMEOUT, all).await.expect("the calls should be retried").unwrap();
     assert!(released.iter().all(|answer| matches!(answer, Ok(ReleaseOutcome::Held))), "{released:?}");
     let tokens: BTreeSet<_> = asked.iter().map(token).collect();
     assert_eq!(tokens.len(), 10);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_share_whose_keys_are_on_two_nodes_is_renewed_with_pauses() {
+async fn renewal_of_split_share_keys_backs_off() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let store = open(&format!("{}?response_timeout=1s", cluster.url())).await;
     let reader = Claim::new(name("job"), LONG).with_share(lock_core::Share::Read);

@@ -7,7 +7,7 @@ use lock_redis::RedisDriver;
 use crate::fixture::{LONG, server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_password_changes_while_locks_are_held_and_nothing_is_lost() {
+async fn held_locks_survive_password_rotation() {
     let (server, first, second) = (server(), "first-password", "second-password");
     assert_eq!(
         server.cli(&["ACL", "SETUSER", "app", "on", "allkeys", "allchannels", "+@all", ">first-password"]),

@@ -12,7 +12,7 @@ fn is_for_correctness(store: &dyn LockStore) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn denying_a_probe_never_strengthens_the_verdict_or_prevents_locking() {
+async fn denied_probe_adds_no_guarantee_and_allows_locking() {
     const SECTIONS: [&str; 5] = ["server", "replication", "memory", "persistence", "commandstats"];
     let server = server();
     let mut denials = vec!["-info".to_owned(), "-config".to_owned(), "-time".to_owned(), "-info -config".to_owned()];
@@ -45,7 +45,7 @@ async fn denying_a_probe_never_strengthens_the_verdict_or_prevents_locking() {
     check("eviction").await;
 }
 
-async fn a_backup_is_no_replica_on(start: impl Fn() -> RedisServer) {
+async fn check_backup_is_not_a_replica(start: impl Fn() -> RedisServer) {
     let server = start();
     let has_none = || server.cli(&["INFO", "replication"]).contains("connected_slaves:0").then_some(());
     open(&server.url()).await;
@@ -65,20 +65,20 @@ async fn a_backup_is_no_replica_on(start: impl Fn() -> RedisServer) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_is_no_replica() {
-    a_backup_is_no_replica_on(server).await;
+async fn backup_is_not_a_replica() {
+    check_backup_is_not_a_replica(server).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_backup_is_no_replica_on_current_servers() {
+async fn backup_is_not_a_replica_on_current_servers() {
     for release in [Release::Redis8, Release::Valkey9] {
-        a_backup_is_no_replica_on(|| release.select(server)).await;
+        check_backup_is_not_a_replica(|| release.select(server)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusal_names_its_cause_and_a_declaration_overrides_it() {
+async fn refusal_names_its_cause_and_declarations_override_it() {
     let service = ManagedRedis::like_memorydb();
     let refusal = locks(&open(&service.url_with("")).await).for_correctness().unwrap_err().to_string();
     assert!(refusal.contains("durable=true") && refusal.contains("failover="), "{refusal}");
@@ -94,7 +94,7 @@ async fn a_refusal_names_its_cause_and_a_declaration_overrides_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn locks_and_readers_work_on_imitations_of_managed_services() {
+async fn shares_work_on_simulated_managed_services() {
     for (service, weaknesses) in [
         (Release::Valkey9.select(ManagedRedis::like_elasticache), &["maxmemory-policy", "persistence"][..]),
         (Release::Redis8.select(ManagedRedis::like_memorystore), &["persistence"]),
@@ -134,9 +134,13 @@ async fn majority(locks: &Locks) -> Severity {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn redlock_members_vote_without_config_and_the_diagnosis_says_when() {
+async fn redlock_members_without_config_vote_after_longest_ttl() {
     let servers = [(); 3].map(|()| RedisServer::start(&["--rename-command", "CONFIG", ""]));
-    assert_eq!(majority(&redlock(&servers, "1h").await).await, Severity::Error, "they have just started");
+    assert_eq!(
+        majority(&redlock(&servers, "1h").await).await,
+        Severity::Error,
+        "newly started members should have no vote"
+    );
     let locks = redlock(&servers, "1s").await;
     locks.lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap().release().await.unwrap();
     assert!(majority(&locks).await < Severity::Error);
@@ -144,7 +148,7 @@ async fn redlock_members_vote_without_config_and_the_diagnosis_says_when() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn redlock_members_that_can_never_vote_are_a_configuration_error() {
+async fn evicting_redlock_members_are_a_configuration_error() {
     let servers = [(); 3].map(|()| RedisServer::start(&["--maxmemory-policy", "volatile-lru"]));
     let locks = redlock(&servers, "1s").await;
     let error = locks.lock("job").try_acquire().await.unwrap_err();

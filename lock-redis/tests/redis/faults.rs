@@ -1,4 +1,4 @@
-//! Servers that pause, end, or whose replies are lost.
+//! Paused and dead servers, lost replies, and clock steps.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -9,13 +9,13 @@ use lock_testkit::{Proxy, RedisServer, until};
 
 use crate::fixture::{LONG, SYNCED, grant, is_held, locks, name, open, request, server, try_open};
 
-/// Less than the client crate takes for a server that is down, and than 64 time-outs in sequence;
-/// far more than the time-outs that are set here.
+/// Far above the timeouts set here, but below both 64 of them in sequence and the time that the client crate needs to
+/// give up on a dead server.
 const SOON: Duration = Duration::from_secs(8);
 const BRIEF: &str = "connect_timeout=300ms&response_timeout=300ms";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_server_is_an_error_within_the_time_outs() {
+async fn dead_server_fails_within_the_timeouts() {
     let mut server = server();
     let url = format!("{}?{BRIEF}", server.url());
     let store = open(&url).await;
@@ -34,7 +34,7 @@ async fn a_dead_server_is_an_error_within_the_time_outs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_that_find_the_server_dead_do_not_wait_for_each_other() {
+async fn concurrent_requests_time_out_together() {
     let server = server();
     let store = open(&format!("{}?{BRIEF}", server.url())).await;
     server.pause();
@@ -53,7 +53,7 @@ async fn many_that_find_the_server_dead_do_not_wait_for_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_a_paused_server_applies_later_leaves_no_lock() {
+async fn request_applied_after_a_pause_leaves_no_lock() {
     let server = server();
     let store = open(&format!("{}?{BRIEF}", server.url())).await;
     let locks = Locks::builder_of(store.clone()).ttl(LONG).build();
@@ -62,12 +62,12 @@ async fn a_request_that_a_paused_server_applies_later_leaves_no_lock() {
     assert!(error.kind() == ErrorKind::TimedOut && error.may_have_taken_effect(), "{error:?}");
     server.resume();
     let other = open(&server.url()).await;
-    until("its mark", || server.cli(&["--scan", "--pattern", "*withdrawn*"]).contains("withdrawn").then_some(()));
-    assert!(!is_held(&other, "job").await, "it was applied, and withdrawn");
+    until("the tombstone", || server.cli(&["--scan", "--pattern", "*withdrawn*"]).contains("withdrawn").then_some(()));
+    assert!(!is_held(&other, "job").await, "the request should have been withdrawn");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_request_of_a_withdrawn_claim_meets_its_mark() {
+async fn tombstone_rejects_a_late_request() {
     let server = server();
     let proxy = Proxy::to(server.port());
     let url = format!("redis://127.0.0.1:{}?{BRIEF}", proxy.port());
@@ -79,11 +79,11 @@ async fn a_late_request_of_a_withdrawn_claim_meets_its_mark() {
     proxy.cut();
     proxy.forward();
     let other = open(&server.url()).await;
-    until("its mark", || server.cli(&["--scan", "--pattern", "*withdrawn*"]).contains("withdrawn").then_some(()));
+    until("the tombstone", || server.cli(&["--scan", "--pattern", "*withdrawn*"]).contains("withdrawn").then_some(()));
     let key = server.cli(&["--scan", "--pattern", "*withdrawn*"]);
     let holder = key.rsplit(':').next().unwrap().to_owned() + ".";
     let counter = key.replace("withdrawn:", "token:");
-    // The late request, sent by hand.
+    // Replay the late request manually.
     let script = "local lock, counter, tombstone, queue_key, holder, ttl, ending, known, new, place = ".to_owned()
         + "KEYS[1], KEYS[2], KEYS[3], KEYS[4], unpack(ARGV)\n"
         + include_str!("../../src/layout/scripts/read.lua")
@@ -97,7 +97,7 @@ async fn a_late_request_of_a_withdrawn_claim_meets_its_mark() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_reply_is_unknown_and_the_same_holder_asks_again() {
+async fn retry_after_a_lost_reply_gets_the_same_token() {
     let server = server();
     let proxy = Proxy::to(server.port());
     let store = open(&format!("redis://127.0.0.1:{}?response_timeout=3s", proxy.port())).await;
@@ -106,7 +106,8 @@ async fn a_lost_reply_is_unknown_and_the_same_holder_asks_again() {
     proxy.lose_replies();
     let error = store.request(&claim).await.err().unwrap();
     assert!(error.may_have_taken_effect(), "{error:?}");
-    let value = until("its arrival", || Some(server.cli(&["GET", "lock:job"])).filter(|value| !value.is_empty()));
+    let value =
+        until("the lock at the server", || Some(server.cli(&["GET", "lock:job"])).filter(|value| !value.is_empty()));
     proxy.forward();
     let token = grant(&store, &claim).await;
     assert!(value.contains(&format!(".{}", token.number())), "{value}, then {token}");
@@ -114,21 +115,21 @@ async fn a_lost_reply_is_unknown_and_the_same_holder_asks_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_comes_back_is_used_again() {
+async fn store_reconnects_after_a_restart() {
     let mut server = server();
     let store = open(&server.url()).await;
     let (held, next) = (Claim::new(name("held"), LONG), Claim::new(name("job"), LONG));
     let token = grant(&store, &held).await;
     server.restart();
-    assert!(is_held(&store, "held").await, "it was kept");
+    assert!(is_held(&store, "held").await, "the lock should survive the restart");
     assert!(grant(&store, &next).await > token);
     server.cli(&["SCRIPT", "FLUSH"]);
-    assert!(matches!(request(&store, &next).await, Attempt::Granted(_)), "scripts are loaded again");
+    assert!(matches!(request(&store, &next).await, Attempt::Granted(_)), "the scripts should be reloaded");
     assert_eq!(store.release(&next, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_that_is_cut_off_is_told_in_time() {
+async fn partitioned_holder_expires_before_the_next_grant() {
     let server = server();
     let proxy = Proxy::to(server.port());
     let near = open(&format!("redis://127.0.0.1:{}?{BRIEF}", proxy.port())).await;
@@ -136,7 +137,7 @@ async fn a_holder_that_is_cut_off_is_told_in_time() {
     let guard = locks(&near).lock("job").ttl(Duration::from_secs(1)).acquire().await.unwrap();
     proxy.hold();
     let next = locks(&far).lock("job").acquire().await.unwrap();
-    assert!(!guard.is_valid(), "it was told before another was let in");
+    assert!(!guard.is_valid(), "the old guard was still valid at the next grant");
     assert!(next.token_if_any() > guard.token_if_any());
     assert!(guard.release().await.is_err());
     proxy.forward();
@@ -145,37 +146,37 @@ async fn a_holder_that_is_cut_off_is_told_in_time() {
 
 const DAY: i64 = 24 * 3600;
 
-/// Scenario: the server's clock is set back. A lease ends late, and no other holder is admitted.
+/// A lease ends late, and no other holder is admitted meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clock_that_is_set_back_ends_leases_late() {
+async fn backward_clock_step_extends_leases() {
     let server = RedisServer::start_with_clock(&SYNCED);
     let store = open(&server.url()).await;
     let first = Claim::new(name("job"), LONG);
     let token = grant(&store, &first).await;
     server.set_clock(-DAY);
     let left = store.inspect(first.name(), Space::Locks).await.unwrap().pop().unwrap().remaining.unwrap();
-    assert!(left > LONG, "it ends a day later, in {left:?}");
+    assert!(left > LONG, "the lease should last a day longer: {left:?}");
     assert!(is_held(&store, "job").await);
     server.set_clock(2 * LONG.as_secs() as i64);
     assert!(grant(&store, &Claim::new(name("job"), LONG)).await > token);
 }
 
-/// Scenario: the server's clock is set forward. Two hold the lock, and the fence refuses the first.
+/// Two clients hold the lock, and the fence refuses the first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clock_that_is_set_forward_lets_two_in_and_the_fence_refuses_the_first() {
+async fn forward_clock_step_admits_two_holders_but_is_fenced() {
     let server = RedisServer::start_with_clock(&SYNCED);
     let store = open(&server.url()).await;
     let first = locks(&store).lock("job").fixed().acquire().await.unwrap();
     server.set_clock(DAY);
     let second = locks(&store).lock("job").acquire().await.unwrap();
-    assert!(first.is_valid(), "two hold it");
+    assert!(first.is_valid(), "the first guard should still be valid");
     let resource = Fence::in_memory();
     drop(resource.enter(&name("job"), second.token_if_any().unwrap()).await.unwrap());
     let refused = resource.enter(&name("job"), first.token_if_any().unwrap()).await.err().unwrap();
     assert_eq!(refused.kind(), ErrorKind::Fenced);
 }
 
-/// A plain connection, opened before the server has none left.
+/// A raw connection, opened before the server reaches its connection limit.
 struct Operator(TcpStream);
 
 impl Operator {
@@ -192,12 +193,15 @@ impl Operator {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_has_no_connection_left_is_asked_again() {
+async fn request_is_retried_at_the_connection_limit() {
     let server = server();
     let locks = locks(&open(&server.url()).await);
     let mut operator = Operator::of(&server);
     assert_eq!(operator.run("CONFIG SET maxclients 1"), "+OK");
-    assert!(operator.run("CLIENT KILL TYPE normal").starts_with(':'), "the store has none either");
+    assert!(
+        operator.run("CLIENT KILL TYPE normal").starts_with(':'),
+        "CLIENT KILL should close the store's connections"
+    );
     for database in ["", "/1"] {
         let error = try_open(&format!("{}{database}", server.url())).await.err().unwrap();
         assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
@@ -208,8 +212,8 @@ async fn a_server_that_has_no_connection_left_is_asked_again() {
         let refused: u32 = stats.lines().find_map(|line| line.strip_prefix("rejected_connections:"))?.parse().ok()?;
         (refused > 3).then_some(())
     });
-    assert!(!waiter.is_finished(), "it goes on asking");
+    assert!(!waiter.is_finished(), "the waiter should keep retrying");
     assert_eq!(operator.run("CONFIG SET maxclients 1000"), "+OK");
-    let served = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("it is asked again");
+    let served = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("the request should be retried");
     served.unwrap().unwrap().release().await.unwrap();
 }

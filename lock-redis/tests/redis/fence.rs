@@ -6,7 +6,7 @@ use lock_redis::FENCE_SCRIPT;
 use lock_testkit::RedisServer;
 
 #[tokio::test]
-async fn the_script_admits_what_a_fence_admits_and_runs_nothing_else() {
+async fn script_runs_only_the_commands_that_a_fence_admits() {
     let server = RedisServer::start(&[]);
     let mut redis = redis::Client::open(server.url()).unwrap().get_multiplexed_async_connection().await.unwrap();
     let script = redis::Script::new(FENCE_SCRIPT);
@@ -27,15 +27,15 @@ async fn the_script_admits_what_a_fence_admits_and_runs_nothing_else() {
 }
 
 #[test]
-fn a_text_that_is_no_token_is_refused() {
+fn malformed_token_is_refused() {
     let server = RedisServer::start(&[]);
-    let said = server.cli(&["EVAL", FENCE_SCRIPT, "2", "stock", "stock:fence", "42", "SET", "1"]);
-    assert!(said.contains("BADTOKEN this is no fencing token: 42"), "{said}");
+    let output = server.cli(&["EVAL", FENCE_SCRIPT, "2", "stock", "stock:fence", "42", "SET", "1"]);
+    assert!(output.contains("BADTOKEN this is no fencing token: 42"), "{output}");
     assert_eq!(server.cli(&["DBSIZE"]), "0");
 }
 
 #[test]
-fn a_token_counts_by_its_value_however_it_is_spelled() {
+fn tokens_are_compared_by_value() {
     let server = RedisServer::start(&[]);
     let write = |token: &str| server.cli(&["EVAL", FENCE_SCRIPT, "2", "stock", "fence", token, "SET", "1"]);
     assert_eq!(write("x.10.r"), "OK");
@@ -48,7 +48,7 @@ fn a_token_counts_by_its_value_however_it_is_spelled() {
 }
 
 #[test]
-fn large_counters_are_exact_and_too_many_arguments_change_nothing() {
+fn large_counters_are_exact_and_long_commands_are_refused() {
     let server = RedisServer::start(&[]);
     let run =
         |command: &[&str]| server.cli(&[&["EVAL", FENCE_SCRIPT, "2", "stock", "fence", "x.1.r"], command].concat());

@@ -16,15 +16,14 @@ use lock_core::{
 use lock_redis::{RedisConfig, RedisDriver, RedisStore};
 use lock_testkit::{RedisServer, WAIT_TIMEOUT};
 
-/// Far longer than any test: a test that ends within it has not waited for the end of a lease.
+/// Far longer than any test, so that no test can pass by waiting for a lease to expire.
 pub(crate) const LONG: Duration = Duration::from_secs(600);
 
 const GENEROUS: Duration = Duration::from_secs(30);
 
 pub(crate) const SYNCED: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
-/// Connects with generous time-outs, unless a test sets others: on a busy machine any answer can be
-/// slow.
+/// Connects with timeouts for a busy machine, unless the URL sets others.
 pub(crate) async fn try_open(url: &str) -> Result<Arc<RedisStore>> {
     let mut config = RedisConfig::from_url(&url.parse()?)?;
     if config.connect_timeout == RedisConfig::DEFAULT_CONNECT_TIMEOUT {
@@ -92,11 +91,11 @@ pub(crate) async fn is_held(store: &RedisStore, text: &str) -> bool {
     matches!(request(store, &Claim::new(name(text), LONG)).await, Attempt::Held(_))
 }
 
-/// The error of a request, other than a time-out of a busy machine.
+/// Returns the error of a request, after retrying the timeouts of a busy machine.
 pub(crate) async fn refusal(store: &RedisStore, claim: &Claim) -> Error {
     let started = Instant::now();
     loop {
-        let error = store.request(claim).await.expect_err("it is refused");
+        let error = store.request(claim).await.expect_err("the request should fail");
         if error.kind() != ErrorKind::TimedOut || started.elapsed() > WAIT_TIMEOUT {
             return error;
         }
@@ -110,7 +109,7 @@ pub(crate) fn calls(server: &RedisServer, command: &str) -> u64 {
     line.map_or(0, |line| line.split(['=', ',']).nth(1).unwrap().parse().unwrap())
 }
 
-/// A proxy before a server that counts the scripts that are called, and can hold all replies.
+/// A proxy that counts script calls, and can hold back all replies.
 pub(crate) struct CountingProxy {
     port: u16,
     state: Arc<ProxyState>,
@@ -180,8 +179,7 @@ impl ProxyState {
     }
 }
 
-/// Copies `from` one end `to` the other, after `look` has seen the bytes together with the last few
-/// before them.
+/// Copies between two streams. `inspect` first sees each chunk, preceded by the last few bytes of the previous one.
 fn copy(mut from: TcpStream, mut to: TcpStream, inspect: impl Fn(&[u8], usize)) {
     const BEFORE: usize = 6;
     let (mut bytes, mut before) = ([0; BEFORE + (16 << 10)], 0);

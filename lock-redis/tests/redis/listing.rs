@@ -24,7 +24,7 @@ async fn lists_one_lock(url: &str, call_timeout: Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_scan_may_take_longer_than_one_call() {
+async fn scan_may_outlast_the_call_timeout() {
     let server = with_other_keys(100_000);
     let proxy = Proxy::to(server.port());
     proxy.delay(Duration::from_millis(10));
@@ -34,7 +34,7 @@ async fn a_scan_may_take_longer_than_one_call() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn locks_are_listed_beside_three_million_keys_also_on_redlock() {
+async fn listing_works_beside_three_million_keys() {
     let servers = [3_000_000, 1_000_000, 0].map(with_other_keys);
     let timeouts = "connect_timeout=30s&response_timeout=30s";
     lists_one_lock(&format!("{}?{timeouts}&prefix=single:", servers[0].url()), Duration::from_millis(500)).await;
@@ -42,7 +42,7 @@ async fn locks_are_listed_beside_three_million_keys_also_on_redlock() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_realm_on_one_server_scans_nothing() {
+async fn new_realm_on_one_server_needs_no_scan() {
     let server = server();
     locks(&open(&server.url()).await).new_realm().await.unwrap();
     assert_eq!(calls(&server, "scan"), 0);

@@ -1,4 +1,4 @@
-//! Load of the process itself, which must not cost it the locks that it holds.
+//! A process under heavy load must keep the locks that it holds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +17,7 @@ fn claims(count: usize) -> Vec<Claim> {
 /// Largest number of scripts in flight while replies are held.
 fn max_in_flight(proxy: &CountingProxy) -> usize {
     let mut in_flight = 0;
-    until("something under way", || {
+    until("a call in flight", || {
         in_flight += proxy.scripts();
         (in_flight > 0).then_some(())
     });
@@ -31,7 +31,7 @@ fn max_in_flight(proxy: &CountingProxy) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn however_long_a_server_takes_only_so_much_is_under_way_there() {
+async fn calls_in_flight_are_bounded() {
     let server = server();
     let proxy = CountingProxy::to(&server);
     let store = open(&format!("{}?response_timeout=60s", proxy.url())).await;
@@ -43,7 +43,7 @@ async fn however_long_a_server_takes_only_so_much_is_under_way_there() {
         let renewed = batch.iter().next().unwrap().outcome();
         assert!(matches!(renewed, Some(RenewalOutcome::HeldFor(_))), "{renewed:?}");
     };
-    // From here on the background is connected.
+    // This connects the background runtime.
     renew().await;
     proxy.scripts();
     proxy.hold_replies(true);
@@ -53,27 +53,27 @@ async fn however_long_a_server_takes_only_so_much_is_under_way_there() {
         async move { join_all(all.iter().map(|claim| store.request(claim))).await }
     });
     let most = max_in_flight(&proxy);
-    assert!(most <= 8, "{most} calls are under way");
+    assert!(most <= 8, "{most} calls are in flight");
     proxy.hold_replies(false);
     let granted = |answer: &Result<Attempt>| matches!(answer, Ok(Attempt::Granted(_)));
     assert!(requests.await.unwrap().iter().all(granted));
     // The same for calls that are not batched.
     proxy.scripts();
     proxy.hold_replies(true);
-    let looks = tokio::spawn({
+    let reads = tokio::spawn({
         let (store, all) = (store.clone(), all.clone());
         async move { join_all(all.iter().map(|claim| store.inspect(claim.name(), Space::Locks))).await }
     });
     let most = max_in_flight(&proxy);
-    assert!(most <= 256, "{most} calls are under way");
+    assert!(most <= 256, "{most} calls are in flight");
     proxy.hold_replies(false);
-    assert!(looks.await.unwrap().iter().all(|found| found.as_ref().is_ok_and(|holders| holders.len() == 1)));
+    assert!(reads.await.unwrap().iter().all(|found| found.as_ref().is_ok_and(|holders| holders.len() == 1)));
     renew().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn withdrawals_that_leave_a_mark_travel_together() {
+async fn withdrawals_are_batched() {
     const COUNT: usize = 300;
     let server = server();
     let store = open(&format!("{}?connect_timeout=300ms&response_timeout=300ms", server.url())).await;
@@ -83,7 +83,7 @@ async fn withdrawals_that_leave_a_mark_travel_together() {
     assert!(asked.iter().all(|asked| asked.as_ref().is_err_and(|error| error.may_have_taken_effect())));
     server.resume();
     let marks = || server.cli(&["--scan", "--pattern", "*withdrawn*"]).lines().count();
-    until("all their marks", || (marks() == COUNT).then_some(()));
+    until("all tombstones", || (marks() == COUNT).then_some(()));
     assert!(calls(&server, "evalsha") < COUNT as u64 / 2, "{} calls", calls(&server, "evalsha"));
     tokio::time::timeout(WAIT_TIMEOUT, async {
         while !store.list(Space::Locks, None, 1).await.is_ok_and(|held| held.is_empty()) {
@@ -91,12 +91,12 @@ async fn withdrawals_that_leave_a_mark_travel_together() {
         }
     })
     .await
-    .expect("nothing is held");
+    .expect("all locks should be withdrawn");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_crowd_that_finds_the_server_dead_is_told_together() {
+async fn concurrent_calls_share_one_failed_connect() {
     let mut server = server();
     let store = open(&format!("{}?connect_timeout=500ms&response_timeout=500ms", server.url())).await;
     grant(&store, &Claim::new(name("held"), LONG)).await;
@@ -114,21 +114,21 @@ async fn a_crowd_that_finds_the_server_dead_is_told_together() {
     });
     let all = claims(5_000);
     let requests = join_all(all.iter().map(|claim| store.request(claim)));
-    let looks = join_all(all.iter().map(|claim| store.inspect(claim.name(), Space::Locks)));
-    let (requests, looks) = futures_util::future::join(requests, looks).await;
-    assert!(requests.iter().all(Result::is_err) && looks.iter().all(Result::is_err));
+    let reads = join_all(all.iter().map(|claim| store.inspect(claim.name(), Space::Locks)));
+    let (requests, reads) = futures_util::future::join(requests, reads).await;
+    assert!(requests.iter().all(Result::is_err) && reads.iter().all(Result::is_err));
     let connects = connects.load(Ordering::SeqCst);
-    assert!(connects < 10, "nobody tries what failed since it came: {connects} connections");
+    assert!(connects < 10, "concurrent callers should share a failed attempt: {connects} connections");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn many_locks_of_a_distant_cluster_are_listed() {
+async fn distant_cluster_lists_many_locks() {
     const HELD: usize = 1_000;
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let (near, all) = (open(&cluster.url()).await, claims(HELD));
     assert!(join_all(all.iter().map(|claim| near.request(claim))).await.iter().all(Result::is_ok));
-    // From here on the members send their clients to the proxies.
+    // From here on, the nodes redirect clients to the proxies.
     let announce = |server: &mut RedisServer| {
         let proxy = Proxy::to(server.port());
         proxy.delay(Duration::from_millis(20));

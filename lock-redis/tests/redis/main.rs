@@ -1,7 +1,6 @@
-//! Tests beyond the suite: other programs, faults of real servers, logins, and tokens after a loss
-//! of data.
+//! Redis-specific tests, on real servers.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod batch;
 mod batch_tokens;
@@ -30,6 +29,6 @@ mod runtimes;
 mod security;
 mod shares;
 mod shares_load;
-mod switch_over;
+mod switchover;
 mod tokens;
 mod waiting;

@@ -41,7 +41,7 @@ fn five() -> Vec<RedisServer> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_servers_form_a_quorum_although_two_of_five_are_down_and_those_join_when_they_are_up() {
+async fn quorum_forms_with_two_of_five_down_and_they_join_later() {
     let mut servers = five();
     let url = redlock_url(&servers);
     servers[0].kill();
@@ -55,7 +55,7 @@ async fn new_servers_form_a_quorum_although_two_of_five_are_down_and_those_join_
     servers[4].kill();
     let third = next_token(&open(&url).await).await;
     assert!(third > second, "{third} after {second}");
-    // Three down are too many, and each is named.
+    // With three members down there is no majority, and the error names each of them.
     servers[2].kill();
     let error = connect(&url).await.err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -67,7 +67,7 @@ async fn new_servers_form_a_quorum_although_two_of_five_are_down_and_those_join_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_lost_its_data_has_no_vote_until_a_new_realm_is_begun() {
+async fn member_that_lost_data_cannot_vote_until_a_new_realm() {
     let mut servers: Vec<_> = (0..3).map(|_| server()).collect();
     let url = redlock_url(&servers);
     let first = next_token(&open(&url).await).await;
@@ -93,7 +93,7 @@ async fn a_server_that_lost_its_data_has_no_vote_until_a_new_realm_is_begun() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_that_keep_nothing_go_on_in_a_new_realm_when_they_were_restarted() {
+async fn restart_of_all_volatile_members_starts_a_new_realm() {
     let mut servers: Vec<_> = (0..3).map(|_| RedisServer::start(&[])).collect();
     let url = format!("{}?longest_ttl=3s&member_timeout=4s", redlock_url(&servers));
     let open = async || {
@@ -117,7 +117,7 @@ async fn servers_that_keep_nothing_go_on_in_a_new_realm_when_they_were_restarted
     }
     let started = Instant::now();
     while running.realm() == realm {
-        assert!(started.elapsed() < WAIT_TIMEOUT, "no server has the data any more, and the realm stays");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "the realm did not change after all members lost their data");
         drop(running.lock("job").fixed().try_acquire().await);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -130,23 +130,23 @@ fn holds(server: &RedisServer) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_held_lock_outlives_a_member_that_granted_it_if_the_one_that_was_down_is_back() {
+async fn held_lock_spreads_to_a_recovered_member() {
     const TTL: Duration = Duration::from_secs(6);
     let mut servers: Vec<_> = (0..3).map(|_| server()).collect();
     let locks = open(&redlock_url(&servers)).await;
     servers[0].kill();
     let guard = locks.lock("job").ttl(TTL).wait(WAIT_TIMEOUT).acquire().await.unwrap();
     servers[0].start_again();
-    until("its part in the lease", || holds(&servers[0]).then_some(()));
+    until("the lease at the recovered member", || holds(&servers[0]).then_some(()));
     servers[1].kill();
     tokio::time::sleep(TTL * 3 / 2).await;
     guard.check().unwrap();
     guard.release().await.unwrap();
-    assert!(!holds(&servers[0]) && !holds(&servers[2]), "it is given back");
+    assert!(!holds(&servers[0]) && !holds(&servers[2]), "the lease should have been released");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_held_lock_outlives_restarts_of_a_majority_that_keeps_nothing() {
+async fn held_lock_survives_rolling_restart_of_volatile_members() {
     const TTL: Duration = Duration::from_secs(6);
     let mut servers: Vec<_> = (0..3).map(|_| RedisServer::start(&[])).collect();
     let known = Registry::new().with(RedisDriver).with(QuorumDriver::redlock());
@@ -155,7 +155,7 @@ async fn a_held_lock_outlives_restarts_of_a_majority_that_keeps_nothing() {
     let guard = locks.lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
     for server in &mut servers[..2] {
         server.restart();
-        // It has a vote after the longest TTL, and a part in the lease after the next renewals.
+        // The member votes again after the longest TTL, and the following renewals restore the lease on it.
         tokio::time::sleep(3 * TTL).await;
         guard.check().unwrap();
     }

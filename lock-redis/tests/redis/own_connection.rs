@@ -1,4 +1,4 @@
-//! The store over a connection of the program.
+//! The store over the application's connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ fn client(server: &RedisServer) -> redis::Client {
     redis::Client::open(server.url()).unwrap()
 }
 
-/// A connection with a time-out that a busy machine keeps.
+/// Connects with a timeout for a busy machine.
 async fn plain_connection(server: &RedisServer) -> MultiplexedConnection {
     let config = AsyncConnectionConfig::new().set_response_timeout(Some(WAIT_TIMEOUT));
     client(server).get_multiplexed_async_connection_with_config(&config).await.unwrap()
@@ -30,13 +30,13 @@ async fn managed_connection(server: &RedisServer) -> ConnectionManager {
     client(server).get_connection_manager_with_config(config).await.unwrap()
 }
 
-/// Number of connections of the server, without the one that asks.
+/// Counts the server's connections, except the one that this query uses.
 fn count_connections(server: &RedisServer) -> usize {
     server.cli(&["CLIENT", "LIST"]).lines().filter(|line| !line.trim().is_empty()).count() - 1
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn there_is_no_connection_beside_that_of_the_program() {
+async fn store_opens_no_additional_connection() {
     let server = server();
     let store = borrow(managed_connection(&server).await).await;
     assert_eq!(store.guarantees().waiting, WaitStyle::Queued);
@@ -56,7 +56,7 @@ async fn there_is_no_connection_beside_that_of_the_program() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_managed_connection_is_made_again_and_a_plain_one_is_not() {
+async fn only_a_managed_connection_reconnects() {
     let server = server();
     let managed = locks(&borrow(managed_connection(&server).await).await);
     let plain = locks(&borrow(plain_connection(&server).await).await);

@@ -10,7 +10,7 @@ use lock_core::{
 use lock_redis::RedisStore;
 use lock_testkit::{RedisServer, Release, WAIT_TIMEOUT, equal, wait_until};
 
-use crate::batch::{release_together, request_together, set_rights};
+use crate::batch::{release_together, request_together, set_privileges};
 use crate::fixture::{LONG, calls, grant, locks, name, open, reader, request};
 use crate::security::{PASSWORD, add_user};
 
@@ -34,7 +34,7 @@ async fn subscribed(store: &RedisStore, claim: &Claim) -> Contention {
     refused(store, claim).await
 }
 
-/// Unlike the core, this never asks again by itself, so only a message ends it.
+/// Unlike the core, this never retries on a timer, so only a message ends the wait.
 async fn expect_woken(store: &RedisStore, claim: &Claim, held: &Contention) {
     tokio::time::timeout(WAIT_TIMEOUT, store.wait(claim, held)).await.expect("a wake-up").unwrap();
 }
@@ -48,7 +48,7 @@ async fn open_as_app(server: &RedisServer) -> Arc<RedisStore> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_without_the_privileges_ignores_the_queue_is_excluded_and_is_told() {
+async fn limited_user_bypasses_the_queue_and_gets_a_warning() {
     queue_beside_a_limited_user(RedisServer::start(&[])).await;
 }
 
@@ -89,7 +89,7 @@ async fn queue_beside_a_limited_user(server: RedisServer) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_without_the_inbox_channel_does_not_queue() {
     let server = RedisServer::start(&[]);
-    set_rights(&server, &["resetchannels", "&lock:job"]);
+    set_privileges(&server, &["resetchannels", "&lock:job"]);
     let store = open(&server.url()).await;
     assert_eq!(store.guarantees().waiting, WaitStyle::Notified);
     assert!(finding(&store).await.text.contains("&lock:*"));
@@ -103,12 +103,12 @@ async fn locks_keep_working_when_a_privilege_is_revoked() {
         let guard = locks.lock(rule).acquire().await.unwrap();
         let waiting = tokio::spawn(locks.lock(rule).acquire());
         wait_until("an entry", || equal(server.cli(&["EXISTS", &format!("lock:\u{1f}queue:{rule}")]), "1"));
-        set_rights(&server, &[rule]);
+        set_privileges(&server, &[rule]);
         guard.release().await.unwrap();
         let guard = tokio::time::timeout(WAIT_TIMEOUT, waiting).await.expect(rule).unwrap().unwrap();
         assert!(locks.lock(rule).try_acquire().await.unwrap().is_none(), "{rule}");
         guard.release().await.unwrap();
-        set_rights(&server, &["+@all"]);
+        set_privileges(&server, &["+@all"]);
     }
 }
 
@@ -130,7 +130,7 @@ async fn without_memory_a_claim_waits_without_an_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_plain_set_ignores_the_queue_and_still_excludes() {
+async fn plain_set_ignores_the_queue_but_excludes() {
     let server = RedisServer::start(&[]);
     let (store, holder, queued) = (open(&server.url()).await, waiter(), waiter());
     let set = || server.cli(&["SET", "lock:job", "other", "NX", "PX", "600000"]);
@@ -178,7 +178,7 @@ async fn only_a_name_with_the_test_marker_has_long_entries() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_burst_is_queued_and_withdrawn_in_batches_and_dead_entries_expire() {
+async fn burst_is_queued_in_batches_and_dead_entries_expire() {
     let server = RedisServer::start(&[]);
     let store = open(&server.url()).await;
     grant(&store, &waiter()).await;
@@ -263,16 +263,16 @@ async fn user_who_cannot_read_the_queue_gets_an_error() {
     grant(&store, &holder).await;
     refused(&store, &long_waiter(Share::Lock)).await;
     for rule in ["-time", "-zscore", "-zrangebyscore"] {
-        set_rights(&server, &["+@all", rule]);
+        set_privileges(&server, &["+@all", rule]);
         let error = store.waiters(holder.name(), Space::Locks).await.unwrap_err();
         assert!(error.kind() == ErrorKind::Denied && error.to_string().contains("+time"), "{rule}: {error}");
     }
-    set_rights(&server, &["+@all", "-@write"]);
+    set_privileges(&server, &["+@all", "-@write"]);
     assert_eq!(store.waiters(holder.name(), Space::Locks).await.unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn far_waiter_refreshes_rarely_and_its_entry_outlasts_the_interval() {
+async fn far_waiter_refreshes_rarely_with_a_longer_entry() {
     let server = RedisServer::start(&[]);
     let store = open(&server.url()).await;
     let claims = [Share::Lock; 10].map(long_waiter);

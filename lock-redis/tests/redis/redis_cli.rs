@@ -108,7 +108,7 @@ async fn urls_and_variables() {
     assert!(differences.is_empty(), "{differences:#?}");
 }
 
-/// Creates the certificates with `openssl`, and then the forms in which people save them.
+/// Creates the certificates with `openssl`, and then variants in commonly seen encodings.
 fn write_certificates(directory: &Path) {
     let openssl = |words: &str| {
         let output = run(Command::new("openssl").args(words.split_whitespace()).current_dir(directory), "");
@@ -209,7 +209,7 @@ const VERIFICATION: &[(&str, &str, &str, Cli, &[&str])] = &[
     ("selfsigned", "?skip_verify=true&", "--insecure", Connects, &[]),
 ];
 
-/// How the two clients differ from what is expected of them.
+/// Returns the deviations of both clients from the expected behaviour.
 async fn compare(url: &str, options: &str, cli: Cli, refusal: &[&str]) -> Vec<String> {
     let mut differences = Vec::new();
     match try_open(url).await {

@@ -1,4 +1,4 @@
-//! A quorum of real servers with partitions, loss of data, fail-over and clock steps.
+//! A quorum of real servers under partitions, data loss, failover and clock steps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use lock_testkit::{Proxy, RedisServer, WAIT_TIMEOUT, equal, wait_until};
 use crate::fixture::{LONG, SYNCED, name, open, server};
 
 const DAY: i64 = 24 * 3600;
-/// Time limit of a member on a busy machine.
+/// Generous, for a busy machine.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Members, each with a proxy that one holder uses.
@@ -67,21 +67,20 @@ fn five() -> Vec<RedisServer> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quorum_of_servers_that_sync_every_write_is_for_correctness_and_no_other() {
+async fn quorum_is_for_correctness_only_if_all_members_sync() {
     let members = Members::of((0..3).map(|_| server()).collect());
     let promised = members.direct().await.guarantees();
     assert_eq!(promised.shortfalls(&Guarantees::FOR_CORRECTNESS), []);
     let at_best = QuorumDriver::redlock().kind().at_best.limits(LeaseLimits::NONE.longest_ttl(LONG));
-    assert_eq!(promised, at_best, "no more is said before it is opened, and no less");
+    assert_eq!(promised, at_best, "the guarantees should match the driver's best case");
     let weak = RedisServer::start(&[]);
     let mixed = quorum(members.servers[..2].iter().chain([&weak]).map(RedisServer::url)).await;
     assert!(!mixed.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
 }
 
-/// Scenario: a majority does not answer. What was granted is given back, also where the answer
-/// never came.
+/// A majority does not respond. Every partial grant is released, including those whose reply never arrived.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_majority_everything_is_given_back() {
+async fn partial_grants_are_released_without_a_majority() {
     let members = Members::of(five());
     let impatient = members.direct().await.member_timeout(Duration::from_millis(300));
     let locks = locks(impatient, LONG);
@@ -89,15 +88,15 @@ async fn without_a_majority_everything_is_given_back() {
     let error = locks.lock("job").try_acquire().await.err().unwrap();
     assert!(error.is_retryable(), "{error:?}");
     members.servers[2..].iter().for_each(RedisServer::resume);
-    wait_until("its end everywhere", || equal(members.holding(), 0));
+    wait_until("the release at all members", || equal(members.holding(), 0));
     let other = self::locks(members.direct().await, LONG);
     other.lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap().release().await.unwrap();
-    wait_until("its end everywhere", || equal(members.holding(), 0));
+    wait_until("the release at all members", || equal(members.holding(), 0));
 }
 
-/// Scenario: votes that are split. Nobody holds, and one of them is granted in the end.
+/// Concurrent requests split the votes, and each is eventually granted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_many_that_ask_at_once_one_after_the_other_holds() {
+async fn split_votes_resolve_to_successive_grants() {
     let members = Members::of(five());
     let mut asking = Vec::new();
     for _ in 0..4 {
@@ -115,13 +114,13 @@ async fn of_many_that_ask_at_once_one_after_the_other_holds() {
     }
     tokens.sort_unstable();
     tokens.dedup();
-    assert_eq!(tokens.len(), 4, "each has another token");
+    assert_eq!(tokens.len(), 4, "tokens should be distinct");
 }
 
-/// Scenario: the clock of one server of five is set forward while two others are down. Two hold the
-/// lock, and the fence refuses the first.
+/// The clock of one of five servers steps forward while two others are unreachable. Two clients hold the lock, and the
+/// fence refuses the first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_clock_that_is_set_forward_can_let_two_in_and_the_fence_refuses_the_first() {
+async fn forward_clock_step_admits_two_holders_but_is_fenced() {
     let mut servers: Vec<_> = (0..4).map(|_| server()).collect();
     servers.insert(0, RedisServer::start_with_clock(&SYNCED));
     let members = Members::of(servers);
@@ -129,34 +128,35 @@ async fn one_clock_that_is_set_forward_can_let_two_in_and_the_fence_refuses_the_
     members.proxies[3..].iter().for_each(Proxy::cut);
     let first = locks(near, LONG).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
     assert_eq!(members.holding(), 3);
-    assert!(locks(far, LONG).lock("job").try_acquire().await.unwrap().is_none(), "a majority holds it");
+    assert!(
+        locks(far, LONG).lock("job").try_acquire().await.unwrap().is_none(),
+        "the lock should be held at a majority"
+    );
     members.servers[0].set_clock(DAY);
     let second = locks(members.direct().await, LONG).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
-    assert!(first.is_valid(), "two hold it");
+    assert!(first.is_valid(), "the first guard should still be valid");
     is_fenced(second.token_if_any().unwrap(), first.token_if_any().unwrap()).await;
 }
 
-/// Scenario: the clock of one server of five is set back. Its lease ends late, which a majority
-/// does not wait for.
+/// The clock of one of five servers steps back. Its lease ends late, but the majority does not wait for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_clock_that_is_set_back_makes_nobody_wait() {
+async fn backward_clock_step_on_one_member_delays_nobody() {
     let mut servers: Vec<_> = (0..4).map(|_| server()).collect();
     servers.insert(0, RedisServer::start_with_clock(&SYNCED));
     let members = Members::of(servers);
-    // Nobody gives it back.
+    // This lease is never released.
     let first = Claim::new(name("job"), Duration::from_secs(2));
     let Attempt::Granted(lease) = members.direct().await.request(&first).await.unwrap() else {
-        panic!("it must be free");
+        panic!("the lock should be free");
     };
     members.servers[0].set_clock(-DAY);
     let second = locks(members.direct().await, LONG).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
     assert!(second.token_if_any() > lease.token.as_ref());
 }
 
-/// Scenario: a server that keeps nothing is killed and restarted. It has no vote until all that it
-/// forgot has ended.
+/// A server without persistence is killed and restarted. It has no vote until the leases that it lost have expired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_forgot_has_no_vote_until_what_it_forgot_has_ended() {
+async fn restarted_member_cannot_vote_until_lost_leases_expire() {
     const TTL: Duration = Duration::from_secs(4);
     let mut members = Members::of((0..3).map(|_| RedisServer::start(&[])).collect());
     let (near, far) = (members.proxied().await.longest_ttl(TTL), members.direct().await.longest_ttl(TTL));
@@ -165,18 +165,17 @@ async fn a_server_that_forgot_has_no_vote_until_what_it_forgot_has_ended() {
     // New servers have no vote either.
     let first = lock.acquire().await.unwrap();
     members.servers[1].restart();
-    assert_eq!(members.servers[1].cli(&["EXISTS", "lock:job"]), "0", "it forgot");
+    assert_eq!(members.servers[1].cli(&["EXISTS", "lock:job"]), "0", "the restart should lose the lock");
     let others = locks(far, TTL);
     let second = others.lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
-    assert!(!first.is_valid(), "two held it");
+    assert!(!first.is_valid(), "the lock was granted twice");
     assert!(second.is_valid());
 }
 
-/// Scenario: a member fails over to a replica that lags. Two hold the lock, with tokens that no
-/// fence can tell apart; that is why a quorum of members with replicas promises no more than they
-/// do.
+/// A member fails over to a lagging replica. Two clients hold the lock, with tokens that no fence can order. This is
+/// why a quorum of replicated members has no stronger guarantees than its members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_fails_over_can_let_two_in_and_no_fence_helps() {
+async fn member_failover_admits_two_holders_despite_fencing() {
     let members = Members::of((0..3).map(|_| server()).collect());
     let to_replica = Proxy::to(members.servers[1].port());
     let replica =
@@ -185,9 +184,9 @@ async fn a_member_that_fails_over_can_let_two_in_and_no_fence_helps() {
     let near = members.proxied().await;
     let survived = near.guarantees().tokens_survive.unwrap();
     assert!(!survived.contains(Fault::FailOver.into()), "{survived:?}");
-    // It has arrived whose data this is and who belongs to the quorum, and nothing after that.
+    // The replica has the realm and the quorum record, and nothing later.
     let quorum_at = |server: &RedisServer| server.cli(&["GET", "lock:\u{1f}quorum"]);
-    wait_until("the roll at the replica", || equal(quorum_at(&replica), quorum_at(&members.servers[1])));
+    wait_until("the quorum record at the replica", || equal(quorum_at(&replica), quorum_at(&members.servers[1])));
     assert_eq!(replica.cli(&["DBSIZE"]), "2");
     to_replica.cut();
     members.proxies[2].cut();
@@ -201,23 +200,23 @@ async fn a_member_that_fails_over_can_let_two_in_and_no_fence_helps() {
     let urls = [members.servers[0].url(), replica.url(), members.servers[2].url()];
     let second = quorum(urls.into_iter()).await;
     let Attempt::Granted(second) = second.request(&Claim::new(name("job"), LONG)).await.unwrap() else {
-        panic!("two of three do not know of the first");
+        panic!("two of three members lack the first lease, so this should be granted");
     };
-    assert!(first.is_valid(), "two hold it");
+    assert!(first.is_valid(), "the first guard should still be valid");
     let (first_token, second_token) = (first.token_if_any().unwrap(), second.token.unwrap());
     assert!(second_token.number() <= first_token.number(), "{first_token}, then {second_token}");
-    tokio::time::timeout(WAIT_TIMEOUT, first.lost()).await.expect("the stale holder is told");
+    tokio::time::timeout(WAIT_TIMEOUT, first.lost()).await.expect("the stale holder should be notified");
 }
 
-/// Scenario: the holder is cut off from all members, and not from the resource.
+/// The holder is partitioned from all members, but not from the resource.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_that_is_cut_off_is_told_before_another_is_let_in_and_its_late_writes_are_refused() {
+async fn partitioned_holder_expires_first_and_is_fenced() {
     let members = Members::of(five());
     let (near, far) = (members.proxied().await, members.direct().await);
     let first = locks(near, Duration::from_secs(2)).lock("job").acquire().await.unwrap();
     members.proxies.iter().for_each(Proxy::hold);
     let second = locks(far, LONG).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
-    assert!(!first.is_valid(), "it was told before another was let in");
+    assert!(!first.is_valid(), "the old guard was still valid at the next grant");
     is_fenced(second.token_if_any().unwrap(), first.token_if_any().unwrap()).await;
     members.proxies.iter().for_each(Proxy::forward);
     assert!(second.is_valid() && second.renew().await.is_ok());

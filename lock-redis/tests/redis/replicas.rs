@@ -11,12 +11,15 @@ use lock_testkit::{Proxy, RedisCluster, RedisSentinels, RedisServer, WAIT_TIMEOU
 use crate::fixture::{LONG, SYNCED, codes, grant, is_held, locks, name, open, refusal, server, try_open, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_grant_that_too_few_replicas_acknowledge_is_given_back() {
+async fn underreplicated_grant_is_released() {
     let master = server();
     let replica = RedisServer::replica_of(&master, &[]);
     let store = open(&format!("{}?wait=1&wait_timeout=500ms", master.url())).await;
     let guard = locks(&store).lock("job").acquire().await.unwrap();
-    assert!(replica.cli(&["GET", "lock:job"]).contains(&guard.holder().to_string()), "it is at the replica");
+    assert!(
+        replica.cli(&["GET", "lock:job"]).contains(&guard.holder().to_string()),
+        "the replica should have the lock"
+    );
     // A busy replica may take longer now and then.
     while let Err(error) = guard.renew().await {
         assert!(error.to_string().contains("0 of 1 replicas"), "{error}");
@@ -25,28 +28,34 @@ async fn a_grant_that_too_few_replicas_acknowledge_is_given_back() {
     let error = refusal(&store, &Claim::new(name("other"), LONG)).await;
     assert!(error.to_string().contains("0 of 1 replicas"), "{error}");
     assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
-    assert!(store.inspect(&name("other"), Space::Locks).await.unwrap().is_empty(), "it is given back");
+    assert!(
+        store.inspect(&name("other"), Space::Locks).await.unwrap().is_empty(),
+        "the lease should have been released"
+    );
     let error = guard.renew().await.err().unwrap();
-    assert!(error.is_retryable() && guard.is_valid(), "unknown neither extends nor ends: {error}");
+    assert!(error.is_retryable() && guard.is_valid(), "an unknown outcome should not end the lease: {error}");
     replica.resume();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_for_replicas_gets_the_lock_when_they_acknowledge_again() {
+async fn waiter_is_granted_once_replicas_acknowledge_again() {
     let master = server();
     let replica = RedisServer::replica_of(&master, &[]);
     let store = open(&format!("{}?wait=1&wait_timeout=100ms", master.url())).await;
     replica.pause();
     let waiter = tokio::spawn(locks(&store).lock("job").wait(LONG).acquire());
     let counter = || master.cli(&["--scan", "--pattern", "*token*"]);
-    until("some tries", || master.cli(&["GET", &counter()]).parse().is_ok_and(|tries: u32| tries > 2).then_some(()));
+    until("several attempts", || {
+        master.cli(&["GET", &counter()]).parse().is_ok_and(|tries: u32| tries > 2).then_some(())
+    });
     replica.resume();
-    let guard = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("it is asked again").unwrap().unwrap();
+    let guard =
+        tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("the request should be retried").unwrap().unwrap();
     guard.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn while_a_replica_stands_still_each_of_many_has_its_own_answer_in_time() {
+async fn paused_replica_fails_concurrent_requests_in_time() {
     let master = server();
     let replica = RedisServer::replica_of(&master, &[]);
     let locks = locks(&open(&format!("{}?wait=1&wait_timeout=200ms", master.url())).await);
@@ -54,13 +63,13 @@ async fn while_a_replica_stands_still_each_of_many_has_its_own_answer_in_time() 
     let asked = join_all((0..50).map(|number| locks.lock(format!("job {number}")).try_acquire())).await;
     replica.resume();
     for asked in asked {
-        let error = asked.map(drop).expect_err("nobody acknowledges");
+        let error = asked.map(drop).expect_err("no replica acknowledges, so the request should fail");
         assert!(error.to_string().contains("0 of 1 replicas"), "{error}");
         assert!(!error.may_have_taken_effect(), "{error:?}");
     }
 }
 
-/// A replica of `master` behind a proxy that delays each piece in both directions.
+/// Starts a replica of `master` behind a proxy that adds `delay` in both directions.
 fn distant_replica(master: &RedisServer, delay: Duration) -> (Proxy, RedisServer) {
     let link = Proxy::to(master.port());
     let replica = RedisServer::start(&["--replicaof", "127.0.0.1", &link.port().to_string()]);
@@ -70,7 +79,7 @@ fn distant_replica(master: &RedisServer, delay: Duration) -> (Proxy, RedisServer
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn behind_a_slow_replica_a_crowd_keeps_no_held_lock_from_being_renewed() {
+async fn renewals_survive_request_load_with_a_slow_replica() {
     const TTL: Duration = Duration::from_secs(4);
     let master = server();
     let (_link, _replica) = distant_replica(&master, Duration::from_millis(200));
@@ -86,19 +95,19 @@ async fn behind_a_slow_replica_a_crowd_keeps_no_held_lock_from_being_renewed() {
             })
         })
         .collect();
-    // Without a renewal it would have ended within this time.
-    assert!(tokio::time::timeout(TTL * 3 / 2, held.lost()).await.is_err(), "it is renewed");
+    // Without a renewal, the lease would expire within this time.
+    assert!(tokio::time::timeout(TTL * 3 / 2, held.lost()).await.is_err(), "the lease was lost");
     crowd.iter().for_each(|one| one.abort());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_master_without_memory_renews_what_replicas_acknowledge() {
+async fn out_of_memory_master_renews_with_wait() {
     let master = server();
     let _replica = RedisServer::replica_of(&master, &[]);
     let store = open(&format!("{}?wait=1&wait_timeout=20s", master.url())).await;
     let guard = locks(&store).lock("job").fixed().acquire().await.unwrap();
     // The marker of the grant has expired, so that it cannot be overwritten.
-    wait_until("its end", || equal(master.cli(&["EXISTS", "lock:\u{1f}acknowledged"]), "0"));
+    wait_until("the expiry of the marker", || equal(master.cli(&["EXISTS", "lock:\u{1f}acknowledged"]), "0"));
     assert_eq!(master.cli(&["CONFIG", "SET", "maxmemory", "1"]), "OK");
     guard.renew().await.unwrap();
     let error = refusal(&store, &Claim::new(name("other"), LONG)).await;
@@ -107,16 +116,18 @@ async fn a_master_without_memory_renews_what_replicas_acknowledge() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_whose_replica_is_away_is_not_for_correctness() {
+async fn server_with_a_former_replica_is_not_for_correctness() {
     let mut master = server();
     drop(RedisServer::replica_of(&master, &[]));
-    until("its leaving", || master.cli(&["INFO", "replication"]).contains("connected_slaves:0").then_some(()));
+    until("the replica's disconnection", || {
+        master.cli(&["INFO", "replication"]).contains("connected_slaves:0").then_some(())
+    });
     let store = open(&master.url()).await;
     assert!(!store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
     let warnings = warnings(&store).await;
     assert_eq!(codes(&warnings), ["replicas"]);
     assert!(warnings[0].text.contains("connected earlier"), "{warnings:?}");
-    // A restarted server that no replica has reached since has none.
+    // A restart clears the traces of former replicas.
     master.restart();
     assert_eq!(open(&master.url()).await.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS), []);
 }
@@ -134,7 +145,7 @@ async fn a_server_with_a_replica_is_not_for_correctness() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_demoted_master_is_left_and_a_replica_is_refused() {
+async fn demoted_master_and_replica_are_refused() {
     let (one, two) = (server(), server());
     let store = open(&one.url()).await;
     one.cli(&["REPLICAOF", "127.0.0.1", &two.port().to_string()]);
@@ -146,11 +157,10 @@ async fn a_demoted_master_is_left_and_a_replica_is_refused() {
     grant(&store, &Claim::new(name("job"), LONG)).await;
 }
 
-/// Scenario: a fail-over to a replica that was cut off. The lock is held twice, with tokens that no
-/// fence can tell apart; therefore a server with a replica promises neither. The stale holder is
-/// notified.
+/// A failover to a partitioned replica. Two clients hold the lock, with tokens that no fence can order, so a server
+/// with a replica guarantees neither exclusion nor token order. The stale holder is notified.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fail_over_to_a_replica_that_lags_makes_two_and_the_stale_holder_is_told() {
+async fn failover_to_a_lagging_replica_admits_two_holders() {
     let mut master = server();
     let link = Proxy::to(master.port());
     let replica = RedisServer::start(&["--replicaof", "127.0.0.1", &link.port().to_string(), "--appendonly", "yes"]);
@@ -158,9 +168,9 @@ async fn a_fail_over_to_a_replica_that_lags_makes_two_and_the_stale_holder_is_to
     let store = open(&format!("{}?connect_timeout=300ms", master.url())).await;
     let first = Claim::new(name("job"), LONG);
     grant(&store, &first).await;
-    until("its arrival at the replica", || (!replica.cli(&["GET", "lock:job"]).is_empty()).then_some(()));
+    until("the lock at the replica", || (!replica.cli(&["GET", "lock:job"]).is_empty()).then_some(()));
     store.release(&first, Duration::ZERO).await.unwrap();
-    until("its end at the replica", || replica.cli(&["GET", "lock:job"]).is_empty().then_some(()));
+    until("the release at the replica", || replica.cli(&["GET", "lock:job"]).is_empty().then_some(()));
     link.cut();
     let guard = locks(&store).lock("job").ttl(Duration::from_secs(10)).acquire().await.unwrap();
     let stale = guard.token_if_any().unwrap().clone();
@@ -168,13 +178,13 @@ async fn a_fail_over_to_a_replica_that_lags_makes_two_and_the_stale_holder_is_to
     replica.cli(&["REPLICAOF", "NO", "ONE"]);
     let other = open(&replica.url()).await;
     let token = grant(&other, &Claim::new(name("job"), LONG)).await;
-    assert!(guard.is_valid(), "two hold it");
-    assert!(token <= stale, "the order of tokens does not survive: {stale}, then {token}");
-    tokio::time::timeout(WAIT_TIMEOUT, guard.lost()).await.expect("the stale holder is told");
+    assert!(guard.is_valid(), "the first guard should still be valid");
+    assert!(token <= stale, "the failover should break the token order: {stale}, then {token}");
+    tokio::time::timeout(WAIT_TIMEOUT, guard.lost()).await.expect("the stale holder should be notified");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sentinel_fail_over_is_followed() {
+async fn store_follows_a_sentinel_failover() {
     let mut all = RedisSentinels::start(&[]);
     let store = open(&all.url()).await;
     assert!(!store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
@@ -182,24 +192,24 @@ async fn a_sentinel_fail_over_is_followed() {
     grant(&store, &held).await;
     let (before, key) = (all.master_port().unwrap(), "lock:held");
     let replica = all.servers().iter().find(|server| server.port() != before).unwrap();
-    until("its arrival at the replica", || (!replica.cli(&["GET", key]).is_empty()).then_some(()));
+    until("the lock at the replica", || (!replica.cli(&["GET", key]).is_empty()).then_some(()));
     all.fail_over();
     grant(&store, &Claim::new(name("job"), LONG)).await;
-    assert!(is_held(&store, "held").await, "it had arrived");
-    // The former master comes back, and is not taken for the master.
+    assert!(is_held(&store, "held").await, "the replicated lock should survive the failover");
+    // The former master restarts, and must not be mistaken for the current one.
     all.server(before).restart();
     assert!(is_held(&*open(&all.url()).await, "job").await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_is_followed_when_slots_move_and_masters_change() {
+async fn store_follows_slot_moves_and_cluster_failover() {
     let mut cluster = RedisCluster::start(&SYNCED);
     let store = open(&cluster.url()).await;
     assert!(!store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
     let claim = Claim::new(name("job"), LONG);
     let token = grant(&store, &claim).await;
     let owner = cluster.move_slot(cluster.slot_of("lock:job"));
-    assert_eq!(grant(&store, &claim).await, token, "the same lease, at another member");
+    assert_eq!(grant(&store, &claim).await, token, "the lease should move with its slot");
     store.release(&claim, Duration::ZERO).await.unwrap();
     let next = Claim::new(name("job"), LONG);
     let after = grant(&store, &next).await;
@@ -207,7 +217,9 @@ async fn a_cluster_is_followed_when_slots_move_and_masters_change() {
     cluster.servers().iter_mut().find(|server| server.port() == owner).unwrap().kill();
     // Another lock of the same slot, once the cluster has promoted the replica.
     let beside = Claim::new(name("{lock:job}"), LONG);
-    tokio::time::timeout(WAIT_TIMEOUT, grant(&store, &beside)).await.expect("the cluster goes on");
+    tokio::time::timeout(WAIT_TIMEOUT, grant(&store, &beside))
+        .await
+        .expect("the promoted replica should grant the lock");
 }
 
 /// Number of `TRYAGAIN` replies of a node.
@@ -219,7 +231,7 @@ fn refusals(cluster: &mut RedisCluster, port: u16) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slot_on_its_way_is_late_and_no_error() {
+async fn request_in_a_migrating_slot_is_retried() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let store = open(&format!("{}?response_timeout=60s", cluster.url())).await;
     // Three locks of one slot.
@@ -235,7 +247,7 @@ async fn a_slot_on_its_way_is_late_and_no_error() {
         tokio::spawn(async move { store.request(&asked).await })
     };
     until("some refusals", || (refusals(&mut cluster, moving.from) > 3).then_some(()));
-    // A call of one key is served where that key is.
+    // A single-key call is served by the node that has the key.
     let batch = RenewalBatch::new(&Clock::system(), [moved.clone(), kept.clone()]);
     store.renew(&batch).await.unwrap();
     let renewed: Vec<_> = batch.iter().map(|entry| entry.outcome()).collect();
@@ -244,14 +256,14 @@ async fn a_slot_on_its_way_is_late_and_no_error() {
     for held in [&moved, &kept] {
         assert_eq!(store.release(held, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     }
-    assert!(!request.is_finished(), "what needs the counter waits");
+    assert!(!request.is_finished(), "a request needs the counter, and should wait");
     moving.finish();
-    let attempt = tokio::time::timeout(WAIT_TIMEOUT, request).await.expect("it is asked again").unwrap();
+    let attempt = tokio::time::timeout(WAIT_TIMEOUT, request).await.expect("the request should be retried").unwrap();
     assert!(matches!(attempt, Ok(Attempt::Granted(_))), "{attempt:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slot_that_stays_on_its_way_is_an_error_when_the_time_is_over() {
+async fn stuck_slot_migration_fails_after_the_timeout() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let store = open(&format!("{}?response_timeout=1s", cluster.url())).await;
     let held = Claim::new(name("{lock:job}"), LONG);
@@ -260,11 +272,11 @@ async fn a_slot_that_stays_on_its_way_is_an_error_when_the_time_is_over() {
     moving.move_key("lock:{lock:job}");
     let error = refusal(&store, &Claim::new(name("job"), LONG)).await;
     assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
-    assert!(refusals(&mut cluster, moving.from) > 1, "it was asked again");
+    assert!(refusals(&mut cluster, moving.from) > 1, "the request should have been retried");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_taken_out_of_the_cluster_is_not_believed() {
+async fn slot_map_of_a_removed_node_is_ignored() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let slow = Proxy::to(cluster.servers()[0].port());
     let alone =
@@ -279,20 +291,20 @@ async fn a_member_that_was_taken_out_of_the_cluster_is_not_believed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_is_used_as_what_it_is_and_the_refusal_says_how() {
+async fn wrong_topology_error_names_the_right_scheme() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let (single, sentinels) = (server(), RedisSentinels::start(&[]));
     let port_of_sentinel = sentinels.url().split([':', ',', '/']).nth(4).unwrap().to_owned();
-    for (url, says) in [
+    for (url, expected_text) in [
         (cluster.servers()[0].url(), "redis-cluster://"),
         (single.url().replace("redis:", "redis-cluster:"), "redis://"),
         (format!("redis://127.0.0.1:{port_of_sentinel}"), "redis-sentinel://"),
     ] {
         let error = try_open(&url).await.err().unwrap();
         assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}: {error}");
-        assert!(error.to_string().contains(says), "{url}: {error}");
+        assert!(error.to_string().contains(expected_text), "{url}: {error}");
     }
-    // The same for a server whose user may not ask for its mode.
+    // The same for a user who may not read the server's mode.
     let member = &cluster.servers()[0];
     assert_eq!(member.cli(&["ACL", "SETUSER", "default", "-info"]), "OK");
     let error = try_open(&member.url()).await.err().unwrap();

@@ -26,7 +26,7 @@ fn move_all_keys(source: &RedisServer, slot: u16, migration: &lock_testkit::Slot
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn an_upgraded_lease_is_renewed_and_released_while_its_slot_migrates() {
+async fn upgraded_lease_survives_a_slot_migration() {
     let cluster = RedisCluster::start_without_replicas(&[]);
     let locks = locks(&open(&format!("{}?response_timeout=3s", cluster.url())).await);
     let writer = locks.rw_lock("job").read().await.unwrap().try_upgrade().await.unwrap().unwrap();
@@ -41,7 +41,7 @@ async fn an_upgraded_lease_is_renewed_and_released_while_its_slot_migrates() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn every_kind_of_lease_is_released_on_either_side_of_a_migration() {
+async fn all_lease_kinds_are_released_during_a_migration() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let store = open(&format!("{}?response_timeout=3s", cluster.url())).await;
     for (tag, have_moved) in [("{source}", false), ("{target}", true)] {
@@ -76,7 +76,7 @@ async fn every_kind_of_lease_is_released_on_either_side_of_a_migration() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn replicas_acknowledge_renewals_on_either_side_of_a_migration() {
+async fn replicas_acknowledge_renewals_during_a_migration() {
     let cluster = RedisCluster::start(&[]);
     let store = open(&format!("{}?wait=1&wait_timeout=20s", cluster.url())).await;
     let claim = Claim::new(name("job"), LONG);
@@ -89,7 +89,7 @@ async fn replicas_acknowledge_renewals_on_either_side_of_a_migration() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_dead_master_costs_only_the_locks_of_its_slots() {
+async fn dead_master_affects_only_its_slots() {
     let mut cluster = RedisCluster::start_without_replicas(&["--cluster-require-full-coverage", "no"]);
     let (text, living) = name_away_from_the_realm(&mut cluster);
     let dead = 3 - living - owner(&mut cluster, "lock:\u{1f}realm");
@@ -104,7 +104,7 @@ async fn a_dead_master_costs_only_the_locks_of_its_slots() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_master_that_loses_its_data_starts_a_new_realm_for_all_processes() {
+async fn data_loss_on_one_master_starts_a_new_realm() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let (text, at) = name_away_from_the_realm(&mut cluster);
     let running = open(&cluster.url()).await;
@@ -118,16 +118,20 @@ async fn a_master_that_loses_its_data_starts_a_new_realm_for_all_processes() {
         let is_up = |server: &RedisServer| server.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok");
         until("a working cluster", || cluster.servers().iter().all(is_up).then_some(()));
         let newcomer = open(&cluster.url()).await;
-        assert_eq!(newcomer.inspect(&name(&text), Space::Locks).await.unwrap().len(), 0, "the data is lost");
+        assert_eq!(
+            newcomer.inspect(&name(&text), Space::Locks).await.unwrap().len(),
+            0,
+            "the restart should lose the data"
+        );
         let after = grant(&newcomer, &reader(&text)).await;
-        assert_ne!(after.realm(), &before, "tokens began again in the same realm");
+        assert_ne!(after.realm(), &before, "tokens restarted in the same realm");
         assert_eq!(grant(&running, &reader(&unharmed)).await.realm(), after.realm());
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn processes_that_first_use_a_slot_together_keep_the_realm() {
+async fn concurrent_first_use_of_a_slot_keeps_the_realm() {
     let cluster = RedisCluster::start_without_replicas(&[]);
     let stores = [open(&cluster.url()).await, open(&cluster.url()).await];
     let realm = stores[0].realm();

@@ -20,7 +20,7 @@ async fn acquire_twice(store: &dyn LockStore, old: Claim) -> (Claim, Claim) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeated_release_leaves_a_newer_lease_of_its_holder_alone() {
+async fn repeated_release_spares_a_newer_lease() {
     let servers = [(); 3].map(|()| server());
     let redlock = format!("{}?longest_ttl=10m&member_timeout=30s&response_timeout=30s", redlock_url(&servers));
     let single: Arc<dyn LockStore> = open(&format!("{}?prefix=single:", servers[0].url())).await;
@@ -35,7 +35,7 @@ async fn a_repeated_release_leaves_a_newer_lease_of_its_holder_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batched_release_leaves_a_newer_lease_alone() {
+async fn batched_release_spares_a_newer_lease() {
     let server = server();
     let store = open(&server.url()).await;
     let (old, _new) = acquire_twice(&*store, Claim::new(name("job"), LONG)).await;
@@ -46,7 +46,7 @@ async fn a_batched_release_leaves_a_newer_lease_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_that_downgraded_is_not_granted_an_exclusive_lease() {
+async fn downgraded_holder_is_not_granted_an_exclusive_lease() {
     let server = server();
     let store = open(&server.url()).await;
     let writer = Claim::new(name("job"), LONG);
@@ -58,7 +58,7 @@ async fn a_holder_that_downgraded_is_not_granted_an_exclusive_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_acquires_again_after_a_request_with_an_unknown_outcome() {
+async fn holder_reacquires_after_an_unknown_outcome() {
     let server = server();
     let proxy = Proxy::to(server.port());
     let store = open(&format!("redis://127.0.0.1:{}?response_timeout=1s", proxy.port())).await;

@@ -10,7 +10,7 @@ use crate::fixture::{LONG, grant, name, open, server, swap_roles};
 const KEY: &str = "lock:\u{1f}runs:job";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_has_no_expiry_and_a_lingering_lock_cannot_write_it() {
+async fn record_never_expires_and_needs_a_live_holder() {
     let server = server();
     let store = open(&server.url()).await;
     let (runs, job) = (store.run_store().unwrap(), name("job"));
@@ -20,7 +20,10 @@ async fn a_record_has_no_expiry_and_a_lingering_lock_cannot_write_it() {
     let claim = Claim::new(job.clone(), LONG);
     grant(&store, &claim).await;
     assert!(runs.replace_runs(&job, Some(&claim), None, Some("")).await.unwrap());
-    assert!(!runs.replace_runs(&job, Some(&claim), None, Some("x")).await.unwrap(), "an empty text is a text");
+    assert!(
+        !runs.replace_runs(&job, Some(&claim), None, Some("x")).await.unwrap(),
+        "an empty record should count as present"
+    );
     let before = runs.read_runs(&job).await.unwrap();
     assert_eq!(before, Some(StoredRuns::new("")));
     assert_eq!(server.cli(&["PTTL", KEY]), "-1");
@@ -30,7 +33,7 @@ async fn a_record_has_no_expiry_and_a_lingering_lock_cannot_write_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_record_counts_only_once_the_replicas_have_it_and_is_never_read_from_one() {
+async fn record_needs_replica_acks_and_is_read_from_the_master() {
     let master = server();
     let replica = RedisServer::replica_of(&master, &[]);
     let (plain, waiting) = (open(&master.url()).await, open(&format!("{}?wait=1", master.url())).await);
@@ -38,7 +41,7 @@ async fn a_record_counts_only_once_the_replicas_have_it_and_is_never_read_from_o
     replica.pause();
     let error = runs.replace_runs(&job, None, None, Some("started")).await.unwrap_err();
     assert!(error.may_have_taken_effect() && error.to_string().contains("0 of 1 replicas"), "{error}");
-    // The core reads again after such an error, and takes its own text for success.
+    // The core reads again after such an error, and takes its own text as proof of success.
     let error = runs.read_runs(&job).await.unwrap_err();
     assert!(error.to_string().contains("0 of 1 replicas"), "{error}");
     replica.resume();

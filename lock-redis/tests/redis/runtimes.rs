@@ -14,7 +14,7 @@ fn runtime() -> Runtime {
 }
 
 /// Requests, renews, waits and releases.
-async fn use_it(store: &RedisStore, held: &Claim) {
+async fn exercise(store: &RedisStore, held: &Claim) {
     let batch = RenewalBatch::new(&Clock::system(), [held.clone()]);
     store.renew(&batch).await.unwrap();
     assert!(matches!(batch.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(_))));
@@ -26,7 +26,7 @@ async fn use_it(store: &RedisStore, held: &Claim) {
 }
 
 #[test]
-fn a_runtime_that_is_idle_or_has_ended_keeps_no_other_from_the_store() {
+fn idle_or_dropped_runtime_does_not_block_others() {
     let server = server();
     let (idle, ended, other) = (runtime(), runtime(), runtime());
     // A reply that another runtime has to read would not come within this time.
@@ -35,26 +35,26 @@ fn a_runtime_that_is_idle_or_has_ended_keeps_no_other_from_the_store() {
     let store = Arc::new(idle.block_on(RedisStore::connect(config)).unwrap());
     let held = Claim::new(name("held"), LONG);
     idle.block_on(grant(&store, &held));
-    ended.block_on(use_it(&store, &held));
+    ended.block_on(exercise(&store, &held));
     drop(ended);
-    let used = other.block_on(async { tokio::time::timeout(LONG / 60, use_it(&store, &held)).await });
-    used.expect("nobody waits for the runtime that is idle");
-    idle.block_on(use_it(&store, &held));
+    let used = other.block_on(async { tokio::time::timeout(LONG / 60, exercise(&store, &held)).await });
+    used.expect("an idle runtime should not block others");
+    idle.block_on(exercise(&store, &held));
 }
 
 #[test]
-fn a_runtime_that_has_ended_leaves_no_connection_behind() {
+fn dropped_runtime_leaves_no_connection() {
     let server = server();
     let clients = || server.cli(&["CLIENT", "LIST"]).lines().count();
     let store = runtime().block_on(open(&server.url()));
     let before = clients();
     for _ in 0..3 {
-        runtime().block_on(use_it_once(&store));
+        runtime().block_on(acquire_and_release(&store));
     }
-    lock_testkit::until("the end of their connections", || (clients() <= before).then_some(()));
+    lock_testkit::until("the closing of the runtimes' connections", || (clients() <= before).then_some(()));
 }
 
-async fn use_it_once(store: &RedisStore) {
+async fn acquire_and_release(store: &RedisStore) {
     let claim = Claim::new(name("job"), LONG);
     grant(store, &claim).await;
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);

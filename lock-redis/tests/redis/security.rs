@@ -12,9 +12,8 @@ use crate::fixture::{LONG, codes, grant, locks, name, open, server, try_open, wa
 
 pub(crate) const PASSWORD: &str = "hunter2-correct-horse";
 
-/// The rights that a user needs: keys, channels and commands. Without INFO and CONFIG nothing is
-/// promised.
-const RIGHTS: [&str; 24] = [
+/// The keys, channels and commands that a user needs. Without `INFO` and `CONFIG`, the store has no guarantees.
+const PRIVILEGES: [&str; 24] = [
     "resetkeys",
     "resetchannels",
     "-@all",
@@ -44,7 +43,7 @@ const RIGHTS: [&str; 24] = [
 pub(crate) fn add_user(server: &RedisServer, extra: &[&str]) {
     let password = format!(">{PASSWORD}");
     let mut words = vec!["ACL", "SETUSER", "app", "reset", "on", &password];
-    words.extend(RIGHTS);
+    words.extend(PRIVILEGES);
     words.extend(extra);
     assert_eq!(server.cli(&words), "OK");
 }
@@ -57,7 +56,7 @@ fn with_user(extra: &[&str]) -> (RedisServer, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_with_only_the_locks_rights_can_do_everything() {
+async fn minimal_privileges_allow_all_lock_operations() {
     let (server, url) = with_user(&[]);
     let (a, b) = (open(&url).await, open(&url).await);
     let claim = Claim::new(name("job"), LONG);
@@ -74,7 +73,7 @@ async fn a_user_with_only_the_locks_rights_can_do_everything() {
     assert!(a.break_lock(&name("job"), &seen, BreakMode::Revoke).await.unwrap().is_some());
     assert!(guard.renew().await.is_err());
     a.new_realm().await.unwrap();
-    // It may not ask for INFO or CONFIG, so that nothing is promised.
+    // This user may not run `INFO` or `CONFIG`, so the store has no guarantees.
     assert!(a.guarantees().records_survive.is_empty());
     let warnings = warnings(&a).await;
     assert_eq!(codes(&warnings), ["role", "maxmemory-policy", "persistence", "replicas", "queue"]);
@@ -84,7 +83,7 @@ async fn a_user_with_only_the_locks_rights_can_do_everything() {
 }
 
 /// Requests, renews, lists and releases.
-async fn use_it(store: &RedisStore) {
+async fn exercise(store: &RedisStore) {
     let claim = Claim::new(name("job"), LONG);
     grant(store, &claim).await;
     let batch = RenewalBatch::new(&lock_core::Clock::system(), [claim.clone()]);
@@ -95,37 +94,37 @@ async fn use_it(store: &RedisStore) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waiting_for_replicas_needs_one_right_more() {
+async fn wait_needs_one_more_privilege() {
     let (server, url) = with_user(&["+wait"]);
     let _replica = RedisServer::replica_of(&server, &[]);
-    use_it(&*open(&format!("{url}?wait=1&wait_timeout=20s")).await).await;
+    exercise(&*open(&format!("{url}?wait=1&wait_timeout=20s")).await).await;
     add_user(&server, &[]);
     let store = open(&format!("{url}?wait=1&wait_timeout=20s")).await;
     let error = store.request(&Claim::new(name("job"), LONG)).await.err().unwrap();
     assert!(!error.may_have_taken_effect() && error.to_string().contains("permission denied"), "{error}");
-    assert!(store.inspect(&name("job"), Space::Locks).await.unwrap().is_empty(), "it is given back");
+    assert!(store.inspect(&name("job"), Space::Locks).await.unwrap().is_empty(), "the lease should have been released");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_needs_two_rights_more() {
+async fn cluster_needs_two_more_privileges() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     for server in cluster.servers() {
         add_user(server, &["+cluster|slots", "+asking"]);
     }
     let store = open(&cluster.url().replace("://", &format!("://app:{PASSWORD}@"))).await;
-    use_it(&store).await;
-    // With them a slot migration is followed, too.
+    exercise(&store).await;
+    // They also suffice to follow a slot migration.
     let moved = Claim::new(name("job"), LONG);
     grant(&store, &moved).await;
     let moving = cluster.start_slot_migration(cluster.slot_of("lock:job"));
     moving.move_key("lock:job");
     assert_eq!(store.release(&moved, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     moving.finish();
-    use_it(&store).await;
+    exercise(&store).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_lacks_a_right_is_denied_and_loses_nothing_by_it() {
+async fn forbidden_prefix_is_denied() {
     let (_server, url) = with_user(&[]);
     let other = open(&format!("{url}?prefix=lock:")).await;
     let claim = Claim::new(name("job"), LONG);
@@ -135,7 +134,7 @@ async fn who_lacks_a_right_is_denied_and_loses_nothing_by_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_text_shows_a_password() {
+async fn errors_and_debug_hide_passwords() {
     let (_server, url) = with_user(&[]);
     let store = open(&url).await;
     assert!(!format!("{store:?}").contains(PASSWORD), "{store:?}");
@@ -152,7 +151,7 @@ async fn no_text_shows_a_password() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hostile_names_do_nothing() {
+async fn hostile_names_are_harmless() {
     let server = server();
     let store = open(&server.url()).await;
     for text in ["'; return redis.call('FLUSHALL') --", "\"]]) redis.call('FLUSHALL')", "* MATCH *", "{", "}{", "a}{b"]
@@ -169,18 +168,21 @@ async fn hostile_names_do_nothing() {
     // Values that another program wrote.
     for value in ["", ".", "x.y.z", "0123456789abcdef0123456789abcdef.99999999999999999999999.", "\u{fffd}"] {
         server.cli(&["SET", "lock:odd", value, "PX", "600000"]);
-        let by = store.inspect(&name("odd"), Space::Locks).await.unwrap().pop().expect("it is held");
+        let by = store.inspect(&name("odd"), Space::Locks).await.unwrap().pop().expect("the lock should be held");
         assert_eq!(by.holder, None, "{value}");
     }
     server.cli(&["SET", "lock:odd", "0123456789abcdef0123456789abcdef.9223372036854775807", "PX", "600000"]);
     drop(store.request(&Claim::new(name("odd"), LONG)).await.unwrap());
     let by = store.inspect(&name("odd"), Space::Locks).await.unwrap().pop().unwrap();
     assert!(store.break_lock(&name("odd"), &by, BreakMode::Now).await.unwrap().is_some());
-    assert!(grant(&store, &Claim::new(name("fine"), LONG)).await.number() < 1_000, "it raised no counter");
+    assert!(
+        grant(&store, &Claim::new(name("fine"), LONG)).await.number() < 1_000,
+        "a foreign value raised the counter"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_that_its_counter_cannot_have_given_raises_none() {
+async fn forged_token_does_not_raise_the_counter() {
     let server = server();
     let store = open(&server.url()).await;
     grant(&store, &Claim::new(name("first"), LONG)).await;
@@ -189,16 +191,16 @@ async fn a_token_that_its_counter_cannot_have_given_raises_none() {
         server.cli(&["SET", "lock:forged", &value, "PX", "600000"]);
         drop(store.request(&Claim::new(name("forged"), LONG)).await.unwrap());
         let claim = Claim::new(name("fine"), LONG);
-        assert!(grant(&store, &claim).await.number() < 1_000, "{forged} was seen");
+        assert!(grant(&store, &claim).await.number() < 1_000, "seeing {forged} raised the counter");
         store.release(&claim, Duration::ZERO).await.unwrap();
         let by = store.inspect(&name("forged"), Space::Locks).await.unwrap().pop().unwrap();
         let broken = store.break_lock(&name("forged"), &by, BreakMode::Now).await.unwrap().unwrap();
-        assert!(broken.token.unwrap().number() < 1_000, "{forged} was broken");
+        assert!(broken.token.unwrap().number() < 1_000, "breaking {forged} raised the counter");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_unix_socket_and_a_database_of_its_own_are_used() {
+async fn unix_socket_and_database_number_are_used() {
     let server = RedisServer::start(&["--unixsocket", "redis.sock", "--unixsocketperm", "700"]);
     let store = open(&format!("redis+unix://{}?database=3", server.folder().join("redis.sock").display())).await;
     let claim = Claim::new(name("job"), LONG);
@@ -207,20 +209,20 @@ async fn a_unix_socket_and_a_database_of_its_own_are_used() {
     assert_eq!(server.cli(&["DBSIZE"]), "0");
 }
 
-fn openssl(folder: &Path, words: &str) {
+fn openssl(dir: &Path, words: &str) {
     let mut command = Command::new("openssl");
-    let done = command.args(words.split(' ')).current_dir(folder).stderr(Stdio::null()).status();
+    let done = command.args(words.split(' ')).current_dir(dir).stderr(Stdio::null()).status();
     assert!(done.is_ok_and(|status| status.success()), "openssl {words}; ./test.sh installs what the tests need");
 }
 
-/// An authority, and certificates that it issued.
-fn authority(folder: &Path, names: &[(&str, &str)]) {
-    openssl(folder, "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=authority -days 2");
+/// Creates a CA, and certificates issued by it.
+fn create_ca(dir: &Path, names: &[(&str, &str)]) {
+    openssl(dir, "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=authority -days 2");
     for (file, host) in names {
-        std::fs::write(folder.join("ext"), format!("subjectAltName={host}")).unwrap();
-        openssl(folder, &format!("req -newkey rsa:2048 -nodes -keyout {file}.key -out {file}.csr -subj /CN={file}"));
+        std::fs::write(dir.join("ext"), format!("subjectAltName={host}")).unwrap();
+        openssl(dir, &format!("req -newkey rsa:2048 -nodes -keyout {file}.key -out {file}.csr -subj /CN={file}"));
         openssl(
-            folder,
+            dir,
             &format!(
                 "x509 -req -in {file}.csr -CA ca.pem -CAkey ca.key -CAcreateserial -out {file}.pem -days 2 -extfile ext"
             ),
@@ -228,9 +230,9 @@ fn authority(folder: &Path, names: &[(&str, &str)]) {
     }
 }
 
-/// A server that demands certificates, with this one of its own, and its URL.
-fn start_with_tls(folder: &Path, certificate: &str) -> (RedisServer, String) {
-    let file = |name: &str| folder.join(name).display().to_string();
+/// Starts a server that presents `certificate` and requires client certificates. Also returns its URL.
+fn start_with_tls(dir: &Path, certificate: &str) -> (RedisServer, String) {
+    let file = |name: &str| dir.join(name).display().to_string();
     let port = lock_testkit::free_port();
     let server = RedisServer::start(&[
         "--tls-port",
@@ -246,13 +248,13 @@ fn start_with_tls(folder: &Path, certificate: &str) -> (RedisServer, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tls_takes_the_own_authority_and_refuses_others() {
+async fn tls_trusts_only_the_configured_ca() {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    authority(
+    create_ca(
         ours.path(),
         &[("server", "IP:127.0.0.1"), ("wrong", "DNS:elsewhere.test"), ("client", "DNS:client.test")],
     );
-    authority(theirs.path(), &[]);
+    create_ca(theirs.path(), &[]);
     let file = |name: &str| ours.path().join(name).display().to_string();
     let (server, url) = start_with_tls(ours.path(), "server");
     let (ca, certificate, key) = (file("ca.pem"), file("client.pem"), file("client.key"));
@@ -263,10 +265,10 @@ async fn tls_takes_the_own_authority_and_refuses_others() {
         format!("{url}?ca={other_ca}&certificate={certificate}&key={key}"),
         format!("{url}?ca={ca}"),
         format!("{url}?certificate={certificate}&key={key}"),
-        // A server that speaks no TLS is no server for rediss.
+        // A plain-text port.
         format!("rediss://127.0.0.1:{}?ca={ca}", server.port()),
     ] {
-        // One that answers nothing that makes sense is left when the time is over.
+        // A server that never completes the handshake is abandoned after the timeout.
         let refused = format!("{refused}&connect_timeout=2s");
         assert!(try_open(&refused).await.is_err(), "{refused}");
     }
@@ -274,7 +276,7 @@ async fn tls_takes_the_own_authority_and_refuses_others() {
     assert!(try_open(&format!("{url}?ca={ca}&certificate={certificate}&key={key}")).await.is_err());
     let missing = try_open(&format!("{url}?ca=/nowhere/ca.pem")).await.err().unwrap();
     assert_eq!(missing.kind(), ErrorKind::InvalidConfig);
-    // A refusal by either side has one kind, and is not retryable.
+    // A rejection by either side is `Denied`, which is not retryable.
     let (_server, of_server) = start_with_tls(ours.path(), "server");
     for refused in [
         format!("{of_server}?ca={other_ca}&certificate={certificate}&key={key}"),
@@ -285,7 +287,7 @@ async fn tls_takes_the_own_authority_and_refuses_others() {
         assert_eq!(error.kind(), ErrorKind::Denied, "{refused}: {error}");
         assert!(error.to_string().contains("certificate"), "{refused}: {error}");
     }
-    // A file without the content that it is named for.
+    // Files with the wrong kind of content.
     std::fs::write(ours.path().join("empty.pem"), "no certificate and no key\n").unwrap();
     let empty = file("empty.pem");
     for files in [

@@ -1,4 +1,4 @@
-//! Readers and permits: other programs, users with few rights, a server without memory, a cluster.
+//! Readers and permits with other programs, limited users, a server that is out of memory, and a cluster.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use crate::fixture::{LONG, calls, grant, is_held, locks, name, open, reader, ren
 use crate::security::{PASSWORD, add_user};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_plain_set_is_kept_out_until_the_last_reader_has_left() {
+async fn readers_exclude_a_plain_set() {
     let server = server();
     let store = open(&server.url()).await;
     let set = || server.cli(&["SET", "lock:job", "other", "NX", "PX", "600000"]);
@@ -23,13 +23,13 @@ async fn a_plain_set_is_kept_out_until_the_last_reader_has_left() {
         assert_eq!(set(), "");
         assert_eq!(store.release(claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     }
-    assert_eq!(server.cli(&["--scan", "--pattern", "*job*"]), "", "nothing is left over");
+    assert_eq!(server.cli(&["--scan", "--pattern", "*job*"]), "", "no keys should remain");
     assert_eq!(set(), "OK");
     assert!(matches!(request(&store, &reader("job")).await, Attempt::Held(_)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_short_lease_beside_a_long_one_ends_alone() {
+async fn short_share_expires_beside_a_long_one() {
     let server = server();
     let store = open(&server.url()).await;
     let long = reader("job");
@@ -38,16 +38,16 @@ async fn a_short_lease_beside_a_long_one_ends_alone() {
     grant(&store, &short).await;
     let started = std::time::Instant::now();
     while store.inspect(&name("job"), Space::Locks).await.unwrap().len() > 1 {
-        assert!(started.elapsed() < WAIT_TIMEOUT, "it does not end");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "the short lease did not expire");
     }
     assert!(!renews(&store, &short).await);
     assert!(is_held(&store, "job").await && renews(&store, &long).await);
     assert_eq!(store.release(&long, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
-    assert_eq!(server.cli(&["--scan", "--pattern", "*job*"]), "", "nothing is left over");
+    assert_eq!(server.cli(&["--scan", "--pattern", "*job*"]), "", "no keys should remain");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiting_writer_gets_in_although_readers_overlap_for_ever() {
+async fn overlapping_readers_do_not_starve_a_writer() {
     let server = server();
     let done = Arc::new(AtomicBool::new(false));
     let mut readers = Vec::new();
@@ -63,28 +63,28 @@ async fn a_waiting_writer_gets_in_although_readers_overlap_for_ever() {
     }
     let lock = locks(&open(&server.url()).await).rw_lock("job").wait(WAIT_TIMEOUT);
     for _ in 0..5 {
-        until("readers that overlap", || {
+        until("overlapping readers", || {
             server.cli(&["ZCARD", "lock:job"]).trim().parse().ok().filter(|readers: &u32| *readers > 2)
         });
-        lock.write().await.expect("it is let in").release().await.unwrap();
+        lock.write().await.expect("the writer should be granted").release().await.unwrap();
     }
     done.store(true, Ordering::Release);
     for reader in readers {
         reader.await.unwrap();
     }
-    until("the end of all marks", || server.cli(&["--scan", "--pattern", "*job*"]).is_empty().then_some(()));
+    until("the removal of all marks", || server.cli(&["--scan", "--pattern", "*job*"]).is_empty().then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_costs_nothing_more_for_the_sake_of_readers_and_a_reader_one_script_a_step() {
+async fn each_step_is_one_script_and_locks_skip_share_checks() {
     let server = server();
     let store = open(&server.url()).await;
-    // The first grant of a realm looks at that, too, and a process loads what it first needs.
+    // Warm up: the first grant also checks the realm, and scripts are loaded on first use.
     let first = reader("first");
     grant(&store, &first).await;
     assert!(renews(&store, &first).await);
     store.release(&first, Duration::ZERO).await.unwrap();
-    for (share, looks) in [(Share::Lock, 0), (Share::Read, 1)] {
+    for (share, reads) in [(Share::Lock, 0), (Share::Read, 1)] {
         let before = ["evalsha", "type", "time"].map(|command| calls(&server, command));
         let claim = Claim::queueing(name("job"), LONG).with_share(share);
         grant(&store, &claim).await;
@@ -93,13 +93,13 @@ async fn a_lock_costs_nothing_more_for_the_sake_of_readers_and_a_reader_one_scri
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
         assert_eq!(calls(&server, "evalsha") - before[0], 3, "{share}");
         for (command, before) in [("type", before[1]), ("time", before[2])] {
-            assert_eq!((calls(&server, command) - before).min(1), looks, "{command} for {share}");
+            assert_eq!((calls(&server, command) - before).min(1), reads, "{command} for {share}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_without_memory_renews_and_releases_shares_and_grants_none() {
+async fn out_of_memory_renews_and_releases_but_grants_no_share() {
     let server = server();
     let store = open(&server.url()).await;
     let (first, second) = (reader("job"), reader("job"));
@@ -111,58 +111,59 @@ async fn a_server_without_memory_renews_and_releases_shares_and_grants_none() {
     assert!(error.is_retryable() && !error.may_have_taken_effect(), "{error:?}");
     assert_eq!(store.release(&first, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     assert_eq!(store.release(&second, Duration::from_secs(500)).await.unwrap(), ReleaseOutcome::Held);
-    assert!(is_held(&store, "job").await, "it stays blocked");
+    assert!(is_held(&store, "job").await, "the name should stay blocked");
 }
 
-/// A user who may use plain locks, and no commands of sets.
+/// The user may use plain locks, but no set commands.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_without_the_rights_of_shares_waits_for_readers_and_is_told_what_it_lacks() {
-    wait_without_the_rights_of_shares(server()).await;
+async fn user_without_share_privileges_waits_for_readers() {
+    wait_without_share_privileges(server()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_denial_inside_a_script_is_recognised_on_current_servers() {
+async fn script_denial_is_recognised_on_current_servers() {
     for release in [Release::Redis8, Release::Valkey9] {
-        wait_without_the_rights_of_shares(release.select(server)).await;
+        wait_without_share_privileges(release.select(server)).await;
     }
 }
 
-async fn wait_without_the_rights_of_shares(server: RedisServer) {
+async fn wait_without_share_privileges(server: RedisServer) {
     add_user(&server, &[]);
-    let few = open(&format!("redis://app:{PASSWORD}@127.0.0.1:{}", server.port())).await;
+    let limited = open(&format!("redis://app:{PASSWORD}@127.0.0.1:{}", server.port())).await;
     let store = open(&server.url()).await;
     let held = reader("job");
     grant(&store, &held).await;
-    // It sees that the name is held, and not by whom.
-    assert!(is_held(&few, "job").await);
-    assert_eq!(few.inspect(&name("job"), Space::Locks).await.unwrap().pop().unwrap().holder, None);
-    assert_eq!(few.request(&reader("other")).await.unwrap_err().kind(), ErrorKind::Denied);
-    let waiter = tokio::spawn(locks(&few).lock("job").wait(LONG).acquire());
+    // The limited user sees that the name is held, but not by whom.
+    assert!(is_held(&limited, "job").await);
+    assert_eq!(limited.inspect(&name("job"), Space::Locks).await.unwrap().pop().unwrap().holder, None);
+    assert_eq!(limited.request(&reader("other")).await.unwrap_err().kind(), ErrorKind::Denied);
+    let waiter = tokio::spawn(locks(&limited).lock("job").wait(LONG).acquire());
     until("a waiter", || server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job").then_some(()));
     store.release(&held, Duration::ZERO).await.unwrap();
-    let guard = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("it is let in").unwrap().unwrap();
+    let guard =
+        tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("the writer should be granted").unwrap().unwrap();
     guard.release().await.unwrap();
 
     let shares = |findings: Vec<lock_core::Finding>| findings.into_iter().find(|found| found.code == "shares").unwrap();
-    let text = shares(few.diagnose().await.unwrap()).text;
+    let text = shares(limited.diagnose().await.unwrap()).text;
     let lacking: Vec<_> = text.split(' ').filter(|word| word.starts_with('+')).collect();
     assert_eq!(lacking.len(), 12, "{text}");
     add_user(&server, &lacking);
-    use_shares(&few, "job").await;
-    assert!(!shares(few.diagnose().await.unwrap()).text.contains('+'));
+    use_shares(&limited, "job").await;
+    assert!(!shares(limited.diagnose().await.unwrap()).text.contains('+'));
 }
 
-/// Does all that is done with shares.
+/// Exercises every operation on shares.
 pub(crate) async fn use_shares(store: &Arc<RedisStore>, text: &str) {
     let locks = locks(store);
     let (lock, semaphore) = (locks.rw_lock(text), locks.semaphore(text, 2));
     let (one, two) = (lock.read().await.unwrap(), lock.read().await.unwrap());
     assert!(lock.try_write().await.unwrap().is_none());
     one.renew().await.unwrap();
-    let one = one.try_upgrade().await.unwrap().expect_err("another reads");
+    let one = one.try_upgrade().await.unwrap().expect_err("a second reader should prevent the upgrade");
     two.release().await.unwrap();
-    let writer = one.try_upgrade().await.unwrap().expect("it is alone");
+    let writer = one.try_upgrade().await.unwrap().expect("the only reader should be able to upgrade");
     assert!(lock.try_read().await.unwrap().is_none());
     let reader = writer.downgrade().await.unwrap();
     reader.renew().await.unwrap();
@@ -176,9 +177,9 @@ pub(crate) async fn use_shares(store: &Arc<RedisStore>, text: &str) {
     let seen = store.inspect(&name(text), Space::Permits).await.unwrap();
     let revoked = store.break_lock(&name(text), &seen[0], BreakMode::Revoke).await.unwrap().unwrap();
     assert!(revoked.token.is_some() && revoked.free_in > Duration::ZERO);
-    assert!(semaphore.try_acquire().await.unwrap().is_none(), "its place is blocked");
+    assert!(semaphore.try_acquire().await.unwrap().is_none(), "the revoked permit should stay blocked");
     assert!(store.break_lock(&name(text), &seen[1], BreakMode::Now).await.unwrap().is_some());
-    semaphore.try_acquire().await.unwrap().expect("a place is free").release().await.unwrap();
+    semaphore.try_acquire().await.unwrap().expect("the broken permit should be free").release().await.unwrap();
     drop(permits);
     reader.release().await.unwrap();
     let election = locks.election(text);
@@ -189,12 +190,12 @@ pub(crate) async fn use_shares(store: &Arc<RedisStore>, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn shares_work_on_a_cluster_also_while_their_slot_moves() {
+async fn shares_work_on_a_cluster_during_a_migration() {
     let cluster = RedisCluster::start_without_replicas(&[]);
     let store = open(&cluster.url()).await;
     for text in ["job", "{a}b", "}{"] {
         use_shares(&store, text).await;
-        // What was revoked stays for the rest of its lease.
+        // A revoked permit stays blocked for the rest of its lease.
         let left = store.inspect(&name(text), Space::Permits).await.unwrap();
         assert!(left.iter().all(|by| by.vacant), "{left:?}");
         for by in &left {
@@ -210,29 +211,34 @@ async fn shares_work_on_a_cluster_also_while_their_slot_moves() {
         async move { renews(&store, &held).await }
     });
     moving.finish();
-    assert!(renewal.await.unwrap(), "it waits until both of its keys are at one place");
+    assert!(renewal.await.unwrap(), "the renewal should succeed once both keys are on one node");
     grant(&store, &other).await;
     assert_eq!(store.release(&held, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     assert_eq!(store.release(&other, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_is_told_of_each_leader_and_each_value() {
+async fn observer_sees_each_leader_and_value() {
     let server = server();
     let (near, far) = (locks(&open(&server.url()).await), locks(&open(&server.url()).await));
     let mut seen = far.election("job").observe().await.unwrap();
     let leader = near.election("job").campaign("first").await.unwrap();
     for value in ["first", "second", "third"] {
         leader.proclaim(value).await.unwrap();
-        let told = seen.wait_for(|by| by.as_ref().is_some_and(|by| by.value.as_deref() == Some(value.as_bytes())));
-        drop(tokio::time::timeout(WAIT_TIMEOUT, told).await.expect("it is told").unwrap());
+        let update = seen.wait_for(|by| by.as_ref().is_some_and(|by| by.value.as_deref() == Some(value.as_bytes())));
+        drop(tokio::time::timeout(WAIT_TIMEOUT, update).await.expect("the observer should be notified").unwrap());
     }
     leader.resign().await.unwrap();
-    drop(tokio::time::timeout(WAIT_TIMEOUT, seen.wait_for(Option::is_none)).await.expect("it is told").unwrap());
+    drop(
+        tokio::time::timeout(WAIT_TIMEOUT, seen.wait_for(Option::is_none))
+            .await
+            .expect("the observer should be notified")
+            .unwrap(),
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_of_a_name_that_nobody_holds_but_that_is_blocked_does_not_ask_all_the_time() {
+async fn observer_of_a_vacant_name_does_not_spin() {
     let server = server();
     let locks = locks(&open(&server.url()).await);
     let election = locks.election("job").hold_at_least(LONG);

@@ -1,4 +1,4 @@
-//! Holders of all kinds at one name, beside programs that know nothing of shares.
+//! Holders of all kinds on one name, beside clients that know nothing of shares.
 
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex};
@@ -14,13 +14,13 @@ use crate::fixture::{locks, name, open, server};
 const ROUNDS: usize = 40;
 /// TTL of the leases that nobody releases.
 const SHORT: Duration = Duration::from_millis(60);
-/// Part of a TTL in which the core no longer believes: servers count in whole milliseconds.
+/// The part of a TTL that the core treats as expired, because servers count in whole milliseconds.
 const MARGIN: Duration = Duration::from_millis(3);
 
-/// The holders of a name, as they believe it themselves, and the tokens that they had.
+/// The leases that their holders consider valid, and the highest tokens so far.
 #[derive(Default)]
-struct Believers {
-    beliefs: Vec<Belief>,
+struct Holders {
+    leases: Vec<ValidLease>,
     highest: u64,
     highest_exclusive: u64,
     /// Leases of each kind: exclusive, shared, and of other programs.
@@ -28,25 +28,25 @@ struct Believers {
     last: u64,
 }
 
-struct Belief {
+struct ValidLease {
     id: u64,
     limit: u32,
     until: Option<Instant>,
 }
 
-type Shown = Arc<Mutex<Believers>>;
+type SharedHolders = Arc<Mutex<Holders>>;
 
-impl Believers {
-    /// Checks the rule with one holder more. Returns its id.
+impl Holders {
+    /// Adds a lease, checks the limits and the token order, and returns the lease's ID.
     fn enter(&mut self, share: Share, token: Option<u64>, until: Option<Instant>) -> u64 {
         let now = Instant::now();
-        self.beliefs.retain(|belief| belief.until.is_none_or(|until| until > now));
+        self.leases.retain(|lease| lease.until.is_none_or(|until| until > now));
         self.last += 1;
         if until.is_some_and(|until| until <= now) {
-            // Its answer came so late that it never believed.
+            // The reply came so late that the lease was never valid.
             return self.last;
         }
-        self.beliefs.push(Belief { id: self.last, limit: share.limit(), until });
+        self.leases.push(ValidLease { id: self.last, limit: share.limit(), until });
         self.check();
         if let Some(token) = token {
             let before = if share.is_exclusive() { self.highest } else { self.highest_exclusive };
@@ -59,12 +59,15 @@ impl Believers {
     }
 
     fn check(&self) {
-        let limits: Vec<_> = self.beliefs.iter().map(|belief| belief.limit).collect();
-        assert!(limits.iter().all(|limit| limits.len() <= *limit as usize), "they hold together: {limits:?}");
+        let limits: Vec<_> = self.leases.iter().map(|lease| lease.limit).collect();
+        assert!(
+            limits.iter().all(|limit| limits.len() <= *limit as usize),
+            "too many concurrent holders for their limits: {limits:?}"
+        );
     }
 
     fn leave(&mut self, id: u64) {
-        self.beliefs.retain(|belief| belief.id != id);
+        self.leases.retain(|lease| lease.id != id);
     }
 }
 
@@ -76,31 +79,31 @@ async fn hold() {
     tokio::time::sleep(Duration::from_millis(u64::from(below(4)))).await;
 }
 
-/// Reads, writes, and changes between the two.
-async fn read_and_write(locks: Locks, shown: Shown) {
+/// Reads and writes, with upgrades and downgrades.
+async fn read_and_write(locks: Locks, holders: SharedHolders) {
     let lock = locks.rw_lock("job");
     let number = |token: Option<&lock_core::FencingToken>| token.map(|token| token.number());
     for _ in 0..ROUNDS {
         let (reader, id) = if below(3) == 0 {
             let writer = lock.write().await.unwrap();
-            let id = shown.lock().unwrap().enter(Share::Write, number(writer.token_if_any()), None);
+            let id = holders.lock().unwrap().enter(Share::Write, number(writer.token_if_any()), None);
             hold().await;
-            // From here on readers may come.
-            shown.lock().unwrap().beliefs.iter_mut().for_each(|belief| belief.limit = u32::MAX);
+            // From here on, readers may be admitted.
+            holders.lock().unwrap().leases.iter_mut().for_each(|lease| lease.limit = u32::MAX);
             (writer.downgrade().await.unwrap(), id)
         } else {
             let reader = lock.read().await.unwrap();
-            let id = shown.lock().unwrap().enter(Share::Read, number(reader.token_if_any()), None);
+            let id = holders.lock().unwrap().enter(Share::Read, number(reader.token_if_any()), None);
             (reader, id)
         };
         hold().await;
         let upgraded = reader.try_upgrade().await.unwrap();
-        shown.lock().unwrap().leave(id);
+        holders.lock().unwrap().leave(id);
         match upgraded {
             Ok(writer) => {
-                let id = shown.lock().unwrap().enter(Share::Write, number(writer.token_if_any()), None);
+                let id = holders.lock().unwrap().enter(Share::Write, number(writer.token_if_any()), None);
                 hold().await;
-                shown.lock().unwrap().leave(id);
+                holders.lock().unwrap().leave(id);
                 writer.release().await.unwrap();
             }
             Err(reader) => reader.release().await.unwrap(),
@@ -108,50 +111,50 @@ async fn read_and_write(locks: Locks, shown: Shown) {
     }
 }
 
-/// Asks by single steps, gives up at times, and does not release every lease.
-async fn come_and_go(store: Arc<RedisStore>, shown: Shown, shares: &[Share]) {
+/// Makes raw store requests, sometimes gives up, and lets some leases expire.
+async fn contend_with_raw_requests(store: Arc<RedisStore>, holders: SharedHolders, shares: &[Share]) {
     for _ in 0..ROUNDS {
         let share = shares[below(shares.len() as u32) as usize];
         let claim = Claim::queueing(name("job"), SHORT).with_share(share);
-        let mut patience = 20 + below(200);
-        while patience > 0 {
+        let mut attempts_left = 20 + below(200);
+        while attempts_left > 0 {
             let sent = Instant::now();
             if let Attempt::Granted(lease) = store.request(&claim).await.unwrap() {
                 let until = sent + SHORT - MARGIN;
-                let id = shown.lock().unwrap().enter(share, Some(lease.token.unwrap().number()), Some(until));
+                let id = holders.lock().unwrap().enter(share, Some(lease.token.unwrap().number()), Some(until));
                 hold().await;
                 if below(4) == 0 {
                     break;
                 }
-                shown.lock().unwrap().leave(id);
-                patience = 1;
+                holders.lock().unwrap().leave(id);
+                attempts_left = 1;
             } else {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
-            patience -= 1;
+            attempts_left -= 1;
         }
-        if patience == 0 {
+        if attempts_left == 0 {
             store.release(&claim, Duration::ZERO).await.unwrap();
         }
     }
 }
 
-/// A program that does `SET NX PX`, and deletes what it has set.
-async fn set_plainly(server: &RedisServer, shown: Shown) {
+/// A client that locks with `SET NX PX` and unlocks with `DEL`.
+async fn contend_with_plain_set(server: &RedisServer, holders: SharedHolders) {
     let client = redis::Client::open(server.url()).unwrap();
-    let patient = redis::AsyncConnectionConfig::new()
+    let timeouts = redis::AsyncConnectionConfig::new()
         .set_connection_timeout(Some(WAIT_TIMEOUT))
         .set_response_timeout(Some(WAIT_TIMEOUT));
-    let mut connection = client.get_multiplexed_async_connection_with_config(&patient).await.unwrap();
+    let mut connection = client.get_multiplexed_async_connection_with_config(&timeouts).await.unwrap();
     let mut rounds = 0;
     while rounds < ROUNDS {
         let mut set = redis::cmd("SET");
         set.arg("lock:job").arg("another program").arg("NX").arg("PX").arg(600_000);
         let answer: Option<String> = set.query_async(&mut connection).await.unwrap();
         if answer.is_some() {
-            let id = shown.lock().unwrap().enter(Share::Lock, None, None);
+            let id = holders.lock().unwrap().enter(Share::Lock, None, None);
             hold().await;
-            shown.lock().unwrap().leave(id);
+            holders.lock().unwrap().leave(id);
             let _: i64 = redis::cmd("DEL").arg("lock:job").query_async(&mut connection).await.unwrap();
             rounds += 1;
         }
@@ -159,7 +162,7 @@ async fn set_plainly(server: &RedisServer, shown: Shown) {
     }
 }
 
-/// The keys that are left, but for those that have to stay and the tombstones.
+/// The remaining keys, except the permanent ones and the tombstones.
 fn leases_left(server: &RedisServer) -> Vec<String> {
     let keys = server.cli(&["--scan"]);
     let kinds = ["realm", "token:", "withdrawn:"].map(|kind| format!("lock:\u{1f}{kind}"));
@@ -168,32 +171,37 @@ fn leases_left(server: &RedisServer) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn readers_writers_and_plain_clients_never_hold_against_the_rule() {
+async fn readers_writers_and_plain_clients_respect_limits() {
     let server = server();
-    let shown = Shown::default();
+    let holders = SharedHolders::default();
     let (mut guards, mut steps) = (Vec::new(), Vec::new());
     for _ in 0..3 {
-        guards.push(read_and_write(locks(&open(&server.url()).await), shown.clone()));
-        steps.push(come_and_go(open(&server.url()).await, shown.clone(), &[Share::Lock, Share::Read, Share::Read]));
+        guards.push(read_and_write(locks(&open(&server.url()).await), holders.clone()));
+        steps.push(contend_with_raw_requests(
+            open(&server.url()).await,
+            holders.clone(),
+            &[Share::Lock, Share::Read, Share::Read],
+        ));
     }
-    let all = async { tokio::join!(join_all(guards), join_all(steps), set_plainly(&server, shown.clone())) };
-    tokio::time::timeout(2 * WAIT_TIMEOUT, all).await.expect("everybody is served in the end");
-    let counts = shown.lock().unwrap().counts;
+    let all =
+        async { tokio::join!(join_all(guards), join_all(steps), contend_with_plain_set(&server, holders.clone())) };
+    tokio::time::timeout(2 * WAIT_TIMEOUT, all).await.expect("all clients should finish");
+    let counts = holders.lock().unwrap().counts;
     assert!(counts.iter().all(|count| *count >= ROUNDS), "{counts:?}");
-    until("the end of the last lease", || leases_left(&server).is_empty().then_some(()));
+    until("the expiry of the last lease", || leases_left(&server).is_empty().then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn permits_of_different_numbers_never_hold_against_the_rule() {
+async fn permits_with_mixed_limits_respect_the_smallest() {
     let server = server();
-    let shown = Shown::default();
+    let holders = SharedHolders::default();
     let permits = [1, 2, 3, 5].map(|number| Share::Permit(NonZeroU32::new(number).unwrap()));
     let mut steps = Vec::new();
     for _ in 0..6 {
-        steps.push(come_and_go(open(&server.url()).await, shown.clone(), &permits));
+        steps.push(contend_with_raw_requests(open(&server.url()).await, holders.clone(), &permits));
     }
-    tokio::time::timeout(2 * WAIT_TIMEOUT, join_all(steps)).await.expect("everybody is served in the end");
-    assert!(shown.lock().unwrap().counts[1] >= ROUNDS);
-    until("the end of the last lease", || leases_left(&server).is_empty().then_some(()));
+    tokio::time::timeout(2 * WAIT_TIMEOUT, join_all(steps)).await.expect("all clients should finish");
+    assert!(holders.lock().unwrap().counts[1] >= ROUNDS);
+    until("the expiry of the last lease", || leases_left(&server).is_empty().then_some(()));
 }

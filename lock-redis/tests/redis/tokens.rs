@@ -12,7 +12,7 @@ fn counter(server: &RedisServer) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_counter_that_is_too_low_is_raised_above_what_was_seen() {
+async fn lowered_counter_is_raised_above_granted_tokens() {
     let server = server();
     let store = open(&server.url()).await;
     let mut last = None;
@@ -33,7 +33,7 @@ async fn a_counter_that_is_too_low_is_raised_above_what_was_seen() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_counter_that_was_lost_is_raised_above_a_token_that_was_only_seen() {
+async fn lost_counter_is_raised_above_an_observed_token() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
     grant(&a, &Claim::new(name("first"), LONG)).await;
@@ -66,7 +66,7 @@ async fn large_tokens_are_exact() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_tokens_of_another_process_are_not_given_again() {
+async fn large_tokens_of_another_process_are_not_reissued() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
     grant(&a, &Claim::new(name("other"), LONG)).await;
@@ -81,10 +81,10 @@ async fn large_tokens_of_another_process_are_not_given_again() {
     }
 }
 
-/// Scenario: `kill -9` and a restart without persistence. The lock is held twice, and the fence
-/// admits only the first until an operator adopts the new realm.
+/// `kill -9` and a restart without persistence. Two clients hold the lock, and the fence admits only the first until an
+/// operator adopts the new realm.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_forgot_everything_begins_a_new_realm_and_the_stale_holder_is_told() {
+async fn data_loss_starts_a_new_realm_and_ends_the_old_lease() {
     let mut server = RedisServer::start(&["--appendonly", "no"]);
     let store = open(&server.url()).await;
     assert!(store.guarantees().records_survive.is_empty());
@@ -95,16 +95,16 @@ async fn a_server_that_forgot_everything_begins_a_new_realm_and_the_stale_holder
     server.restart();
     let other = open(&server.url()).await;
     let next = grant(&other, &Claim::new(name("job"), LONG)).await;
-    assert!(guard.is_valid(), "two hold it");
-    assert_eq!(next.partial_cmp(&stale), None, "tokens before and after do not compare");
+    assert!(guard.is_valid(), "the first guard should still be valid");
+    assert_eq!(next.partial_cmp(&stale), None, "tokens of different realms should not be comparable");
     assert_eq!(fence.enter(&name("job"), &next).await.err().unwrap().kind(), ErrorKind::Fenced);
-    let told = loop {
+    let renewal = loop {
         match guard.renew().await {
             Err(error) if error.is_retryable() => {}
-            told => break told,
+            renewal => break renewal,
         }
     };
-    assert_eq!(told.unwrap_err().kind(), ErrorKind::Lost);
+    assert_eq!(renewal.unwrap_err().kind(), ErrorKind::Lost);
     assert!(!guard.is_valid());
     // This process learns the new realm with its next grant.
     let token = grant(&store, &Claim::new(name("another"), LONG)).await;
@@ -113,7 +113,7 @@ async fn a_server_that_forgot_everything_begins_a_new_realm_and_the_stale_holder
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_keeps_everything_is_for_correctness_and_no_other() {
+async fn only_a_durable_server_is_for_correctness() {
     let mut server = RedisServer::start(&SYNCED);
     let store = open(&server.url()).await;
     assert!(store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
@@ -121,7 +121,7 @@ async fn a_server_that_keeps_everything_is_for_correctness_and_no_other() {
     let claim = Claim::new(name("job"), LONG);
     let token = grant(&store, &claim).await;
     server.restart();
-    assert_eq!(grant(&store, &claim).await, token, "the same holder, after a crash");
+    assert_eq!(grant(&store, &claim).await, token, "the holder should keep its token after a crash");
     let everysec = RedisServer::start(&["--appendonly", "yes", "--appendfsync", "everysec"]);
     for weak in [open(&everysec.url()).await, open(&RedisServer::start(&[]).url()).await] {
         let refusal = locks(&weak).for_correctness().err().unwrap();
@@ -131,14 +131,16 @@ async fn a_server_that_keeps_everything_is_for_correctness_and_no_other() {
         RedisServer::start(&["--maxmemory-policy", "allkeys-lru", "--appendonly", "yes", "--appendfsync", "always"]);
     let store = open(&evicting.url()).await;
     assert_eq!(codes(&warnings(&store).await), ["maxmemory-policy"]);
-    // It has no vote in a quorum, however long this connection lasts.
+    // An evicting server has no vote in a quorum, however long this connection lasts.
     tokio::time::sleep(Duration::from_millis(10)).await;
-    let Attempt::Granted(lease) = request(&store, &Claim::new(name("job"), LONG)).await else { panic!("it is free") };
+    let Attempt::Granted(lease) = request(&store, &Claim::new(name("job"), LONG)).await else {
+        panic!("the lock should be free")
+    };
     assert_eq!(lease.retention, Retention::Since(Duration::ZERO));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_beside_the_locks_are_bounded_in_number() {
+async fn auxiliary_keys_are_bounded() {
     let server = server();
     let store = open(&server.url()).await;
     for number in 0..200 {
@@ -146,11 +148,11 @@ async fn keys_beside_the_locks_are_bounded_in_number() {
         grant(&store, &claim).await;
         store.release(&claim, Duration::ZERO).await.unwrap();
     }
-    assert_eq!(server.cli(&["DBSIZE"]), "2", "a realm and a counter");
+    assert_eq!(server.cli(&["DBSIZE"]), "2", "only the realm and the counter should remain");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_realm_is_learnt_by_others_and_its_tokens_go_on() {
+async fn new_realm_reaches_other_stores_and_continues_tokens() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
     let held = Claim::new(name("held"), LONG);

@@ -6,17 +6,17 @@ use futures_util::future::join_all;
 use lock_core::{Claim, LockStore};
 use lock_testkit::{Proxy, RedisServer, WAIT_TIMEOUT, until};
 
-use crate::batch::set_rights;
+use crate::batch::set_privileges;
 use crate::fixture::{LONG, calls, grant, locks, name, open, server};
 
-fn listens(server: &RedisServer) {
-    until("a waiter that listens", || server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job").then_some(()));
+fn wait_for_subscription(server: &RedisServer) {
+    until("a subscribed waiter", || server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job").then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_the_queue_waiters_do_not_ask_while_nothing_happens() {
+async fn unqueued_waiters_do_not_poll() {
     let server = server();
-    set_rights(&server, &["-zadd"]);
+    set_privileges(&server, &["-zadd"]);
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
     let held = Claim::new(name("job"), LONG);
     grant(&a, &held).await;
@@ -26,7 +26,7 @@ async fn without_the_queue_waiters_do_not_ask_while_nothing_happens() {
         async move { lock.acquire().await?.release().await }
     };
     let waiters: Vec<_> = (0..16).map(|_| tokio::spawn(served(&locks))).collect();
-    listens(&server);
+    wait_for_subscription(&server);
     let settled = || async {
         let before = calls(&server, "evalsha");
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -34,13 +34,17 @@ async fn without_the_queue_waiters_do_not_ask_while_nothing_happens() {
     };
     let started = std::time::Instant::now();
     while !settled().await {
-        assert!(started.elapsed() < WAIT_TIMEOUT, "waiters go on asking");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "the waiters kept polling");
     }
     let clients = server.cli(&["CLIENT", "LIST"]);
-    assert_eq!(clients.lines().filter(|line| line.contains(" sub=1 ")).count(), 1, "one waits for all: {clients}");
+    assert_eq!(
+        clients.lines().filter(|line| line.contains(" sub=1 ")).count(),
+        1,
+        "the waiters should share one subscription: {clients}"
+    );
     a.release(&held, Duration::ZERO).await.unwrap();
     for waiter in waiters {
-        tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("all are served").unwrap().unwrap();
+        tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("every waiter should be granted").unwrap().unwrap();
     }
 }
 
@@ -52,19 +56,18 @@ async fn a_lost_subscription_loses_no_wake_up() {
         let held = Claim::new(name("job"), LONG);
         grant(&a, &held).await;
         let waiter = tokio::spawn(locks(&b).lock("job").wait(LONG).acquire());
-        listens(&server);
+        wait_for_subscription(&server);
         server.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
         server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
-        // The release comes on a connection that was killed too; the store says so, and is asked
-        // again.
+        // The holder's connection was killed too, so the release may need a retry.
         while a.release(&held, Duration::ZERO).await.is_err() {}
-        let served = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("long before the lease would have ended");
+        let served = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("the release should wake the waiter");
         served.unwrap().unwrap().release().await.unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn names_that_are_waited_for_at_the_same_time_are_listened_to_together() {
+async fn concurrent_subscriptions_are_batched() {
     const COUNT: usize = 1_000;
     let server = server();
     let link = Proxy::to(server.port());
@@ -75,7 +78,7 @@ async fn names_that_are_waited_for_at_the_same_time_are_listened_to_together() {
     let locks = locks(&b);
     let waiters: Vec<_> =
         held.iter().map(|claim| tokio::spawn(locks.lock(claim.name().as_str()).wait(LONG).acquire())).collect();
-    until("all that listen", || {
+    until("all subscriptions", || {
         (server.cli(&["PUBSUB", "CHANNELS", "lock:job*"]).lines().count() == COUNT).then_some(())
     });
     assert!(calls(&server, "subscribe") < 50, "{} commands", calls(&server, "subscribe"));
@@ -83,13 +86,13 @@ async fn names_that_are_waited_for_at_the_same_time_are_listened_to_together() {
         release.unwrap();
     }
     for waiter in waiters {
-        let guard = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("long before its lease would have ended");
+        let guard = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("the release should wake the waiter");
         drop(guard.unwrap().unwrap());
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_channel_that_may_not_be_heard_keeps_no_other_from_being_heard() {
+async fn denied_channel_does_not_affect_others() {
     let server = server();
     let rules = ["ACL", "SETUSER", "default", "resetchannels", "&lock:job*"];
     assert_eq!(server.cli(&rules), "OK");

@@ -1,4 +1,4 @@
-//! Planned switch-overs, after which the old master is still running.
+//! Planned switchovers, after which the old master is still running.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use crate::fixture::{CountingProxy, LONG, grant, name, open, reader, renews, ser
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_connected_process_leaves_the_old_master_before_the_sentinels_demote_it() {
+async fn store_leaves_the_old_master_before_its_demotion() {
     let mut all = RedisSentinels::start(&[]);
     let store = open(&all.url()).await;
     let (old, new) = (all.master_port().unwrap(), all.switch_over());
@@ -26,7 +26,7 @@ async fn a_connected_process_leaves_the_old_master_before_the_sentinels_demote_i
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_master_that_only_a_minority_of_the_sentinels_names_is_not_used() {
+async fn master_named_by_a_sentinel_minority_is_not_used() {
     let (mut all, stale) = (RedisSentinels::start_with(2, &[]), RedisSentinels::start_with(1, &[]));
     // The stale sentinel answers first.
     let slow: Vec<_> = all.ports()[2..].iter().map(|port| Proxy::to(*port)).collect();
@@ -40,7 +40,7 @@ async fn a_master_that_only_a_minority_of_the_sentinels_names_is_not_used() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_and_releases_follow_a_switch_over_behind_one_address() {
+async fn renewal_and_release_follow_a_switchover() {
     let master = server();
     let replica = RedisServer::replica_of(&master, &[]);
     let address = CountingProxy::to(&master);
@@ -55,7 +55,7 @@ async fn readers_and_releases_follow_a_switch_over_behind_one_address() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_connections_move_when_one_finds_another_server_at_the_address() {
+async fn all_connections_follow_a_changed_server() {
     let old = server();
     let new = RedisServer::replica_of(&old, &[]);
     let address = CountingProxy::to(&old);
