@@ -1,4 +1,4 @@
-//! [`SqliteConfig`]: the file, and how to use it.
+//! The settings of the store.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
 use lock_core::{Error, PollInterval, Result, StoreUrl};
 
-/// The poll interval that the core allows for just after a change: that of the waiters of earlier releases.
+/// The shortest poll interval that the core must allow for, which is that of earlier releases just after a change.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Settings for the SQLite store, equivalent to a URL such as
@@ -99,7 +99,7 @@ impl SqliteConfig {
         Ok(config)
     }
 
-    /// Checks the settings, as far as that is possible without the disk.
+    /// Validates everything that needs no disk access.
     pub(crate) fn check(&self) -> Result<()> {
         let path = self.path.as_os_str();
         if path.is_empty() {
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_and_its_keys_are_read() {
+    fn url_parameters_are_parsed() {
         let config = read("sqlite:/a%20b?busy_timeout=500ms&poll_interval=5ms&machine=adopt&durable=true").unwrap();
         let mut expected = SqliteConfig::new("/a b").durable(true);
         expected.busy_timeout = Duration::from_millis(500);
@@ -145,8 +145,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_accepted_is_refused_with_what_would_be() {
-        for (url, says) in [
+    fn invalid_urls_are_refused_with_a_remedy() {
+        for (url, expected_text) in [
             ("sqlite:", "path of a file"),
             ("sqlite::memory:", "path of a file"),
             ("sqlite:a%00b", "path of a file"),
@@ -160,7 +160,7 @@ mod tests {
         ] {
             let error = read(url).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}");
-            assert!(error.to_string().contains(says), "{url}: {error}");
+            assert!(error.to_string().contains(expected_text), "{url}: {error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Errors: how those of SQLite and of the system are classified.
+//! Classification of SQLite and system errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,11 +20,10 @@ pub(crate) enum OpError {
 
 /// The error of opening a lock file, or of using an open one.
 pub(crate) enum OpenError {
-    /// It is refused.
     Refused(Error),
     /// The file, or its log, is no longer where other processes look for it.
     Gone(Error),
-    /// Other processes use it with another log. Perhaps the last of them is just closing it.
+    /// Other processes use the file with another log. This is transient if the last of them is just closing it.
     OtherLog,
 }
 
@@ -127,7 +126,7 @@ pub(crate) fn classify_commit(path: &Path, error: rusqlite::Error) -> Error {
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error)
 }
 
-/// The error of opening the store. A permanent failure counts as a matter of configuration.
+/// Classifies a failure to open the store. A permanent failure is a configuration error.
 pub(crate) fn classify_open(path: &Path, error: rusqlite::Error) -> Error {
     let what = match error.sqlite_error_code() {
         Some(ErrorCode::NotADatabase) => {
@@ -184,7 +183,7 @@ pub(crate) fn classify_path(path: &Path, error: &io::Error, what: &str) -> Error
     Error::refused(kind, format!("{}: {what}: {error}", path.display()))
 }
 
-/// The error for corrupt contents: no program of ours wrote them.
+/// The error for data that no version of leasehold could have written.
 pub(crate) fn corrupt(what: &str) -> Error {
     Error::refused(ErrorKind::Protocol, format!("the lock file contains invalid data: {what}; nothing was changed"))
 }

@@ -7,8 +7,8 @@
 //! ```
 //! # use std::time::Duration;
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> lock_core::Result<()> {
-//! # let folder = tempfile::tempdir().unwrap();
-//! # let path = folder.path().join("locks.db");
+//! # let dir = tempfile::tempdir().unwrap();
+//! # let path = dir.path().join("locks.db");
 //! let store = lock_sqlite::SqliteStore::open(lock_sqlite::SqliteConfig::new(path)).await?;
 //! let locks = lock_core::Locks::new(store);
 //! let guard = locks.lock("nightly-report").ttl(Duration::from_secs(30)).acquire().await?;

@@ -33,7 +33,7 @@ pub struct SqliteStore {
 }
 
 impl SqliteStore {
-    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    /// The finding codes that every diagnosis includes. The store's page in the manual explains them.
     pub const FINDING_CODES: &'static [&'static str] = &[
         "file",
         "log",
@@ -158,8 +158,8 @@ impl LockStore for SqliteStore {
         diagnose::diagnose(&self.client, &self.facts).await
     }
 
-    /// Closes the file. The last process to close it merges the log into it, and removes the `-wal`
-    /// and `-shm` files. A later operation opens it again. While there are waiters it stays open.
+    /// Closes the file, unless there are waiters. The last process to close it checkpoints the log, and removes the
+    /// `-wal` and `-shm` files. A later operation opens it again.
     async fn close(&self) {
         self.client.close().await;
     }

@@ -1,4 +1,4 @@
-//! The suite that every store must pass.
+//! The conformance suite on SQLite.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -14,7 +14,7 @@ struct Sqlite;
 
 struct Files {
     all: TempDir,
-    /// The folder that is in use.
+    /// The directory in use.
     current: Mutex<PathBuf>,
 }
 
@@ -43,7 +43,7 @@ impl Factory for Sqlite {
 
 impl Files {
     fn current(&self) -> PathBuf {
-        self.current.lock().expect("no case panics while it has this").clone()
+        self.current.lock().expect("the mutex should not be poisoned").clone()
     }
 }
 
@@ -53,17 +53,17 @@ impl Deployment for Files {
         Ok(Arc::new(SqliteStore::open(SqliteConfig::new(self.current().join("locks.db"))).await?))
     }
 
-    /// Leaves the files as a kill of every process would. Another program copies them, since a
-    /// process that closes a file loses its own locks on it.
+    /// Copies the files as a kill of every process would leave them. `cp` does this, because closing a file in this
+    /// process would drop its locks on it.
     async fn inflict(&self, fault: Fault) -> Result<(), Failure> {
         if fault != Fault::Crash {
-            return Err(format!("{fault} cannot be made here").into());
+            return Err(format!("{fault} cannot be injected here").into());
         }
         let left = self.current();
         let number: u32 = left.file_name().and_then(|name| name.to_str()).unwrap_or_default().parse()?;
         let next = self.all.path().join((number + 1).to_string());
         copy(&left, &next)?;
-        *self.current.lock().expect("no case panics while it has this") = next;
+        *self.current.lock().expect("the mutex should not be poisoned") = next;
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! The diagnosis of a lock file.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod fixture;
 
@@ -9,22 +9,22 @@ use std::time::Duration;
 use lock_core::{Evidence, Finding, LockStore, Locks, Severity};
 use lock_sqlite::SqliteStore;
 
-use crate::fixture::Folder;
+use crate::fixture::TestDir;
 
 fn codes(findings: &[Finding]) -> Vec<&'static str> {
     findings.iter().map(|finding| finding.code).collect()
 }
 
-/// The findings that are worse than a plain fact.
+/// The severities and codes of the warnings and errors.
 async fn found(store: &SqliteStore) -> Vec<(Severity, &'static str)> {
     let findings = store.diagnose().await.unwrap().into_iter();
     findings.filter(|finding| finding.severity > Severity::Info).map(|f| (f.severity, f.code)).collect()
 }
 
 #[tokio::test]
-async fn a_file_as_it_should_be_has_a_finding_for_each_fact() {
-    let folder = Folder::on_disk();
-    let store = folder.open().await;
+async fn healthy_file_has_every_finding_and_no_error() {
+    let dir = TestDir::on_disk();
+    let store = dir.open().await;
     let findings = store.diagnose().await.unwrap();
     assert_eq!(codes(&findings), SqliteStore::FINDING_CODES);
     assert!(findings.iter().all(|finding| finding.severity < Severity::Error), "{findings:?}");
@@ -35,20 +35,20 @@ async fn a_file_as_it_should_be_has_a_finding_for_each_fact() {
 }
 
 #[tokio::test]
-async fn a_file_in_memory_is_a_warning() {
-    let folder = Folder::in_memory();
-    assert!(found(&folder.open().await).await.contains(&(Severity::Warning, "filesystem")));
+async fn in_memory_file_is_a_warning() {
+    let dir = TestDir::in_memory();
+    assert!(found(&dir.open().await).await.contains(&(Severity::Warning, "filesystem")));
 }
 
 #[tokio::test]
-async fn guarantees_findings_and_refusals_follow_the_declared_durability() {
-    for (folder, durable, evidence) in [
-        (Folder::on_disk(), None, Evidence::Confirmed),
-        (Folder::on_disk(), Some(false), Evidence::Refuted),
-        (Folder::in_memory(), None, Evidence::Refuted),
-        (Folder::in_memory(), Some(true), Evidence::Declared),
+async fn declared_durability_sets_guarantees_and_findings() {
+    for (dir, durable, evidence) in [
+        (TestDir::on_disk(), None, Evidence::Confirmed),
+        (TestDir::on_disk(), Some(false), Evidence::Refuted),
+        (TestDir::in_memory(), None, Evidence::Refuted),
+        (TestDir::in_memory(), Some(true), Evidence::Declared),
     ] {
-        let mut config = folder.config();
+        let mut config = dir.config();
         config.durable = durable;
         let store = SqliteStore::open(config).await.unwrap();
         let fact = store.facts().remove(0);
@@ -62,22 +62,22 @@ async fn guarantees_findings_and_refusals_follow_the_declared_durability() {
 }
 
 #[tokio::test]
-async fn a_writer_that_stops_inside_its_transaction_is_an_error() {
-    let folder = Folder::on_disk();
-    let mut config = folder.config();
+async fn stalled_writer_is_an_error() {
+    let dir = TestDir::on_disk();
+    let mut config = dir.config();
     config.busy_timeout = Duration::from_millis(50);
     let store = SqliteStore::open(config).await.unwrap();
-    let writer = folder.writer();
+    let writer = dir.writer();
     assert!(found(&store).await.contains(&(Severity::Error, "writable")));
     drop(writer);
     assert!(!codes_of_errors(&store).await.contains(&"writable"));
 }
 
 #[tokio::test]
-async fn a_file_that_is_removed_while_in_use_is_an_error() {
-    let folder = Folder::on_disk();
-    let store = folder.open().await;
-    std::fs::remove_file(folder.path()).unwrap();
+async fn removed_file_is_an_error() {
+    let dir = TestDir::on_disk();
+    let store = dir.open().await;
+    std::fs::remove_file(dir.path()).unwrap();
     assert_eq!(found(&store).await, [(Severity::Error, "file")]);
 }
 

@@ -10,12 +10,11 @@ use crate::client::{Client, OpKind, Transaction};
 use crate::error::{OpResult, with_suffix};
 use crate::layout::queue;
 
-/// Free space below which a disk is about to be full.
+/// Below this much free space, the disk is nearly full.
 const MIN_FREE_BYTES: u64 = 64 << 20;
-/// Free space below which a write is likely to fail: a log of a few hundred pages must fit.
+/// Below this much free space, writes are likely to fail, since a log of a few hundred pages must fit.
 const MIN_USABLE_BYTES: u64 = 1 << 20;
-/// Size of the log from which something keeps it from being merged: SQLite merges it after about
-/// 4 MiB.
+/// A larger log means that checkpoints are blocked, since SQLite runs one at about 4 MiB.
 const MAX_LOG_BYTES: u64 = 64 << 20;
 
 const COUNT_HELD: &str = "select (select count(*) from lease where holder is not null and expires_at > ?1)
@@ -65,7 +64,7 @@ fn file_finding(path: &Path) -> Finding {
 }
 
 fn log_finding(path: &Path) -> Finding {
-    // A log that is not there has nothing that is not merged.
+    // A missing log counts as empty.
     let size = path.canonicalize().and_then(|real| with_suffix(&real, "-wal").metadata()).map_or(0, |log| log.len());
     match size > MAX_LOG_BYTES {
         true => {
@@ -128,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn little_space_is_a_warning_and_none_an_error() {
+    fn low_disk_space_is_a_warning_or_an_error() {
         let severity = |free| space_finding_of(free).severity;
         assert_eq!(
             [severity(0), severity(2 << 20), severity(1 << 40)],
@@ -137,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_another_program_changed_are_errors() {
+    fn changed_journal_mode_is_an_error() {
         assert_eq!(journal_finding("wal").severity, Severity::Info);
         assert_eq!(journal_finding("delete").severity, Severity::Error);
     }

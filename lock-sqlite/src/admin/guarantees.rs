@@ -9,10 +9,9 @@ use crate::layout::queue;
 
 /// The guarantees of a file on a disk.
 ///
-/// Every commit is synced, and the machine's boot-time clock is not affected when the wall
-/// clock is set. A pause is survived too: if a process or the whole machine is stopped, the one
-/// clock that ends leases goes on for all alike, and nobody else can end a lease meanwhile. No
-/// other server could take over, so that tokens trivially survive a fail-over.
+/// Every commit is synced, and the boot-time clock is not affected when the wall clock is set. A pause is harmless: all
+/// processes measure leases on the same clock, so none can end a lease early while a process or the machine is stopped.
+/// There is no other server, so tokens trivially survive a failover.
 pub(crate) const AT_BEST: Guarantees = Guarantees::NONE
     .records_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::ClockStep, Fault::Pause]))
     .tokens_survive(Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::ClockStep, Fault::Pause]))
@@ -22,7 +21,7 @@ pub(crate) const AT_BEST: Guarantees = Guarantees::NONE
     .run_records(true)
     .holder_times(true);
 
-/// `PRAGMA synchronous` from which a grant is on the disk before it is answered: `full`.
+/// The lowest `PRAGMA synchronous` level at which a grant is on disk before it is returned.
 const SYNCHRONOUS_FULL: i64 = 2;
 
 /// The facts about the file system and the connection's sync level, in that order.
@@ -31,7 +30,7 @@ pub(crate) fn probe(path: &Path, db: &Connection, durable: Option<bool>) -> [Fac
     [Filesystem::durability(path).declared_durable(durable), synchronous(level)]
 }
 
-/// Waiters are queued unless the queue's table cannot be created. A failed probe promises less.
+/// Waiters are queued unless the queue's table cannot be created. A failed probe gives the weaker guarantee.
 pub(crate) fn waiting(db: &Connection) -> WaitStyle {
     if queue::is_usable(db).unwrap_or(false) { WaitStyle::Queued } else { WaitStyle::Polled }
 }
@@ -52,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_level_that_syncs_each_commit_holds() {
+    fn synchronous_fact_needs_at_least_full() {
         let holds = [Ok(0), Ok(1), Ok(2), Ok(3), Err(rusqlite::Error::InvalidQuery)].map(|l| synchronous(l).holds());
         assert_eq!(holds, [false, false, true, true, false]);
     }

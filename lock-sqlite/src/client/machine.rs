@@ -9,8 +9,7 @@ use crate::error::invalid_file;
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 compile_error!("the SQLite store needs Linux or macOS; disable the `sqlite` feature");
 
-/// The machine and the boot in which this process runs: times in the file are comparable only
-/// within them.
+/// The current machine and boot. Times in the file are comparable only within one boot of one machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Machine {
     /// The kernel's random identity of this boot.
@@ -23,12 +22,8 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// This machine, with the lock file at this place.
-    ///
-    /// # Errors
-    ///
-    /// Invalid configuration where the boot-time clock is not the machine's own, or the kernel has
-    /// no boot id.
+    /// Identifies this machine, with the lock file identified by `place`. Fails in a time namespace with a boot-time
+    /// offset, or if the kernel has no boot ID.
     pub(crate) fn current(place: &str) -> Result<Machine> {
         let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
         if has_boottime_offset(&offsets) {
@@ -46,10 +41,9 @@ impl Machine {
         Ok(Machine { boot, id, place: Some(place.into()) })
     }
 
-    /// True if times that were written on `other` are comparable here. One kernel has one clock,
-    /// whatever the ids of its containers. After a reboot a machine is known by its id. Where one
-    /// of the two has no id, like a container, the file decides: a local disk belongs to one
-    /// machine, and a file that is not a copy was on it before.
+    /// True if times written on `other` are comparable here. One kernel has one clock, whatever the machine IDs of its
+    /// containers. After a reboot, the machine ID decides. If either side has none, the file's identity decides: a
+    /// local disk belongs to one machine, so a file that is not a copy was already on this one.
     pub(crate) fn shares_clock_with(&self, other: &Machine) -> bool {
         let is_same_file = other.place.is_some() && self.place == other.place;
         self.boot == other.boot
@@ -156,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_of_the_boot_time_clock_is_seen() {
+    fn boottime_offset_is_detected() {
         assert!(!has_boottime_offset(""));
         assert!(!has_boottime_offset("monotonic  7 0\nboottime  0 0\n"));
         assert!(has_boottime_offset("monotonic  0 0\nboottime  1000 0\n"));
@@ -165,19 +159,19 @@ mod tests {
     }
 
     #[test]
-    fn one_boot_is_one_machine_whatever_its_id() {
+    fn same_boot_implies_same_machine() {
         assert!(machine("b", Some("x")).shares_clock_with(&machine("b", Some("y"))));
         assert!(machine("b", None).shares_clock_with(&machine("b", Some("y"))));
     }
 
     #[test]
-    fn after_a_reboot_the_machine_is_known_by_its_id() {
+    fn machine_id_decides_after_a_reboot() {
         assert!(machine("b", Some("x")).shares_clock_with(&machine("c", Some("x"))));
         assert!(!machine("b", Some("x")).shares_clock_with(&machine("c", Some("y"))));
     }
 
     #[test]
-    fn a_machine_without_an_id_is_known_by_the_file_on_its_disk() {
+    fn file_identity_decides_without_a_machine_id() {
         assert!(machine("b", None).shares_clock_with(&machine("c", None)));
         assert!(machine("b", Some("x")).shares_clock_with(&machine("c", None)));
         assert!(machine("b", None).shares_clock_with(&machine("c", Some("x"))));
@@ -190,13 +184,13 @@ mod tests {
     }
 
     #[test]
-    fn the_boot_time_clock_goes_forward() {
+    fn boot_time_is_monotonic() {
         let earlier = boot_time();
         assert!(earlier > 0 && boot_time() >= earlier);
     }
 
     #[test]
-    fn an_empty_boot_id_is_refused() {
+    fn empty_boot_id_is_refused() {
         let check = |text: &str| checked_boot_id("source", Ok::<_, std::io::Error>(text.to_owned()));
         assert_eq!(check("8A1F\n").unwrap(), "8A1F");
         assert!(check("\n").unwrap_err().to_string().contains("needs source"));

@@ -8,16 +8,15 @@ use rusqlite::{Error as SqliteError, Row as Columns};
 
 use crate::error::{OpResult, corrupt};
 
-/// The flag of a row whose lease nobody has: the name is only blocked.
+/// The flag of a row that blocks its name without a holder.
 pub(crate) const VACANT: i64 = 1;
 /// The flag of a row whose holder is the writer of a read-write lock.
 const WRITES: i64 = 2;
-/// The flag of a name that may have rows in `share` or `mark`. Most names have neither, and nothing
-/// more is looked up for them.
+/// The flag of a name that may have rows in `share` or `mark`. Without it, those tables are not queried.
 pub(crate) const SHARED: i64 = 4;
 /// All flags that this version knows. A row with any other flag is held until an operator breaks it.
 pub(crate) const KNOWN_FLAGS: i64 = VACANT | WRITES | SHARED;
-/// The remaining time that such a row reports, after which a waiter looks again.
+/// The remaining time that such a row reports, after which a waiter retries.
 const UNKNOWN_LEASE_TIME: Duration = Duration::from_secs(10);
 
 /// The columns of a [`Row`].
@@ -53,9 +52,8 @@ pub(crate) struct LiveLease {
     vacant: bool,
 }
 
-/// The mark of an exclusive claim that waits for sharers to leave. While it lasts no other claim is
-/// granted a share, also when nobody holds the name: otherwise sharers that overlap, or are always
-/// first, would keep it out for ever.
+/// The mark of an exclusive claim that waits for sharers to leave. While it lasts, no other claim is granted a share,
+/// even if the name is free. Otherwise a stream of sharers could starve the exclusive claim.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mark {
     pub(crate) holder: Holder,
@@ -105,7 +103,7 @@ impl Mark {
         Ok(Mark { until: row.get(1)?, holder: holder_of(row.get_ref(0)?.as_blob().map_err(SqliteError::from)?)? })
     }
 
-    /// The claim that waits, for those whom it keeps out while nobody holds the name.
+    /// Describes the waiting claim, for the claims that it blocks while the name is free.
     pub(crate) fn held_by(&self, now: i64) -> HeldBy {
         let mut by = HeldBy::holder(self.holder);
         (by.remaining, by.waiting) = (Some(elapsed(now, self.until)), true);
@@ -114,7 +112,7 @@ impl Mark {
 }
 
 impl LiveLease {
-    /// Stands in for a lease that a newer version keeps in a way that this one cannot read.
+    /// A placeholder for a lease that a newer version has stored in an unknown format.
     fn unknown(token: i64, share: Share, now: i64) -> LiveLease {
         LiveLease {
             token,
@@ -170,7 +168,7 @@ impl LiveLease {
             (Space::Permits, Some(permits)) => Share::Permit(permits),
             (Space::Permits, None) => return Err(corrupt("an invalid permit count").into()),
         };
-        // The statements find only those that have not ended.
+        // The statements select only live leases.
         let lease = LiveLease::read(row, 0, share, 0)?.ok_or_else(|| corrupt("a sharer without a holder"))?;
         Ok(LiveLease { is_sharer: true, ..lease })
     }
@@ -180,7 +178,6 @@ impl LiveLease {
         token.is_some_and(|token| self.token.unsigned_abs() > token)
     }
 
-    /// The holder, for people.
     pub(crate) fn held_by(&self, realm: &Realm, now: i64) -> HeldBy {
         let mut by = HeldBy::holder(self.holder);
         by.info = self.info.clone();

@@ -10,10 +10,10 @@ use crate::error::{OpResult, invalid_file};
 const APPLICATION_ID: i64 = 0x6c65_6173;
 /// The layout version of this program.
 const SCHEMA_VERSION: i64 = 2;
-/// The version before: it had no sharers, and one space of names.
+/// The previous layout, which had no sharers and a single namespace.
 const MIGRATED_VERSION: i64 = 1;
 
-/// The tables beside those of [`LEASES`].
+/// The tables other than those of [`LEASES`].
 const SCHEMA: &str = "
     create table meta (
         id integer primary key check (id = 1),
@@ -31,13 +31,12 @@ const SCHEMA: &str = "
     insert into lease_floor values (1, 0, 0, '');
 ";
 
-/// The tables of the leases: `lease` has a row for each name, with its lease if there is one
-/// holder, and `share` one for each holder of a name that has several. Free rows stay, so that their
-/// tokens go on rising; the sweep in `protocol/acquire/new_row.rs` removes them when there are many.
+/// The lease tables. `lease` has a row per name, including its lease if that is exclusive, and `share` has a row per
+/// sharer. Free rows stay so that their tokens keep increasing, until the sweep in `protocol/acquire/new_row.rs`
+/// removes them.
 ///
-/// The columns of `lease` are few, since SQLite writes a whole row at each change: the flags are one
-/// number (see `record.rs`), and rare things have tables of their own. Only rows that were migrated have
-/// a `boot`.
+/// `lease` has few columns, because SQLite rewrites the whole row on each change: the flags are one integer (see
+/// `record.rs`), and rarely used data has separate tables. Only migrated rows have a `boot`.
 const LEASES: &str = "
     create table lease (
         name text not null,
@@ -75,9 +74,9 @@ const LEASES: &str = "
     create index share_by_end on share(name, space, expires_at);
 ";
 
-/// Takes over the leases and tokens of the version before, which ended those of an earlier boot when
-/// it read them. A program of that version which still runs does not know of sharers. It finds no
-/// column `revoked`, so that it can go on renewing its leases, and can do nothing else.
+/// Copies the leases and tokens of layout 1, except for leases of an earlier boot, which that layout ignored on
+/// reading. A layout 1 program that is still running knows nothing of sharers. Without the `revoked` column it can
+/// still renew its leases, but can do nothing else.
 const MIGRATE_LEASES: &str = "
     insert into lease(name, space, token, holder, boot, expires_at, since, info, flags)
         select name, 0, token, iif(boot = (select boot from meta), holder, null), boot, expires_at, since, info, revoked
@@ -85,9 +84,8 @@ const MIGRATE_LEASES: &str = "
     drop table old_lease;
 ";
 
-/// Presents the version before in today's layout, to this connection only: temporary objects shadow
-/// those of the file. The triggers let statements that write be prepared; they run only after
-/// the migration.
+/// Presents layout 1 as the current layout, to this connection only: temporary objects shadow those in the file. The
+/// triggers allow write statements to be prepared; those run only after the migration.
 const OLD_VIEW: &str = "
     pragma temp_store = memory;
     create temp view lease as
@@ -102,7 +100,7 @@ const OLD_VIEW: &str = "
 ";
 pub(crate) const DROP_OLD_VIEW: &str = "drop view temp.lease; drop table temp.mark; drop table temp.share";
 
-/// Ends all leases. Those of an earlier boot ended with it, and their times are of another clock.
+/// Ends all leases after a reboot, since their times refer to another boot's clock.
 pub(crate) const END_LEASES: &str = "
     delete from share;
     delete from mark;

@@ -17,7 +17,8 @@ use crate::layout::statements::Sql;
 /// How long a stalled waiter that nobody overtakes keeps its place, and how often a connection prunes the table.
 const PRUNE_NANOS: i64 = 60_000_000_000;
 
-/// The life of an entry with a heartbeat. Only earlier releases, which cannot see heartbeats, wait this long for a dead waiter.
+/// The TTL of an entry with a heartbeat. Only earlier releases, which cannot see heartbeats, wait this long for a dead
+/// waiter.
 const STORED_TTL: Duration = Duration::from_secs(30);
 /// Such an entry is extended when it has less time left than this.
 const EXTEND_BEFORE: Duration = Duration::from_secs(5);
@@ -55,7 +56,7 @@ fn remaining(inode: Inode, key: &Key, entry: &Entry, now: i64) -> Duration {
 }
 
 /// Summarizes up to `limit` entries, or returns `None` if there are none. After `checked` live ones, the rest are
-/// counted without a look at their heartbeats. The table must exist.
+/// counted without checking their heartbeats. The table must exist.
 pub(super) fn ahead(
     tx: &mut Transaction<'_>,
     key: &Key,

@@ -10,7 +10,7 @@ use crate::layout::statements::Sql;
 const MAX_ALWAYS_COUNTED_ROWS: i64 = 1_000;
 const COUNT_INTERVAL_NANOS: i64 = 100_000_000;
 
-/// Sharers of a deleted name would go on renewing beside its next holder.
+/// Otherwise, the sharers of a deleted name would keep renewing beside its next holder.
 const END_ORPHANS: &str = "
     delete from share where (name, space) not in (select name, space from lease);
     delete from mark where (name, space) not in (select name, space from lease);

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use lock_core::{Claim, Contention, Result};
 
-use super::acquire::admission::{Standing, standing};
+use super::acquire::admission::{Admission, evaluate};
 use super::{acquire, leases};
 use crate::client::{Client, Unmet};
 use crate::layout::keys::Key;
@@ -13,10 +13,10 @@ pub(crate) async fn wait(client: &Client, claim: &Claim, held: &Contention) -> R
     let (state, claim, retry_at) = (claim.store_state_if_any::<acquire::IsBlocked>(), claim.clone(), held.version);
     let waited = client.watch(Key::of(&claim), move |tx, key| {
         let row = leases::find(tx, key)?;
-        let Standing::Blocked(blocked) = standing(tx, key, row.as_ref(), &claim)? else { return Ok(None) };
+        let Admission::Blocked(blocked) = evaluate(tx, key, row.as_ref(), &claim)? else { return Ok(None) };
         let (token, mark) = row.map_or((0, None), |row| (row.token, row.mark));
         let ends_sooner = tx.after(blocked.ends_in).unsigned_abs() < retry_at;
-        // A queued claim asks again within a second anyway.
+        // A queued claim retries within a second anyway.
         if !blocked.queues && (ends_sooner || mark.is_none() && acquire::wants_mark(&claim, mark, &blocked)) {
             return Ok(None);
         }

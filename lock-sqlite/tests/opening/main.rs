@@ -1,6 +1,6 @@
 //! Opening: accepted files, refused files, and the texts of the refusals.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 #[path = "../fixture/mod.rs"]
 mod fixture;
@@ -10,12 +10,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use fixture::{Folder, TTL, acquire, claim, connect, expect_held, free, reader, token, waiting_writer};
+use fixture::{TTL, TestDir, acquire, claim, connect, expect_held, free, reader, token, waiting_writer};
 use lock_core::{Error, ErrorKind, LockStore, Registry, ReleaseOutcome, Space};
 use lock_sqlite::{SqliteConfig, SqliteDriver, SqliteStore};
 use lock_testkit::eventually;
 
-/// The refusal of a file: one line that names the path.
+/// Returns the error of opening `path`, and checks that it is one line that names the path.
 async fn refusal(path: &Path) -> Error {
     let mut config = SqliteConfig::new(path);
     config.busy_timeout = Duration::from_millis(200);
@@ -27,29 +27,29 @@ async fn refusal(path: &Path) -> Error {
 }
 
 #[tokio::test]
-async fn a_file_is_made_for_this_user_only() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn new_files_are_private() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     acquire(&store, &claim("x")).await;
     for name in ["locks.db", "locks.db-wal", "locks.db-shm"] {
-        let mode = std::fs::metadata(folder.path().with_file_name(name)).unwrap().permissions().mode();
+        let mode = std::fs::metadata(dir.path().with_file_name(name)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
 }
 
 #[tokio::test]
-async fn every_commit_is_synced_to_a_write_ahead_log() {
-    let folder = Folder::new();
-    let _store = folder.open().await;
-    let mode: String = folder.connect().query_row("pragma journal_mode", [], |row| row.get(0)).unwrap();
+async fn journal_mode_is_wal() {
+    let dir = TestDir::new();
+    let _store = dir.open().await;
+    let mode: String = dir.connect().query_row("pragma journal_mode", [], |row| row.get(0)).unwrap();
     assert_eq!(mode, "wal");
 }
 
 #[tokio::test]
-async fn a_url_opens_the_file_and_unknown_keys_are_refused() {
-    let folder = Folder::new();
+async fn url_opens_the_file_and_rejects_unknown_parameters() {
+    let dir = TestDir::new();
     let registry = Registry::new().with(SqliteDriver);
-    let url = format!("sqlite:{}", folder.path().display());
+    let url = format!("sqlite:{}", dir.path().display());
     let locks = registry.connect(&url).for_correctness().await.unwrap();
     let guard = locks.lock("x").try_acquire().await.unwrap().unwrap();
     assert!(guard.token().number() > 0);
@@ -59,31 +59,31 @@ async fn a_url_opens_the_file_and_unknown_keys_are_refused() {
 }
 
 #[tokio::test]
-async fn many_stores_can_make_the_same_file_at_once() {
+async fn stores_can_create_one_file_concurrently() {
     for _ in 0..5 {
-        let folder = Folder::new();
-        let opening: Vec<_> = (0..8).map(|_| tokio::spawn(SqliteStore::open(folder.config()))).collect();
+        let dir = TestDir::new();
+        let opening: Vec<_> = (0..8).map(|_| tokio::spawn(SqliteStore::open(dir.config()))).collect();
         let mut realms = Vec::new();
         for store in opening {
             realms.push(store.await.unwrap().unwrap().realm());
         }
         realms.dedup();
-        assert_eq!(realms.len(), 1, "one file has one realm");
+        assert_eq!(realms.len(), 1, "all stores should see one realm");
     }
 }
 
 #[tokio::test]
-async fn a_folder_is_refused() {
-    let folder = Folder::new();
-    let error = refusal(folder.path().parent().unwrap()).await;
+async fn directory_is_refused() {
+    let dir = TestDir::new();
+    let error = refusal(dir.path().parent().unwrap()).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("not a file"), "{error}");
 }
 
 #[tokio::test]
-async fn a_missing_folder_is_refused_and_not_made() {
-    let folder = Folder::new();
-    let path = folder.path().with_file_name("missing").join("locks.db");
+async fn missing_directory_is_refused_and_not_created() {
+    let dir = TestDir::new();
+    let path = dir.path().with_file_name("missing").join("locks.db");
     let error = refusal(&path).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("its directory must exist"), "{error}");
@@ -91,121 +91,121 @@ async fn a_missing_folder_is_refused_and_not_made() {
 }
 
 #[tokio::test]
-async fn a_path_below_a_file_is_refused() {
-    let folder = Folder::new();
-    std::fs::write(folder.path(), "").unwrap();
-    assert_eq!(refusal(&folder.path().join("locks.db")).await.kind(), ErrorKind::InvalidConfig);
+async fn path_below_a_file_is_refused() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path(), "").unwrap();
+    assert_eq!(refusal(&dir.path().join("locks.db")).await.kind(), ErrorKind::InvalidConfig);
 }
 
 #[tokio::test]
-async fn a_place_that_cannot_be_written_to_is_refused() {
+async fn unwritable_location_is_refused() {
     let error = refusal(Path::new("/proc/locks.db")).await;
     assert!(matches!(error.kind(), ErrorKind::InvalidConfig | ErrorKind::Denied), "{error:?}");
 }
 
 #[tokio::test]
-async fn a_device_is_refused() {
+async fn device_is_refused() {
     assert_eq!(refusal(Path::new("/dev/null")).await.kind(), ErrorKind::InvalidConfig);
 }
 
 #[tokio::test]
-async fn a_dangling_link_is_refused() {
-    let folder = Folder::new();
-    std::os::unix::fs::symlink("nowhere", folder.path()).unwrap();
-    assert_eq!(refusal(&folder.path()).await.kind(), ErrorKind::InvalidConfig);
+async fn dangling_link_is_refused() {
+    let dir = TestDir::new();
+    std::os::unix::fs::symlink("nowhere", dir.path()).unwrap();
+    assert_eq!(refusal(&dir.path()).await.kind(), ErrorKind::InvalidConfig);
 }
 
 #[tokio::test]
-async fn a_file_that_is_no_database_is_refused_and_left_as_it_is() {
-    let folder = Folder::new();
+async fn non_database_file_is_refused_and_unchanged() {
+    let dir = TestDir::new();
     let text = "this is a letter, and no database at all\n".repeat(100);
-    std::fs::write(folder.path(), &text).unwrap();
-    let error = refusal(&folder.path()).await;
+    std::fs::write(dir.path(), &text).unwrap();
+    let error = refusal(&dir.path()).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("not an SQLite database"), "{error}");
-    assert_eq!(std::fs::read_to_string(folder.path()).unwrap(), text);
+    assert_eq!(std::fs::read_to_string(dir.path()).unwrap(), text);
 }
 
 #[tokio::test]
-async fn a_database_of_another_program_is_refused_and_left_as_it_is() {
-    let folder = Folder::new();
-    connect(&folder.path()).execute_batch("create table invoice(id)").unwrap();
-    let before = std::fs::read(folder.path()).unwrap();
-    let error = refusal(&folder.path()).await;
+async fn foreign_database_is_refused_and_unchanged() {
+    let dir = TestDir::new();
+    connect(&dir.path()).execute_batch("create table invoice(id)").unwrap();
+    let before = std::fs::read(dir.path()).unwrap();
+    let error = refusal(&dir.path()).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("another program"), "{error}");
-    assert_eq!(std::fs::read(folder.path()).unwrap(), before);
+    assert_eq!(std::fs::read(dir.path()).unwrap(), before);
 }
 
 #[tokio::test]
-async fn a_file_of_a_newer_layout_is_refused_and_left_as_it_is() {
-    let folder = Folder::new();
-    folder.open().await.close().await;
-    folder.write("pragma user_version = 3");
-    let error = refusal(&folder.path()).await;
+async fn newer_layout_is_refused_and_unchanged() {
+    let dir = TestDir::new();
+    dir.open().await.close().await;
+    dir.write("pragma user_version = 3");
+    let error = refusal(&dir.path()).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("newer layout 3") && error.to_string().contains("supports layout 2"), "{error}");
-    assert_eq!(folder.number("pragma user_version"), 3);
+    assert_eq!(dir.number("pragma user_version"), 3);
 }
 
 #[tokio::test]
 async fn a_damaged_file_is_refused() {
-    let folder = Folder::new();
-    folder.open().await.close().await;
-    let log = folder.path().with_extension("db-wal");
+    let dir = TestDir::new();
+    dir.open().await.close().await;
+    let log = dir.path().with_extension("db-wal");
     eventually("the removal of the log", async || !log.exists()).await;
-    let mut bytes = std::fs::read(folder.path()).unwrap();
+    let mut bytes = std::fs::read(dir.path()).unwrap();
     // Only the header is left.
     bytes[100..].fill(0xff);
-    std::fs::write(folder.path(), bytes).unwrap();
-    let error = refusal(&folder.path()).await;
+    std::fs::write(dir.path(), bytes).unwrap();
+    let error = refusal(&dir.path()).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("is damaged"), "{error}");
 }
 
 #[tokio::test]
-async fn a_file_that_another_keeps_busy_is_unavailable() {
-    let folder = Folder::new();
-    std::fs::write(folder.path(), "").unwrap();
-    let writer = folder.writer();
-    assert_eq!(refusal(&folder.path()).await.kind(), ErrorKind::Unavailable);
+async fn busy_file_is_unavailable() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path(), "").unwrap();
+    let writer = dir.writer();
+    assert_eq!(refusal(&dir.path()).await.kind(), ErrorKind::Unavailable);
     drop(writer);
-    folder.open().await;
+    dir.open().await;
 }
 
 #[tokio::test]
-async fn a_file_of_another_machine_is_refused_until_it_is_adopted() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn file_of_another_machine_is_refused_until_adopted() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let mine = claim("x");
     let before = acquire(&store, &mine).await.token.unwrap();
     store.close().await;
     drop(store);
-    folder.write("update meta set machine = '00000000000000000000000000000001', boot = 'another', place = 'elsewhere'");
-    let error = refusal(&folder.path()).await;
+    dir.write("update meta set machine = '00000000000000000000000000000001', boot = 'another', place = 'elsewhere'");
+    let error = refusal(&dir.path()).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("another machine") && error.to_string().contains("machine=adopt"), "{error}");
 
-    let mut config = folder.config();
+    let mut config = dir.config();
     config.adopt = true;
     let store = SqliteStore::open(config.clone()).await.unwrap();
     assert_ne!(store.realm(), *before.realm());
-    assert!(free(&store, "x").await, "its leases have ended");
+    assert!(free(&store, "x").await, "adoption should end the leases");
     assert!(token(&store, &mine).await > before.number());
-    // It is of this machine now: adopting it again changes nothing.
+    // The file now belongs to this machine, so adopting it again changes nothing.
     let realm = store.realm();
     let again = SqliteStore::open(config).await.unwrap();
     assert_eq!(again.realm(), realm);
     assert!(!free(&again, "x").await);
-    assert_eq!(folder.open().await.realm(), realm);
+    assert_eq!(dir.open().await.realm(), realm);
 }
 
 #[tokio::test]
-async fn an_open_store_notices_that_another_machine_took_its_file_over() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn open_store_notices_adoption_by_another_machine() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     acquire(&store, &claim("x")).await;
-    folder.write("update meta set boot = 'another'");
+    dir.write("update meta set boot = 'another'");
     let error = store.request(&claim("y")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(!error.may_have_taken_effect() && error.to_string().contains("another machine"), "{error}");
@@ -213,58 +213,58 @@ async fn an_open_store_notices_that_another_machine_took_its_file_over() {
 }
 
 #[tokio::test]
-async fn a_lease_from_before_a_reboot_has_ended() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn reboot_ends_leases() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let before = token(&store, &claim("x")).await;
     acquire(&store, &reader("y")).await;
     expect_held(&store, &waiting_writer("y", TTL)).await;
     let realm = store.realm();
     store.close().await;
     drop(store);
-    folder.write("update meta set boot = 'earlier'");
-    let store = folder.open().await;
-    assert_eq!(store.realm(), realm, "a reboot begins no new realm");
+    dir.write("update meta set boot = 'earlier'");
+    let store = dir.open().await;
+    assert_eq!(store.realm(), realm, "a reboot should keep the realm");
     assert!(free(&store, "x").await && free(&store, "y").await);
     assert_eq!(store.list(Space::Locks, None, 10).await.unwrap().len(), 0);
     assert!(token(&store, &claim("x")).await > before);
 }
 
 #[tokio::test]
-async fn containers_of_one_kernel_share_a_file_whatever_their_machine_ids() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn containers_of_one_kernel_share_a_file() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     acquire(&store, &claim("x")).await;
-    folder.write("update meta set machine = '00000000000000000000000000000001'");
-    let other = folder.open().await;
+    dir.write("update meta set machine = '00000000000000000000000000000001'");
+    let other = dir.open().await;
     assert!(!free(&other, "x").await);
     assert_eq!(other.realm(), store.realm());
 }
 
 #[tokio::test]
-async fn a_file_with_two_names_is_refused() {
-    let folder = Folder::new();
-    let other = folder.path().with_file_name("other.db");
-    let store = folder.open().await;
+async fn hard_linked_file_is_refused() {
+    let dir = TestDir::new();
+    let other = dir.path().with_file_name("other.db");
+    let store = dir.open().await;
     let mine = claim("x");
     acquire(&store, &mine).await;
-    std::fs::hard_link(folder.path(), &other).unwrap();
-    for path in [folder.path(), other.clone()] {
+    std::fs::hard_link(dir.path(), &other).unwrap();
+    for path in [dir.path(), other.clone()] {
         let error = refusal(&path).await;
         assert_eq!(error.kind(), ErrorKind::InvalidConfig);
         assert!(error.to_string().contains("2 hard links"), "{error}");
     }
-    // A store that has it open goes on: no process can open it by the other name.
+    // An open store keeps working, since no process can open the file by the other name.
     assert_eq!(store.release(&mine, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     std::fs::remove_file(other).unwrap();
-    folder.open().await;
+    dir.open().await;
 }
 
 #[tokio::test]
-async fn a_log_with_two_names_or_that_is_a_link_is_refused() {
-    let folder = Folder::new();
-    let log = folder.path().with_extension("db-wal");
-    let store = folder.open().await;
+async fn linked_log_is_refused() {
+    let dir = TestDir::new();
+    let log = dir.path().with_extension("db-wal");
+    let store = dir.open().await;
     acquire(&store, &claim("x")).await;
     std::fs::hard_link(&log, log.with_extension("copy")).unwrap();
     assert!(refusal(&log.with_extension("db")).await.to_string().contains("hard links"));
@@ -274,9 +274,9 @@ async fn a_log_with_two_names_or_that_is_a_link_is_refused() {
 }
 
 #[tokio::test]
-async fn symbolic_links_in_any_part_of_a_path_lead_to_the_same_leases() {
-    let folder = Folder::new();
-    let at = |name: &str| folder.path().with_file_name(name);
+async fn symlinked_paths_share_leases() {
+    let dir = TestDir::new();
+    let at = |name: &str| dir.path().with_file_name(name);
     std::fs::create_dir(at("real")).unwrap();
     std::os::unix::fs::symlink("real", at("linked")).unwrap();
     std::os::unix::fs::symlink("real/locks.db", at("link.db")).unwrap();
@@ -287,7 +287,7 @@ async fn symbolic_links_in_any_part_of_a_path_lead_to_the_same_leases() {
         assert!(!free(&other, "x").await);
     }
     assert!(at("real/locks.db-wal").exists() && !at("link.db-wal").exists());
-    // A link that leads elsewhere now is noticed.
+    // The store notices that the path now leads elsewhere.
     std::fs::remove_file(at("linked")).unwrap();
     std::fs::create_dir(at("linked")).unwrap();
     let error = store.request(&claim("y")).await.unwrap_err();
@@ -295,20 +295,20 @@ async fn symbolic_links_in_any_part_of_a_path_lead_to_the_same_leases() {
 }
 
 #[tokio::test]
-async fn who_only_looks_makes_no_file() {
-    let folder = Folder::new();
-    let mut config = folder.config();
+async fn existing_option_creates_no_file() {
+    let dir = TestDir::new();
+    let mut config = dir.config();
     config.existing = true;
     let error = SqliteStore::open(config.clone()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("does not exist; check the path"), "{error}");
-    let (registry, url) = (Registry::new().with(SqliteDriver), format!("sqlite:{}", folder.path().display()));
+    let (registry, url) = (Registry::new().with(SqliteDriver), format!("sqlite:{}", dir.path().display()));
     let error = registry.connect(&url).existing().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
-    assert!(!folder.path().exists());
-    let store = folder.open().await;
+    assert!(!dir.path().exists());
+    let store = dir.open().await;
     acquire(&store, &claim("x")).await;
     assert!(!free(&SqliteStore::open(config).await.unwrap(), "x").await);
-    let looking = registry.connect(&url).existing().await.unwrap();
-    assert!(!looking.inspect("x").await.unwrap().is_empty());
+    let existing_only = registry.connect(&url).existing().await.unwrap();
+    assert!(!existing_only.inspect("x").await.unwrap().is_empty());
 }

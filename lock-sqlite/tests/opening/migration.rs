@@ -1,12 +1,12 @@
-//! Files of the first layout, which had no sharers.
+//! Files with layout 1, which had no sharers.
 
 use std::time::Duration;
 
 use lock_core::{BreakMode, ErrorKind, LockStore, ReleaseOutcome};
 
-use crate::fixture::{Folder, acquire, claim, expect_held, holders, is_renewed, permit, reader, token};
+use crate::fixture::{TestDir, acquire, claim, expect_held, holders, is_renewed, permit, reader, token};
 
-/// Makes the file one of the first layout, with the same leases and tokens.
+/// Converts the file to layout 1, with the same leases and tokens.
 const MAKE_OLD: &str = "
     create table old_lease (
         name text not null primary key,
@@ -28,9 +28,9 @@ const MAKE_OLD: &str = "
 ";
 
 #[tokio::test]
-async fn leases_and_tokens_of_the_first_layout_are_taken_over() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn migration_preserves_leases_and_tokens() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let (held, revoked, released) = (claim("held"), claim("revoked"), claim("released"));
     let held_token = token(&store, &held).await;
     acquire(&store, &revoked).await;
@@ -44,28 +44,32 @@ async fn leases_and_tokens_of_the_first_layout_are_taken_over() {
     let realm = store.realm();
     store.close().await;
     drop(store);
-    folder.write(MAKE_OLD);
-    folder.write("update lease_floor set floor = 1000");
+    dir.write(MAKE_OLD);
+    dir.write("update lease_floor set floor = 1000");
 
-    // Many come at once after an update.
-    let opening: Vec<_> = (0..4).map(|_| tokio::spawn(lock_sqlite::SqliteStore::open(folder.config()))).collect();
+    // Several processes open the file at once after an upgrade.
+    let opening: Vec<_> = (0..4).map(|_| tokio::spawn(lock_sqlite::SqliteStore::open(dir.config()))).collect();
     let mut stores = Vec::new();
     for store in opening {
         stores.push(store.await.unwrap().unwrap());
     }
     let store = &stores[0];
     assert_eq!(holders(store, &held).await[0].holder, Some(held.holder()));
-    assert_eq!(folder.number("pragma user_version"), 1, "opening and reading do not migrate");
+    assert_eq!(dir.number("pragma user_version"), 1, "opening and reading should not migrate");
     let names = [0, 1, 2].map(|_| claim("held"));
     tokio::join!(
         expect_held(&stores[1], &names[0]),
         expect_held(&stores[2], &names[1]),
         expect_held(&stores[3], &names[2])
     );
-    assert_eq!(holders(store, &held).await[0].holder, Some(held.holder()), "a reader follows the migration");
-    assert_eq!(folder.number("pragma user_version"), 2);
-    assert_eq!(folder.number("select count(*) from sqlite_schema where name = 'old_lease'"), 0);
-    assert_eq!(folder.number("select rows from lease_floor"), folder.number("select count(*) from lease"));
+    assert_eq!(
+        holders(store, &held).await[0].holder,
+        Some(held.holder()),
+        "a reading store should follow the migration"
+    );
+    assert_eq!(dir.number("pragma user_version"), 2);
+    assert_eq!(dir.number("select count(*) from sqlite_schema where name = 'old_lease'"), 0);
+    assert_eq!(dir.number("select rows from lease_floor"), dir.number("select count(*) from lease"));
     assert_eq!(store.realm(), realm);
     let by = expect_held(store, &reader("held")).await.by;
     assert_eq!((by.holder, by.token.unwrap().number()), (Some(held.holder()), held_token));
@@ -77,62 +81,62 @@ async fn leases_and_tokens_of_the_first_layout_are_taken_over() {
     assert!(token(store, &reader("held")).await > held_token);
     assert!(token(store, &released).await > last);
     for new in [claim("new"), permit("released", 2)] {
-        assert!(token(store, &new).await > 1000, "a new name begins above the floor");
+        assert!(token(store, &new).await > 1000, "a new name should start above the floor");
     }
 }
 
 #[tokio::test]
-async fn a_lease_of_the_first_layout_from_before_a_reboot_has_ended() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn migration_ends_leases_of_an_earlier_boot() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let (ended, held) = (claim("ended"), claim("held"));
     let last = token(&store, &ended).await;
     acquire(&store, &held).await;
     store.close().await;
     drop(store);
-    folder.write(MAKE_OLD);
-    // A program of the first layout has opened the file since.
-    folder.write("update lease set boot = 'earlier' where name = 'ended'");
-    let store = folder.open().await;
+    dir.write(MAKE_OLD);
+    // A layout 1 program has opened the file since the reboot.
+    dir.write("update lease set boot = 'earlier' where name = 'ended'");
+    let store = dir.open().await;
     assert!(holders(&store, &ended).await.is_empty());
     assert!(token(&store, &claim("ended")).await > last);
     expect_held(&store, &claim("held")).await;
 }
 
 #[tokio::test]
-async fn the_first_files_did_not_know_their_place() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn migration_adds_the_place_column() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let mine = claim("x");
     let first = token(&store, &mine).await;
     store.close().await;
     drop(store);
-    folder.write(MAKE_OLD);
-    folder.write("alter table meta drop column place");
-    let store = folder.open().await;
+    dir.write(MAKE_OLD);
+    dir.write("alter table meta drop column place");
+    let store = dir.open().await;
     assert_eq!(token(&store, &mine).await, first);
-    assert_eq!(folder.number("select count(*) from meta where place is not null"), 1);
+    assert_eq!(dir.number("select count(*) from meta where place is not null"), 1);
 }
 
-/// A program of the first layout does not know of readers: it must not take a lock beside them.
+/// A layout 1 program knows nothing of readers, so it must not acquire a lock beside them.
 #[tokio::test]
-async fn a_program_that_runs_during_the_migration_can_renew_and_do_nothing_else() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn old_program_can_only_renew_after_the_migration() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let mine = claim("x");
     acquire(&store, &mine).await;
     store.close().await;
     drop(store);
-    folder.write(MAKE_OLD);
-    // Its statements, prepared before.
-    let old = folder.connect();
+    dir.write(MAKE_OLD);
+    // The old program's statements, prepared before the migration.
+    let old = dir.connect();
     let mut find =
         old.prepare("select token, holder, boot, expires_at, since, info, revoked from lease where name = ?1").unwrap();
     let mut extend = old
         .prepare("update lease set expires_at = expires_at + 1 where name = ?1 and holder = ?2 and boot = boot")
         .unwrap();
     assert!(find.exists(["x"]).unwrap());
-    let store = folder.open().await;
+    let store = dir.open().await;
     acquire(&store, &claim("migrates")).await;
     let holder = mine.holder().as_u128().to_be_bytes();
     assert_eq!(extend.execute(rusqlite::params!["x", holder]).unwrap(), 1);
@@ -141,11 +145,11 @@ async fn a_program_that_runs_during_the_migration_can_renew_and_do_nothing_else(
 }
 
 #[tokio::test]
-async fn a_store_whose_file_gets_a_newer_layout_meanwhile_says_so() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn open_store_reports_a_newer_layout() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     acquire(&store, &claim("x")).await;
-    folder.write("alter table lease rename column flags to bits");
+    dir.write("alter table lease rename column flags to bits");
     let error = store.request(&claim("x")).await.unwrap_err();
     assert_eq!((error.kind(), error.may_have_taken_effect()), (ErrorKind::Protocol, false), "{error}");
     assert!(error.to_string().contains("newer version"), "{error}");

@@ -1,4 +1,4 @@
-//! The program of a child of this test.
+//! The child processes of these tests.
 
 use std::io::Write;
 use std::path::Path;
@@ -8,19 +8,18 @@ use lock_core::{Attempt, Claim, Clock, Fault, LockName, LockStore, Locks, Releas
 use lock_sqlite::{SqliteConfig, SqliteStore};
 
 use crate::fixture::{TTL, claim, connect, expect_held, token};
-use crate::{load, terms};
+use crate::{jobs, load};
 
-/// The program of a child: it prints one line for each step, and reads a line where the test
-/// decides when it goes on.
+/// Runs a child. It prints a line after each step, and reads a line wherever the test decides when it continues.
 pub(crate) async fn run(arguments: &[String]) {
-    let [what, path, rest @ ..] = arguments else { panic!("a child needs an order and a path") };
+    let [what, path, rest @ ..] = arguments else { panic!("a child needs a command and a path") };
     let config = SqliteConfig::new(path);
     let text = |at: usize| rest[at].as_str();
     let claim_of = |name: &str, millis: &str| {
         Claim::new(LockName::new(name).unwrap(), Duration::from_millis(millis.parse().unwrap()))
     };
     match what.as_str() {
-        "open" => open_when_told(config, rest.first()).await,
+        "open" => open_on_input(config, rest.first()).await,
         "promise" => {
             let promised = SqliteStore::open(config).await.unwrap().guarantees().records_survive;
             print_line(promised.contains(Fault::PowerLoss.into()));
@@ -28,15 +27,14 @@ pub(crate) async fn run(arguments: &[String]) {
         "steps" => {
             let (store, claim) = (SqliteStore::open(config).await.unwrap(), claim_of(text(0), text(1)));
             print_line(token(&store, &claim).await);
-            renew_when_told(&store, &claim).await;
+            renew_on_input(&store, &claim).await;
         }
         "closing" => {
             let locks = Locks::new(SqliteStore::open(config).await.unwrap());
             locks.lock(text(0)).acquire().await.unwrap().release().await.unwrap();
             locks.close().await;
             print_line("closed");
-            // The engine, and so the store, is still alive: the process ends in the middle of its
-            // work.
+            // Exit without dropping the engine and its store.
             std::process::exit(0);
         }
         "hold" => {
@@ -72,19 +70,19 @@ pub(crate) async fn run(arguments: &[String]) {
         }
         "count" => count(SqliteStore::open(config).await.unwrap(), Path::new(text(0)), text(1)).await,
         "load" => load::child(&SqliteStore::open(config).await.unwrap(), Path::new(text(0)), text(1)).await,
-        "job" => terms::child(SqliteStore::open(config).await.unwrap(), text(0), text(1)).await,
+        "job" => jobs::child(SqliteStore::open(config).await.unwrap(), text(0), text(1)).await,
         "write" => {
             let connection = connect(Path::new(path));
             connection.execute_batch("begin immediate; update lease_floor set rows = rows").unwrap();
             print_line("writing");
             read_line();
         }
-        other => panic!("no child does {other}"),
+        other => panic!("unknown child command {other}"),
     }
 }
 
-/// Opens the store when it has read a line, with this busy time-out in milliseconds.
-async fn open_when_told(mut config: SqliteConfig, busy_timeout: Option<&String>) {
+/// Reads a line, and then opens the store with this busy timeout in milliseconds.
+async fn open_on_input(mut config: SqliteConfig, busy_timeout: Option<&String>) {
     if let Some(millis) = busy_timeout {
         config.busy_timeout = Duration::from_millis(millis.parse().unwrap());
     }
@@ -96,7 +94,7 @@ async fn open_when_told(mut config: SqliteConfig, busy_timeout: Option<&String>)
 }
 
 /// Renews a lease at each line that it reads, and prints the outcome.
-async fn renew_when_told(store: &SqliteStore, claim: &Claim) {
+async fn renew_on_input(store: &SqliteStore, claim: &Claim) {
     while let Some(step) = next_line() {
         assert_eq!(step, "renew");
         let batch = RenewalBatch::new(&Clock::system(), [claim.clone()]);
@@ -105,7 +103,7 @@ async fn renew_when_told(store: &SqliteStore, claim: &Claim) {
     }
 }
 
-/// Adds one to the number in a file so many times, each time under the lock.
+/// Increments the number in a file `times` times, each time under the lock.
 async fn count(store: SqliteStore, counter: &Path, times: &str) {
     let locks = Locks::new(store).for_correctness().unwrap();
     for _ in 0..times.parse().unwrap() {

@@ -1,4 +1,4 @@
-//! Disks: small ones that are full, read-only, or lose their power.
+//! Small file systems that are full, read-only, or lose power.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -11,25 +11,25 @@ use lock_testkit::eventually;
 
 use std::time::Duration;
 
-use crate::fixture::{Folder, acquire, claim, expect_held, free, token};
+use crate::fixture::{TestDir, acquire, claim, expect_held, free, token};
 use crate::process::run;
 
 /// A small file system, unmounted on drop.
 struct Mounted(PathBuf);
 
 impl Mounted {
-    fn in_memory(folder: &Folder) -> Mounted {
-        Mounted::new(folder, "memory", &["-t", "tmpfs", "-o", "size=512k", "tmpfs"])
+    fn in_memory(dir: &TestDir) -> Mounted {
+        Mounted::new(dir, "memory", &["-t", "tmpfs", "-o", "size=512k", "tmpfs"])
     }
 
-    /// On a disk that is itself a file.
-    fn on(folder: &Folder, disk: &Path) -> Mounted {
+    /// Mounts a disk image.
+    fn on(dir: &TestDir, disk: &Path) -> Mounted {
         let name = format!("on-{}", disk.file_name().unwrap().to_str().unwrap());
-        Mounted::new(folder, &name, &["-o", "loop", disk.to_str().unwrap()])
+        Mounted::new(dir, &name, &["-o", "loop", disk.to_str().unwrap()])
     }
 
-    fn new(folder: &Folder, name: &str, arguments: &[&str]) -> Mounted {
-        let at = folder.path().with_file_name(name);
+    fn new(dir: &TestDir, name: &str, arguments: &[&str]) -> Mounted {
+        let at = dir.path().with_file_name(name);
         std::fs::create_dir(&at).unwrap();
         run("mount", &[arguments, &[at.to_str().unwrap()]].concat());
         Mounted(at)
@@ -54,14 +54,14 @@ impl Drop for Mounted {
     }
 }
 
-/// A power loss leaves what is on the disk, and not what is in the memory of its file system. So
-/// the disk is copied while the store is in use, and the copy is examined.
-pub(crate) async fn what_was_acknowledged_survives_a_power_loss() {
-    let folder = Folder::new();
-    let disk = folder.path().with_file_name("disk");
+/// A power loss keeps what is on the disk, and loses the page cache. So the test copies the disk image while the store
+/// is in use, and examines the copy.
+pub(crate) async fn acknowledged_writes_survive_a_power_loss() {
+    let dir = TestDir::new();
+    let disk = dir.path().with_file_name("disk");
     std::fs::File::create(&disk).unwrap().set_len(16 << 20).unwrap();
     run("mkfs.ext4", &["-q", disk.to_str().unwrap()]);
-    let before = Mounted::on(&folder, &disk);
+    let before = Mounted::on(&dir, &disk);
     let store = SqliteStore::open(before.config()).await.unwrap();
     let mine = claim("mine");
     let mut last = 0;
@@ -70,17 +70,17 @@ pub(crate) async fn what_was_acknowledged_survives_a_power_loss() {
         last = token(&store, &released).await.max(last);
         assert_eq!(store.release(&released, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
         let kept = acquire(&store, &mine).await.token.unwrap();
-        // A release is not synced. What it leaves must not be older than the grant.
+        // A release is not synced, but the state on disk must not be older than the grant.
         let ended = claim("ended");
         let given = token(&store, &ended).await;
         assert_eq!(store.release(&ended, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
         std::fs::write(before.0.join("not synced"), "x".repeat(5000)).unwrap();
-        let copy = folder.path().with_file_name(format!("disk-{round}"));
+        let copy = dir.path().with_file_name(format!("disk-{round}"));
         std::fs::copy(&disk, &copy).unwrap();
 
-        let after = Mounted::on(&folder, &copy);
+        let after = Mounted::on(&dir, &copy);
         let left = std::fs::read(after.0.join("not synced")).unwrap_or_default();
-        assert!(left.is_empty(), "the copy has what was never synced, so that it proves nothing");
+        assert!(left.is_empty(), "the copy contains unsynced data, so it does not simulate a power loss");
         let found = SqliteStore::open(after.config()).await.unwrap();
         let by = expect_held(&found, &claim("mine")).await.by;
         assert_eq!((by.holder, by.token), (Some(mine.holder()), Some(kept)));
@@ -90,14 +90,14 @@ pub(crate) async fn what_was_acknowledged_survives_a_power_loss() {
             Attempt::Granted(lease) => lease.token.unwrap().number() - 1,
             Attempt::Held(held) => held.by.token.unwrap().number(),
         };
-        assert_eq!(next, given, "the token of a lease that was released is known");
+        assert_eq!(next, given, "the released lease's token should be on disk");
         std::fs::remove_file(before.0.join("not synced")).unwrap();
     }
 }
 
-pub(crate) async fn a_full_disk_is_unavailable_loses_nothing_and_passes() {
-    let folder = Folder::new();
-    let small = Mounted::in_memory(&folder);
+pub(crate) async fn full_disk_is_unavailable_and_recovers_without_loss() {
+    let dir = TestDir::new();
+    let small = Mounted::in_memory(&dir);
     let store = Arc::new(SqliteStore::open(small.config()).await.unwrap());
     let mine = claim("mine");
     let first = token(&store, &mine).await;
@@ -120,7 +120,7 @@ pub(crate) async fn a_full_disk_is_unavailable_loses_nothing_and_passes() {
         acquire(&store, other).await;
     }
     assert_eq!(store.release(&mine, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
-    // Its log is given back to the disk.
+    // Closing removes the log, which frees its space.
     store.close().await;
     drop(store);
     let log = small.0.join("locks.db-wal");
@@ -132,9 +132,9 @@ pub(crate) async fn a_full_disk_is_unavailable_loses_nothing_and_passes() {
     assert!(error.to_string().contains("new.db"), "{error}");
 }
 
-pub(crate) async fn a_read_only_file_system_is_denied() {
-    let folder = Folder::new();
-    let small = Mounted::in_memory(&folder);
+pub(crate) async fn read_only_file_system_is_denied() {
+    let dir = TestDir::new();
+    let small = Mounted::in_memory(&dir);
     let store = SqliteStore::open(small.config()).await.unwrap();
     acquire(&store, &claim("x")).await;
     drop(store);

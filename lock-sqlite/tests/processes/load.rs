@@ -1,4 +1,4 @@
-//! Many processes that hold the same names at once in all ways.
+//! Many processes that contend for the same names with every kind of share.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,12 +11,12 @@ use lock_conformance::history::{History, ObservedLease};
 use lock_core::{Attempt, Claim, Lease, LockName, LockStore, Share};
 use lock_sqlite::SqliteStore;
 
-use crate::fixture::{Folder, is_renewed};
+use crate::fixture::{TestDir, is_renewed};
 use crate::path_of;
 use crate::process::Process;
 
 const LEASE_TTL: Duration = Duration::from_millis(700);
-/// Number of leases after which the load has said enough.
+/// The number of leases after which the test ends.
 const LEASES: usize = 1_200;
 const NAMES: [&str; 2] = ["a", "b"];
 
@@ -26,7 +26,7 @@ fn now() -> u64 {
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }
 
-/// Numbers that look random, the same for each seed (xorshift).
+/// A seeded xorshift generator.
 struct Random(u64);
 
 impl Random {
@@ -57,8 +57,8 @@ impl Random {
     }
 }
 
-/// What a process observes of its leases, one line for each lease and each change of its end. A line
-/// is one write, so that a kill leaves whole ones.
+/// A process's log of its leases, with a line for each grant, renewal and release. Each line is a single write, so that
+/// a kill leaves no partial line.
 struct Observed(File);
 
 impl Observed {
@@ -77,7 +77,7 @@ impl Observed {
         self.line(&format!("renewed {} {}", claim.holder(), end_of(sent)));
     }
 
-    /// Before the release is sent.
+    /// Must be called before the release is sent.
     fn releases(&mut self, claim: &Claim, sent: u64) {
         self.line(&format!("releases {} {sent}", claim.holder()));
     }
@@ -87,12 +87,12 @@ impl Observed {
     }
 }
 
-/// The earliest end of a lease whose request or renewal was sent then.
+/// The earliest end of a lease whose request or renewal was sent at `sent`.
 fn end_of(sent: u64) -> u64 {
     sent + LEASE_TTL.as_nanos() as u64
 }
 
-/// Takes leases in all ways, until it is killed.
+/// Acquires leases of every kind until the process is killed.
 pub(crate) async fn child(store: &SqliteStore, observed: &Path, seed: &str) {
     let mut random = Random(seed.parse().unwrap());
     let mut observed = Observed(File::create(observed).unwrap());
@@ -121,7 +121,7 @@ pub(crate) async fn child(store: &SqliteStore, observed: &Path, seed: &str) {
             }
             random.pause(8).await;
         }
-        // One of many dies without a release. A dead entry stops a name for two seconds, so only kills leave those.
+        // Some holders never release. A dead queue entry blocks a name for two seconds, so only kills leave those.
         if random.below(10) > 0 || claim.queues() {
             observed.releases(&claim, now());
             let linger = Duration::from_millis(if random.below(8) == 0 { 30 } else { 0 });
@@ -130,7 +130,7 @@ pub(crate) async fn child(store: &SqliteStore, observed: &Path, seed: &str) {
     }
 }
 
-/// Does with a lease what holders do.
+/// Holds a lease briefly, and sometimes renews or converts it.
 async fn hold(store: &SqliteStore, claim: &Claim, lease: &Lease, observed: &mut Observed, random: &mut Random) {
     random.pause(12).await;
     let sent = now();
@@ -172,7 +172,7 @@ fn read(observed: &Path, histories: &mut BTreeMap<String, History>) {
             });
             continue;
         }
-        let [what, holder, time] = words[..] else { panic!("no child writes {line}") };
+        let [what, holder, time] = words[..] else { panic!("malformed log line: {line}") };
         let Some((name, index)) = last.get(holder) else { continue };
         let lease = &mut histories.get_mut(*name).unwrap().leases[*index];
         match what {
@@ -181,16 +181,16 @@ fn read(observed: &Path, histories: &mut BTreeMap<String, History>) {
                 lease.released = lease.released.or(Some(at(time)));
                 lease.believed_until = at(time).min(lease.believed_until);
             }
-            _ => panic!("no child writes {line}"),
+            _ => panic!("malformed log line: {line}"),
         }
     }
 }
 
-pub(crate) async fn processes_that_load_all_kinds_at_once_never_break_the_smallest_limit() {
-    let folder = Folder::new();
-    let path = path_of(&folder);
-    folder.open().await;
-    let observed = |number: u64| folder.path().with_file_name(format!("observed-{number}"));
+pub(crate) async fn mixed_load_never_exceeds_the_smallest_limit() {
+    let dir = TestDir::new();
+    let path = path_of(&dir);
+    dir.open().await;
+    let observed = |number: u64| dir.path().with_file_name(format!("observed-{number}"));
     let start = |number: u64| {
         let seed = (number + 1) * 0x9e37_79b9;
         Process::start(&["load", &path, observed(number).to_str().unwrap(), &seed.to_string()])
@@ -204,14 +204,14 @@ pub(crate) async fn processes_that_load_all_kinds_at_once_never_break_the_smalle
     let mut number = 5;
     let started = Instant::now();
     while read_all(number).values().map(|history| history.leases.len()).sum::<usize>() < LEASES {
-        assert!(started.elapsed() < Duration::from_secs(120), "the load comes to a standstill");
+        assert!(started.elapsed() < Duration::from_secs(120), "the load did not reach {LEASES} leases in time");
         tokio::time::sleep(Duration::from_millis(400)).await;
-        // One is killed in the middle of its work, and another takes its place.
+        // Kill one process while it is working, and replace it.
         std::mem::replace(&mut processes[number as usize % 5], start(number)).kill();
         number += 1;
     }
     processes.into_iter().for_each(Process::kill);
-    // Only now, since a lease that is released meanwhile would seem to last.
+    // Read only after the kills, since a lease released during the read would appear to last.
     let histories = read_all(number);
     for (name, history) in &histories {
         history.check().unwrap_or_else(|violation| panic!("{name}: {violation}"));
@@ -220,5 +220,5 @@ pub(crate) async fn processes_that_load_all_kinds_at_once_never_break_the_smalle
         let of_space = histories.iter().filter(|(name, _)| name.starts_with(space));
         of_space.map(|(_, history)| history.most_believers()).max()
     };
-    assert!(most("Locks") >= Some(2) && most("Permits") == Some(3), "so few held together that it proves little");
+    assert!(most("Locks") >= Some(2) && most("Permits") == Some(3), "too few concurrent holders for a meaningful test");
 }

@@ -1,4 +1,4 @@
-//! Paths and places: files that are mounted, moved, renamed or replaced while they are in use.
+//! Files that are mounted, moved, renamed or replaced while they are in use.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,14 +7,13 @@ use lock_core::{LockStore, ReleaseOutcome};
 use lock_sqlite::{SqliteConfig, SqliteStore};
 use lock_testkit::eventually;
 
-use crate::fixture::{Folder, acquire, claim, expect_held, free, token};
+use crate::fixture::{TestDir, acquire, claim, expect_held, free, token};
 use crate::path_of;
 use crate::process::{Process, run};
 
-/// A shell that runs `setup` in a mount namespace of its own, and then the command that follows.
+/// A shell that runs `setup` in a new mount namespace, and then the command that follows.
 ///
-/// It works in a root that is no mount of its own too, as after `chroot`: nothing can be made
-/// private there.
+/// It also works if the root is not a mount point, as after `chroot`, where no mount can be made private.
 fn in_container(setup: &str) -> [String; 7] {
     let script = format!("mount --make-rprivate / 2>/dev/null || :; {setup}; exec \"$0\" \"$@\"");
     ["unshare", "-m", "--propagation", "unchanged", "sh", "-ec", &script].map(str::to_owned)
@@ -43,36 +42,36 @@ fn sidecar_path(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(format!("{}{suffix}", path.display()))
 }
 
-pub(crate) async fn a_file_that_is_mounted_by_itself_is_refused() {
-    let folder = Folder::new();
-    let mut holder = Process::start(&["hold", &path_of(&folder), "x", "600000"]);
+pub(crate) async fn bind_mounted_file_is_refused() {
+    let dir = TestDir::new();
+    let mut holder = Process::start(&["hold", &path_of(&dir), "x", "600000"]);
     holder.number();
-    let inside = folder.path().with_file_name("inside");
+    let inside = dir.path().with_file_name("inside");
     std::fs::write(&inside, "").unwrap();
-    let container = in_container(&format!("mount --bind {} {}", path_of(&folder), inside.display()));
+    let container = in_container(&format!("mount --bind {} {}", path_of(&dir), inside.display()));
     let output = Process::open_in(&container, &inside);
     assert!(output.starts_with("refused InvalidConfig") && output.contains("mount the directory"), "{output}");
-    assert!(!sidecar_path(&inside, "-wal").exists(), "it was looked at, and nothing was made");
+    assert!(!sidecar_path(&inside, "-wal").exists(), "the refused open created a log");
 }
 
-pub(crate) async fn a_log_that_is_mounted_by_itself_is_refused() {
+pub(crate) async fn bind_mounted_log_is_refused() {
     for suffix in ["-wal", "-shm"] {
-        let folder = Folder::new();
-        let mut holder = Process::start(&["hold", &path_of(&folder), "x", "600000"]);
+        let dir = TestDir::new();
+        let mut holder = Process::start(&["hold", &path_of(&dir), "x", "600000"]);
         holder.number();
-        let other = folder.path().with_file_name("other");
+        let other = dir.path().with_file_name("other");
         std::fs::write(&other, "").unwrap();
-        let log = sidecar_path(&folder.path(), suffix);
+        let log = sidecar_path(&dir.path(), suffix);
         let container = in_container(&format!("mount --bind {} {}", other.display(), log.display()));
-        let output = Process::open_in(&container, &folder.path());
+        let output = Process::open_in(&container, &dir.path());
         assert!(output.starts_with("refused InvalidConfig") && output.contains("single file"), "{output}");
     }
 }
 
-pub(crate) async fn a_folder_that_is_mounted_elsewhere_is_the_same_folder() {
-    let folder = Folder::new();
-    let inside = folder.path().with_file_name("inside");
-    let outside = folder.path().with_file_name("outside");
+pub(crate) async fn bind_mounted_directory_shares_leases() {
+    let dir = TestDir::new();
+    let inside = dir.path().with_file_name("inside");
+    let outside = dir.path().with_file_name("outside");
     std::fs::create_dir(&inside).unwrap();
     std::fs::create_dir(&outside).unwrap();
     let container = in_container(&format!("mount --bind {} {}", outside.display(), inside.display()));
@@ -87,25 +86,25 @@ pub(crate) async fn a_folder_that_is_mounted_elsewhere_is_the_same_folder() {
     assert!(token(&store, &claim("x")).await > theirs);
 }
 
-pub(crate) async fn whoever_comes_by_a_new_name_of_a_file_in_use_is_refused() {
-    let folder = Folder::new();
-    let mut holder = Process::start(&["steps", &path_of(&folder), "x", "600000"]);
+pub(crate) async fn renamed_file_is_refused_while_in_use() {
+    let dir = TestDir::new();
+    let mut holder = Process::start(&["steps", &path_of(&dir), "x", "600000"]);
     let first = holder.number();
-    let moved = folder.path().with_file_name("moved.db");
-    std::fs::rename(folder.path(), &moved).unwrap();
+    let moved = dir.path().with_file_name("moved.db");
+    std::fs::rename(dir.path(), &moved).unwrap();
     let output = Process::open(&moved);
     assert!(output.starts_with("refused InvalidConfig") && output.contains("is in use with a different"), "{output}");
-    assert!(!sidecar_path(&moved, "-wal").exists(), "it was looked at, and nothing was made");
+    assert!(!sidecar_path(&moved, "-wal").exists(), "the refused open created a log");
     let output = holder.run_step("renew");
     assert!(output.starts_with("Some(NotHeld)") && output.contains("removed or replaced"), "{output}");
-    // It closes the file, and its writes stay with the file.
+    // The holder closes the file, and checkpoints its writes into it.
     eventually("a successful open", async || SqliteStore::open(SqliteConfig::new(&moved)).await).await;
     let store = SqliteStore::open(SqliteConfig::new(&moved)).await.unwrap();
     assert_eq!(expect_held(&store, &claim("x")).await.by.token.unwrap().number(), first);
     holder.end();
 }
 
-pub(crate) async fn a_log_that_is_taken_away_from_a_holder_lets_nobody_else_in() {
+pub(crate) async fn removing_a_holders_log_admits_nobody_else() {
     type TakeAway = fn(&Path);
     let remove: TakeAway = |file| std::fs::remove_file(file).unwrap();
     let rename: TakeAway = |file| std::fs::rename(file, sidecar_path(file, ".old")).unwrap();
@@ -120,34 +119,34 @@ pub(crate) async fn a_log_that_is_taken_away_from_a_holder_lets_nobody_else_in()
         (&["-wal", "-shm"], rename, false),
         (&["-wal"], replace, true),
     ] {
-        let folder = Folder::new();
-        let path = path_of(&folder);
+        let dir = TestDir::new();
+        let path = path_of(&dir);
         let mut holder = Process::start(&["steps", &path, "x", "600000"]);
         let first = holder.number();
-        endings.iter().for_each(|suffix| take_away(&sidecar_path(&folder.path(), suffix)));
-        let output = Process::open(&folder.path());
+        endings.iter().for_each(|suffix| take_away(&sidecar_path(&dir.path(), suffix)));
+        let output = Process::open(&dir.path());
         assert!(output.starts_with("refused InvalidConfig") && output.contains("-wal"), "{endings:?}: {output}");
         let output = holder.run_step("renew");
         assert!(output.starts_with("Some(NotHeld)") && output.contains("removed or replaced"), "{endings:?}: {output}");
         if is_replaced {
-            // The files that were put there are older than what the holder has merged.
-            std::fs::remove_file(sidecar_path(&folder.path(), "-wal")).unwrap();
+            // The replacement is older than what the holder has checkpointed.
+            std::fs::remove_file(sidecar_path(&dir.path(), "-wal")).unwrap();
         }
         // The holder closes the file; its record and its token are not lost.
-        eventually("a successful open", async || SqliteStore::open(folder.config()).await).await;
-        let store = folder.open().await;
+        eventually("a successful open", async || SqliteStore::open(dir.config()).await).await;
+        let store = dir.open().await;
         assert_eq!(expect_held(&store, &claim("x")).await.by.token.unwrap().number(), first, "{endings:?}");
         let by = expect_held(&store, &claim("x")).await.by;
         store.break_lock(claim("x").name(), &by, lock_core::BreakMode::Now).await.unwrap();
         assert!(token(&store, &claim("x")).await > first);
         holder.end();
-        assert!(!free(&store, "x").await, "the end of one who had to let go changes nothing");
+        assert!(!free(&store, "x").await, "the old holder's exit should not affect the new lease");
     }
 }
 
-pub(crate) async fn a_folder_that_is_renamed_takes_its_leases_along_and_its_old_users_touch_nothing_new() {
-    let folder = Folder::new();
-    let (old, new) = (folder.path().with_file_name("old"), folder.path().with_file_name("new"));
+pub(crate) async fn renamed_directory_keeps_leases_apart_from_its_successor() {
+    let dir = TestDir::new();
+    let (old, new) = (dir.path().with_file_name("old"), dir.path().with_file_name("new"));
     std::fs::create_dir(&old).unwrap();
     let mut holder = Process::start(&["steps", old.join("locks.db").to_str().unwrap(), "x", "600000"]);
     let theirs = holder.number();
@@ -166,9 +165,9 @@ pub(crate) async fn a_folder_that_is_renamed_takes_its_leases_along_and_its_old_
     assert!(Process::open(&new.join("locks.db")).starts_with("open"));
 }
 
-pub(crate) async fn processes_that_end_leave_no_log_behind() {
-    let folder = Folder::new();
-    let path = path_of(&folder);
+pub(crate) async fn closed_processes_leave_no_log() {
+    let dir = TestDir::new();
+    let path = path_of(&dir);
     for mut child in ["a", "b"].map(|name| Process::start(&["closing", &path, name])) {
         assert_eq!(child.line(), "closed");
         child.finish();
@@ -177,21 +176,23 @@ pub(crate) async fn processes_that_end_leave_no_log_behind() {
     assert_eq!(last.line(), "closed");
     last.finish();
     for suffix in ["-wal", "-shm"] {
-        assert!(!sidecar_path(&folder.path(), suffix).exists(), "{suffix} stays");
+        assert!(!sidecar_path(&dir.path(), suffix).exists(), "{suffix} was not removed");
     }
     // So a plain copy has everything.
-    let copy = folder.path().with_file_name("copy.db");
-    std::fs::copy(folder.path(), &copy).unwrap();
+    let copy = dir.path().with_file_name("copy.db");
+    std::fs::copy(dir.path(), &copy).unwrap();
     let store = SqliteStore::open(SqliteConfig::new(copy)).await.unwrap();
     assert_eq!(token(&store, &claim("a")).await, 3);
 }
 
-pub(crate) async fn an_overlay_promises_what_its_upper_layer_does() {
+pub(crate) async fn overlay_has_the_guarantees_of_its_upper_layer() {
     // A volatile overlay ignores syncs.
-    for (folder, options, survives) in
-        [(Folder::on_disk(), "", "true"), (Folder::in_memory(), "", "false"), (Folder::on_disk(), ",volatile", "false")]
-    {
-        let at = folder.path().parent().unwrap().display().to_string();
+    for (dir, options, survives) in [
+        (TestDir::on_disk(), "", "true"),
+        (TestDir::in_memory(), "", "false"),
+        (TestDir::on_disk(), ",volatile", "false"),
+    ] {
+        let at = dir.path().parent().unwrap().display().to_string();
         let container = in_container(&format!(
             "cd {at}; mkdir lower upper work merged; \
              mount -t overlay -o lowerdir={at}/lower,upperdir={at}/upper,workdir={at}/work{options} overlay merged"
@@ -200,9 +201,9 @@ pub(crate) async fn an_overlay_promises_what_its_upper_layer_does() {
         assert_eq!(child.line(), survives);
         child.finish();
     }
-    // Its upper layer is out of sight, as it is in most containers.
-    let folder = Folder::on_disk();
-    let at = folder.path().parent().unwrap().display().to_string();
+    // The upper layer is not visible, as in most containers.
+    let dir = TestDir::on_disk();
+    let at = dir.path().parent().unwrap().display().to_string();
     let container = in_container(&format!(
         "cd {at}; mkdir lower up up/upper up/work merged; \
          mount -t overlay -o lowerdir={at}/lower,upperdir={at}/up/upper,workdir={at}/up/work overlay merged; \
@@ -213,10 +214,10 @@ pub(crate) async fn an_overlay_promises_what_its_upper_layer_does() {
     child.finish();
 }
 
-pub(crate) async fn a_machine_without_an_id_knows_its_file_again_after_a_reboot() {
-    let folder = Folder::new();
-    let path = path_of(&folder);
-    let boot = folder.path().with_file_name("boot");
+pub(crate) async fn machine_without_id_recognises_its_file_after_a_reboot() {
+    let dir = TestDir::new();
+    let path = path_of(&dir);
+    let boot = dir.path().with_file_name("boot");
     std::fs::write(&boot, "11111111-2222-3333-4444-555555555555\n").unwrap();
     let nameless = "for id in /etc/machine-id /var/lib/dbus/machine-id; do \
                         if test -e $id; then mount --bind /dev/null $id; fi; done";
@@ -235,8 +236,8 @@ pub(crate) async fn a_machine_without_an_id_knows_its_file_again_after_a_reboot(
     next.kill();
 
     // A copy from before the reboot may be another machine's.
-    let copy = folder.path().with_file_name("copy.db");
-    folder.write(&format!("vacuum into '{}'", copy.display()));
+    let copy = dir.path().with_file_name("copy.db");
+    dir.write(&format!("vacuum into '{}'", copy.display()));
     let output = Process::open_in(&now, &copy);
     assert!(output.starts_with("refused InvalidConfig") && output.contains("another machine"), "{output}");
 }

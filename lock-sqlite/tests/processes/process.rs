@@ -1,9 +1,9 @@
-//! [`Process`]: a child of this test.
+//! A child process of these tests.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-/// A child of this test, killed when it is dropped.
+/// A child process, which is killed on drop.
 pub(crate) struct Process {
     pub(crate) child: Child,
     stdout: BufReader<ChildStdout>,
@@ -15,7 +15,7 @@ impl Process {
         Process::start_under(&[], arguments)
     }
 
-    /// Under another program, such as `faketime`.
+    /// Starts the child under another program, such as `faketime`.
     pub(crate) fn start_under(under: &[&str], arguments: &[&str]) -> Process {
         let this = std::env::current_exe().unwrap();
         let words: Vec<_> = under.iter().copied().chain([this.to_str().unwrap(), "child"]).collect();
@@ -32,7 +32,7 @@ impl Process {
     }
 
     pub(crate) fn line(&mut self) -> String {
-        self.next_line().expect("the child says something")
+        self.next_line().expect("the child should print a line")
     }
 
     pub(crate) fn next_line(&mut self) -> Option<String> {
@@ -55,7 +55,7 @@ impl Process {
         self.line()
     }
 
-    /// Lets it end by itself: its input ends.
+    /// Closes the child's input, and waits for it to exit.
     pub(crate) fn end(mut self) {
         self.stdin = None;
         self.finish();

@@ -1,6 +1,6 @@
 //! The operations on one file, through stores of one process.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod conversion;
 mod edits;
@@ -17,16 +17,16 @@ mod waiting;
 
 use std::time::{Duration, Instant};
 
-use fixture::{Folder, TTL, acquire, claim, expect_held, free, token};
+use fixture::{TTL, TestDir, acquire, claim, expect_held, free, token};
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Holder, LockName, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Space,
 };
 use lock_testkit::eventually;
 
 #[tokio::test]
-async fn a_lock_excludes_another_store_on_the_same_file_until_it_is_released() {
-    let folder = Folder::new();
-    let (a, b) = (folder.open().await, folder.open().await);
+async fn lock_excludes_another_store_until_released() {
+    let dir = TestDir::new();
+    let (a, b) = (dir.open().await, dir.open().await);
     let (mine, theirs) = (claim("x"), claim("x"));
     acquire(&a, &mine).await;
     let waiting = expect_held(&b, &theirs).await;
@@ -38,9 +38,9 @@ async fn a_lock_excludes_another_store_on_the_same_file_until_it_is_released() {
 }
 
 #[tokio::test]
-async fn asking_again_with_the_same_holder_gives_the_same_token_and_a_full_ttl() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn repeated_request_keeps_the_token_and_resets_the_ttl() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let claim = claim("x");
     let first = acquire(&store, &claim).await;
     let remaining =
@@ -55,10 +55,10 @@ async fn asking_again_with_the_same_holder_gives_the_same_token_and_a_full_ttl()
 
 #[tokio::test]
 async fn tokens_rise_across_release_expiry_and_reopening() {
-    let folder = Folder::new();
+    let dir = TestDir::new();
     let mut last = 0;
     for round in 0..4 {
-        let store = folder.open().await;
+        let store = dir.open().await;
         for _ in 0..3 {
             let claim = claim("x");
             let number = token(&store, &claim).await;
@@ -75,9 +75,9 @@ async fn tokens_rise_across_release_expiry_and_reopening() {
 }
 
 #[tokio::test]
-async fn an_expired_lease_cannot_be_renewed_or_released_and_its_holder_starts_anew() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn expired_lease_cannot_be_renewed_or_released() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let claim = Claim::new(LockName::new("x").unwrap(), Duration::from_millis(20));
     let first = token(&store, &claim).await;
     eventually("a free lock", async || free(&store, "x").await).await;
@@ -89,9 +89,9 @@ async fn an_expired_lease_cannot_be_renewed_or_released_and_its_holder_starts_an
 }
 
 #[tokio::test]
-async fn a_batch_of_renewals_is_answered_one_by_one_in_one_transaction() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn renewal_batch_uses_one_transaction() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let claims: Vec<_> = (0..20).map(|n| claim(&format!("r{n}"))).collect();
     for claim in claims.iter().step_by(2) {
         acquire(&store, claim).await;
@@ -107,9 +107,9 @@ async fn a_batch_of_renewals_is_answered_one_by_one_in_one_transaction() {
 }
 
 #[tokio::test]
-async fn nobody_else_can_release_or_renew_a_lease() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn only_the_holder_can_release_or_renew() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let (mine, stranger) = (claim("x"), claim("x"));
     acquire(&store, &mine).await;
     assert_eq!(store.release(&stranger, Duration::ZERO).await.unwrap(), ReleaseOutcome::NotHeld);
@@ -121,8 +121,8 @@ async fn nobody_else_can_release_or_renew_a_lease() {
 
 #[tokio::test]
 async fn a_revoked_name_stays_blocked_and_uses_up_a_token() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let mine = claim("x");
     let first = token(&store, &mine).await;
     let seen = store.inspect(mine.name(), Space::Locks).await.unwrap().pop().unwrap();
@@ -137,16 +137,19 @@ async fn a_revoked_name_stays_blocked_and_uses_up_a_token() {
     let batch = RenewalBatch::new(&Clock::system(), [mine.clone()]);
     store.renew(&batch).await.unwrap();
     assert_eq!(batch.iter().next().unwrap().outcome(), Some(RenewalOutcome::NotHeld));
-    assert!(store.break_lock(mine.name(), &seen, BreakMode::Now).await.unwrap().is_none(), "the holder seen is gone");
+    assert!(
+        store.break_lock(mine.name(), &seen, BreakMode::Now).await.unwrap().is_none(),
+        "the evicted holder should not be broken twice"
+    );
     let broken = store.break_lock(mine.name(), &by, BreakMode::Now).await.unwrap().unwrap();
     assert_eq!(broken.token.unwrap().number(), first + 2);
     assert_eq!(token(&store, &claim("x")).await, first + 3);
 }
 
 #[tokio::test]
-async fn a_lock_that_is_broken_now_is_free_at_once() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn break_now_frees_the_lock_at_once() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let mine = claim("x");
     let first = token(&store, &mine).await;
     let seen = store.inspect(mine.name(), Space::Locks).await.unwrap().pop().unwrap();
@@ -157,9 +160,9 @@ async fn a_lock_that_is_broken_now_is_free_at_once() {
 }
 
 #[tokio::test]
-async fn held_locks_are_listed_in_the_byte_order_of_their_names_page_by_page() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn list_pages_through_names_in_byte_order() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let mut names = ["b", "a", "B", "é", "e\u{301}", "a/b", "a b", "☃", "Z", "zz"];
     for name in names {
         acquire(&store, &claim(name)).await;
@@ -184,9 +187,9 @@ async fn held_locks_are_listed_in_the_byte_order_of_their_names_page_by_page() {
 }
 
 #[tokio::test]
-async fn hostile_names_are_only_names() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn hostile_names_are_harmless() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let long = "ü".repeat(256);
     let names = [
         "'; drop table lease; --",
@@ -234,8 +237,8 @@ async fn hostile_names_are_only_names() {
 
 #[tokio::test]
 async fn a_new_realm_is_seen_by_every_open_store() {
-    let folder = Folder::new();
-    let (a, b) = (folder.open().await, folder.open().await);
+    let dir = TestDir::new();
+    let (a, b) = (dir.open().await, dir.open().await);
     let old = a.realm();
     assert_eq!(b.realm(), old);
     assert!(old.as_str().starts_with("sqlite:"));
@@ -244,13 +247,13 @@ async fn a_new_realm_is_seen_by_every_open_store() {
     let lease = acquire(&b, &claim("x")).await;
     assert_eq!(*lease.token.unwrap().realm(), new);
     assert_eq!(b.realm(), new);
-    assert_eq!(folder.open().await.realm(), new);
+    assert_eq!(dir.open().await.realm(), new);
 }
 
 #[tokio::test]
-async fn many_requests_at_once_share_transactions() {
-    let folder = Folder::new();
-    let store = std::sync::Arc::new(folder.open().await);
+async fn concurrent_requests_share_transactions() {
+    let dir = TestDir::new();
+    let store = std::sync::Arc::new(dir.open().await);
     let requests = 400;
     let tasks: Vec<_> = (0..requests)
         .map(|n| {
@@ -266,15 +269,15 @@ async fn many_requests_at_once_share_transactions() {
 }
 
 #[tokio::test]
-async fn a_renewal_is_done_before_the_crowd_of_requests_that_waits() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn renewal_overtakes_queued_requests() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let held = claim("held");
     acquire(&store, &held).await;
     let batch = RenewalBatch::new(&Clock::system(), [held]);
     let crowd: Vec<_> = (0..2_000).map(|number| claim(&format!("crowd {number}"))).collect();
     // While another program writes, all of them wait.
-    let writer = folder.writer();
+    let writer = dir.writer();
     let mut requests: Vec<_> = crowd.iter().map(|claim| store.request(claim)).collect();
     for request in &mut requests {
         assert!(is_pending(request.as_mut()).await);
@@ -287,15 +290,15 @@ async fn a_renewal_is_done_before_the_crowd_of_requests_that_waits() {
     for request in requests {
         assert!(matches!(request.await.unwrap(), Attempt::Granted(_)));
     }
-    // All of one transaction is judged at one moment.
-    let expires_at = |name: &str| folder.number(&format!("select expires_at from lease where name = '{name}'"));
-    assert!(expires_at("held") < expires_at("crowd 1999"), "it was done in an earlier transaction");
+    // All operations of one transaction use the same timestamp.
+    let expires_at = |name: &str| dir.number(&format!("select expires_at from lease where name = '{name}'"));
+    assert!(expires_at("held") < expires_at("crowd 1999"), "the renewal should run in an earlier transaction");
 }
 
 #[tokio::test]
-async fn a_lone_step_costs_one_transaction() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn lone_operation_costs_one_transaction() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let claim = claim("x");
     acquire(&store, &claim).await;
     assert_eq!(store.commits(), 1);
@@ -304,15 +307,15 @@ async fn a_lone_step_costs_one_transaction() {
     store.inspect(claim.name(), Space::Locks).await.unwrap();
     store.list(Space::Locks, None, 1).await.unwrap();
     store.release(&claim, Duration::ZERO).await.unwrap();
-    assert_eq!(store.commits(), 2, "what changes nothing writes nothing");
+    assert_eq!(store.commits(), 2, "operations without changes should not commit");
 }
 
 #[tokio::test]
-async fn a_request_that_is_dropped_before_its_turn_takes_no_effect_and_a_later_release_finds_what_one_did() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn dropped_request_is_skipped_or_found_by_its_release() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     // While another program writes, the request waits.
-    let writer = folder.writer();
+    let writer = dir.writer();
     let dropped = claim("dropped");
     {
         let mut request = std::pin::pin!(store.request(&dropped));
@@ -340,12 +343,11 @@ async fn is_pending<F: Future + ?Sized>(mut future: std::pin::Pin<&mut F>) -> bo
 }
 
 #[tokio::test]
-async fn holder_information_travels_with_the_lease() {
-    let folder = Folder::new();
-    let locks =
-        lock_core::Locks::builder_of(std::sync::Arc::new(folder.open().await)).holder_info("nightly'\"\\").build();
+async fn holder_info_is_stored_with_the_lease() {
+    let dir = TestDir::new();
+    let locks = lock_core::Locks::builder_of(std::sync::Arc::new(dir.open().await)).holder_info("nightly'\"\\").build();
     let guard = locks.lock("x").acquire().await.unwrap();
-    let by = folder.open().await.inspect(guard.name(), Space::Locks).await.unwrap().pop().unwrap();
+    let by = dir.open().await.inspect(guard.name(), Space::Locks).await.unwrap().pop().unwrap();
     let info = by.info.unwrap();
     assert_eq!((info.pid, info.text.as_str()), (std::process::id(), "nightly'\"\\"));
     assert_ne!(by.holder, Some(Holder::from_u128(0)));
@@ -353,5 +355,5 @@ async fn holder_information_travels_with_the_lease() {
 }
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(30), future).await.expect("it ends in time")
+    tokio::time::timeout(Duration::from_secs(30), future).await.expect("the future should finish within 30 s")
 }

@@ -1,4 +1,4 @@
-//! The mark of a writer that waits: readers that overlap do not keep it out for ever.
+//! The mark of a waiting writer, which keeps overlapping readers from starving it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use lock_core::{Claim, LockStore, Locks, ReleaseOutcome};
 use lock_testkit::{equal, eventually};
 
-use crate::fixture::{Folder, TTL, acquire, claim, expect_held, is_renewed, permit, reader, token};
+use crate::fixture::{TTL, TestDir, acquire, claim, expect_held, is_renewed, permit, reader, token};
 use crate::within;
 
 /// A writer with a mark and no queue entry, like that of a quorum or an earlier version.
@@ -15,19 +15,19 @@ fn waiting_writer(name: &str, ttl: Duration) -> Claim {
 }
 
 #[tokio::test]
-async fn a_waiting_writer_holds_back_new_readers_and_no_others() {
-    let folder = Folder::new();
-    let (a, b) = (folder.open().await, folder.open().await);
+async fn waiting_writer_blocks_only_new_readers() {
+    let dir = TestDir::new();
+    let (a, b) = (dir.open().await, dir.open().await);
     let (mine, writer) = (reader("x"), waiting_writer("x", TTL));
     let first = token(&a, &mine).await;
     let waiting = expect_held(&b, &writer).await;
-    assert!(waiting.retry_after <= TTL / 3, "it asks again before its mark ends");
+    assert!(waiting.retry_after <= TTL / 3, "the writer should retry before its mark expires");
     expect_held(&a, &reader("x")).await;
-    assert_eq!(token(&a, &mine).await, first, "who has a share can ask for it again");
+    assert_eq!(token(&a, &mine).await, first, "a repeated request should return the existing share");
     assert!(is_renewed(&a, &mine).await);
     acquire(&a, &permit("x", 2)).await;
     a.release(&mine, Duration::ZERO).await.unwrap();
-    // The name is free now, and still kept for the writer.
+    // The name is free now, but still reserved for the writer.
     let by = expect_held(&a, &reader("x")).await.by;
     assert!(by.holder == Some(writer.holder()) && by.remaining.unwrap() <= TTL);
     acquire(&b, &writer).await;
@@ -36,9 +36,9 @@ async fn a_waiting_writer_holds_back_new_readers_and_no_others() {
 }
 
 #[tokio::test]
-async fn another_writer_gets_in_past_a_mark_and_leaves_it() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn other_writer_passes_a_mark_and_keeps_it() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let (mine, writer, other) = (reader("x"), waiting_writer("x", TTL), claim("x"));
     acquire(&store, &mine).await;
     expect_held(&store, &writer).await;
@@ -51,9 +51,9 @@ async fn another_writer_gets_in_past_a_mark_and_leaves_it() {
 }
 
 #[tokio::test]
-async fn a_writer_that_gives_up_lets_the_readers_in_and_wakes_them() {
-    let folder = Folder::new();
-    let (a, b) = (folder.open().await, folder.open().await);
+async fn withdrawn_writer_wakes_and_admits_readers() {
+    let dir = TestDir::new();
+    let (a, b) = (dir.open().await, dir.open().await);
     let (writer, late) = (waiting_writer("x", TTL), reader("x"));
     acquire(&a, &reader("x")).await;
     expect_held(&a, &writer).await;
@@ -66,18 +66,18 @@ async fn a_writer_that_gives_up_lets_the_readers_in_and_wakes_them() {
 }
 
 #[tokio::test]
-async fn the_mark_of_a_writer_that_died_ends_by_itself_and_the_next_one_has_its_own() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn dead_writers_mark_expires_and_is_replaced() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let (dead, next) = (waiting_writer("x", Duration::from_secs(3)), waiting_writer("x", TTL));
     acquire(&store, &reader("x")).await;
     expect_held(&store, &dead).await;
     expect_held(&store, &next).await;
     let own = format!("select count(*) from mark where holder = x'{:032x}'", next.holder().as_u128());
-    assert_eq!(folder.number(&own), 0, "there is one mark");
+    assert_eq!(dir.number(&own), 0, "a second writer should not replace a live mark");
     eventually("the waiter's own mark", async || {
         expect_held(&store, &next).await;
-        equal(folder.number(&own), 1)
+        equal(dir.number(&own), 1)
     })
     .await;
     expect_held(&store, &reader("x")).await;
@@ -86,9 +86,9 @@ async fn the_mark_of_a_writer_that_died_ends_by_itself_and_the_next_one_has_its_
 }
 
 #[tokio::test]
-async fn who_does_not_wait_leaves_no_mark_and_a_fresh_mark_is_not_written_again() {
-    let folder = Folder::new();
-    let (a, b) = (folder.open().await, folder.open().await);
+async fn marks_are_written_only_when_needed() {
+    let dir = TestDir::new();
+    let (a, b) = (dir.open().await, dir.open().await);
     acquire(&a, &reader("x")).await;
     for _ in 0..3 {
         expect_held(&b, &claim("x")).await;
@@ -109,15 +109,15 @@ async fn who_does_not_wait_leaves_no_mark_and_a_fresh_mark_is_not_written_again(
 }
 
 #[tokio::test]
-async fn a_writer_gets_in_although_readers_overlap_without_end() {
-    let folder = Folder::new();
+async fn overlapping_readers_do_not_starve_a_writer() {
+    let dir = TestDir::new();
     let hold = Duration::from_millis(50);
-    let locks = Locks::new(folder.open().await);
+    let locks = Locks::new(dir.open().await);
     let writes = Arc::new(std::sync::atomic::AtomicBool::new(false));
-    // Each reader of three comes before the one before it has gone.
+    // Three readers whose leases overlap.
     let readers: Vec<_> = (0..3)
         .map(|_| {
-            let (path, done) = (folder.config(), writes.clone());
+            let (path, done) = (dir.config(), writes.clone());
             tokio::spawn(async move {
                 let locks = Locks::new(lock_sqlite::SqliteStore::open(path).await.unwrap());
                 while !done.load(std::sync::atomic::Ordering::Relaxed) {
@@ -128,7 +128,7 @@ async fn a_writer_gets_in_although_readers_overlap_without_end() {
             })
         })
         .collect();
-    eventually("two shares", async || folder.number("select count(*) from share") >= 2).await;
+    eventually("two shares", async || dir.number("select count(*) from share") >= 2).await;
     let started = Instant::now();
     let guard = within(locks.rw_lock("x").write()).await.unwrap();
     println!("the writer waited {:?}", started.elapsed());

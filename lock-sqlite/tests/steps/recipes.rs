@@ -1,4 +1,4 @@
-//! What users do with shares, through the locks of two processes.
+//! Elections, read-write locks and semaphores through two `Locks` handles.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use lock_core::{HeldBy, Locks};
 
-use crate::fixture::Folder;
+use crate::fixture::TestDir;
 use crate::within;
 
-async fn pair(folder: &Folder) -> (Locks, Locks) {
-    (Locks::new(folder.open().await), Locks::new(folder.open().await))
+async fn pair(dir: &TestDir) -> (Locks, Locks) {
+    (Locks::new(dir.open().await), Locks::new(dir.open().await))
 }
 
 #[tokio::test]
-async fn everybody_sees_who_is_elected_and_what_it_shows() {
-    let folder = Folder::new();
-    let (here, there) = pair(&folder).await;
+async fn observer_sees_each_leader_and_value() {
+    let dir = TestDir::new();
+    let (here, there) = pair(&dir).await;
     let shown = |by: Option<&HeldBy>| by.and_then(|by| by.value.clone());
     let mut seen = there.election("scheduler").observe().await.unwrap();
     assert_eq!(shown(seen.borrow_and_update().as_ref()), None);
@@ -24,8 +24,8 @@ async fn everybody_sees_who_is_elected_and_what_it_shows() {
     let next = there.election("scheduler");
     let next = tokio::spawn(async move { next.campaign("two").await });
     let mut until = async |value: &str| {
-        let told = seen.wait_for(|by| shown(by.as_ref()).as_deref() == Some(value.as_bytes()));
-        within(told).await.unwrap().as_ref().unwrap().token.clone().unwrap()
+        let notified = seen.wait_for(|by| shown(by.as_ref()).as_deref() == Some(value.as_bytes()));
+        within(notified).await.unwrap().as_ref().unwrap().token.clone().unwrap()
     };
     let epoch = until("one").await;
     leader.proclaim("one, with 3 jobs").await.unwrap();
@@ -37,26 +37,26 @@ async fn everybody_sees_who_is_elected_and_what_it_shows() {
 }
 
 #[tokio::test]
-async fn a_writer_that_becomes_a_reader_lets_the_waiting_readers_in() {
-    let folder = Folder::new();
-    let (here, there) = pair(&folder).await;
+async fn downgrade_admits_waiting_readers() {
+    let dir = TestDir::new();
+    let (here, there) = pair(&dir).await;
     let writer = here.rw_lock("x").write().await.unwrap();
     let lock = there.rw_lock("x");
     let reading = tokio::spawn(async move { lock.read().await });
     let reader = writer.downgrade().await.unwrap();
     let other = within(reading).await.unwrap().unwrap();
-    let reader = reader.try_upgrade().await.unwrap().expect_err("there is another reader");
+    let reader = reader.try_upgrade().await.unwrap().expect_err("a second reader should prevent the upgrade");
     other.release().await.unwrap();
-    let writer = reader.try_upgrade().await.unwrap().expect("it is alone");
+    let writer = reader.try_upgrade().await.unwrap().expect("the only reader should be able to upgrade");
     assert!(there.rw_lock("x").try_read().await.unwrap().is_none());
     writer.release().await.unwrap();
     assert!(there.rw_lock("x").try_read().await.unwrap().is_some());
 }
 
 #[tokio::test]
-async fn workers_of_two_processes_hold_as_many_permits_as_there_are() {
-    let folder = Folder::new();
-    let (here, there) = pair(&folder).await;
+async fn workers_of_two_stores_use_exactly_the_permit_limit() {
+    let dir = TestDir::new();
+    let (here, there) = pair(&dir).await;
     let (busy, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let workers: Vec<_> = (0..10)
         .map(|number| {

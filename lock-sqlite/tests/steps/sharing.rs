@@ -1,4 +1,4 @@
-//! Readers and permits: who holds a name together, and who does not.
+//! Which readers and permit holders can share a name.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,15 +6,15 @@ use std::time::Duration;
 use lock_core::{BreakMode, Claim, LockName, LockStore, ReleaseOutcome, Share, Space};
 use lock_testkit::eventually;
 
-use crate::fixture::{Folder, TTL, acquire, claim, expect_held, holders, is_renewed, permit, reader, share, token};
+use crate::fixture::{TTL, TestDir, acquire, claim, expect_held, holders, is_renewed, permit, reader, share, token};
 use crate::within;
 
 const MOMENT: Duration = Duration::from_millis(20);
 
 #[tokio::test]
-async fn readers_hold_together_and_keep_out_writers_until_the_last_has_gone() {
-    let folder = Folder::new();
-    let (a, b) = (folder.open().await, folder.open().await);
+async fn readers_exclude_writers_until_the_last_release() {
+    let dir = TestDir::new();
+    let (a, b) = (dir.open().await, dir.open().await);
     let (first, second) = (reader("x"), reader("x"));
     acquire(&a, &first).await;
     acquire(&b, &second).await;
@@ -34,14 +34,14 @@ async fn readers_hold_together_and_keep_out_writers_until_the_last_has_gone() {
 }
 
 #[tokio::test]
-async fn nobody_holds_beside_more_others_than_the_smallest_limit_admits() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn holder_count_respects_the_smallest_limit() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let three: Vec<_> = (0..3).map(|_| permit("x", 3)).collect();
     for claim in &three {
         acquire(&store, claim).await;
     }
-    // Whoever admits more is kept out by those who admit fewer, and the other way round.
+    // The smallest limit applies, whether it is a holder's or the requester's.
     expect_held(&store, &permit("x", 3)).await;
     expect_held(&store, &permit("x", 1000)).await;
     store.release(&three[0], Duration::ZERO).await.unwrap();
@@ -49,7 +49,7 @@ async fn nobody_holds_beside_more_others_than_the_smallest_limit_admits() {
     expect_held(&store, &permit("x", 1)).await;
     acquire(&store, &permit("x", 1000)).await;
     expect_held(&store, &permit("x", 1000)).await;
-    // A raised number takes effect when those who do not know of it have gone.
+    // A higher limit takes effect once the holders with the old limit have left.
     for claim in &three[1..] {
         store.release(claim, Duration::ZERO).await.unwrap();
     }
@@ -62,23 +62,23 @@ async fn nobody_holds_beside_more_others_than_the_smallest_limit_admits() {
 }
 
 #[tokio::test]
-async fn a_share_that_is_asked_for_again_is_the_same_lease_and_counts_once() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn repeated_share_request_counts_once() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let (mine, theirs) = (permit("x", 2), permit("x", 2));
     let first = token(&store, &mine).await;
     for _ in 0..3 {
         assert_eq!(token(&store, &mine).await, first);
     }
     assert_ne!(token(&store, &theirs).await, first);
-    assert_eq!(token(&store, &mine).await, first, "it is granted again although all permits are taken");
+    assert_eq!(token(&store, &mine).await, first, "a holder should get its own permit from a full semaphore");
     assert_eq!(holders(&store, &mine).await.len(), 2);
 }
 
 #[tokio::test]
-async fn ended_shares_keep_nobody_out_and_are_deleted() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn expired_shares_block_nobody_and_are_deleted() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let short = |share| Claim::new(LockName::new("x").unwrap(), MOMENT).with_share(share);
     for _ in 0..5 {
         acquire(&store, &short(Share::Read)).await;
@@ -89,33 +89,33 @@ async fn ended_shares_keep_nobody_out_and_are_deleted() {
     assert!(!is_renewed(&store, &late).await);
     assert_eq!(store.release(&late, Duration::ZERO).await.unwrap(), ReleaseOutcome::NotHeld);
     assert!(token(&store, &claim("x")).await > last);
-    assert_eq!(folder.number("select count(*) from share"), 0);
-    assert_eq!(folder.number("select flags from lease"), 0, "the name is a plain lock's again");
+    assert_eq!(dir.number("select count(*) from share"), 0);
+    assert_eq!(dir.number("select flags from lease"), 0, "the shared flag should be cleared");
 }
 
 #[tokio::test]
-async fn a_renewal_or_release_of_a_share_touches_no_other() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn renewal_and_release_affect_only_their_share() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let (mine, theirs, stranger) = (reader("x"), reader("x"), reader("x"));
     acquire(&store, &mine).await;
     acquire(&store, &theirs).await;
-    let ends = || folder.number("select count(distinct expires_at) from share");
+    let ends = || dir.number("select count(distinct expires_at) from share");
     assert_eq!(ends(), 2);
     assert!(is_renewed(&store, &mine).await && !is_renewed(&store, &stranger).await);
     let end_of_theirs = format!("select expires_at from share where holder = x'{:032x}'", theirs.holder().as_u128());
-    let before = folder.number(&end_of_theirs);
+    let before = dir.number(&end_of_theirs);
     assert!(is_renewed(&store, &mine).await);
-    assert_eq!(folder.number(&end_of_theirs), before);
+    assert_eq!(dir.number(&end_of_theirs), before);
     assert_eq!(store.release(&stranger, Duration::ZERO).await.unwrap(), ReleaseOutcome::NotHeld);
     store.release(&mine, Duration::ZERO).await.unwrap();
     assert!(!is_renewed(&store, &mine).await && is_renewed(&store, &theirs).await);
 }
 
 #[tokio::test]
-async fn a_semaphore_and_a_lock_of_one_name_are_two_names() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn semaphore_and_lock_of_one_name_are_independent() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let (lock, permits) = (claim("x"), [permit("x", 2), permit("x", 2)]);
     acquire(&store, &lock).await;
     for permit in &permits {
@@ -135,8 +135,8 @@ async fn a_semaphore_and_a_lock_of_one_name_are_two_names() {
 
 #[tokio::test]
 async fn breaking_evicts_the_one_holder_that_was_seen() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let claims = [permit("x", 2), permit("x", 2)];
     acquire(&store, &claims[0]).await;
     let last = token(&store, &claims[1]).await;
@@ -147,7 +147,7 @@ async fn breaking_evicts_the_one_holder_that_was_seen() {
     assert_eq!(broken.token.unwrap().number(), last + 1);
     assert!(broken.free_in > Duration::ZERO && broken.free_in <= TTL);
     assert!(!is_renewed(&store, &claims[0]).await && is_renewed(&store, &claims[1]).await);
-    // Its permit stays taken, as nobody's.
+    // The permit stays blocked, without a holder.
     let vacant = holders(&store, &claims[0]).await.into_iter().find(|by| by.vacant).unwrap();
     expect_held(&store, &permit("x", 2)).await;
     assert!(store.break_lock(claims[0].name(), &seen, BreakMode::Now).await.unwrap().is_none());
@@ -157,11 +157,11 @@ async fn breaking_evicts_the_one_holder_that_was_seen() {
 }
 
 #[tokio::test]
-async fn tokens_rise_over_every_change_of_hands() {
-    let folder = Folder::new();
+async fn tokens_increase_between_readers_and_writers() {
+    let dir = TestDir::new();
     let mut last = 0;
     for round in 0..3 {
-        let store = folder.open().await;
+        let store = dir.open().await;
         let readers = [reader("x"), reader("x"), reader("x")];
         let mut highest = last;
         for reader in &readers {
@@ -180,9 +180,9 @@ async fn tokens_rise_over_every_change_of_hands() {
 }
 
 #[tokio::test]
-async fn a_crowd_of_readers_gets_in_at_once_and_its_last_release_wakes_a_writer() {
-    let folder = Folder::new();
-    let (store, other) = (Arc::new(folder.open().await), folder.open().await);
+async fn last_release_of_many_readers_wakes_a_writer() {
+    let dir = TestDir::new();
+    let (store, other) = (Arc::new(dir.open().await), dir.open().await);
     let readers: Vec<_> = (0..1000).map(|_| reader("x")).collect();
     let entering = readers.iter().map(|reader| {
         let (store, reader) = (store.clone(), reader.clone());
@@ -194,7 +194,7 @@ async fn a_crowd_of_readers_gets_in_at_once_and_its_last_release_wakes_a_writer(
     }
     tokens.sort_unstable();
     tokens.dedup();
-    assert_eq!(tokens.len(), readers.len(), "each has a token of its own");
+    assert_eq!(tokens.len(), readers.len(), "tokens should be distinct");
     assert!(store.commits() < 250, "{} transactions", store.commits());
     let (last, others) = readers.split_last().unwrap();
     for reader in others {
@@ -211,9 +211,9 @@ async fn a_crowd_of_readers_gets_in_at_once_and_its_last_release_wakes_a_writer(
 }
 
 #[tokio::test]
-async fn a_name_that_lingers_after_its_release_is_vacant_and_then_free() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn lingering_name_is_vacant_and_then_free() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     for (claim, beside, excluded) in [
         (claim("x"), None, reader("x")),
         (reader("y"), Some(reader("y")), claim("y")),
@@ -226,7 +226,7 @@ async fn a_name_that_lingers_after_its_release_is_vacant_and_then_free() {
         assert!(shown.vacant && shown.holder != Some(claim.holder()) && shown.remaining.unwrap() <= TTL);
         assert_eq!(shown.share, claim.share());
         expect_held(&store, &excluded).await;
-        // Who could have held it together with the one who left still can.
+        // Claims that could share the name with the released lease are still granted.
         if let Some(beside) = beside {
             acquire(&store, &beside).await;
             store.release(&beside, Duration::ZERO).await.unwrap();
@@ -240,9 +240,9 @@ async fn a_name_that_lingers_after_its_release_is_vacant_and_then_free() {
 }
 
 #[tokio::test]
-async fn a_release_of_what_is_not_held_blocks_nothing() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn release_without_a_lease_blocks_nothing() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     for (claim, next) in [(claim("x"), claim("x")), (reader("x"), reader("x"))] {
         assert_eq!(store.release(&claim, TTL).await.unwrap(), ReleaseOutcome::NotHeld);
         acquire(&store, &next).await;
@@ -252,9 +252,9 @@ async fn a_release_of_what_is_not_held_blocks_nothing() {
 }
 
 #[tokio::test]
-async fn a_waiter_is_told_that_a_released_name_is_free_sooner_than_its_lease_would_have_ended() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn waiter_wakes_when_a_release_shortens_the_block() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     for mine in [claim("x"), reader("y")] {
         let waiter = claim(mine.name().as_str());
         acquire(&store, &mine).await;

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use lock_core::{Attempt, BreakMode, ErrorKind, LockStore, ReleaseOutcome};
 
-use crate::fixture::{Folder, TTL, acquire, claim, expect_held};
+use crate::fixture::{TTL, TestDir, acquire, claim, expect_held};
 use crate::within;
 
 #[tokio::test]
 async fn a_request_for_a_held_lock_writes_nothing() {
-    let folder = Folder::new();
-    let (a, b) = (folder.open().await, folder.open().await);
+    let dir = TestDir::new();
+    let (a, b) = (dir.open().await, dir.open().await);
     acquire(&a, &claim("x")).await;
-    let before = folder.data_version_probe();
+    let before = dir.data_version_probe();
     let waiter = claim("x");
     for _ in 0..5 {
         expect_held(&b, &waiter).await;
@@ -24,8 +24,8 @@ async fn a_request_for_a_held_lock_writes_nothing() {
 
 #[tokio::test]
 async fn a_waiter_wakes_when_another_store_releases() {
-    let folder = Folder::new();
-    let (a, b) = (folder.open().await, folder.open().await);
+    let dir = TestDir::new();
+    let (a, b) = (dir.open().await, dir.open().await);
     let (mine, theirs) = (claim("x"), claim("x"));
     acquire(&a, &mine).await;
     let waiting = expect_held(&b, &theirs).await;
@@ -44,8 +44,8 @@ async fn a_waiter_wakes_when_another_store_releases() {
 
 #[tokio::test]
 async fn a_waiter_wakes_when_its_own_store_releases_or_breaks() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let (mine, waiter) = (claim("x"), claim("x"));
     acquire(&store, &mine).await;
     let waiting = expect_held(&store, &waiter).await;
@@ -63,19 +63,19 @@ async fn a_waiter_wakes_when_its_own_store_releases_or_breaks() {
 
 #[tokio::test]
 async fn a_wait_pends_while_nothing_changes() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+    let dir = TestDir::new();
+    let store = dir.open().await;
     acquire(&store, &claim("x")).await;
     let waiter = claim("x");
     let waiting = expect_held(&store, &waiter).await;
     let waited = tokio::time::timeout(Duration::from_millis(100), store.wait(&waiter, &waiting)).await;
-    assert!(waited.is_err(), "nothing changed, and it ended");
+    assert!(waited.is_err(), "the wait ended without a change");
 }
 
 #[tokio::test]
 async fn a_waiter_keeps_its_store_open() {
-    let folder = Folder::new();
-    let (a, b) = (folder.open().await, folder.open().await);
+    let dir = TestDir::new();
+    let (a, b) = (dir.open().await, dir.open().await);
     let (mine, theirs) = (claim("x"), claim("x"));
     acquire(&a, &mine).await;
     let waiting = expect_held(&b, &theirs).await;
@@ -91,23 +91,23 @@ async fn a_waiter_keeps_its_store_open() {
 
 #[tokio::test]
 async fn a_waiter_notices_that_the_file_is_gone() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+    let dir = TestDir::new();
+    let store = dir.open().await;
     acquire(&store, &claim("x")).await;
     let waiter = claim("x");
     let waiting = expect_held(&store, &waiter).await;
-    std::fs::remove_file(folder.path()).unwrap();
+    std::fs::remove_file(dir.path()).unwrap();
     within(store.wait(&waiter, &waiting)).await.unwrap();
     assert_eq!(store.request(&waiter).await.unwrap_err().kind(), ErrorKind::InvalidConfig);
 }
 
 #[tokio::test]
-async fn an_attempt_says_who_holds_it_and_for_how_long() {
-    let folder = Folder::new();
-    let store = folder.open().await;
+async fn refusal_describes_the_holder() {
+    let dir = TestDir::new();
+    let store = dir.open().await;
     let mine = claim("x");
     let lease = acquire(&store, &mine).await;
-    let Attempt::Held(waiting) = store.request(&claim("x")).await.unwrap() else { panic!("it is held") };
+    let Attempt::Held(waiting) = store.request(&claim("x")).await.unwrap() else { panic!("the lock should be held") };
     assert_eq!(waiting.by.token, lease.token);
     assert_eq!(waiting.by.info.as_ref(), Some(mine.info()));
     assert!(waiting.by.held_for.unwrap() < TTL);

@@ -76,7 +76,7 @@ type Kind = libc::c_int;
 type Kind = c_short;
 
 fn range(kind: Kind, start: i64, length: i64) -> libc::flock {
-    // A lock of an open file description belongs to no process: the kernel demands 0.
+    // The kernel requires a PID of 0 for open file description locks.
     libc::flock {
         l_type: kind as c_short,
         l_whence: libc::SEEK_SET as c_short,

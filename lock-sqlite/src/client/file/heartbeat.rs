@@ -33,7 +33,7 @@ impl Heartbeat {
         Heartbeat { inode, first_byte: FIRST_BYTE + (hash % (1 << 40)).cast_signed() * RANGE_BYTES }
     }
 
-    /// Makes it last `until` this time on the boot-time clock. Returns false if the system cannot do that.
+    /// Extends the heartbeat `until` this time on the boot-time clock. Returns false if the system cannot do that.
     pub(crate) fn extend(self, until: i64) -> bool {
         let byte = self.first_byte + (until / TICK_NANOS).rem_euclid(RANGE_BYTES);
         let mut uses = locked(&IN_USE);
@@ -51,12 +51,12 @@ impl Heartbeat {
         if let Some(file_use) = locked(&IN_USE).get_mut(&self.inode)
             && let Some(byte) = file_use.heartbeats.remove(&self.first_byte)
         {
-            // A lock that stays falls behind the clock.
+            // If unlocking fails, the lock falls behind the clock and counts as expired.
             let _ = file_use.owner.unlock(&file_use.file, byte);
         }
     }
 
-    /// The time for which it lasts from `now`, if it was last extended by `ttl`; `None` if the system cannot tell.
+    /// The heartbeat's remaining time at `now`, if it was last extended by `ttl`; `None` if the system cannot tell.
     pub(crate) fn remaining(self, now: i64, ttl: Duration) -> Option<Duration> {
         let uses = locked(&IN_USE);
         let file_use = uses.get(&self.inode).filter(|_| Owner::HAS_LARGE_OFFSETS)?;

@@ -22,8 +22,8 @@ impl From<&Metadata> for Inode {
     }
 }
 
-/// Checks that no process can open `file` by another path and find another log beside it: SQLite
-/// keeps the latest writes in a file beside the path. `real` has no symbolic links.
+/// Checks that `file` has no second path. SQLite keeps the latest writes in a log beside the path, so a process using
+/// another path would see another log. `real` has no symbolic links.
 pub(crate) fn check_single_path(real: &Path, file: &Metadata) -> Result<()> {
     if file.nlink() > 1 {
         let what = format!(
@@ -56,24 +56,21 @@ pub(crate) struct WalFiles {
 const SUFFIXES: [&str; 2] = ["-wal", "-shm"];
 
 impl WalFiles {
-    /// The files beside `real` now; `None` if one is missing, as while nobody uses the lock file.
-    ///
-    /// # Errors
-    ///
-    /// Invalid configuration for a file that other processes could find beside another lock file.
+    /// Identifies the files beside `real`. Returns `None` if one is missing, as when the lock file is not in use. Fails
+    /// if one of them has a second path, at which it could be used with another lock file.
     pub(crate) fn find(real: &Path) -> Result<Option<WalFiles>> {
         let [log, index] = SUFFIXES.map(|suffix| read_inode(&with_suffix(real, suffix)));
         Ok(log?.zip(index?).map(|(log, index)| WalFiles { log, index }))
     }
 
-    /// The path at which each of them has to be.
+    /// The expected path and identity of each file.
     pub(crate) fn files(&self, real: &Path) -> [(PathBuf, Inode); 2] {
         let [log, index] = SUFFIXES.map(|suffix| with_suffix(real, suffix));
         [(log, self.log), (index, self.index)]
     }
 
-    /// Gives them the group of the lock file. SQLite copies only its mode, unless it runs as root, so
-    /// they would shut out the other members of that group.
+    /// Gives both files the group of the lock file. Unless it runs as root, SQLite copies only the mode, which would
+    /// lock out the other members of that group.
     pub(crate) fn share_with_group(&self, real: &Path) {
         let Ok(group) = real.metadata().map(|file| file.gid()) else { return };
         for (path, _) in self.files(real) {
@@ -84,7 +81,7 @@ impl WalFiles {
         }
     }
 
-    /// A hash of their identities, the same in every version of this program (FNV-1a).
+    /// An FNV-1a hash of both identities. It must be the same in every version.
     pub(crate) fn hash(&self) -> u64 {
         let numbers = [self.log.device, self.log.number, self.index.device, self.index.number];
         fnv1a(numbers.iter().flat_map(|number| number.to_le_bytes()))

@@ -21,11 +21,11 @@ use super::{library, setup};
 use crate::config::SqliteConfig;
 use crate::error::{self, OpenError};
 
-/// An open lock file. It is closed on drop; the last process to close it merges the log into it,
-/// and removes the `-wal` and `-shm` files.
+/// An open lock file, which is closed on drop. The last process to close it checkpoints the log, and removes the `-wal`
+/// and `-shm` files.
 pub(crate) struct OpenFile {
-    // Fields are dropped in this order: the shared lock would keep the connection from merging, and
-    // while it merges, the file must count as in use.
+    // Field order matters for dropping: the shared lock would block the connection's final checkpoint, and the file
+    // must count as in use during that checkpoint.
     shared_lock: SharedLock,
     pub(crate) connection: Connection,
     wal_files: WalFiles,
@@ -37,7 +37,7 @@ pub(crate) struct OpenFile {
 }
 
 impl OpenFile {
-    /// Opens the file; with `known`, only that one.
+    /// Opens the file. With `known`, fails unless the file has that inode.
     pub(crate) fn open(config: &SqliteConfig, known: Option<Inode>) -> Result<OpenFile, OpenError> {
         library::check(rusqlite::version_number())?;
         let deadline = Instant::now() + config.busy_timeout;
@@ -66,8 +66,8 @@ impl OpenFile {
         }
         let connection = file.connect()?;
         setup::open_log(&file.path, &connection, deadline)?;
-        // From here on SQLite removes neither file while this connection is open. Before anything
-        // is written to the log, it is known that all processes use the same one.
+        // From here on, SQLite removes neither file while this connection is open. Check that all processes use the
+        // same log before writing to it.
         let wal_files = WalFiles::find(&file.real)?.ok_or(OpenError::OtherLog)?;
         if before.is_some_and(|before| before != wal_files) || !presence.announce(&file, &wal_files)? {
             return Err(OpenError::OtherLog);
@@ -84,8 +84,8 @@ impl OpenFile {
         self.file.check_in_place(&self.wal_files)
     }
 
-    /// Closes the file. If it `is_gone` from its path, the log is merged into it wherever it is now, and nothing is
-    /// removed, because the files at that path may belong to another lock file.
+    /// Closes the file. If it `is_gone` from its path, the log is checkpointed into it wherever it is now, and nothing
+    /// is removed, because the files at that path may belong to another lock file.
     pub(crate) fn close(self, is_gone: bool) {
         if !is_gone {
             return;

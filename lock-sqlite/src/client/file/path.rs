@@ -17,43 +17,38 @@ use crate::client::machine::check_filesystem;
 use crate::config::SqliteConfig;
 use crate::error::{self, OpenError, invalid_file};
 
-/// The path and the identity of a lock file.
 #[derive(Debug)]
 pub(crate) struct LockFile {
-    /// As it was given: other processes use this path too.
+    /// The configured path, which other processes use too.
     pub(crate) path: PathBuf,
     /// With all symbolic links resolved, as SQLite does it: the log is beside this path.
     pub(super) real: PathBuf,
     pub(crate) inode: Inode,
-    /// The identity after a reboot: the inode number and the creation time. A copy has others.
+    /// The inode number and creation time, which identify the file across reboots and distinguish it from a copy.
     pub(crate) place: String,
 }
 
 impl LockFile {
-    /// Finds the file. If it may be missing, an empty one is created that only this user may read.
-    ///
-    /// # Errors
-    ///
-    /// Invalid configuration, denied or unavailable, with the path.
+    /// Finds the file. Unless `config.existing` is set, a missing one is created with access for this user only.
     pub(crate) fn find(config: &SqliteConfig) -> Result<LockFile> {
         let path = std::path::absolute(&config.path)
             .map_err(|e| error::classify_path(&config.path, &e, "cannot resolve the absolute path"))?;
-        // A store that only looks must not connect while another thread is creating the file either.
+        // Even a store with `existing` must not connect while another thread is creating the file.
         static CREATING: Mutex<()> = Mutex::new(());
         let creating = locked(&CREATING);
         if !config.existing {
             let what = "cannot create the lock file; its directory must exist and be writable";
             create_if_missing(&path).map_err(|failed| error::classify_path(&path, &failed, what))?;
         }
-        let looking = |failed: io::Error| match failed.kind() {
+        let access_error = |failed: io::Error| match failed.kind() {
             io::ErrorKind::NotFound if config.existing => {
                 invalid_file(&path, "does not exist; check the path, or acquire a lock (`leasehold run`) to create it")
             }
             _ => error::classify_path(&path, &failed, "cannot access the lock file"),
         };
-        let real = path.canonicalize().map_err(looking)?;
+        let real = path.canonicalize().map_err(access_error)?;
         drop(creating);
-        let file = std::fs::metadata(&real).map_err(looking)?;
+        let file = std::fs::metadata(&real).map_err(access_error)?;
         if !file.is_file() {
             let what = "is not a file; give the path of a lock file, or of one that does not exist yet";
             return Err(invalid_file(&path, what));
@@ -63,12 +58,7 @@ impl LockFile {
         Ok(LockFile { inode: (&file).into(), place: place(&file), path, real })
     }
 
-    /// Connects to it. Nothing is read or written yet, and nothing waits: the caller decides what
-    /// to do about a busy file.
-    ///
-    /// # Errors
-    ///
-    /// Denied, unavailable, or invalid configuration.
+    /// Opens a connection without reading, writing or waiting. The caller decides what to do about a busy file.
     pub(crate) fn connect(&self) -> Result<Connection> {
         let flags =
             OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX | OpenFlags::SQLITE_OPEN_EXRESCODE;
@@ -77,7 +67,7 @@ impl LockFile {
             connection.busy_timeout(Duration::ZERO)?;
             // On macOS a plain `fsync` leaves the data in the drive's cache. Other systems ignore this.
             connection.execute_batch("pragma fullfsync = on")?;
-            // The file may be another user's: nothing in it may run by itself.
+            // The file may belong to another user, so its triggers and views must not run.
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false)?;
@@ -92,8 +82,8 @@ impl LockFile {
         Ok(connection)
     }
 
-    /// Checks that the path still leads to this file, and that its log is still in place. Otherwise
-    /// another process that opens the path sees other leases than this one.
+    /// Checks that the path still leads to this file, and that its log is still in place. Otherwise another process
+    /// that opens the path would see different leases.
     pub(crate) fn check_in_place(&self, wal_files: &WalFiles) -> Result<(), OpenError> {
         check_inode(&self.path, self.inode, std::fs::metadata(&self.path))?;
         for (path, inode) in wal_files.files(&self.real) {
@@ -126,9 +116,8 @@ fn place(file: &Metadata) -> String {
 
 /// Creates the file if there is none.
 ///
-/// A process that closes a file loses all its POSIX locks on it, those of SQLite too. So this never
-/// opens a file that exists, and the caller keeps other stores from connecting until a new file is
-/// closed again.
+/// Closing a file drops all of a process's POSIX locks on it, including SQLite's. So this never opens an existing file,
+/// and the caller keeps other stores from connecting until a new file is closed again.
 fn create_if_missing(path: &Path) -> io::Result<()> {
     match OpenOptions::new().write(true).create_new(true).mode(0o600).open(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),

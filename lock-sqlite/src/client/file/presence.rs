@@ -16,11 +16,10 @@ use crate::error::{self, OpenError};
 /// The announcement that a lock file is in use, and with which log. All processes that have the
 /// file open see it, by whatever path and in whatever container. It ends when this is dropped.
 ///
-/// SQLite finds the log by the path of the file. Two processes that open one file by two paths, or
-/// one of them after the log was moved away, would each have a log of their own, and so other
-/// leases and the same tokens. They do share the file itself, and the kernel's locks on it. So each
-/// process locks one byte of the file, far behind its end, whose offset stands for the log. A lock
-/// on any other byte means that another process has another log.
+/// SQLite finds the log by the file's path. Two processes that open one file by different paths, or before and after
+/// the log is moved, would use separate logs, and so grant conflicting leases with duplicate tokens. They do share the
+/// file itself, and the kernel's locks on it. So each process locks one byte far beyond the end of the file, at an
+/// offset that identifies its log. A lock on any other byte means that another process has another log.
 ///
 /// A process that closes a file loses its POSIX locks on it, SQLite's too. So all stores of a
 /// process share one open file, which is closed when none of them has a connection.
@@ -33,11 +32,11 @@ pub(crate) struct Presence {
     announced: bool,
 }
 
-/// A copy of SQLite's shared lock that survives the closing of other descriptors. If other code in
-/// this process opens and closes the file, SQLite's own lock is lost, and the next program to close
-/// the database would believe that it is the last, and delete the log.
+/// A copy of SQLite's shared lock that survives the closing of other descriptors. If other code in this process opens
+/// and closes the file, SQLite's own lock is lost. The next program to close the database would then appear to be its
+/// last user, and delete the log.
 ///
-/// It must be dropped before the connection, which needs the exclusive lock to merge the log.
+/// It must be dropped before the connection, which needs the exclusive lock for its final checkpoint.
 ///
 /// Where locks belong to the process there is no copy: unlocking it would unlock SQLite's own.
 #[derive(Debug)]
@@ -51,7 +50,7 @@ pub(super) struct FileUse {
     pub(super) heartbeats: BTreeMap<i64, i64>,
     stores: usize,
     shared_locks: usize,
-    /// The byte that is locked, and the number of stores for which it is.
+    /// The locked byte, and the number of stores that have announced it.
     announced: Option<(i64, usize)>,
 }
 
@@ -88,8 +87,7 @@ impl Presence {
         Ok(Presence { inode: file.inode, announced: false })
     }
 
-    /// True if any process uses the file with another log than this; for `None`, if any process
-    /// uses it.
+    /// True if any process uses the file with a log other than `mine`, or with any log if `mine` is `None`.
     pub(crate) fn is_used_with_other_log(&self, file: &LockFile, mine: Option<&WalFiles>) -> Result<bool> {
         let uses = locked(&IN_USE);
         let others =
@@ -127,7 +125,7 @@ impl Drop for SharedLock {
         let Some(file_use) = uses.get_mut(&self.0) else { return };
         file_use.shared_locks -= 1;
         if file_use.shared_locks == 0 && file_use.owner != Owner::Process {
-            // If that fails, the log is left for the next process to merge.
+            // If this fails, the checkpoint is left to the next process.
             let _ = file_use.owner.unlock(&file_use.file, SHARED_BYTE);
         }
     }
@@ -142,11 +140,7 @@ pub(crate) struct Users {
     pub(crate) has_others: bool,
 }
 
-/// The users of the lock file with this identity.
-///
-/// # Errors
-///
-/// Errors of the system, which was asked for the locks on the file.
+/// Returns the users of a lock file, from the kernel's locks on it.
 pub(crate) fn users_of(inode: Inode) -> io::Result<Users> {
     let uses = locked(&IN_USE);
     let Some(file_use) = uses.get(&inode) else { return Ok(Users { stores: 0, has_others: false }) };
@@ -199,7 +193,7 @@ impl FileUse {
         let Some((byte, stores)) = &mut self.announced else { return };
         *stores -= 1;
         if *stores == 0 {
-            // If that fails, closing the file unlocks it, which happens after the last store.
+            // If this fails, the byte is unlocked when the last store closes the file.
             let _ = self.owner.unlock(&self.file, *byte);
             self.announced = None;
         }

@@ -18,7 +18,7 @@ const MAX_COUNTED: i64 = 100;
 /// The number of live waiters whose heartbeats are checked, unless the decision needs more.
 const MIN_CHECKED: i64 = 4;
 
-pub(crate) enum Standing {
+pub(crate) enum Admission {
     Free {
         has_entries: bool,
     },
@@ -39,14 +39,14 @@ pub(crate) struct Blocked {
     pub(crate) entry: Option<Entry>,
 }
 
-pub(crate) fn standing(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, claim: &Claim) -> OpResult<Standing> {
+pub(crate) fn evaluate(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, claim: &Claim) -> OpResult<Admission> {
     let (holder, share) = (claim.holder(), claim.share());
     let lease = row.map_or(Ok(None), |row| own_or_blocking_lease(tx, key, row, claim))?;
     let queues = claim.queues() && lease.as_ref().is_none_or(|lease| lease.holder != holder);
     let mut by = match lease {
         // After a downgrade, the holder's share admits more holders than it now asks for, so it does not count.
         Some(own) if own.holder == holder && (!own.is_sharer || own.share.limit() <= share.limit()) => {
-            return Ok(Standing::Granted(own));
+            return Ok(Admission::Granted(own));
         }
         lease => lease.map(|lease| lease.held_by(&tx.realm, tx.now())),
     };
@@ -66,10 +66,10 @@ pub(crate) fn standing(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, c
     let ahead = if is_first { None } else { queue::ahead(tx, key, position, MAX_COUNTED, checked)? };
     let mut blocked = match (by, &ahead) {
         (Some(by), _) => Blocked { ends_in: by.remaining.unwrap_or_default(), by, turns: 0, queues, entry },
-        (None, None) => return Ok(Standing::Free { has_entries }),
+        (None, None) => return Ok(Admission::Free { has_entries }),
         (None, Some(ahead)) => match reserved_by(tx, key, claim, position, ahead)? {
             Some((by, ends_in)) => Blocked { ends_in, by, turns: 0, queues, entry },
-            None => return Ok(Standing::Free { has_entries }),
+            None => return Ok(Admission::Free { has_entries }),
         },
     };
     if queues {
@@ -79,7 +79,7 @@ pub(crate) fn standing(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, c
         blocked.by.ahead = u32::try_from(holders + waiters).ok().filter(|_| holders.max(waiters) < MAX_COUNTED);
         blocked.turns = turns;
     }
-    Ok(Standing::Blocked(blocked))
+    Ok(Admission::Blocked(blocked))
 }
 
 /// The claim's lease, or else the lease that expires first if the name is full.

@@ -10,7 +10,7 @@ use lock_core::internal::evicted_waiter;
 use lock_core::{Attempt, Claim, Contention, Result};
 use rusqlite::params;
 
-use self::admission::{Blocked, Standing, standing};
+use self::admission::{Admission, Blocked, evaluate};
 use super::{leases, queue};
 use crate::client::{Client, Heartbeat, OpKind, Transaction};
 use crate::error::OpResult;
@@ -48,10 +48,10 @@ fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, gives_up_at: Inst
         return Err(evicted_waiter(claim.name()).into());
     }
     let row = leases::find(tx, key)?;
-    let standing = standing(tx, key, row.as_ref(), claim)?;
-    tx.needs_sync |= !matches!(standing, Standing::Blocked(_));
-    let token = match standing {
-        Standing::Blocked(blocked) => {
+    let admission = evaluate(tx, key, row.as_ref(), claim)?;
+    tx.needs_sync |= !matches!(admission, Admission::Blocked(_));
+    let token = match admission {
+        Admission::Blocked(blocked) => {
             let mark = row.and_then(|row| row.mark);
             let has_heartbeat = blocked.queues && queue::beat(tx, key, claim);
             let is_current = has_heartbeat && blocked.entry.is_some_and(|entry| queue::is_current(tx, &entry, claim));
@@ -65,11 +65,11 @@ fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, gives_up_at: Inst
             return Ok(Some(Attempt::Held(refuse(tx, key, mark, claim, blocked, is_queued)?)));
         }
         _ if !tx.writes => return Ok(None),
-        Standing::Granted(own) => {
+        Admission::Granted(own) => {
             leases::extend(tx, key, own.holder, claim.ttl(), own.is_sharer)?;
             own.token
         }
-        Standing::Free { has_entries } => {
+        Admission::Free { has_entries } => {
             let token = grant(tx, key, row.as_ref(), claim, claim.share().is_exclusive())?;
             if has_entries {
                 queue::serve(tx, key, claim.holder())?;

@@ -1,4 +1,4 @@
-//! Jobs that are to run once in a period, on whichever process starts them first.
+//! Jobs that run once per period, on whichever process starts them first.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use lock_sqlite::SqliteStore;
 use lock_testkit::eventually;
 
 use crate::child::print_line;
-use crate::fixture::{Folder, claim, free, holders};
+use crate::fixture::{TestDir, claim, free, holders};
 use crate::path_of;
 use crate::process::Process;
 
-/// Runs the job, unless it was run within this number of milliseconds.
+/// Runs the job, unless it has run in the last `period` milliseconds.
 pub(crate) async fn child(store: SqliteStore, job: &str, period: &str) {
     let locks = Locks::new(store);
     let period = Duration::from_millis(period.parse().unwrap());
@@ -26,16 +26,16 @@ pub(crate) async fn child(store: SqliteStore, job: &str, period: &str) {
     locks.close().await;
 }
 
-pub(crate) async fn a_job_that_two_processes_start_runs_once_also_when_the_one_that_ran_it_is_gone() {
-    let folder = Folder::new();
-    let path = path_of(&folder);
+pub(crate) async fn job_runs_once_per_period_across_processes() {
+    let dir = TestDir::new();
+    let path = path_of(&dir);
     let start = |job, period| Process::start(&["job", &path, job, period]);
     let outcome = |mut process: Process| {
         let line = process.line();
         process.finish();
         line
     };
-    // Two hosts' clocks differ, so that one comes later: here when the first has ended.
+    // Schedulers' clocks differ, so the second process may start after the first has exited.
     assert_eq!(outcome(start("nightly", "600000")), "it runs");
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(outcome(start("nightly", "600000")), "not now");
@@ -44,12 +44,12 @@ pub(crate) async fn a_job_that_two_processes_start_runs_once_also_when_the_one_t
     both.sort();
     assert_eq!(both, ["it runs", "not now"]);
 
-    let store = folder.open().await;
+    let store = dir.open().await;
     for job in ["nightly", "weekly"] {
         let shown = holders(&store, &claim(job)).await.remove(0);
         assert!(shown.vacant && shown.remaining.unwrap() > Duration::from_secs(300), "{shown:?}");
     }
-    // When its time is over it runs again.
+    // After its period, the job runs again.
     assert_eq!(outcome(start("often", "700")), "it runs");
     eventually("a free lock", async || free(&store, "often").await).await;
     assert_eq!(outcome(start("often", "700")), "it runs");
