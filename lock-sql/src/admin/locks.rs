@@ -8,7 +8,7 @@ use lock_core::{BreakMode, ErrorKind, Eviction, FencingToken, HeldBy, Holder, Lo
 use crate::client::Response as _;
 use crate::layout::record::to_micros;
 use crate::protocol::dialect::Dialect;
-use crate::protocol::queue::{prune_entries, standing};
+use crate::protocol::queue::{prune_entries, read_position};
 use crate::protocol::standing::read_waiter;
 
 /// Returns the holders of a name.
@@ -31,7 +31,7 @@ pub async fn waiters<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> 
     let waiters = reply.rows().map(|row| read_waiter(&reply, row)).collect::<Option<Vec<_>>>();
     let mut waiters = waiters.ok_or_else(|| reply.unexpected())?;
     if !waiters.is_empty() {
-        let holders = standing(dialect, &statements.look, &values, Share::Lock).await?.holders;
+        let holders = read_position(dialect, &statements.look, &values, Share::Lock).await?.holders;
         waiters.iter_mut().zip(holders..).for_each(|(by, ahead)| by.ahead = u32::try_from(ahead).ok());
     }
     Ok(waiters)

@@ -1,4 +1,4 @@
-//! The operations for operators.
+//! Administrative operations.
 
 pub(crate) mod diagnose;
 pub(crate) mod locks;

@@ -16,10 +16,10 @@ pub fn to_micros(time: Duration) -> u64 {
 /// The JSON in a holder's `info` column. The first release reads and writes only the `info` part.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Description {
-    /// Who the holder is.
+    /// The holder's identity.
     #[serde(flatten)]
     pub info: HolderInfo,
-    /// What it holds.
+    /// The kind of lease.
     #[serde(default, skip_serializing_if = "is_lock")]
     pub share: Share,
     /// Only PostgreSQL stores the published value here. MySQL has a column for it.
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_lock_is_described_as_programs_of_earlier_versions_do_it() {
+    fn plain_lock_description_matches_first_release() {
         let text = Description::of(&claim());
         assert_eq!(text, serde_json::to_string(claim().info()).unwrap());
         let description: Description = serde_json::from_str(&text).unwrap();
@@ -86,11 +86,11 @@ mod tests {
     }
 
     #[test]
-    fn every_value_comes_back_and_earlier_versions_read_the_rest() {
+    fn values_round_trip_and_stay_backward_compatible() {
         let values = [&b""[..], b"10.0.0.7:80", b"\0 \"quoted\" \n", &[0xff, 0x00, 0x80]];
         for (value, share) in values.into_iter().zip([Share::Lock, Share::Write, Share::Read, Share::Write]) {
             let text = Description::of(&claim().with_share(share).with_value(value));
-            assert!(!text.contains('\0'), "the server takes no such text: {text:?}");
+            assert!(!text.contains('\0'), "the description contains a NUL: {text:?}");
             let description: Description = serde_json::from_str(&text).unwrap();
             assert_eq!((description.share, description.value().as_deref()), (share, Some(value)));
             assert_eq!(&serde_json::from_str::<HolderInfo>(&text).unwrap(), claim().info());

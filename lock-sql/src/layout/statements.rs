@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use lock_core::kit::sql::Home;
 
-/// How often a writer that waits for readers asks again. That extends its mark, which keeps new readers out and lasts
-/// twice as long.
+/// The retry interval of a writer that waits for readers. Each retry extends the writer's mark, which keeps new readers
+/// out and lasts twice as long.
 pub const MARK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How a request treats the queue.
@@ -97,7 +97,7 @@ pub const MAX_AHEAD: u64 = 128;
 /// The statements for the queue table. Entries are ordered by place, and then by holder.
 #[derive(Debug)]
 pub struct QueueStatements<S> {
-    /// `(name, holder, limit)`: returns where a claim stands. Each group of columns may be in a row of its own.
+    /// `(name, holder, limit)`: returns a claim's queue position. Each group of columns may be in a separate row.
     ///
     /// - If the name is held, the lease that ends first, with the number of `holders`, their smallest limit
     ///   `least_held`, whether the claim is one of them (`own`), and whether they are in the shares table (`is_share`).

@@ -10,10 +10,10 @@ use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, HeldBy, Result};
 use tokio::time::{Instant, sleep};
 
 use crate::layout::statements::{MAX_AHEAD, Turn};
-use crate::protocol::claim::{ClaimState, News, Position, state};
+use crate::protocol::claim::{ClaimState, Position, WaitOutcome, state};
 use crate::protocol::dialect::{Answer, Leases, Obstacle, Request, Waits};
 use crate::protocol::queue::{enter, extend, is_unusable, look};
-use crate::protocol::standing::{Standing, unknown_waiter};
+use crate::protocol::standing::{QueuePosition, unknown_waiter};
 
 /// How long the entry of a waiter far from the front lasts. It bounds the delay when many waiters die at once.
 const FAR_ENTRY_TTL: Duration = Duration::from_secs(4);
@@ -35,7 +35,7 @@ pub async fn request<D: Leases + Waits>(dialect: &D, claim: &Claim) -> Result<At
     // A quorum's vote is ordered by marks. If the queue held it back, its mark could block the waiters ahead for ever.
     let is_vote = claim.leaves_mark() && !claim.queues();
     if is_vote || !dialect.queue().is_usable() {
-        return Ok(conclude::<D>(claim, ask(dialect, claim, Turn::Unqueued).await?));
+        return Ok(conclude::<D>(claim, send_request(dialect, claim, Turn::Unqueued).await?));
     }
     let attempt = match claim.queues() {
         true => request_in_order(dialect, claim, before).await,
@@ -44,7 +44,7 @@ pub async fn request<D: Leases + Waits>(dialect: &D, claim: &Claim) -> Result<At
     match attempt {
         Err(error) if is_unusable(&error) => {
             // If this fails too, the queue was not the cause.
-            let answer = ask(dialect, claim, Turn::Unqueued).await?;
+            let answer = send_request(dialect, claim, Turn::Unqueued).await?;
             dialect.queue().suspend(D::NAME, &error);
             Ok(conclude::<D>(claim, answer))
         }
@@ -53,26 +53,28 @@ pub async fn request<D: Leases + Waits>(dialect: &D, claim: &Claim) -> Result<At
 }
 
 async fn try_once<D: Leases>(dialect: &D, claim: &Claim) -> Result<Attempt> {
-    let mut answer = ask(dialect, claim, Turn::Newcomer).await?;
+    let mut answer = send_request(dialect, claim, Turn::Newcomer).await?;
     if matches!(answer, Answer::Reserved) {
-        let standing = look(dialect, &dialect.queue().statements.look, claim).await?;
-        answer = match standing.admits(claim.share()) {
+        let position = look(dialect, &dialect.queue().statements.look, claim).await?;
+        answer = match position.admits(claim.share()) {
             // A marker was meant for an earlier wait of the same holder.
-            true => ask(dialect, claim, if standing.is_evicted { Turn::Unqueued } else { Turn::Admitted }).await?,
-            false => Answer::Held(standing.obstacle(), contention(&standing)),
+            true => {
+                send_request(dialect, claim, if position.is_evicted { Turn::Unqueued } else { Turn::Admitted }).await?
+            }
+            false => Answer::Held(position.obstacle(), contention(&position)),
         };
     }
     Ok(conclude::<D>(claim, answer))
 }
 
 async fn request_in_order<D: Leases + Waits>(dialect: &D, claim: &Claim, before: Option<Position>) -> Result<Attempt> {
-    let (has_entry, news) = {
+    let (has_entry, last_wait) = {
         let mut state = state::<D>(claim);
-        (state.has_entry, std::mem::take(&mut state.news))
+        (state.has_entry, std::mem::take(&mut state.last_wait))
     };
     let mut refusal = None;
-    if !has_entry || news == News::Called {
-        match ask(dialect, claim, if has_entry { Turn::Admitted } else { Turn::Newcomer }).await? {
+    if !has_entry || last_wait == WaitOutcome::TurnReached {
+        match send_request(dialect, claim, if has_entry { Turn::Admitted } else { Turn::Newcomer }).await? {
             Answer::Granted(lease) => return Ok(Attempt::Granted(lease)),
             answer => refusal = Some(answer),
         }
@@ -86,20 +88,20 @@ async fn request_in_order<D: Leases + Waits>(dialect: &D, claim: &Claim, before:
     if let Some(by) = known.filter(|_| entering.is_excess) {
         return Ok(Attempt::Held(Contention::new(by, BURST_RETRY_INTERVAL).with_leased_entry()));
     }
-    let (standing, held) = refresh(dialect, claim, before, news).await?;
+    let (position, held) = refresh(dialect, claim, before, last_wait).await?;
     drop(entering);
     let share = claim.share();
-    state::<D>(claim).far_behind = standing.is_distant(share).then(|| standing.by.clone());
+    state::<D>(claim).far_behind = position.is_distant(share).then(|| position.by.clone());
     // Only the first waiter leaves a mark, which would otherwise keep out the readers ahead of it.
-    let needs_mark = standing.ahead == 0 && share.is_exclusive() && !standing.by.share.is_exclusive();
-    if !standing.admits(share) && !needs_mark {
-        state::<D>(claim).position = Some(Position::Queued(Box::new(standing)));
+    let needs_mark = position.ahead == 0 && share.is_exclusive() && !position.by.share.is_exclusive();
+    if !position.admits(share) && !needs_mark {
+        state::<D>(claim).position = Some(Position::Queued(Box::new(position)));
         return Ok(Attempt::Held(held));
     }
     let answer = match refusal {
-        // A locked row or a mark is still there, and asking again could wait for it again.
+        // A locked row or a mark is still there, and another request could block on it again.
         Some(answer @ Answer::Held(Obstacle::Unannounced, _)) if !needs_mark => answer,
-        _ => ask(dialect, claim, Turn::Admitted).await?,
+        _ => send_request(dialect, claim, Turn::Admitted).await?,
     };
     Ok(match conclude::<D>(claim, answer) {
         Attempt::Held(held) => Attempt::Held(held.with_leased_entry()),
@@ -107,18 +109,18 @@ async fn request_in_order<D: Leases + Waits>(dialect: &D, claim: &Claim, before:
     })
 }
 
-/// Creates or extends the claim's entry. Returns where it stands, and the refusal that would say so.
+/// Creates or extends the claim's entry. Returns its position and the corresponding refusal.
 async fn refresh<D: Waits>(
     dialect: &D,
     claim: &Claim,
     before: Option<Position>,
-    news: News,
-) -> Result<(Standing, Contention)> {
+    last_wait: WaitOutcome,
+) -> Result<(QueuePosition, Contention)> {
     let (share, started) = (claim.share(), Instant::now());
     let before = if let Some(Position::Queued(before)) = before { Some(*before) } else { None };
-    let was_far = news != News::Called && before.as_ref().is_some_and(|before| before.is_far(share));
+    let was_far = last_wait != WaitOutcome::TurnReached && before.as_ref().is_some_and(|before| before.is_far(share));
     let ttl = Contention::entry_ttl(claim.name()).max(if was_far { FAR_ENTRY_TTL } else { Duration::ZERO });
-    let standing = match before.filter(|before| news == News::Unchanged && before.is_distant(share)) {
+    let position = match before.filter(|before| last_wait == WaitOutcome::Unchanged && before.is_distant(share)) {
         Some(mut before) if extend(dialect, claim, &before, ttl).await? => {
             // These times were not read again.
             (before.by.held_for, before.by.remaining, before.changes_in) = (None, None, None);
@@ -126,19 +128,19 @@ async fn refresh<D: Waits>(
         }
         _ => enter(dialect, claim, ttl).await?,
     };
-    let mut held = contention(&standing).with_leased_entry();
-    held.retry_after = match was_far && standing.is_far(share) {
+    let mut held = contention(&position).with_leased_entry();
+    held.retry_after = match was_far && position.is_far(share) {
         true => FAR_REFRESH_INTERVAL,
         // On a slow link, part of the entry's time has passed already.
         false => held.retry_after.min(Contention::ENTRY_TTL / 2 - started.elapsed().min(Contention::ENTRY_TTL / 4)),
     };
-    Ok((standing, held))
+    Ok((position, held))
 }
 
-fn contention(standing: &Standing) -> Contention {
-    let mut by = standing.by.clone();
-    by.ahead = u32::try_from(standing.holders + standing.ahead).ok().filter(|_| standing.ahead < MAX_AHEAD);
-    Contention::new(by, standing.changes_in.unwrap_or(Contention::ENTRY_TTL))
+fn contention(position: &QueuePosition) -> Contention {
+    let mut by = position.by.clone();
+    by.ahead = u32::try_from(position.holders + position.ahead).ok().filter(|_| position.ahead < MAX_AHEAD);
+    Contention::new(by, position.changes_in.unwrap_or(Contention::ENTRY_TTL))
 }
 
 /// Converts a final answer, and keeps its obstacle for the wait.
@@ -156,7 +158,7 @@ fn conclude<D: Leases>(claim: &Claim, answer: Answer) -> Attempt {
 }
 
 /// Sends the dialect's request, and repeats it while the answer is [`Answer::Busy`].
-async fn ask<D: Leases>(dialect: &D, claim: &Claim, turn: Turn) -> Result<Answer> {
+async fn send_request<D: Leases>(dialect: &D, claim: &Claim, turn: Turn) -> Result<Answer> {
     let (limit, has_mark) = (D::max_requests(claim), &ClaimState::<D>::of(claim).has_mark);
     let leaves_mark = claim.leaves_mark() && turn != Turn::Newcomer;
     let mut backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(10));

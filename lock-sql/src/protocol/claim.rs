@@ -9,7 +9,7 @@ use lock_core::{Claim, HeldBy};
 
 use crate::client::usage::Usage;
 use crate::protocol::dialect::{Dialect, Obstacle};
-use crate::protocol::standing::Standing;
+use crate::protocol::standing::QueuePosition;
 
 pub(crate) struct ClaimState<D: Dialect> {
     waiter: Mutex<WaiterState>,
@@ -34,30 +34,30 @@ pub(crate) struct WaiterState {
     pub(crate) usage: Option<Usage>,
     /// The claim may have a queue entry.
     pub(crate) has_entry: bool,
-    /// What the last request found, for the wait that follows it.
+    /// The result of the last request, for the wait that follows it.
     pub(crate) position: Option<Position>,
-    /// What that wait found, for the next request.
-    pub(crate) news: News,
-    /// Who was in the way, if the claim was last seen far from the front.
+    /// The result of that wait, for the next request.
+    pub(crate) last_wait: WaitOutcome,
+    /// The blocking holder or waiter, if the claim was last seen far from the front.
     pub(crate) far_behind: Option<HeldBy>,
     pub(crate) poll: QueuePoll,
 }
 
 #[derive(Clone)]
 pub(crate) enum Position {
-    Queued(Box<Standing>),
-    /// No entry is in the way, but the dialect refused the claim.
+    Queued(Box<QueuePosition>),
+    /// No queue entry blocks the claim, but the dialect refused it.
     Refused(Obstacle),
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(crate) enum News {
+pub(crate) enum WaitOutcome {
     #[default]
     Unknown,
     /// The queue has not moved, so the entry only needs to be extended.
     Unchanged,
     /// It is the claim's turn, so the queue need not be read.
-    Called,
+    TurnReached,
 }
 
 pub(crate) fn state<D: Dialect>(claim: &Claim) -> MutexGuard<'_, WaiterState> {

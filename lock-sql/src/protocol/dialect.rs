@@ -60,13 +60,13 @@ pub trait Dialect: Send + Sync + 'static {
     /// Returns the access to the queue table.
     fn queue(&self) -> &Queue<Self::Statement>;
 
-    /// Returns what keeps the store's connection open.
+    /// Returns the handle that keeps the store's connection open.
     fn usage(&self) -> &Usage;
 }
 
 /// The operations that grant and end leases.
 pub trait Leases: Dialect {
-    /// Returns how often [`request`](Leases::request) is tried in a row.
+    /// Returns the maximum number of consecutive calls of [`request`](Leases::request).
     fn max_requests(claim: &Claim) -> u64;
 
     /// Requests a lease once.
@@ -88,7 +88,7 @@ pub trait Leases: Dialect {
     fn convert(&self, claim: &Claim, token: u64, to: Share) -> impl Future<Output = Result<Option<Lease>>> + Send;
 }
 
-/// The ways to learn of a change.
+/// The operations that wait for a change.
 pub trait Waits: Dialect {
     /// Returns true once the server reports releases and departures, or false if waiters must poll.
     fn listen(&self) -> impl Future<Output = bool> + Send {
@@ -123,7 +123,7 @@ pub struct Request<'a> {
     pub turn: Turn,
     /// No attempt follows, so a row that is still locked counts as held.
     pub is_last: bool,
-    /// An exclusive claim leaves a mark if shares are in its way.
+    /// An exclusive claim leaves a mark if shares block it.
     pub leaves_mark: bool,
     /// The claim may have left a mark. Set it before sending one, because the reply may be lost.
     pub has_mark: &'a AtomicBool,
@@ -135,22 +135,22 @@ pub struct Request<'a> {
 pub enum Answer {
     /// The claim has the lease.
     Granted(Lease),
-    /// This is in the way.
+    /// The claim is blocked.
     Held(Obstacle, Contention),
-    /// The queue may be in the way, and has to be read.
+    /// The queue may block the claim, and has to be read.
     Reserved,
     /// Another transaction is changing the name, so the request is repeated.
     Busy,
 }
 
-/// What is in the way of a claim.
+/// What blocks a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// A lease in the name's row.
     Lease,
     /// Leases in the shares table.
     Shares,
-    /// A locked row or a writer's mark, whose end nobody announces.
+    /// A locked row or a writer's mark, whose end sends no notification.
     Unannounced,
 }
 

@@ -10,11 +10,11 @@ use crate::client::Response as _;
 use crate::layout::record::{Description, to_micros};
 use crate::protocol::claim::state;
 use crate::protocol::dialect::{Dialect, Waits};
-use crate::protocol::standing::Standing;
+use crate::protocol::standing::QueuePosition;
 
 /// One new entry in this many prunes the table.
 const PRUNE_ONE_IN: u128 = 251;
-/// How long a lapsed entry keeps its place, if nobody passes it.
+/// How long a lapsed entry keeps its place, unless a later waiter is served.
 const KEEP_LAPSED: Duration = Duration::from_secs(600);
 
 /// Returns true if `error` can mean that the queue table, or a privilege on it, is gone.
@@ -22,7 +22,7 @@ pub(crate) fn is_unusable(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::InvalidConfig | ErrorKind::Denied)
 }
 
-/// Runs a statement that has nothing to do without the table.
+/// Runs a statement, unless the queue table is unusable.
 async fn run_if_usable<D: Dialect>(dialect: &D, statement: &D::Statement, values: &[D::Value]) -> Result<()> {
     if !dialect.queue().is_enabled {
         return Ok(());
@@ -31,25 +31,25 @@ async fn run_if_usable<D: Dialect>(dialect: &D, statement: &D::Statement, values
     if outcome.as_ref().is_err_and(is_unusable) { Ok(()) } else { outcome }
 }
 
-/// Runs a statement that returns where a claim for `share` stands.
-pub(crate) async fn standing<D: Dialect>(
+/// Runs a statement that returns the queue position of a claim for `share`.
+pub(crate) async fn read_position<D: Dialect>(
     dialect: &D,
     statement: &D::Statement,
     values: &[D::Value],
     share: Share,
-) -> Result<Standing> {
+) -> Result<QueuePosition> {
     let reply = dialect.run(statement, values).await?;
-    Standing::read(dialect, &reply, share).ok_or_else(|| reply.unexpected())
+    QueuePosition::read(dialect, &reply, share).ok_or_else(|| reply.unexpected())
 }
 
-/// Reads where the claim stands, with `look` or `look_ahead`.
-pub(crate) async fn look<D: Dialect>(dialect: &D, statement: &D::Statement, claim: &Claim) -> Result<Standing> {
+/// Reads the claim's queue position, with `look` or `look_ahead`.
+pub(crate) async fn look<D: Dialect>(dialect: &D, statement: &D::Statement, claim: &Claim) -> Result<QueuePosition> {
     let values = [row_name_of(claim).into(), claim.holder().into(), u64::from(claim.share().limit()).into()];
-    standing(dialect, statement, &values, claim.share()).await
+    read_position(dialect, statement, &values, claim.share()).await
 }
 
-/// Makes the claim's entry last for `ttl`, creating it if necessary, and reads where it stands.
-pub(crate) async fn enter<D: Waits>(dialect: &D, claim: &Claim, ttl: Duration) -> Result<Standing> {
+/// Makes the claim's entry last for `ttl`, creating it if necessary, and reads its position.
+pub(crate) async fn enter<D: Waits>(dialect: &D, claim: &Claim, ttl: Duration) -> Result<QueuePosition> {
     // Noted before sending, because the reply may be lost.
     let is_new = !std::mem::replace(&mut state::<D>(claim).has_entry, true);
     if is_new
@@ -67,20 +67,25 @@ pub(crate) async fn enter<D: Waits>(dialect: &D, claim: &Claim, ttl: Duration) -
         to_micros(ttl).into(),
     ];
     let statements = &dialect.queue().statements;
-    let found = standing(dialect, &statements.enter, &values, claim.share()).await?;
+    let found = read_position(dialect, &statements.enter, &values, claim.share()).await?;
     match (found.is_evicted, is_new) {
         (false, _) => Ok(found),
         (true, false) => Err(evicted_waiter(claim.name())),
         // The marker was meant for an earlier wait of the same holder.
         (true, true) => {
             dialect.run(&statements.leave, &values[..2]).await?;
-            standing(dialect, &statements.enter, &values, claim.share()).await
+            read_position(dialect, &statements.enter, &values, claim.share()).await
         }
     }
 }
 
-/// Makes the entry of a claim that stood as `before` last for `ttl`. Returns false if the queue has to be read.
-pub(crate) async fn extend<D: Waits>(dialect: &D, claim: &Claim, before: &Standing, ttl: Duration) -> Result<bool> {
+/// Extends the entry of a claim whose last position was `before`. Returns false if the queue has to be read.
+pub(crate) async fn extend<D: Waits>(
+    dialect: &D,
+    claim: &Claim,
+    before: &QueuePosition,
+    ttl: Duration,
+) -> Result<bool> {
     let Some(holder) = before.by.holder.filter(|_| !before.by.waiting) else { return Ok(false) };
     dialect.watch_departures(claim);
     let (name, predecessor) = (row_name_of(claim), before.predecessor.clone().unwrap_or_default());
@@ -98,7 +103,7 @@ pub(crate) async fn leave<D: Dialect>(dialect: &D, claim: &Claim) -> Result<()> 
     Ok(())
 }
 
-/// Deletes the entries of dead waiters that nobody has passed.
+/// Deletes the entries of dead waiters that no grant has removed.
 pub(crate) async fn prune_entries<D: Dialect>(dialect: &D, idle: Duration) -> Result<()> {
     run_if_usable(dialect, &dialect.queue().statements.prune, &[to_micros(idle.min(KEEP_LAPSED)).into()]).await
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::layout::statements::QueueStatements;
 
-/// How long the table is left alone after it turned out to be missing or forbidden.
+/// How long the table is not used after it was found missing or inaccessible.
 const SUSPENSION: Duration = Duration::from_secs(10);
 /// With calls for more names in flight, the connection is saturated, and could not keep further entries alive.
 const MAX_ENTERING_NAMES: usize = 8;

@@ -1,4 +1,4 @@
-//! [`Standing`]: where a claim stands in the queue, and the admission rule.
+//! [`QueuePosition`]: a claim's position in the queue, and the admission rule.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const FAR_AHEAD: u64 = 4;
 
 /// The holders of a name, and the entries ahead of one claim.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Standing {
+pub(crate) struct QueuePosition {
     /// The lease that ends first, if the holders keep the claim out. Otherwise the first waiter.
     pub(crate) by: HeldBy,
     pub(crate) holders: u64,
@@ -25,16 +25,16 @@ pub(crate) struct Standing {
     is_taken: bool,
     pub(crate) ahead: u64,
     pub(crate) predecessor: Option<String>,
-    /// When a lease or an entry in the way ends, unless it is extended.
+    /// When a blocking lease or entry expires, unless it is extended.
     pub(crate) changes_in: Option<Duration>,
     is_holder: bool,
     least_held: Option<u64>,
     least_ahead: Option<u64>,
 }
 
-impl Standing {
+impl QueuePosition {
     /// Decodes the reply to `look` or `enter`.
-    pub(crate) fn read<D: Dialect>(dialect: &D, reply: &D::Reply, share: Share) -> Option<Standing> {
+    pub(crate) fn read<D: Dialect>(dialect: &D, reply: &D::Reply, share: Share) -> Option<QueuePosition> {
         let number = |column| reply.rows().find_map(|row| reply.number(row, column)).map(|n| n.max(0).unsigned_abs());
         let (holders, ahead, least_held) = (number("holders").unwrap_or(0), number("ahead")?, number("least_held"));
         let is_behind_waiters = ahead > 0 && holders < least_held.unwrap_or(u64::MAX).min(share.limit().into());
@@ -43,7 +43,7 @@ impl Standing {
             Some(row) => dialect.held_by(reply, row)?,
             None => HeldBy::default(),
         };
-        Some(Standing {
+        Some(QueuePosition {
             holders,
             is_evicted: number("evicted") == Some(1),
             may_be_shared: number("may_be_shared") == Some(1),
@@ -78,14 +78,14 @@ impl Standing {
         if self.is_share { Obstacle::Shares } else { Obstacle::Lease }
     }
 
-    /// Returns true if only holders can be in the claim's way: it is first, or a reader behind readers.
+    /// Returns true if only holders can block the claim: it is first, or a reader behind readers.
     pub(crate) fn is_at_front(&self, share: Share) -> bool {
         let are_readers = share == Share::Read && self.least_ahead == Some(share.limit().into());
         self.ahead == 0 || are_readers && self.ahead < MAX_AHEAD
     }
 }
 
-/// Describes a waiter of whom nothing is known, such as the writer that left a mark.
+/// Describes an unidentified waiter, such as the writer that left a mark.
 pub fn unknown_waiter() -> HeldBy {
     let mut by = HeldBy::default();
     by.waiting = true;
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_smallest_limit_among_holders_and_entries_ahead_decides() {
+    fn smallest_limit_decides_admission() {
         let (readers, two) = (Some(u64::from(u32::MAX)), Share::Permit(2.try_into().unwrap()));
         for (holders, least_held, ahead, least_ahead, share, is_admitted, is_at_front) in [
             (0, None, 0, None, Share::Lock, true, true),
@@ -121,9 +121,9 @@ mod tests {
             (0, None, 1, Some(2), two, true, false),
             (1, Some(2), 1, Some(2), two, false, false),
         ] {
-            let standing = Standing { holders, least_held, ahead, least_ahead, ..Standing::default() };
-            let found = (standing.admits(share), standing.is_at_front(share));
-            assert_eq!(found, (is_admitted, is_at_front), "{share:?}: {standing:?}");
+            let position = QueuePosition { holders, least_held, ahead, least_ahead, ..QueuePosition::default() };
+            let found = (position.admits(share), position.is_at_front(share));
+            assert_eq!(found, (is_admitted, is_at_front), "{share:?}: {position:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a store keeps about its tables as a whole: when to prune them, and their realm.
+//! Per-store state for pruning, and the cached realm.
 
 use std::sync::Mutex;
 use std::time::Duration;

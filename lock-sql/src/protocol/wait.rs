@@ -10,10 +10,10 @@ use lock_core::kit::locked;
 use lock_core::{Claim, Contention, PollInterval, Result};
 use tokio::time::{Instant, sleep};
 
-use crate::protocol::claim::{News, Position, state};
+use crate::protocol::claim::{Position, WaitOutcome, state};
 use crate::protocol::dialect::{Obstacle, Waits};
 use crate::protocol::queue::look;
-use crate::protocol::standing::Standing;
+use crate::protocol::standing::QueuePosition;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// Shorter than a distant waiter's refresh interval, so that a poll can spare the refresh from reading the queue.
@@ -24,33 +24,34 @@ const ROOM_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Waits until another request may succeed, or may find the claim further ahead.
 pub async fn wait<D: Waits>(dialect: &D, claim: &Claim, held: &Contention) -> Result<()> {
     let position = state::<D>(claim).position.clone();
-    let standing = match position {
-        Some(Position::Queued(standing)) => standing,
+    let position = match position {
+        Some(Position::Queued(position)) => position,
         Some(Position::Refused(obstacle)) => return dialect.wait(claim, held, obstacle).await,
         // The claim has to enter the queue or extend its entry first.
         None if held.has_leased_entry => return pending().await,
         None => return dialect.wait(claim, held, Obstacle::Lease).await,
     };
-    if standing.is_far(claim.share()) && give_way(dialect).await {
+    if position.is_far(claim.share()) && yield_connection(dialect).await {
         return pending().await;
     }
-    let is_called = if !dialect.listen().await {
-        poll(dialect, claim, held, &standing).await.map(|()| true)
-    } else if standing.is_at_front(claim.share()) {
-        dialect.wait(claim, held, standing.obstacle()).await.map(|()| true)
+    let has_turn = if !dialect.listen().await {
+        poll(dialect, claim, held, &position).await.map(|()| true)
+    } else if position.is_at_front(claim.share()) {
+        dialect.wait(claim, held, position.obstacle()).await.map(|()| true)
     } else {
-        // This stands if the wait is dropped, because it is time to refresh the entry.
-        state::<D>(claim).news = News::Unchanged;
-        dialect.departure(claim, standing.predecessor.as_deref().unwrap_or_default()).await
+        // Set first, because the wait is dropped when it is time to refresh the entry.
+        state::<D>(claim).last_wait = WaitOutcome::Unchanged;
+        dialect.departure(claim, position.predecessor.as_deref().unwrap_or_default()).await
     };
     let mut state = state::<D>(claim);
-    (state.news, state.far_behind) = (if matches!(is_called, Ok(true)) { News::Called } else { News::Unknown }, None);
-    is_called.map(drop)
+    (state.last_wait, state.far_behind) =
+        (if matches!(has_turn, Ok(true)) { WaitOutcome::TurnReached } else { WaitOutcome::Unknown }, None);
+    has_turn.map(drop)
 }
 
-/// Disconnects a store whose only user is a distant waiter from a crowded server, until that refreshes its entry.
-/// This leaves connections for holders and other applications. Returns whether it did.
-async fn give_way<D: Waits>(dialect: &D) -> bool {
+/// Disconnects from a crowded server if the store's only user is a distant waiter, until that waiter refreshes its
+/// entry. This leaves connections for holders and other applications. Returns whether it disconnected.
+async fn yield_connection<D: Waits>(dialect: &D) -> bool {
     let had_room_at = &dialect.queue().had_room_at;
     if dialect.usage().users() > 1 || locked(had_room_at).is_some_and(|at| at.elapsed() < ROOM_CHECK_INTERVAL) {
         return false;
@@ -62,7 +63,7 @@ async fn give_way<D: Waits>(dialect: &D) -> bool {
 }
 
 /// Polls until the queue admits the claim, or until the holders may have let it in at the front. It only reads.
-async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &Standing) -> Result<()> {
+async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &QueuePosition) -> Result<()> {
     let (queue, share) = (dialect.queue(), claim.share());
     let interval = PollInterval::new(SHORTEST_PAUSE, queue.poll_interval);
     let (mut ahead, mut is_at_front, mut permit) = (first.ahead, first.is_at_front(share), None);
@@ -83,16 +84,16 @@ async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &S
             continue;
         }
         // Shares can only keep a claim out, so they need not be read while something else already does.
-        let mut standing = look(dialect, &queue.statements.look_ahead, claim).await?;
-        if standing.may_be_shared && standing.admits(share) {
-            standing = look(dialect, &queue.statements.look, claim).await?;
+        let mut position = look(dialect, &queue.statements.look_ahead, claim).await?;
+        if position.may_be_shared && position.admits(share) {
+            position = look(dialect, &queue.statements.look, claim).await?;
         }
-        if standing.admits(share) || standing.is_evicted {
+        if position.admits(share) || position.is_evicted {
             return Ok(());
         }
-        (ahead, is_at_front) = (standing.ahead, standing.is_at_front(share));
+        (ahead, is_at_front) = (position.ahead, position.is_at_front(share));
         let mut state = state::<D>(claim);
-        state.far_behind.take_if(|_| !standing.is_distant(share));
-        state.news = if ahead == first.ahead { News::Unchanged } else { News::Unknown };
+        state.far_behind.take_if(|_| !position.is_distant(share));
+        state.last_wait = if ahead == first.ahead { WaitOutcome::Unchanged } else { WaitOutcome::Unknown };
     }
 }

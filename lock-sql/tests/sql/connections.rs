@@ -13,7 +13,7 @@ fn app_url<S: Server>(server: &S) -> String {
     server.url().replace(&format!("{}@", S::ADMIN), "app@")
 }
 
-async fn holder_renews_and_releases_on_a_full_server_after_its_runtime_ended<S: Server>() {
+async fn holder_outlives_its_runtime_on_a_full_server<S: Server>() {
     let server = S::start_small(10).await;
     let url = app_url(&server);
     let acquire = {
@@ -79,7 +79,7 @@ async fn more_waiters_than_connections_are_all_queued_and_served<S: Server>() {
 }
 
 on_both_servers! {
-    holder_renews_and_releases_on_a_full_server_after_its_runtime_ended,
+    holder_outlives_its_runtime_on_a_full_server,
     waiter_for_a_row_uses_one_connection,
     waiter_in_advisory_mode_uses_one_connection,
     more_waiters_than_connections_are_all_queued_and_served,

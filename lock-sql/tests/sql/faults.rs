@@ -11,12 +11,12 @@ use lock_testkit::{Inconclusive, MariaDb, PostgresServer, Proxy, conclude_async}
 use crate::fixture::{LONG, Table, init, locks, on_both_servers, open, registry, try_open};
 use crate::server::Server;
 
-/// Far longer than the time-outs of these tests.
+/// Far longer than the timeouts of these tests.
 const MAX_DURATION: Duration = Duration::from_secs(20);
-/// Only replies are the subject. A busy machine can need longer than this to connect.
+/// These tests concern only replies, and a busy machine can be slow to connect.
 const SHORT_TIMEOUTS: &str = "connect_timeout=3s&response_timeout=500ms";
 
-fn what_is_promised_of_a_crash_and_a_pause_is_kept<S: Server>() {
+fn crash_and_pause_guarantees_hold<S: Server>() {
     let controls = ServerControls {
         start: S::start,
         restart: S::restart,
@@ -29,7 +29,7 @@ fn what_is_promised_of_a_crash_and_a_pause_is_kept<S: Server>() {
     servers.expect_passed("a_pause", 1);
 }
 
-async fn a_dead_server_is_an_error_within_the_time_outs<S: Server>() {
+async fn dead_server_fails_within_the_timeouts<S: Server>() {
     let mut server = S::start();
     init(&server.url()).await;
     let url = format!("{}?{SHORT_TIMEOUTS}", server.url());
@@ -40,13 +40,13 @@ async fn a_dead_server_is_an_error_within_the_time_outs<S: Server>() {
         let started = Instant::now();
         let error = store.request(&claim).await.err().unwrap();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-        assert!(started.elapsed() < MAX_DURATION, "it took {:?}", started.elapsed());
+        assert!(started.elapsed() < MAX_DURATION, "the request took {:?}", started.elapsed());
     }
     let error = try_open(&url).await.err().unwrap();
     assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
 }
 
-async fn a_request_that_a_paused_server_applies_later_leaves_no_lock<S: Server>() {
+async fn late_grant_by_paused_server_is_withdrawn<S: Server>() {
     let server = S::start();
     init(&server.url()).await;
     let store = open(&format!("{}?{SHORT_TIMEOUTS}", server.url())).await;
@@ -57,11 +57,11 @@ async fn a_request_that_a_paused_server_applies_later_leaves_no_lock<S: Server>(
     let error = locks.lock("job").try_acquire().await.err().unwrap();
     assert!(error.kind() == ErrorKind::TimedOut && error.may_have_taken_effect(), "{error:?}");
     server.resume();
-    // The withdrawal is repeated until it meets the late request.
+    // The withdrawal is retried until it finds the late grant.
     grant_eventually(&*open(&server.url()).await, &Claim::new(name("job"), LONG)).await;
 }
 
-async fn a_lost_reply_is_unknown_and_the_same_holder_asks_again<S: Server>() {
+async fn lost_reply_is_unknown_and_retry_is_idempotent<S: Server>() {
     let table = Table::<S>::new().await;
     let proxy = Proxy::to(table.server.port());
     let store = table.open_through(&proxy, &format!("&{SHORT_TIMEOUTS}")).await;
@@ -81,11 +81,11 @@ async fn a_lost_reply_is_unknown_and_the_same_holder_asks_again<S: Server>() {
     })
     .await;
     let token = grant(&*store, &claim).await;
-    assert_eq!(grant(&*table.open().await, &claim).await, token, "asked again on another connection");
+    assert_eq!(grant(&*table.open().await, &claim).await, token, "a retry on another connection changed the token");
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
-async fn a_holder_that_is_cut_off_is_told_in_time<S: Server>() {
+async fn partitioned_lease_ends_before_the_next_grant<S: Server>() {
     let table = Table::<S>::new().await;
     let proxy = Proxy::to(table.server.port());
     let near = table.open_through(&proxy, &format!("&{SHORT_TIMEOUTS}")).await;
@@ -93,13 +93,13 @@ async fn a_holder_that_is_cut_off_is_told_in_time<S: Server>() {
     let guard = locks(&near).lock("job").ttl(Duration::from_secs(2)).acquire().await.unwrap();
     proxy.hold();
     let next = locks(&far).lock("job").acquire().await.unwrap();
-    assert!(!guard.is_valid(), "it was told before another was let in");
+    assert!(!guard.is_valid(), "the old guard is still valid after the next grant");
     assert!(next.token_if_any() > guard.token_if_any());
     proxy.forward();
     assert!(next.is_valid());
 }
 
-async fn a_server_clock_that_is_set_forward_makes_two_holders_and_the_fence_tells_them_apart<S: Server>() {
+async fn fence_rejects_stale_holder_after_forward_clock_step<S: Server>() {
     let server = S::start_with_clock();
     init(&server.url()).await;
     let store = open(&server.url()).await;
@@ -107,14 +107,17 @@ async fn a_server_clock_that_is_set_forward_makes_two_holders_and_the_fence_tell
     assert!(matches!(store.request(&Claim::new(name("job"), LONG)).await.unwrap(), Attempt::Held(_)));
     server.set_clock(7_200);
     let next = grant_eventually(&*store, &Claim::new(name("job"), LONG)).await;
-    assert!(held.is_valid(), "its holder believes");
+    assert!(held.is_valid(), "the old guard should not have noticed the clock step");
     let resource = lock_core::Fence::in_memory();
     drop(resource.enter(&name("job"), &next).await.unwrap());
-    assert!(resource.enter(&name("job"), held.token_if_any().unwrap()).await.is_err(), "and is refused");
-    assert!(held.renew().await.is_err() && !held.is_valid(), "and learns with its next renewal");
+    assert!(
+        resource.enter(&name("job"), held.token_if_any().unwrap()).await.is_err(),
+        "the fence admitted the stale token"
+    );
+    assert!(held.renew().await.is_err() && !held.is_valid(), "the renewal did not detect the loss");
 }
 
-async fn a_server_clock_that_is_set_back_keeps_a_lease_for_longer_and_never_for_less<S: Server>() {
+async fn backward_clock_step_only_prolongs_a_lease<S: Server>() {
     let server = S::start_with_clock();
     init(&server.url()).await;
     let store = open(&server.url()).await;
@@ -123,14 +126,16 @@ async fn a_server_clock_that_is_set_back_keeps_a_lease_for_longer_and_never_for_
     server.set_clock(-7_200);
     tokio::time::sleep(Duration::from_secs(2)).await;
     let next = Claim::new(name("job"), LONG);
-    let Attempt::Held(held) = store.request(&next).await.unwrap() else { panic!("it is kept") };
+    let Attempt::Held(held) = store.request(&next).await.unwrap() else {
+        panic!("the lease expired although the clock was set back")
+    };
     assert!(held.retry_after > Duration::from_secs(3_600), "{:?}", held.retry_after);
-    // The clock is right again, and tokens did not depend on it.
+    // The clock is correct again, and tokens did not depend on it.
     server.set_clock(0);
     assert!(grant_eventually(&*store, &next).await > token);
 }
 
-async fn a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_frees_no_lease<S: Server>() {
+async fn crashes_under_load_keep_tokens_and_leases<S: Server>() {
     let mut server = S::start();
     init(&server.url()).await;
     // Held throughout, and not renewed: the record must survive every crash.
@@ -152,35 +157,35 @@ async fn a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_
     }
     load.go_on(Duration::from_millis(700), 6).await;
     assert_eq!(load.end().await.check(), Ok(()));
-    assert_eq!(grant(&*keeper, &held).await, token, "the holder itself still has it");
+    assert_eq!(grant(&*keeper, &held).await, token, "the holder's token changed");
 }
 
 #[test]
-fn what_is_promised_of_a_crash_and_a_pause_is_kept_on_postgres() {
-    what_is_promised_of_a_crash_and_a_pause_is_kept::<PostgresServer>();
+fn crash_and_pause_guarantees_hold_on_postgres() {
+    crash_and_pause_guarantees_hold::<PostgresServer>();
 }
 
 #[test]
-fn what_is_promised_of_a_crash_and_a_pause_is_kept_on_mysql() {
-    what_is_promised_of_a_crash_and_a_pause_is_kept::<MariaDb>();
+fn crash_and_pause_guarantees_hold_on_mysql() {
+    crash_and_pause_guarantees_hold::<MariaDb>();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
 async fn crashes_under_load_on_postgres() {
-    a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_frees_no_lease::<PostgresServer>().await;
+    crashes_under_load_keep_tokens_and_leases::<PostgresServer>().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn crashes_under_load_on_mysql() {
-    a_server_that_is_killed_under_load_and_comes_back_repeats_no_token_and_frees_no_lease::<MariaDb>().await;
+    crashes_under_load_keep_tokens_and_leases::<MariaDb>().await;
 }
 
 on_both_servers! {
-    a_dead_server_is_an_error_within_the_time_outs,
-    a_request_that_a_paused_server_applies_later_leaves_no_lock,
-    a_lost_reply_is_unknown_and_the_same_holder_asks_again,
-    a_holder_that_is_cut_off_is_told_in_time,
-    a_server_clock_that_is_set_forward_makes_two_holders_and_the_fence_tells_them_apart,
-    a_server_clock_that_is_set_back_keeps_a_lease_for_longer_and_never_for_less,
+    dead_server_fails_within_the_timeouts,
+    late_grant_by_paused_server_is_withdrawn,
+    lost_reply_is_unknown_and_retry_is_idempotent,
+    partitioned_lease_ends_before_the_next_grant,
+    fence_rejects_stale_holder_after_forward_clock_step,
+    backward_clock_step_only_prolongs_a_lease,
 }

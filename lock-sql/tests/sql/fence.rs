@@ -23,11 +23,11 @@ async fn renew(store: &dyn LockStore, claim: &Claim) -> Option<RenewalOutcome> {
 async fn assert_refused(store: &dyn LockStore, claim: &Claim) {
     for _ in 0..3 {
         let attempt = store.request(claim).await.unwrap();
-        assert!(matches!(attempt, Attempt::Held(_)), "granted beside a fenced transaction: {attempt:?}");
+        assert!(matches!(attempt, Attempt::Held(_)), "granted during a fenced transaction: {attempt:?}");
     }
 }
 
-async fn a_fenced_transaction_lets_renewals_its_release_and_all_other_names_pass_and_a_takeover_wait<S: Server>() {
+async fn fenced_transaction_blocks_only_a_takeover<S: Server>() {
     let table = Table::<S>::new().await;
     let (store, pool) = (&*table.open().await, Pool::connect(&table.server.url()).await);
     let check = S::fence(&table.url(""), Share::Lock).await;
@@ -48,13 +48,13 @@ async fn a_fenced_transaction_lets_renewals_its_release_and_all_other_names_pass
         transaction.commit().await.unwrap();
         assert!(grant_eventually(store, &next).await > token);
         let mut late = pool.begin_at(isolation).await;
-        assert!(!late.passes(&check, &claim, token.number()).await.unwrap(), "{isolation}: the earlier holder");
+        assert!(!late.passes(&check, &claim, token.number()).await.unwrap(), "{isolation}: stale holder admitted");
         late.rollback().await;
         store.release(&next, Duration::ZERO).await.unwrap();
     }
 }
 
-async fn whom_a_share_excludes_waits_for_the_transaction_that_it_fences<S: Server>() {
+async fn fenced_share_blocks_conflicting_claims<S: Server>() {
     let table = Table::<S>::new().await;
     let (store, pool) = (&*table.open().await, Pool::connect(&table.server.url()).await);
     let [one, two] = [1, 2].map(|limit| Share::Permit(NonZeroU32::new(limit).unwrap()));
@@ -64,7 +64,7 @@ async fn whom_a_share_excludes_waits_for_the_transaction_that_it_fences<S: Serve
         let mut transaction = pool.begin().await;
         assert!(transaction.passes(&check, &claim, token).await.unwrap(), "{share}");
         let mut wrong = pool.begin().await;
-        assert!(!wrong.passes(&check, &claim, token + 1).await.unwrap(), "{share}: another token");
+        assert!(!wrong.passes(&check, &claim, token + 1).await.unwrap(), "{share}: wrong token admitted");
         wrong.rollback().await;
         assert_eq!(renew(store, &claim).await, Some(RenewalOutcome::HeldFor(LONG)), "{share}");
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{share}");
@@ -80,15 +80,15 @@ async fn whom_a_share_excludes_waits_for_the_transaction_that_it_fences<S: Serve
             late.rollback().await;
             passes
         };
-        assert!(!S::FENCE_SEES_RELEASE || !is_admitted().await, "{share}: it was released");
+        assert!(!S::FENCE_SEES_RELEASE || !is_admitted().await, "{share}: admitted after its release");
         transaction.commit().await.unwrap();
         assert!(grant_eventually(store, &next).await.number() > token);
-        assert!(!is_admitted().await, "{share}: it was taken over");
+        assert!(!is_admitted().await, "{share}: admitted after a takeover");
         store.release(&next, Duration::ZERO).await.unwrap();
     }
 }
 
 on_both_servers! {
-    a_fenced_transaction_lets_renewals_its_release_and_all_other_names_pass_and_a_takeover_wait,
-    whom_a_share_excludes_waits_for_the_transaction_that_it_fences,
+    fenced_transaction_blocks_only_a_takeover,
+    fenced_share_blocks_conflicting_claims,
 }

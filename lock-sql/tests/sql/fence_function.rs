@@ -12,7 +12,7 @@ async fn enter(pool: &Pool, call: &str, name: &str, token: &str) -> sqlx::Result
     transaction.run(call.to_owned(), &[name, token]).await.map(|()| transaction)
 }
 
-async fn it_admits_what_a_fence_admits<S: Server>() {
+async fn enter_fence_matches_the_fence_contract<S: Server>() {
     let server = S::shared();
     let (call, pool) = (server.install_fence("fence_trial"), Pool::connect(&server.url()).await);
     try_fence(async |name, token| match enter(&pool, &call, name.as_str(), &token.to_string()).await {
@@ -28,7 +28,7 @@ async fn it_admits_what_a_fence_admits<S: Server>() {
     assert!(refusal.to_string().contains(S::REFUSAL_OF_42), "{refusal}");
 }
 
-async fn a_later_holder_waits_for_the_transaction_and_then_the_earlier_one_is_late<S: Server>() {
+async fn enter_fence_waits_then_rejects_the_earlier_holder<S: Server>() {
     let server = S::shared();
     let (call, pool) = (server.install_fence("fence_wait"), Pool::connect(&server.url()).await);
     let old = enter(&pool, &call, "ledger", "x.7.r").await.unwrap();
@@ -40,13 +40,13 @@ async fn a_later_holder_waits_for_the_transaction_and_then_the_earlier_one_is_la
         }
     });
     eventually("the later holder waits", async || server.is_waiting_in("fence_wait")).await;
-    assert!(!entering.is_finished(), "two write");
+    assert!(!entering.is_finished(), "the later holder entered during the earlier transaction");
     old.commit().await.unwrap();
     entering.await.unwrap();
     assert!(enter(&pool, &call, "ledger", "x.7.r").await.is_err());
 }
 
 on_both_servers! {
-    it_admits_what_a_fence_admits,
-    a_later_holder_waits_for_the_transaction_and_then_the_earlier_one_is_late,
+    enter_fence_matches_the_fence_contract,
+    enter_fence_waits_then_rejects_the_earlier_holder,
 }

@@ -17,7 +17,7 @@ const MAX_CONCURRENT: usize = 16;
 /// Short, so that a pause, which is up to twice as long, often exceeds it.
 const TTL: Duration = Duration::from_millis(20);
 
-/// The point at which the statement of the fence is run.
+/// The point in the transaction at which the fence check runs.
 #[derive(Clone, Copy, Debug)]
 enum FencePoint {
     Never,
@@ -77,8 +77,8 @@ impl<S: Server> Resource<S> {
         transaction.commit().await.map(|()| true)
     }
 
-    /// Two holders after each other, of which the first pauses, perhaps for longer than its lease;
-    /// returns which of them committed.
+    /// Runs two consecutive holders, the first of which may pause for longer than its lease. Returns which of them
+    /// committed.
     async fn schedule(&self, id: u64, fence_point: Option<FencePoint>) -> [bool; 2] {
         let mut random = Random::new(id);
         let mut write = |longest: Duration| Write {
@@ -106,8 +106,7 @@ impl<S: Server> Resource<S> {
         [committed(paused), committed(next)]
     }
 
-    /// Runs all schedules; returns the committed updates of first and of second holders, and the
-    /// sum in the table.
+    /// Runs all schedules. Returns the commit counts of first and second holders, and the sum in the table.
     async fn run(self: &Arc<Self>, fence_point: Option<FencePoint>) -> ([i64; 2], i64) {
         let mut commits = [0; 2];
         let mut count = |[first, second]: [bool; 2]| {
@@ -138,29 +137,29 @@ fn committed(added: Result<bool, sqlx::Error>) -> bool {
     })
 }
 
-async fn no_update_is_lost_behind_the_fence_in_a_thousand_schedules<S: Server>() {
+async fn fence_prevents_lost_updates<S: Server>() {
     let resource = Resource::<S>::new().await;
     let ([first, second], value) = resource.run(None).await;
     assert_eq!(value, first + second, "{} updates were lost", first + second - value);
     println!("{first} first holders wrote in time, and {second} second ones");
     let all = SCHEDULES as i64;
-    assert!(first > 0 && first < all, "some first holders wrote in time, and some came late: {first}");
+    assert!(first > 0 && first < all, "expected some but not all first holders to commit: {first}");
     // The database itself refuses few, because of a concurrent transaction.
     assert!(second > all / 2, "{second} second holders wrote");
 }
 
-async fn without_the_fence_the_same_schedules_lose_updates<S: Server>() {
+async fn unfenced_schedules_lose_updates<S: Server>() {
     let resource = Resource::<S>::new().await;
     let ([first, second], value) = resource.run(Some(FencePoint::Never)).await;
     let commits = first + second;
-    assert_eq!(commits, 2 * SCHEDULES as i64, "nobody is refused");
+    assert_eq!(commits, 2 * SCHEDULES as i64, "an unfenced transaction was refused");
     assert!(value < commits, "no update was lost: these schedules prove nothing");
     println!("{} of {commits} updates were lost", commits - value);
 }
 
 on_both_servers! {
     #[ignore = "full tier"]
-    no_update_is_lost_behind_the_fence_in_a_thousand_schedules,
+    fence_prevents_lost_updates,
     #[ignore = "full tier"]
-    without_the_fence_the_same_schedules_lose_updates,
+    unfenced_schedules_lose_updates,
 }

@@ -13,7 +13,7 @@ use lock_testkit::{Proxy, WAIT_TIMEOUT};
 use crate::application::{Pool, Transaction};
 use crate::server::Server;
 
-/// Far longer than any test: a test that passes did not wait for the end of such a lease.
+/// Far longer than any test, so a passing test cannot have waited for such a lease to expire.
 pub(crate) const LONG: Duration = Duration::from_secs(600);
 
 /// Runs each scenario as a test in a module `postgres`, and in a module `mysql`. `./test.sh STORE` selects by that name.
@@ -39,7 +39,7 @@ pub(crate) use on_both_servers;
 /// The tables of one test, on the shared server.
 pub(crate) struct Table<S> {
     pub(crate) server: Arc<S>,
-    /// Their name, and that of their user.
+    /// The name of the lease table, and of its user.
     pub(crate) name: String,
 }
 
@@ -52,7 +52,7 @@ impl<S: Server> Table<S> {
         table
     }
 
-    /// The URL for its user, with more parameters.
+    /// Returns the URL for the table's user, with extra parameters.
     pub(crate) fn url(&self, parameters: &str) -> String {
         let url = self.server.url().replace(&format!("{}@", S::ADMIN), &format!("{}@", self.name));
         format!("{url}?table={}{parameters}", self.name)

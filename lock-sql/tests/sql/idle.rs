@@ -9,24 +9,26 @@ use lock_testkit::eventually;
 use crate::fixture::{LONG, Table, init, on_both_servers, open};
 use crate::server::Server;
 
-async fn a_connection_that_the_server_ended_while_nobody_used_it_fails_no_step<S: Server>() {
+async fn terminated_idle_connection_fails_no_call<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
     let claim = Claim::new(name("job"), LONG);
     let token = grant(&*store, &claim).await;
     table.server.end_connections(&table.name).await;
-    let Attempt::Granted(again) = store.request(&claim).await.unwrap() else { panic!("it is the own") };
+    let Attempt::Granted(again) = store.request(&claim).await.unwrap() else {
+        panic!("the holder was refused its own lease")
+    };
     assert_eq!(again.token, Some(token));
     table.server.end_connections(&table.name).await;
     assert_eq!(store.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap().holder, Some(claim.holder()));
     table.server.end_connections(&table.name).await;
     let released = store.release(&claim, Duration::ZERO).await.unwrap();
-    assert_eq!(released, ReleaseOutcome::Held, "it is known what became of it");
+    assert_eq!(released, ReleaseOutcome::Held, "wrong release outcome after a reconnect");
     table.server.end_connections(&table.name).await;
     assert_eq!(store.list(Space::Locks, None, 10).await.unwrap().len(), 0);
 }
 
-async fn a_server_that_crashed_while_nobody_asked_fails_no_step<S: Server>() {
+async fn crash_while_idle_fails_no_call<S: Server>() {
     let mut server = S::start();
     init(&server.url()).await;
     let store = open(&server.url()).await;
@@ -35,11 +37,11 @@ async fn a_server_that_crashed_while_nobody_asked_fails_no_step<S: Server>() {
     let since = Instant::now();
     server.restart();
     // After a shorter time, a connection is used without a ping.
-    eventually("a while without use", async || since.elapsed() > Duration::from_millis(1_100)).await;
+    eventually("the idle time that triggers a ping", async || since.elapsed() > Duration::from_millis(1_100)).await;
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
 on_both_servers! {
-    a_connection_that_the_server_ended_while_nobody_used_it_fails_no_step,
-    a_server_that_crashed_while_nobody_asked_fails_no_step,
+    terminated_idle_connection_fails_no_call,
+    crash_while_idle_fails_no_call,
 }

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use crate::fixture::{LONG, Table, locks, on_both_servers, open};
 use crate::server::Server;
 
-async fn renewals_wait_for_nobody_however_many_ask<S: Server>() {
+async fn renewals_are_not_delayed_by_requests<S: Server>() {
     const TTL: Duration = Duration::from_secs(3);
     let table = Table::<S>::new().await;
     let proxy = Proxy::to(table.server.port());
@@ -30,7 +30,7 @@ async fn renewals_wait_for_nobody_however_many_ask<S: Server>() {
             let mut failed = 0;
             while !over.load(Ordering::Relaxed) {
                 match locks.lock(format!("held {}", number % 50)).try_acquire().await {
-                    Ok(attempt) => assert!(attempt.is_none(), "it is held"),
+                    Ok(attempt) => assert!(attempt.is_none(), "a held lock was granted"),
                     Err(_) => failed += 1,
                 }
             }
@@ -42,10 +42,10 @@ async fn renewals_wait_for_nobody_however_many_ask<S: Server>() {
     let lost = held.iter().filter(|guard| !guard.is_valid()).count();
     over.store(true, Ordering::Relaxed);
     let failed: usize = tasks.join_all().await.into_iter().sum();
-    assert_eq!((lost, failed), (0, 0), "lost, and questions without an answer, at a server that is well");
+    assert_eq!((lost, failed), (0, 0), "lost leases and failed requests on a healthy server");
 }
 
-async fn all_of_many_that_are_given_back_at_once_are_given_back<S: Server>() {
+async fn concurrent_releases_all_succeed<S: Server>() {
     const MANY: usize = 2_000;
     let table = Table::<S>::new().await;
     let proxy = Proxy::to(table.server.port());
@@ -59,7 +59,7 @@ async fn all_of_many_that_are_given_back_at_once_are_given_back<S: Server>() {
         }
     }
     let guards: Vec<_> = requests.join_all().await.into_iter().map(Result::unwrap).collect();
-    // The guards before were released when they were dropped.
+    // The earlier guards were released on drop.
     locks.close().await;
     let held = format!("select count(*) from {} where {}", table.name, S::IS_HELD);
     assert_eq!(table.server.sql(&held), guards.len().to_string());
@@ -75,7 +75,7 @@ async fn all_of_many_that_are_given_back_at_once_are_given_back<S: Server>() {
     }
     let released = released.join_all().await;
     let failed = released.iter().filter(|released| !matches!(released, Ok(ReleaseOutcome::Held))).count();
-    assert_eq!(failed, 0, "of {MANY}");
+    assert_eq!(failed, 0, "failed releases out of {MANY}");
 }
 
 /// Requests all of these concurrently.
@@ -91,14 +91,14 @@ async fn request_all(store: &Arc<dyn LockStore>, claims: &[Claim]) -> Vec<lock_c
     attempts
 }
 
-async fn of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_who_it_is<S: Server>() {
+async fn concurrent_requests_agree_on_one_holder<S: Server>() {
     let table = Table::<S>::new().await;
     let (_pooler, urls) = table.server.routes(&table.url(""));
     let mut stores = Vec::new();
     for url in urls {
         stores.push(open(&url).await);
     }
-    // In the first turn there is no row yet.
+    // In the first round there is no row yet.
     for (turn, store) in (1..=4).zip(stores.iter().cycle()) {
         let claims: Vec<_> = (0..40).map(|number| Claim::new(name(&format!("job {}", number % 2)), LONG)).collect();
         let attempts = request_all(store, &claims).await;
@@ -109,7 +109,7 @@ async fn of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_w
                 holders.push(claim.holder());
             }
         }
-        assert_eq!(holders.len(), 2, "two names");
+        assert_eq!(holders.len(), 2, "expected one holder for each of two names");
         for attempt in &attempts {
             if let Attempt::Held(held) = attempt.as_ref().unwrap() {
                 assert!(holders.contains(&held.by.holder.unwrap()));
@@ -129,7 +129,7 @@ async fn of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_w
     }
 }
 
-async fn a_caller_that_is_not_polled_keeps_nobody_else_from_the_server<S: Server>() {
+async fn unpolled_caller_blocks_no_other_call<S: Server>() {
     for keys in ["", "&connections=2"] {
         leave_a_request_unpolled::<S>(keys).await;
     }
@@ -139,7 +139,7 @@ async fn leave_a_request_unpolled<S: Server>(keys: &str) {
     let table = Table::<S>::new().await;
     let store = open(&table.url(keys)).await;
     let (idle, claim) = (Claim::new(name("idle"), LONG), Claim::new(name("job"), LONG));
-    // On a busy machine the answer may be there before the first poll has ended.
+    // On a busy machine the reply can arrive during the first poll.
     let unpolled = loop {
         let mut call = Box::pin(store.request(&idle));
         tokio::select! {
@@ -150,31 +150,33 @@ async fn leave_a_request_unpolled<S: Server>(keys: &str) {
     };
     for _ in 0..20 {
         let attempt = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, store.request(&claim)).await;
-        assert!(matches!(attempt.expect("it is served").unwrap(), Attempt::Granted(_)));
+        assert!(matches!(attempt.expect("the request timed out").unwrap(), Attempt::Granted(_)));
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     }
     assert!(matches!(unpolled.await.unwrap(), Attempt::Granted(_)));
 }
 
-async fn one_that_fails_harms_no_other_that_goes_along<S: Server>() {
+async fn failing_entry_does_not_fail_its_batch<S: Server>() {
     let table = Table::<S>::new().await;
     let store = open(&table.url(&format!("&connections={}", S::FEWEST_CONNECTIONS))).await;
     let claims: Vec<_> = (0..40).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
     table.server.refuse_job_7(&table.name);
     for (number, attempt) in request_all(&store, &claims).await.into_iter().enumerate() {
         match (number, attempt) {
-            (7, attempt) => assert_eq!(attempt.unwrap_err().kind(), ErrorKind::Protocol, "its error is its own"),
+            (7, attempt) => {
+                assert_eq!(attempt.unwrap_err().kind(), ErrorKind::Protocol, "wrong error for the failing entry")
+            }
             (_, attempt) => assert!(matches!(attempt.unwrap(), Attempt::Granted(_)), "job {number}"),
         }
     }
-    // The release of a locked row fails after a while, and no other release waits with it.
+    // The release of a locked row eventually fails, and must not delay other releases.
     let other = table.lock_row("job 9").await;
     let mut released = JoinSet::new();
     for (number, claim) in claims.iter().cloned().enumerate() {
         let store = store.clone();
         released.spawn(async move { (number, store.release(&claim, Duration::ZERO).await) });
     }
-    // The row stays locked meanwhile: whoever waited for it would fail too.
+    // The row stays locked, so any release that waited for it would fail too.
     while let Some(found) = released.join_next().await {
         let (number, found) = found.unwrap();
         match number {
@@ -189,13 +191,13 @@ async fn one_that_fails_harms_no_other_that_goes_along<S: Server>() {
 
 on_both_servers! {
     #[ignore = "full tier"]
-    one_that_fails_harms_no_other_that_goes_along,
+    failing_entry_does_not_fail_its_batch,
     #[ignore = "full tier"]
-    renewals_wait_for_nobody_however_many_ask,
+    renewals_are_not_delayed_by_requests,
     #[ignore = "full tier"]
-    all_of_many_that_are_given_back_at_once_are_given_back,
+    concurrent_releases_all_succeed,
     #[ignore = "full tier"]
-    of_many_that_ask_for_one_name_at_once_one_gets_it_and_the_others_hear_who_it_is,
+    concurrent_requests_agree_on_one_holder,
     #[ignore = "full tier"]
-    a_caller_that_is_not_polled_keeps_nobody_else_from_the_server,
+    unpolled_caller_blocks_no_other_call,
 }

@@ -10,7 +10,7 @@ use lock_testkit::Authority;
 use crate::fixture::{LONG, init, on_both_servers, open, registry, try_open};
 use crate::server::Server;
 
-async fn a_password_changes_while_locks_are_held_and_nothing_is_lost<S: Server>() {
+async fn locks_survive_password_rotation<S: Server>() {
     let (first, second) = ("first password", "second password");
     let server = S::start_with_password(first).await;
     // Unoptimised, hashing a password can exceed the default timeout on a busy machine.
@@ -37,7 +37,7 @@ async fn refused_login_is_temporary_once_the_store_has_worked<S: Server>() {
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
-async fn the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_are_not<S: Server>() {
+async fn verify_full_rejects_wrong_ca_name_and_expiry<S: Server>() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     ours.sign("server", "IP:127.0.0.1");
     ours.sign("wrong", "DNS:elsewhere.test");
@@ -63,6 +63,6 @@ async fn the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_a
 
 on_both_servers! {
     refused_login_is_temporary_once_the_store_has_worked,
-    a_password_changes_while_locks_are_held_and_nothing_is_lost,
-    the_own_authority_is_believed_and_wrong_names_expired_ones_and_others_are_not,
+    locks_survive_password_rotation,
+    verify_full_rejects_wrong_ca_name_and_expiry,
 }

@@ -1,5 +1,5 @@
 //! The scenarios that are the same on PostgreSQL and MariaDB.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests panic on unexpected errors")]
 
 mod application;
 mod connections;

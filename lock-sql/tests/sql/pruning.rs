@@ -14,23 +14,23 @@ fn count_old_rows(table: &Table<impl Server>) -> usize {
     table.server.sql(&format!("select count(*) from {} where name like 'old %'", table.name)).parse().unwrap()
 }
 
-async fn all_old_rows_are_removed_in_steps_and_no_token_comes_again<S: Server>() {
+async fn pruning_removes_old_rows_and_repeats_no_token<S: Server>() {
     const MANY: usize = 20_000;
     let table = Table::<S>::new().await;
     let store = table.open().await;
     let held = Claim::new(name("old and held"), LONG);
-    // First: a new name may remove some old rows.
+    // Granted first, because a new name may trigger pruning.
     let token = grant(&*store, &held).await;
     table.server.insert_old_rows(&table.name, MANY);
     assert_eq!(S::prune(&table.url(""), WEEK).await, MANY as u64);
-    assert_eq!(count_old_rows(&table), 1, "what is held stays");
+    assert_eq!(count_old_rows(&table), 1, "only the held lease should remain");
     assert_eq!(grant(&*store, &held).await, token);
     let next = grant(&*store, &Claim::new(name("old 3"), LONG)).await;
-    assert!(next.number() > MANY as u64, "{next} was given before");
+    assert!(next.number() > MANY as u64, "token {next} was issued before");
     assert_eq!(S::prune(&table.url(""), WEEK).await, 0);
 }
 
-async fn processes_that_live_for_a_few_locks_remove_old_rows_too<S: Server>() {
+async fn short_lived_processes_also_prune<S: Server>() {
     let table = Table::<S>::new().await;
     table.server.insert_old_rows(&table.name, 2_500);
     let mut process = 0;
@@ -48,6 +48,6 @@ async fn processes_that_live_for_a_few_locks_remove_old_rows_too<S: Server>() {
 }
 
 on_both_servers! {
-    all_old_rows_are_removed_in_steps_and_no_token_comes_again,
-    processes_that_live_for_a_few_locks_remove_old_rows_too,
+    pruning_removes_old_rows_and_repeats_no_token,
+    short_lived_processes_also_prune,
 }

@@ -51,7 +51,7 @@ async fn locks_work_without_the_table_and_init_adds_it<S: Server>() {
     assert!(queue_finding(&*again).await.contains("in order"));
 }
 
-async fn a_client_without_the_privileges_ignores_the_queue_and_is_excluded<S: Server>() {
+async fn unprivileged_client_skips_queue_but_is_excluded<S: Server>() {
     let table = Table::<S>::new().await;
     let before = table.open().await;
     table.server.sql(&format!("revoke delete on {0}_queue from {0}{1}", table.name, S::USER_SUFFIX));
@@ -171,7 +171,7 @@ on_both_servers! {
     evicted_waiter_is_refused_although_its_wait_saw_the_release,
     distant_waiter_refreshes_rarely_and_the_first_does_not,
     locks_work_without_the_table_and_init_adds_it,
-    a_client_without_the_privileges_ignores_the_queue_and_is_excluded,
+    unprivileged_client_skips_queue_but_is_excluded,
     a_waiter_is_served_after_its_lease_row_was_deleted,
     pruning_removes_the_entries_of_dead_waiters,
     #[ignore = "full tier"]

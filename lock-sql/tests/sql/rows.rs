@@ -1,4 +1,4 @@
-//! Statements beside the transactions of other clients.
+//! Statements that run concurrently with other clients' transactions.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use lock_core::{Attempt, Claim, Clock, RenewalBatch, RenewalOutcome, Share};
 use crate::fixture::{LONG, Table, locks, on_both_servers, open};
 use crate::server::Server;
 
-async fn asking_waits_for_no_row_that_another_transaction_has_locked<S: Server>() {
+async fn request_does_not_wait_for_a_locked_row<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
     let first = Claim::new(name("job"), LONG);
@@ -18,12 +18,12 @@ async fn asking_waits_for_no_row_that_another_transaction_has_locked<S: Server>(
     let claim = Claim::new(name("job"), LONG);
     assert!(matches!(store.request(&claim).await.unwrap(), Attempt::Held(_)));
     other.rollback().await;
-    // It was not granted after the request had returned.
+    // The lock must not be granted after the request has returned.
     assert_eq!(table.server.sql(&format!("select count(*) from {} where {}", table.name, S::IS_HELD)), "0");
     grant(&*store, &Claim::new(name("job"), LONG)).await;
 }
 
-async fn a_row_that_is_locked_holds_up_no_other_renewal<S: Server>() {
+async fn locked_row_delays_no_other_renewal<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
     let claims: Vec<_> = (0..20).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
@@ -44,7 +44,7 @@ async fn a_row_that_is_locked_holds_up_no_other_renewal<S: Server>() {
     assert_eq!(again.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(LONG)));
 }
 
-async fn readers_that_come_at_the_same_time_do_not_keep_each_other_out<S: Server>() {
+async fn concurrent_readers_do_not_exclude_each_other<S: Server>() {
     let table = Table::<S>::new().await;
     let mut tasks = tokio::task::JoinSet::new();
     for _ in 0..6 {
@@ -55,7 +55,10 @@ async fn readers_that_come_at_the_same_time_do_not_keep_each_other_out<S: Server
                 for _ in 0..40 {
                     let reader = Claim::new(name("job"), LONG).with_share(Share::Read);
                     let attempt = store.request(&reader).await.unwrap();
-                    assert!(matches!(attempt, Attempt::Granted(_)), "refused beside readers alone: {attempt:?}");
+                    assert!(
+                        matches!(attempt, Attempt::Granted(_)),
+                        "refused although only readers hold the lock: {attempt:?}"
+                    );
                     store.release(&reader, Duration::ZERO).await.unwrap();
                 }
             });
@@ -85,7 +88,7 @@ async fn first_readers_of_a_name_are_all_granted<S: Server>() {
     }
 }
 
-async fn a_lease_that_nobody_gives_back_is_waited_out<S: Server>() {
+async fn waiter_acquires_after_lease_expires<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
     let token = grant(&*store, &Claim::new(name("job"), Duration::from_millis(700))).await;
@@ -94,9 +97,9 @@ async fn a_lease_that_nobody_gives_back_is_waited_out<S: Server>() {
 }
 
 on_both_servers! {
-    asking_waits_for_no_row_that_another_transaction_has_locked,
-    a_row_that_is_locked_holds_up_no_other_renewal,
-    readers_that_come_at_the_same_time_do_not_keep_each_other_out,
+    request_does_not_wait_for_a_locked_row,
+    locked_row_delays_no_other_renewal,
+    concurrent_readers_do_not_exclude_each_other,
     first_readers_of_a_name_are_all_granted,
-    a_lease_that_nobody_gives_back_is_waited_out,
+    waiter_acquires_after_lease_expires,
 }

@@ -6,7 +6,7 @@ use lock_core::{Claim, Severity};
 use crate::fixture::{LONG, Table, init, on_both_servers, open, registry};
 use crate::server::Server;
 
-async fn making_them_again_or_at_the_same_time_changes_nothing<S: Server>() {
+async fn repeated_or_concurrent_init_changes_nothing<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
     let claim = Claim::new(name("job"), LONG);
@@ -25,7 +25,7 @@ async fn making_them_again_or_at_the_same_time_changes_nothing<S: Server>() {
     assert_eq!(grant(&*again, &claim).await, token);
 }
 
-async fn the_printed_statements_make_them_by_hand<S: Server>() {
+async fn printed_script_creates_the_tables<S: Server>() {
     let server = S::shared();
     let url = format!("{}?table={}", server.url(), S::QUALIFIED_TABLE);
     let script = registry().init_script(&url.parse().unwrap()).unwrap().unwrap();
@@ -34,7 +34,7 @@ async fn the_printed_statements_make_them_by_hand<S: Server>() {
     grant(&*open(&url).await, &Claim::new(name("job"), LONG)).await;
 }
 
-async fn a_new_realm_that_this_process_does_not_know_yet_is_an_error<S: Server>() {
+async fn diagnosis_reports_a_changed_realm<S: Server>() {
     let table = Table::<S>::new().await;
     let (store, other) = (table.open().await, table.open().await);
     other.new_realm().await.unwrap();
@@ -44,7 +44,7 @@ async fn a_new_realm_that_this_process_does_not_know_yet_is_an_error<S: Server>(
 }
 
 on_both_servers! {
-    making_them_again_or_at_the_same_time_changes_nothing,
-    the_printed_statements_make_them_by_hand,
-    a_new_realm_that_this_process_does_not_know_yet_is_an_error,
+    repeated_or_concurrent_init_changes_nothing,
+    printed_script_creates_the_tables,
+    diagnosis_reports_a_changed_realm,
 }

@@ -23,12 +23,12 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
     /// Lets the user of [`start_small`](Server::start_small) use tables that were created later.
     const GRANT_ALL_TO_APP: &str;
     const COUNT_TLS_CONNECTIONS: &str;
-    /// What `enter_fence` says of the token `42`.
+    /// The error message of `enter_fence` for the token `42`.
     const REFUSAL_OF_42: &str;
 
     fn start() -> Self;
     fn start_with_clock() -> Self;
-    /// One server for all tests that do not harm it. It ends with the last of the concurrent tests.
+    /// Returns the server that non-destructive tests share. It stops when the last of them ends.
     fn shared() -> Arc<Self>;
     fn url(&self) -> String;
     fn port(&self) -> u16;
@@ -66,7 +66,7 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
     fn install_fence(&self, schema: &str) -> String;
     /// Returns true if one call of that schema's `enter_fence` waits for a row.
     fn is_waiting_in(&self, schema: &str) -> bool;
-    /// The statement that fences a transaction with a lease of this share.
+    /// Returns the statement that fences a transaction with a lease of this share.
     async fn fence(url: &str, share: Share) -> String;
     async fn prune(url: &str, idle: Duration) -> u64;
     /// The URLs over which concurrent requests must behave alike, and the pooler that one of them needs.
