@@ -1,4 +1,4 @@
-//! Errors: how those of the client are classified.
+//! Classification of sqlx errors.
 
 use lock_core::internal::SERVER_FULL;
 use lock_core::{Effect, Error, ErrorKind};
@@ -12,8 +12,8 @@ pub(crate) fn sqlstate(error: &sqlx::Error) -> Option<String> {
     error.as_database_error().and_then(DatabaseError::code).map(|sqlstate| sqlstate.into_owned())
 }
 
-/// True if the connection is of no more use: it is broken, the server shuts down or may not write,
-/// or the client refers to a prepared statement that the server has forgotten.
+/// Returns true if the connection is unusable: it is broken, the server is shutting down or read-only, or a prepared
+/// statement no longer exists on the server.
 pub(crate) fn ends_connection(error: &sqlx::Error) -> bool {
     match sqlstate(error) {
         None => true,
@@ -24,14 +24,12 @@ pub(crate) fn ends_connection(error: &sqlx::Error) -> bool {
     }
 }
 
-/// True if what was connected to does not know a setting: a pooler refuses those that it does not pass
-/// on.
+/// Returns true if the peer rejected a startup setting, as a pooler does for those that it does not forward.
 pub(crate) fn is_unknown_setting(error: &sqlx::Error) -> bool {
     sqlstate(error).as_deref() == Some("08P01")
 }
 
-/// True if the server announced that it ends the connection. It does not do so in the middle of a
-/// step that goes on.
+/// Returns true if the server announced that it is closing the connection. No statement continues after that.
 pub(crate) fn is_termination_notice(error: &sqlx::Error) -> bool {
     matches!(sqlstate(error).as_deref(), Some("57P01" | "57P02" | "57P05"))
 }
@@ -72,8 +70,7 @@ impl StepError {
     }
 
     pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> StepError {
-        // A row that stays locked, too many entries for the time limit, an invalid value, a
-        // constraint of the table.
+        // A lock timeout, a statement timeout, an invalid value, or a violated constraint.
         let of_one =
             |sqlstate: String| ["55P03", "57014"].contains(&&*sqlstate) || ["22", "23", "P0"].contains(&&sqlstate[..2]);
         let may_concern_one_entry =
@@ -100,8 +97,8 @@ pub(crate) fn is_serialization_conflict(error: &sqlx::Error) -> bool {
     matches!(sqlstate(error).as_deref(), Some("40001" | "40P01"))
 }
 
-/// The error of a step. A refusal of the server means that nothing was changed, except where the
-/// server was shutting down.
+/// Classifies a statement's error. An error from the server means that nothing was changed, unless the server was
+/// shutting down.
 pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error {
     let Some(sqlstate) = sqlstate(&error) else { return connection_broke(server, action, &error) };
     let (kind, what) = match sqlstate.as_str() {
@@ -162,7 +159,7 @@ fn pooler_sqlstate<'a>(sqlstate: &'a str, message: &str) -> &'a str {
     }
 }
 
-/// The error of a step that leaves out a row which another transaction has locked.
+/// The error of a statement that skipped a locked row.
 pub(crate) fn row_locked(server: &str, action: &str) -> Error {
     let text = format!("{server}: {action}: another transaction has locked the row; nothing was changed");
     Error::new(ErrorKind::Unavailable, Effect::None, text)
@@ -174,8 +171,7 @@ pub(crate) fn runtime_ended() -> Error {
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
 }
 
-/// The error of a step that was sent twice and found nothing: the first time may have had its
-/// effect.
+/// The error of a resent statement that found nothing, although its first attempt may have taken effect.
 pub(crate) fn in_doubt(server: &str, action: &str) -> Error {
     let text = format!("{server}: the server closed the connection while {action}; the outcome is unknown");
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text)

@@ -32,7 +32,7 @@ pub struct PostgresStore {
 lock_sql::impl_store!(PostgresStore);
 
 impl PostgresStore {
-    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    /// The finding codes that every diagnosis includes.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
     /// Connects, detects a pooler, checks the server and its data, and logs warnings for settings that

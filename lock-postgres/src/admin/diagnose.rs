@@ -1,4 +1,4 @@
-//! The diagnosis of both stores: the server, its standbys and the tables, read anew.
+//! Diagnosis of the server, its standbys and the tables, in both modes.
 
 use lock_core::kit::sql::connections_finding;
 use lock_core::{Finding, Guarantees, Realm, Result};
@@ -9,7 +9,7 @@ use crate::admin::init::{self, TableInfo};
 use crate::client::Client;
 use crate::config::Mode;
 
-/// The codes of the findings of both stores. Every answer has each of them.
+/// The finding codes that every diagnosis includes, in both modes.
 pub(crate) const FINDING_CODES: &[&str] = &[
     "version",
     "fsync",
@@ -33,8 +33,7 @@ pub(crate) async fn check(client: &Client) -> Result<(TableInfo, ServerStatus)> 
     Ok((table, server))
 }
 
-/// The findings about the server and the tables, for a store that promised this when it was opened,
-/// and that knows the data as this realm.
+/// Probes the server and the tables again, and compares them with the store's `promised` guarantees and `known` realm.
 pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
     let table = match init::read(client).await {
         Err(error) if error.is_retryable() => return Err(error),
@@ -53,8 +52,8 @@ pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Rea
     Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, table.map(|table| table.realm), known))
 }
 
-/// The finding `synchronous-commit`: what transactions get that do not set it, as those of the program
-/// that locks. The store's own set it.
+/// Reports the default `synchronous_commit`, which applies to the application's transactions. The store's transactions
+/// override it.
 async fn commit_finding(client: &Client) -> Finding {
     const CODE: &str = "synchronous-commit";
     match client.default_setting("synchronous_commit").await {
@@ -69,8 +68,8 @@ async fn commit_finding(client: &Client) -> Finding {
     }
 }
 
-/// The roles that may change the tables although nobody granted it on purpose: `PUBLIC`, and those of the
-/// owner's default privileges, unless the current user depends on them.
+/// Lists the roles that may have write access by accident: `PUBLIC`, and those in the owner's default privileges,
+/// unless the current user depends on them.
 const READ_ACCESS: &str = "select
         string_agg(distinct case a.grantee when 0 then 'PUBLIC' else a.grantee::regrole::text end, ', ') as roles
     from pg_class c, aclexplode(c.relacl) a

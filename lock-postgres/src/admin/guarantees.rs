@@ -29,13 +29,13 @@ pub(crate) struct ServerStatus {
     pub(crate) connection: ConnectionKind,
     pub(crate) shares: SharesTable,
     pub(crate) has_queue: bool,
-    /// `None` if no lease ends by its clock.
+    /// `None` if leases do not expire by the server's clock.
     pub(crate) clock: Option<ClockOffset>,
 }
 
 pub(crate) const AT_BEST: Guarantees = lock_sql::AT_BEST;
 
-/// What needs no table of shares.
+/// The features that work without the shares table.
 const OFFERS_WITHOUT_SHARES: Offers = Offers::of(&[Offer::Publish, Offer::Linger]);
 
 const READ_STATUS: &str = "select current_setting('fsync') = 'on' as syncs,
@@ -44,7 +44,7 @@ const READ_STATUS: &str = "select current_setting('fsync') = 'on' as syncs,
     current_setting('server_version_num')::integer as version,
     (extract(epoch from clock_timestamp()) * 1000000)::bigint as clock";
 
-/// The oldest version on which the stores were tried, as `server_version_num`.
+/// The oldest tested version, as `server_version_num`.
 const OLDEST_VERSION: i32 = 130_000;
 
 const ACTION: &str = "inspecting the server";
@@ -100,7 +100,7 @@ impl ServerStatus {
                 let offers = if self.shares == SharesTable::Ready { Offers::ALL } else { OFFERS_WITHOUT_SHARES };
                 AT_BEST.waiting(waiting).offers(offers)
             }
-            // An advisory lock lives in the server's memory, as long as the connection that has it.
+            // An advisory lock exists only in the server's memory, and ends with its connection.
             Mode::Advisory(form) => AT_BEST
                 .records_survive(Faults::NONE)
                 .offers(Offers::NONE)
@@ -222,21 +222,21 @@ mod tests {
         server.guarantees(Mode::Rows).tokens_survive.unwrap()
     }
 
-    /// The codes of the findings that are worse than a plain fact.
+    /// Returns the codes of the warnings and errors.
     fn warnings(server: &ServerStatus) -> Vec<&'static str> {
         let findings = server.findings().into_iter();
         findings.filter(|finding| finding.severity > Severity::Info).map(|finding| finding.code).collect()
     }
 
     #[test]
-    fn a_server_alone_promises_all_and_is_enough_for_correctness() {
+    fn standalone_server_has_all_guarantees() {
         assert_eq!(server().guarantees(Mode::Rows), AT_BEST);
         assert!(AT_BEST.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
         assert_eq!(warnings(&server()), [] as [&str; 0]);
     }
 
     #[test]
-    fn what_is_not_synced_or_logged_is_not_promised() {
+    fn unsynced_or_unlogged_data_weakens_guarantees() {
         let lazy = ServerStatus { facts: vec![fsync_fact(false, true)], ..server() };
         assert_eq!(AT_BEST.tokens_survive.unwrap() - tokens(&lazy), Fault::PowerLoss.into());
         assert_eq!(warnings(&lazy), ["fsync"]);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_server_and_a_pooler_are_found() {
+    fn old_server_and_pooler_are_warnings() {
         let old = ServerStatus { version: 120_017, connection: ConnectionKind::Pooled, ..server() };
         assert_eq!(warnings(&old), ["version", "pooler"]);
         assert!(old.findings()[0].text.starts_with("12.17 "), "{:?}", old.findings());

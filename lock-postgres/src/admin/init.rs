@@ -13,8 +13,8 @@ use crate::layout::schema;
 use crate::layout::statement::{Statement, Value};
 use crate::protocol::realm::RealmCache;
 
-/// `$2` is the table of leases, and `$3` that of shares, which this user may use or not. Layout 1 has no
-/// column `standby_seen`.
+/// `$2` is the lease table, and `$3` the shares table, which may be inaccessible to this user. Layout 1 has no
+/// `standby_seen` column.
 const META: &str = "select m.version, m.mode, m.realm, to_jsonb(m) ->> 'standby_seen' is not null as standby_seen,
     {origin} as origin,
     (select c.relpersistence::text from pg_class c join pg_namespace n on n.oid = c.relnamespace
@@ -42,7 +42,7 @@ pub(crate) struct TableInfo {
     id: String,
     system: String,
     origin: u32,
-    /// Writes to them go to the server's log (WAL).
+    /// The tables are WAL-logged.
     pub(crate) is_logged: bool,
     pub(crate) has_seen_standby: bool,
     pub(crate) shares: SharesTable,
@@ -100,18 +100,18 @@ pub(crate) async fn new_realm(client: &Client, cache: &RealmCache) -> Result<Rea
     }
 }
 
-/// The state of the table of shares.
+/// The state of the shares table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SharesTable {
-    /// It is there, or the mode needs none.
+    /// The table is usable, or the mode needs none.
     Ready,
-    /// The tables are of an earlier version.
+    /// An earlier version created the tables.
     Missing,
-    /// This user lacks rights on it.
+    /// This user lacks privileges on it.
     Denied,
 }
 
-/// Checks that the tables exist, and are those that this configuration needs.
+/// Checks that the tables exist and match the configuration.
 pub(crate) async fn read(client: &Client) -> Result<TableInfo> {
     let (table, mode) = (&client.config().table, client.config().mode);
     let statement = Statement::new("inspecting the tables", table.with_names(&META.replace("{origin}", &origin())));

@@ -1,4 +1,4 @@
-//! Standbys: whether one that lacks a commit could take over, and the record that one exists.
+//! Detects standbys that could take over without every commit, and records that they exist.
 
 use lock_core::kit::sql::FailOver;
 use lock_core::{Fact, Fault};
@@ -27,7 +27,7 @@ pub(crate) const READ_SENDERS: &str = "with r as materialized (
         not pg_has_role('pg_read_all_stats', 'usage') as is_blind
     from r";
 
-/// Lists the signs of a standby that is away.
+/// Lists the signs of a disconnected standby.
 pub(crate) const READ_SIGNS: &str = "select array_remove(array[
     case when left(pg_walfile_name(pg_current_wal_lsn()), 8) > '00000001'
         then 'the timeline shows an earlier failover' end,
@@ -54,7 +54,7 @@ pub(crate) struct Senders {
     candidates: i64,
     /// Physical replication slots without a connection.
     idle_slots: i64,
-    /// This role may not see how far a standby has got.
+    /// This role may not see the standbys' replication progress.
     is_blind: bool,
 }
 
@@ -151,7 +151,7 @@ const RECORD: &str = "update {m} set standby_seen = clock_timestamp()
 const HAS_CONNINFO: &str = "case when pg_has_role('pg_read_all_settings', 'usage')
     then current_setting('primary_conninfo', true) <> '' end";
 
-/// Records a connected standby, for processes that connect while it is away.
+/// Records a connected standby, for processes that connect while it is disconnected.
 pub(crate) async fn record_standby(client: &Client) {
     record(client, RECORD).await;
 }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_that_may_lag_or_is_unknown_takes_the_failover_away() {
+    fn lagging_or_unknown_standby_removes_failover_guarantee() {
         let lone = standbys("", Senders::default());
         for standbys in [
             standbys("", Senders { connected: 1, ..Senders::default() }),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_server_and_standbys_that_are_all_waited_for_keep_it() {
+    fn lone_server_or_synchronous_standbys_keep_guarantee() {
         for standbys in
             [standbys("", Senders::default()), standbys("*", synchronous(1)), standbys("ANY 2 (a, b)", synchronous(2))]
         {

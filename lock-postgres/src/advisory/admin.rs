@@ -13,15 +13,15 @@ use crate::layout::record::Row;
 use crate::layout::statement::{Statement, Value};
 use crate::protocol::realm::RealmCache;
 
-/// Maximum number of reads of a lock that another program seems to have.
+/// Maximum number of extra reads of a lock that seems to belong to another program.
 const MAX_READS: usize = 5;
 /// Pause between two reads of a lock.
 const READ_INTERVAL: Duration = Duration::from_millis(10);
-/// Time for a holder's process, if it runs, to notice that its lock was broken; and for a server to
-/// end a connection.
+/// How long to wait for the holder's process to notice a broken lock, and then for the server to terminate its
+/// connection.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads and breaks locks, on other connections than those that hold them.
+/// Reads and breaks locks, using the pool instead of the connections that hold them.
 pub(super) struct Admin {
     pub(super) client: Arc<Client>,
     pub(super) statements: Arc<AdvisoryStatements>,
@@ -29,7 +29,7 @@ pub(super) struct Admin {
 }
 
 impl Admin {
-    /// The next held locks.
+    /// Lists the next held locks.
     pub(super) async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         let values = [Value::text(after.map_or("", LockName::as_str)), (limit as u64).into()];
         let reply = self.client.run(&self.statements.list, &values).await?;
@@ -51,13 +51,12 @@ impl Admin {
 
     /// Decodes the reply to a read of a lock's holder.
     pub(super) fn holder(&self, reply: &Reply) -> Option<HeldBy> {
-        // Without a row of its holder: another program has it, or this one under another name of
-        // the same key.
+        // Without a matching row, the lock belongs to another program, or to another name with the same key.
         Some(Row::read(reply.rows.first()?).map_or_else(HeldBy::default, |row| self.held_by(reply, &row)))
     }
 
-    /// As [`read_holder`](Admin::read_holder), waiting for a row that is not there yet: it
-    /// is written just after its lock is granted.
+    /// Like [`read_holder`](Admin::read_holder), but waits briefly for a missing row, which is written just after its
+    /// lock is granted.
     pub(super) async fn read_settled_holder(&self, name: &LockName, key: AdvisoryKey) -> Result<Option<HeldBy>> {
         let mut by = self.read_holder(&self.statements.inspect, name, key).await?;
         for _ in 0..MAX_READS {
@@ -73,7 +72,7 @@ impl Admin {
     fn held_by(&self, reply: &Reply, row: &Row) -> HeldBy {
         let mut by = row.held_by();
         by.token = Some(self.realm.token(reply, &row.realm, row.token));
-        // A lock that was not revoked has no end by time.
+        // Only a revoked lock has an expiry time.
         by.remaining = by.remaining.filter(|_| row.vacant);
         by
     }
@@ -101,8 +100,8 @@ impl Admin {
         Ok(Some(Eviction::new(self.held_by(&reply, &row), Some(token), free_in)))
     }
 
-    /// Waits until the connection has unlocked the lock at this place; ends a connection that does
-    /// not in time.
+    /// Waits until the connection has released the lock at `place`, and terminates the connection if that takes too
+    /// long.
     async fn await_unlock(&self, name: &LockName, place: String) -> Result<()> {
         for terminates in [0, 1] {
             let deadline = tokio::time::Instant::now() + EVICTION_TIMEOUT;

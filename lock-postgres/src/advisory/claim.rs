@@ -20,7 +20,7 @@ impl ClaimState {
         claim.store_state(ClaimState::default)
     }
 
-    /// The connection that the claim's lock is on, or is requested on.
+    /// Returns the connection on which the claim's lock is held or requested.
     pub(super) fn connection(&self) -> Option<LockConnection> {
         locked(&self.connection).clone()
     }

@@ -1,4 +1,4 @@
-//! [`Command`]: a message to the task of a connection that has advisory locks.
+//! [`Command`]: a message to the task of an advisory lock connection.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) struct PendingRead {
 /// A release, and the caller that waits for its outcome: whether the lock was held.
 pub(super) struct PendingRelease {
     pub(super) lock: LockId,
-    /// A lease with a greater token stays.
+    /// A lease with a higher token is not released.
     pub(super) token: i64,
     pub(super) reply: oneshot::Sender<Result<bool>>,
 }
@@ -55,7 +55,7 @@ impl LockId {
 /// The outcome of a request for a lock.
 #[derive(Clone, Debug)]
 pub(super) enum Acquisition {
-    /// This connection has the lock, with this row, on the system with this identifier.
+    /// The lock was granted, with this row and the cluster's system identifier.
     Granted(Box<Row>, Arc<str>),
     /// Another holder has it.
     Held,

@@ -1,4 +1,4 @@
-//! [`LockConnection`]: the handle of one connection that has advisory locks.
+//! [`LockConnection`]: the handle of a connection that holds advisory locks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,11 @@ use crate::client::reply::Reply;
 use crate::config::key_form::AdvisoryKey;
 use crate::layout::record::token_limit;
 
-/// One connection that has advisory locks. It belongs to a task of its own, which runs one
-/// statement at a time, for all that came during the one before: a caller that is cancelled aborts
-/// none.
+/// A connection that holds advisory locks. A dedicated task owns it, so cancelling a caller aborts no statement. The
+/// task runs one statement at a time, and batches the commands that arrive meanwhile.
 ///
-/// In doubt about a statement the connection is closed, and every lease of its session is lost: the
-/// server frees its locks.
+/// If a statement's outcome is unknown, the connection is closed. The server then frees its locks, and all leases of
+/// the session are lost.
 #[derive(Clone, Debug)]
 pub(super) struct LockConnection {
     /// The session whose leases it carries.
@@ -41,9 +40,9 @@ impl LockConnection {
         let end_session = EndOnDrop(session.clone());
         let locks = HeldLocks::new(connection, statements, limit);
         let task = Task::new(locks, session.clone(), ends_with_session);
-        // On the runtime that made the connection, which is the one in the background.
+        // This runs on the background runtime, which opened the connection.
         tokio::spawn(async move {
-            // Dropped with the runtime too.
+            // Also dropped if the runtime shuts down.
             let _end_session = end_session;
             task.run(inbox).await;
         });
@@ -55,7 +54,7 @@ impl LockConnection {
         !self.commands.is_closed()
     }
 
-    /// Requests a lock. `None`: the connection has ended, and has no locks.
+    /// Requests a lock. Returns `None` if the connection has ended, and so holds no locks.
     pub(super) async fn acquire(&self, claim: &Claim, key: AdvisoryKey) -> Option<Result<Acquisition>> {
         self.call(|reply| Command::Acquire(PendingAcquire { claim: claim.clone(), key, reply })).await
     }
@@ -84,7 +83,7 @@ impl LockConnection {
     }
 }
 
-/// Ends the session when the task ends, in whatever way.
+/// Ends the session when the task ends, for any reason.
 struct EndOnDrop(Session);
 
 impl Drop for EndOnDrop {
@@ -93,8 +92,7 @@ impl Drop for EndOnDrop {
     }
 }
 
-/// True if the connection broke: then the server frees its locks, and the task runs nothing more on
-/// it.
+/// Returns true if the connection broke. The server then frees its locks, and the task stops using it.
 pub(super) fn is_connection_lost(error: &Error) -> bool {
     error.may_have_taken_effect() && error.kind() == ErrorKind::Unavailable
 }

@@ -19,7 +19,7 @@ use crate::error::{self, StepError};
 use crate::layout::record::{Row, batch_values};
 use crate::layout::statement::{Statement, Value};
 
-/// The advisory locks of one connection, and the statements that change them: each for many locks.
+/// The advisory locks of one connection, and the batched statements that change them.
 pub(super) struct HeldLocks {
     connection: Connection,
     statements: Arc<AdvisoryStatements>,
@@ -40,7 +40,7 @@ impl HeldLocks {
         HeldLocks { connection, statements, limit, held: HashMap::new() }
     }
 
-    /// True if this connection has the lock with this key, for whomever.
+    /// Returns true if this connection holds the key for any holder.
     pub(super) fn has_key(&self, key: AdvisoryKey) -> bool {
         self.held.contains_key(&key)
     }
@@ -50,10 +50,10 @@ impl HeldLocks {
         self.held.get(&lock.key).is_some_and(|held| held.id.holder == lock.holder && !held.evicted)
     }
 
-    /// Requests locks with different keys, of which this connection has none.
+    /// Requests locks with distinct keys that this connection does not hold.
     pub(super) async fn acquire(&mut self, requests: &[PendingAcquire]) -> Result<Vec<Acquisition>, StepError> {
         for PendingAcquire { claim, key, .. } in requests {
-            // First, so that a heartbeat releases what an error leaves behind.
+            // Recorded first, so that a heartbeat releases any lock that an error leaves behind.
             self.held.insert(*key, HeldLock { id: LockId::of(claim, *key), evicted: false });
         }
         let acquired = match self.lock_and_write(requests).await {
@@ -95,14 +95,13 @@ impl HeldLocks {
             let index = reply.entry(row, unwritten.len())?;
             acquired[unwritten[index]] = granted(&reply, row)?;
         }
-        // Another transaction has locked the rows of the others: that of a release, or one that is
-        // fenced by the last lease.
+        // The remaining rows are locked by a release, or by a transaction that the last lease fences.
         unwritten.retain(|index| matches!(acquired[*index], Acquisition::Held));
         self.unlock(unwritten.iter().map(|index| requests[*index].key).collect()).await?;
         Ok(acquired)
     }
 
-    /// Requests a lock whose key this connection has: the server would grant it a second time.
+    /// Requests a key that this connection already holds, which the server would grant a second time.
     pub(super) async fn acquire_again(&mut self, claim: &Claim, key: AdvisoryKey) -> Result<Acquisition> {
         let lock = LockId::of(claim, key);
         if !self.has(&lock) {
@@ -116,7 +115,7 @@ impl HeldLocks {
         }
     }
 
-    /// Reads the holder of a lock, if this connection has none to lose.
+    /// Reads the holder of a lock, unless this connection holds locks, which a failed read would end.
     pub(super) async fn read_holder(&mut self, lock: &LockId) -> Result<Option<Reply>> {
         if !self.held.is_empty() {
             return Ok(None);
@@ -127,8 +126,7 @@ impl HeldLocks {
 
     /// Releases these locks, unless their tokens exceed the given ones; returns for each whether it was held.
     ///
-    /// It does not wait for a transaction that has locked the row: the other locks of this
-    /// connection would go without a heartbeat meanwhile.
+    /// It does not wait for a locked row, which would delay the heartbeat of the connection's other locks.
     pub(super) async fn release(&mut self, locks: &[(&LockId, i64)]) -> Result<Vec<Result<bool>>, StepError> {
         let mut released: Vec<_> = locks.iter().map(|_| Ok(false)).collect();
         let held: Vec<_> = (0..locks.len()).filter(|index| self.has(locks[*index].0)).collect();
@@ -144,8 +142,8 @@ impl HeldLocks {
             Value::Numbers(held.iter().map(|index| locks[*index].1).collect()),
         ];
         let statement = &self.statements.clone().release;
-        // A row that is missing has a newer lease or another holder: then the lock was broken just now,
-        // and the next heartbeat sees whether it goes on blocking.
+        // A row is missing from the reply if it has a newer lease or another holder. The lock was then just broken, and
+        // the next heartbeat decides whether it keeps blocking.
         let reply = self.run(statement, &values).await?;
         for row in &reply.rows {
             let index = held[reply.entry(row, held.len())?];
@@ -173,8 +171,8 @@ impl HeldLocks {
         Ok(())
     }
 
-    /// Checks that the connection is alive and that no lock was broken; returns the holders that have
-    /// theirs. Releases what was broken or is denied by `is_wanted`.
+    /// Checks that the connection is alive, and returns the holders whose locks are intact. Releases broken locks, and
+    /// those that `is_wanted` rejects.
     pub(super) async fn heartbeat(&mut self, is_wanted: impl Fn(&Holder) -> bool) -> Result<Vec<Holder>> {
         let evicted = self.read_evicted().await?;
         let (mut holders, mut unwanted, mut broken) = (Vec::new(), Vec::new(), Vec::new());
@@ -197,13 +195,13 @@ impl HeldLocks {
         self.unlock(broken).await?;
         match self.release(&unwanted.iter().map(|lock| (lock, i64::MAX)).collect::<Vec<_>>()).await {
             Err(failed) if failed.error.may_have_taken_effect() => Err(failed.error),
-            // The next heartbeat tries again with what is left.
+            // The next heartbeat retries the remaining releases.
             _ => Ok(holders),
         }
     }
 
-    /// The locks whose rows have another holder than they had here, and whether each still blocks: a
-    /// revoked one does until its holder no longer relies on it.
+    /// Returns the locks whose row now has another holder, and whether each still blocks. A revoked lock blocks while
+    /// its holder's lease may be valid.
     async fn read_evicted(&mut self) -> Result<HashMap<AdvisoryKey, bool>> {
         let statement = &self.statements.clone().heartbeat;
         let keys: Vec<_> = self.held.keys().copied().collect();
@@ -260,7 +258,7 @@ fn granted(reply: &Reply, row: &PgRow) -> Result<Acquisition> {
     Ok(Acquisition::Granted(Box::new(row), reply.system.clone()))
 }
 
-/// The values for the rows of these claims, which show neither a share nor a value, and their keys.
+/// Returns the row values and keys of these claims. The rows store neither a share nor a published value.
 fn acquire_values<'a>(requests: impl Iterator<Item = &'a PendingAcquire> + Clone) -> Vec<Value> {
     let mut values = batch_values(requests.clone().map(|request| &request.claim), |claim| {
         Description::with(claim, Share::Lock, None)

@@ -1,4 +1,4 @@
-//! [`LockConnections`]: opens and renews the connections of this process that have advisory locks.
+//! [`LockConnections`]: opens and renews the connections that hold advisory locks.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use crate::advisory::statements::AdvisoryStatements;
 use crate::client::Client;
 use crate::error;
 
-/// Opens and renews the connections of this process that have advisory locks: one for each TTL of
-/// renewed leases, and one for each lease that is not renewed.
+/// Opens and renews the connections that hold advisory locks. Renewed leases with the same TTL share one, and each
+/// fixed lease has a dedicated one.
 #[derive(Debug)]
 pub(super) struct LockConnections {
     client: Arc<Client>,
@@ -30,10 +30,9 @@ impl LockConnections {
         LockConnections { client, statements, clock, opened: AtomicU64::new(0) }
     }
 
-    /// A new connection for one lease that is not renewed. It ends when the last clone of the
-    /// handle is dropped.
+    /// Opens a dedicated connection for a fixed lease. It closes when the last clone of the handle is dropped.
     ///
-    /// It is opened in the background: it belongs to no caller.
+    /// It is opened on the background runtime, so that it does not depend on the caller's.
     pub(super) async fn open_single(self: &Arc<Self>, ttl: Duration) -> Result<LockConnection> {
         let connections = self.clone();
         let opening = background()?.spawn(async move { connections.connect(ttl, false).await });
@@ -97,7 +96,6 @@ impl SessionBackend for LockConnections {
         Ok(missing.into_iter().map(|(claim, _)| claim).collect())
     }
 
-    /// The connection's own task unlocks what no claim wants, in each heartbeat.
     async fn renew_single(&self, _: &Clock, claim: &Claim) -> Result<RenewalOutcome> {
         let is_held = match ClaimState::of(claim).connection() {
             None => false,
@@ -110,6 +108,7 @@ impl SessionBackend for LockConnections {
         Ok(if is_held { RenewalOutcome::HeldFor(claim.ttl()) } else { RenewalOutcome::NotHeld })
     }
 
+    /// Does nothing, because each heartbeat of the connection's task releases unwanted locks.
     async fn delete_orphans(&self, _: &Arc<LockConnection>, _: &HashSet<Holder>) -> Result<()> {
         Ok(())
     }

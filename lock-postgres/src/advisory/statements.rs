@@ -4,9 +4,8 @@ use crate::config::table::Table;
 use crate::layout::record::row_columns;
 use crate::layout::statement::Statement;
 
-/// The statements for advisory locks and their rows. A row is written only by the holder of the
-/// lock, on the connection that has it. Rows decide nothing but the token, and say who holds the
-/// lock.
+/// The statements for advisory locks and their rows. A holder writes its row on the connection that holds the lock.
+/// Rows only supply the token and identify the holder.
 #[derive(Clone, Debug)]
 pub(crate) struct AdvisoryStatements {
     pub(crate) acquire: Statement,
@@ -47,8 +46,8 @@ macro_rules! with_key {
     };
 }
 
-/// The source of claims: `$1` the names, `$2` the holders, `$3` the TTLs, `$4` the holder
-/// information, `$5` and `$6` the keys.
+/// The claims of a batch: `$1` are the names, `$2` the holders, `$3` the TTLs, `$4` the descriptions, and `$5` and `$6`
+/// the keys.
 macro_rules! claims {
     () => {
         "w as materialized (
@@ -57,9 +56,8 @@ macro_rules! claims {
     };
 }
 
-/// Takes the locks that are free, and the next tokens of their names. Each lock that is taken is
-/// returned, and none that another connection has. A row that is missing, or that another transaction
-/// has locked, is not written, nor waited for: all other locks of this connection would wait as well.
+/// Takes the free locks, increments their tokens, and returns only the locks that it took. A missing or locked row is
+/// skipped, because waiting would delay all other locks of this connection.
 const ACQUIRE: &str = concat!(
     "with ",
     claims!(),
@@ -105,18 +103,16 @@ const READ_OWN_ROW: &str = concat!(
     " k where k.place = l.place and k.pid = pg_backend_pid())"
 );
 
-/// The heartbeat, for the names `$1` whose locks this connection has for the holders `$2`: the rows
-/// that have another holder now. The answer itself proves the locks, which end with the connection
-/// or with an unlock on it, and with nothing else.
+/// The heartbeat: of the names `$1`, held for the holders `$2`, returns those whose row now has another holder. Any
+/// reply proves that the locks are held, because only an unlock on this connection or its end releases them.
 const HEARTBEAT: &str = "
      select w.entry, l.revoked,
          (date_part('epoch', l.expires_at - clock_timestamp()) * 1000000)::bigint as remaining
      from unnest($1::text[], $2::text[]) with ordinality as w(name, holder, entry) left join {t} l on l.name = w.name
      where l.holder is distinct from w.holder";
 
-/// Removes the holders (`$2`) from the rows of the names `$1`, and unlocks the keys `$3` and `$4`. A
-/// row that another transaction has locked stays, and so does its lock. A crash may forget that a
-/// lock was released, as it ends the connections of all.
+/// Removes the holders `$2` from the rows of the names `$1`, and unlocks the keys `$3` and `$4`. A locked row is
+/// skipped, and its lock stays held. The commit is not synced, because a crash ends all advisory locks anyway.
 const RELEASE: &str = concat!(
     "with w as materialized (
          select * from unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[])
@@ -139,8 +135,7 @@ const RELEASE: &str = concat!(
 const UNLOCK: &str =
     concat!("select ", with_key!("pg_advisory_unlock"), " from unnest($1::text[], $2::bigint[]) as w(key, number)");
 
-/// The holder of the lock with this key: with a row if the row is the holder's; else another
-/// program has the lock.
+/// Returns the holder of a key. If no row matches the lock, it belongs to another program.
 const INSPECT: &str = concat!(
     "select ",
     row_columns!(),
@@ -150,8 +145,7 @@ const INSPECT: &str = concat!(
      where m.id = 1 and k.key = $2"
 );
 
-/// `is true` keeps the locks in a hash table, which is made once; a join would read all of them for
-/// each row, since the server expects few.
+/// `is true` makes the planner hash the locks once. Since it expects few, a join would scan all of them for each row.
 const LIST: &str = concat!(
     "select l.name, ",
     row_columns!(),
@@ -162,8 +156,8 @@ const LIST: &str = concat!(
      order by l.name limit $2"
 );
 
-/// Uses up a token and puts a holder that does not exist in the row. The connection keeps the lock
-/// until it has noticed, and for as long as the holder may rely on its lease.
+/// Consumes a token and writes a placeholder holder. The connection keeps the lock until it notices, and while the
+/// holder's lease may be valid.
 const REVOKE: &str = concat!(
     "with o as materialized (
          select * from {t} l where name = $1 and holder = $2
@@ -187,8 +181,7 @@ const PROBE: &str = concat!(
     " k where k.place = $1"
 );
 
-/// Uses up a token and removes the holder from the row: the connection unlocks the lock when it
-/// notices.
+/// Consumes a token and removes the holder from the row. The connection releases the lock when it notices.
 const EVICT: &str = concat!(
     "with o as materialized (
          select * from {t} l where name = $1 and holder = $2

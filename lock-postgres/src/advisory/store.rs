@@ -138,7 +138,7 @@ impl fmt::Debug for AdvisoryStore {
 const MAX_CONNECTIONS_TRIED: usize = 3;
 
 impl AdvisoryStore {
-    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    /// The finding codes that every diagnosis includes.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
     /// Connects and checks the server and tables. `clock` timestamps the sessions, and must be the clock
@@ -184,12 +184,12 @@ impl AdvisoryStore {
     /// Requests the lock of this claim.
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
         let key = self.form.key(claim.name())?;
-        // A connection that has ended unnoticed has no locks: the request is repeated on a new one.
+        // A connection that ended unnoticed holds no locks, so the request is retried on a new one.
         for _ in 0..MAX_CONNECTIONS_TRIED {
             let connection = self.connection_for(claim).await?;
             match connection.acquire(claim, key).await {
                 None => {}
-                // The server has freed what that connection had.
+                // The server has freed that connection's locks.
                 Some(Err(error)) if is_connection_lost(&error) => {}
                 Some(Err(error)) => return Err(error),
                 Some(Ok(Acquisition::Granted(row, system))) => {
@@ -234,7 +234,7 @@ impl AdvisoryStore {
             false => (*self.sessions.for_claim(&self.connections, claim).await?).clone(),
         };
         if !claim.is_fixed() {
-            // Before its lock is requested, or a heartbeat would unlock it as unwanted.
+            // Register the claim before requesting its lock, or a heartbeat would release the lock as unwanted.
             connection.session.carry(claim);
         }
         state.set_connection(&connection);

@@ -1,4 +1,4 @@
-//! [`Task`]: executes the commands for one connection that has advisory locks.
+//! [`Task`]: executes the commands of one advisory lock connection.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -11,16 +11,15 @@ use crate::advisory::command::{Acquisition, Command, HeldHere, PendingAcquire, P
 use crate::advisory::held_locks::HeldLocks;
 use crate::error::StepError;
 
-/// The owner of one connection that has advisory locks. While a statement runs the next commands
-/// queue, and all of a kind go together with one statement.
+/// The owner of one advisory lock connection. Commands queue up while a statement runs, and are then batched by kind.
 pub(super) struct Task {
     locks: HeldLocks,
     session: Session,
-    /// The task ends with its session; otherwise when no handle of it is left.
+    /// If true, the task ends with its session. Otherwise it ends when the last handle is dropped.
     ends_with_session: bool,
 }
 
-/// The connection is to be closed.
+/// The connection must be closed.
 struct Closed;
 
 /// Interval of the task's own heartbeats, which notice a broken connection and a broken lock.
@@ -34,7 +33,7 @@ impl Task {
         Task { locks, session, ends_with_session }
     }
 
-    /// Executes commands until the connection is to be closed.
+    /// Executes commands until the connection must be closed.
     pub(super) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
         let mut next = Instant::now() + HEARTBEAT_INTERVAL;
         let (session, mut commands) = (self.session.clone(), Vec::new());
@@ -67,8 +66,8 @@ impl Task {
                 Command::Heartbeat(reply) => heartbeats.push(reply),
             }
         }
-        // The lock that one releases may be requested by the next; and what is not held yet may be
-        // requested in front of its release.
+        // Held locks are released first, because a request may be waiting for them. Other releases come last, because
+        // their request may be in the same batch.
         let (held, others) = releases.into_iter().partition(|release| self.locks.has(&release.lock));
         self.execute_steps::<PendingRelease>(held).await?;
         self.acquire(requests).await?;
@@ -83,8 +82,7 @@ impl Task {
         heartbeats.into_iter().try_for_each(|reply| send(reply, held.clone()))
     }
 
-    /// Requests locks. If a caller has gone, the next heartbeat finds its lock: its claim is on no
-    /// session then.
+    /// Requests locks. The next heartbeat releases the lock of a cancelled caller, whose claim is on no session.
     async fn acquire(&mut self, requests: Vec<PendingAcquire>) -> Result<(), Closed> {
         let mut keys = HashSet::new();
         let (first, others): (Vec<_>, Vec<_>) =
@@ -96,8 +94,7 @@ impl Task {
         Ok(())
     }
 
-    /// Executes steps of a kind together. After a failure that may concern one of them, each half is
-    /// tried again.
+    /// Executes steps of one kind as a batch. After a failure that a single step may have caused, each half is retried.
     async fn execute_steps<S: Step>(&mut self, steps: Vec<S>) -> Result<(), Closed> {
         let mut parts = vec![steps];
         while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
@@ -124,7 +121,7 @@ impl Task {
     }
 }
 
-/// Sends the outcome to the caller. After an outcome in doubt the connection is closed.
+/// Sends the outcome to the caller. An unknown outcome closes the connection.
 fn send<T>(reply: oneshot::Sender<Result<T>>, outcome: Result<T>) -> Result<(), Closed> {
     let closed = closed_if_in_doubt(outcome.as_ref().err());
     let _ = reply.send(outcome);

@@ -27,7 +27,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// Waits until the standbys have what `statement` wrote or saw. It does nothing for a read, or on a server
 /// without a synchronous standby.
 ///
-/// A request that was not granted is confirmed too, because the lease in its way may be a commit that hangs.
+/// A refused request is confirmed too, because the blocking lease may come from a commit that hangs.
 pub(crate) async fn confirm_commit(
     connection: &mut Connection,
     kind: ConnectionKind,

@@ -23,8 +23,8 @@ const SERVER_CHECK: &str = "select current_setting('leasehold.connection', true)
      has_table_privilege('pg_db_role_setting', 'select') as may_read_defaults, \
      ceil(date_part('epoch', clock_timestamp()))::bigint as clock";
 
-/// Connects to the primary among the hosts, with the login that is right now. The last known primary is
-/// tried first. Each host has the whole connect time-out. A read-only role gets the server with the latest timeline.
+/// Connects to the primary with the current credentials, trying the last known primary first. Each host gets the full
+/// connect timeout. A read-only role gets the server with the latest timeline.
 pub(crate) async fn connect(
     config: &PostgresConfig,
     kind: ConnectionKind,
@@ -46,7 +46,7 @@ pub(crate) async fn connect(
         };
         match connected {
             Ok(connection) => return Ok(connection),
-            // The refusal of a host that is up explains more than the silence of one that is down.
+            // A refusal is more informative than the timeout of a host that is down.
             Err(error) if is_final(&error) => refusal = Some(error),
             Err(error) => drop(refusal.get_or_insert(error)),
         }
@@ -67,12 +67,11 @@ async fn register(
     position: usize,
 ) -> Result<Connection> {
     let registered = timeout(config.connect_timeout, connection.register(primary, position)).await;
-    registered.map_err(|_| too_late(config, Host::at(config, position)))??;
+    registered.map_err(|_| connect_timed_out(config, Host::at(config, position)))??;
     Ok(connection)
 }
 
-/// Detects whether a pooler that shares connections is in the way. If none is, the connection that
-/// found it out is of use.
+/// Detects a pooler that shares connections. Without one, it also returns the probe's connection for reuse.
 pub(crate) async fn detect_pooler(
     config: &PostgresConfig,
     primary: &Arc<CurrentPrimary>,
@@ -99,14 +98,14 @@ async fn connect_to_host(config: &PostgresConfig, host: Host<'_>, kind: Connecti
     let deadline = Instant::now() + limit;
     let addresses = timeout(limit, resolve(host)).await.unwrap_or_default();
     let connected = connect_to_addresses(config, host, kind, &addresses, deadline).await;
-    connected.map_err(|failure| failure.unwrap_or_else(|| too_late(config, host)))
+    connected.map_err(|failure| failure.unwrap_or_else(|| connect_timed_out(config, host)))
 }
 
-fn too_late(config: &PostgresConfig, host: Host<'_>) -> Error {
+fn connect_timed_out(config: &PostgresConfig, host: Host<'_>) -> Error {
     Error::no_answer(format_args!("{}: connecting", location(config, host)), config.connect_timeout, Effect::None)
 }
 
-/// The addresses of a host whose name has several; else none.
+/// Returns the host's addresses if it has several, and otherwise none.
 async fn resolve(host: Host<'_>) -> Vec<SocketAddr> {
     if host.is_socket() || host.address.is_some() {
         return Vec::new();
@@ -117,8 +116,8 @@ async fn resolve(host: Host<'_>) -> Vec<SocketAddr> {
     if found.len() > 1 { found } else { Vec::new() }
 }
 
-/// Connects to the addresses in turn, each with an equal share of the remaining time, until one is
-/// the primary's. `Err(None)`: none answered.
+/// Tries the addresses in order until one is the primary's. Each gets an equal share of the remaining time. `Err(None)`
+/// means that all timed out.
 async fn connect_to_addresses(
     config: &PostgresConfig,
     host: Host<'_>,
@@ -193,7 +192,7 @@ async fn open_client(endpoint: &Endpoint) -> sqlx::Result<PgConnection> {
     endpoint.open(|options| async move { PgConnection::connect_with(&options).await }).await
 }
 
-/// Checks that a new connection leads to the primary, in the way that was expected.
+/// Checks that a new connection leads to the primary, and is of the expected kind.
 pub(crate) async fn check_server(
     config: &PostgresConfig,
     mut client: Socket,
@@ -255,7 +254,7 @@ pub(crate) async fn check_server(
     })
 }
 
-/// The error if settings did not reach the server. [`detect_pooler`] knows it by its kind.
+/// The error for settings that did not reach the server. [`detect_pooler`] recognises it by its kind.
 fn pooler_error(server: &str) -> Error {
     Error::refused(ErrorKind::TooWeak, format!("{server}: connected through a pooler that shares connections"))
 }
@@ -282,24 +281,22 @@ impl Host<'_> {
     }
 }
 
-/// The settings of a direct connection. A plan that was prepared while a table was empty must be
-/// right for a large one too, and the server must notice when this process is gone.
+/// The settings of a direct connection. A plan prepared for an empty table must also suit a large one, and the server
+/// must notice when this process is gone.
 const DIRECT_SETTINGS: [(&str, &str); 8] = [
     ("default_transaction_isolation", "read committed"),
-    // Else a statement for a few entries seems cheaper with a plan of its own, and is planned anew each
-    // time, which costs more than all that it does.
+    // Otherwise a custom plan looks cheaper for a small batch, and replanning each call costs more than executing it.
     ("plan_cache_mode", "force_generic_plan"),
     ("enable_seqscan", "off"),
     ("enable_hashjoin", "off"),
     ("enable_mergejoin", "off"),
-    // A disabled plan type costs so much on paper that the server would compile the statement
-    // first.
+    // A disabled plan type has such a high estimated cost that it would trigger JIT compilation.
     ("jit", "off"),
     ("tcp_keepalives_idle", "15"),
     ("tcp_user_timeout", "30000"),
 ];
 
-/// The setting by which a connection is known as direct: only this program gives it.
+/// A setting that only this crate sends. If it reaches the server, the connection is direct.
 pub(crate) const MARK_SETTING: &str = "leasehold.connection";
 
 /// How to connect to this host. A direct connection carries `mark`.
@@ -365,7 +362,7 @@ fn of_host(config: &PostgresConfig, host: Host<'_>) -> Result<PgConnectOptions> 
     Ok(options.database(&database).application_name(&config.application_name()))
 }
 
-/// With the user and the password of the configuration, if it has them.
+/// Adds the configured user and password, if any.
 pub(crate) fn with_login(mut options: PgConnectOptions, config: &PostgresConfig) -> PgConnectOptions {
     if let Some(user) = &config.user {
         options = options.username(user);
@@ -403,7 +400,7 @@ mod tests {
 
     use super::*;
 
-    /// A certificate for 127.0.0.1, and its key, which only servers may read.
+    /// Creates a certificate for 127.0.0.1, and a key that only the server may read.
     fn certify(folder: &Path) {
         let words = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -days 2 -subj /CN=here \
                      -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE";
@@ -416,14 +413,14 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn an_address_that_is_silent_takes_its_part_of_the_time_and_no_more() {
+    async fn silent_address_uses_only_its_share_of_the_timeout() {
         let folder = tempfile::tempdir().unwrap();
         certify(folder.path());
         let file = |name: &str| folder.path().join(name).display().to_string();
         let (cert, key) = (file("cert.pem"), file("key.pem"));
         let server =
             PostgresServer::start(&["ssl=on", &format!("ssl_cert_file={cert}"), &format!("ssl_key_file={key}")]);
-        // It takes connections, and answers nothing.
+        // This listener accepts connections and never replies.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let silent = silent.local_addr().unwrap();
         let addresses = [silent, SocketAddr::from(([127, 0, 0, 1], server.port()))];
@@ -440,9 +437,9 @@ mod tests {
             assert_eq!(server.psql(uses_tls), has_tls, "{mode}");
             connection.client.fetch_one("select 1".into()).await.unwrap();
             drop(connection);
-            lock_testkit::until("its end", || server.psql(uses_tls).is_empty().then_some(()));
+            lock_testkit::until("the connection to close", || server.psql(uses_tls).is_empty().then_some(()));
         }
-        // All are silent: then that is the answer.
+        // If all addresses are silent, the result is a timeout.
         let config =
             PostgresConfig::from_url(&format!("postgres://postgres@{silent}/postgres").parse().unwrap()).unwrap();
         let deadline = Instant::now() + Duration::from_millis(200);

@@ -13,10 +13,10 @@ use crate::client::tls::Endpoint;
 use crate::error;
 use crate::layout::statement::{Statement, Value};
 
-/// The way in which steps go over a connection.
+/// How a connection reaches the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionKind {
-    /// A server connection of its own: it keeps its settings and its prepared statements.
+    /// A dedicated server connection, which keeps its settings and prepared statements.
     Direct,
     /// A pooler may route each transaction to another server connection: each step is one
     /// self-contained message.
@@ -43,7 +43,7 @@ pub(crate) struct Backend {
     checked: Instant,
     /// The start of each message through a pooler.
     preamble: String,
-    /// Finds it in `pg_stat_activity`.
+    /// The condition that finds this backend in `pg_stat_activity`.
     condition: String,
     is_busy: bool,
 }
@@ -63,18 +63,16 @@ impl Drop for Backend {
     }
 }
 
-/// How long a connection is used before it asks again whether its server is the primary.
+/// The minimum interval between checks that a connection's server is still the primary.
 const PRIMARY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The search path of all statements: only the system catalog, so that no function or operator of
-/// the same name in another schema of the user's path is called instead, one that puts the clock
-/// forward, say. The temporary schema, which is otherwise searched first, comes last.
+/// The search path of all statements. It excludes the user's schemas, whose functions or operators could shadow
+/// built-in ones such as the clock. The temporary schema, which is otherwise searched first, comes last.
 pub(crate) const SEARCH_PATH: (&str, &str) = ("search_path", "pg_catalog,pg_temp");
 
-/// The settings of every step, whatever the defaults of the database and of the user are.
+/// The settings of every statement, which override the database's and the user's defaults.
 ///
-/// `synchronous_commit`: a grant is on the disk before it is answered. `lock_timeout` limits the
-/// wait for a row.
+/// `synchronous_commit` makes a grant durable before its reply. `lock_timeout` limits the wait for a row.
 pub(crate) const SETTINGS: [(&str, &str); 4] =
     [SEARCH_PATH, ("synchronous_commit", "on"), ("lock_timeout", "1s"), ("idle_in_transaction_session_timeout", "10s")];
 

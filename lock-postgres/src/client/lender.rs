@@ -73,8 +73,8 @@ pub(super) async fn lend(
     lender.lend(config.connect_timeout, open).await
 }
 
-/// True if a pooler that shares connections between transactions is between the pool and the
-/// server. It opens a connection beside the pool to find out, and closes it.
+/// Returns true if the pool connects through a transaction pooler. The probe uses a temporary connection outside the
+/// pool.
 pub(crate) async fn has_pooler(lender: &PgLender, config: &PostgresConfig) -> Result<bool> {
     let mark = random::hex128();
     let options = options(lender).application_name(&config.application_name()).options([(MARK_SETTING, &mark)]);

@@ -34,7 +34,7 @@ use crate::error::{self, StepError};
 use crate::layout::statement::{Statement, Value};
 
 /// The connections to the primary, which all runtimes share. Only tasks on the background runtime use them. Renewals
-/// pass by all other steps that wait for one.
+/// take priority over other statements.
 #[derive(Debug)]
 pub(crate) struct Client {
     connector: PrimaryConnector,
@@ -58,7 +58,7 @@ impl Client {
             let client = Client::new(&shared_pools(connector.clone(), size), connector)?;
             match first {
                 Some(first) => client.pool.add(first),
-                // So that a failure is reported here, and not at the first lock.
+                // Connect now, so that a failure is reported here instead of at the first lock.
                 None => drop(client.pool.acquire().await?),
             }
             Ok(client)
@@ -101,18 +101,18 @@ impl Client {
         self.connector.lender.is_some()
     }
 
-    /// Takes a connection out of the pool for good. Call it on the background runtime.
+    /// Permanently removes a connection from the pool. Call it on the background runtime.
     pub(crate) async fn detach(&self) -> Result<Connection> {
         Ok(take_primary(&mut self.pool.acquire().await?).await?.0)
     }
 
-    /// Runs one statement, in a task: a caller whose future is not polled would keep its connection,
-    /// which may be the only one. If the caller has gone before it is sent, it is not sent.
+    /// Runs one statement in a task, so that an unpolled caller cannot keep what may be the only connection. The
+    /// statement is not sent if the caller is cancelled first.
     pub(crate) async fn run(&self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
         self.run_in_task(statement, values, false).await
     }
 
-    /// Runs one statement that renews, before all that wait for a connection.
+    /// Runs a renewal, ahead of all statements that wait for a connection.
     pub(crate) async fn renew(&self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
         self.run_in_task(statement, values, true).await
     }
@@ -146,10 +146,10 @@ impl Client {
         }
     }
 
-    /// The value of a setting for connections of others, which do not set it.
+    /// Returns a setting's default value for this user and database.
     pub(crate) async fn default_setting(&self, name: &str) -> Result<String> {
         let (action, limit) = ("reading a setting", self.config().response_timeout);
-        // Steps over such a connection set all in their transactions, and nothing at the start.
+        // A pooled connection sets nothing at startup, so it shows the defaults.
         let connector = PrimaryConnector { kind: ConnectionKind::Pooled, ..self.connector.clone() };
         let mut connection = connector.connect().await?;
         match timeout(limit, connection.client.fetch_one(format!("show {name}").into())).await {

@@ -23,7 +23,7 @@ pub(crate) type Pool = ConnectionPool<PrimaryConnector>;
 /// One connection of a [`Pool`], for the statements of one caller.
 pub(crate) type PooledConnection = kit::PooledConnection<PrimaryConnector>;
 
-/// Connects to the primary, or borrows connections of the program.
+/// Connects to the primary, or borrows connections from the application's pool.
 #[derive(Clone, Debug)]
 pub(crate) struct PrimaryConnector {
     pub(crate) config: Arc<PostgresConfig>,
@@ -33,7 +33,7 @@ pub(crate) struct PrimaryConnector {
 }
 
 impl PrimaryConnector {
-    /// These options with the login that is right now.
+    /// Returns these options with the current credentials.
     pub(crate) async fn with_current_login(&self, options: PgConnectOptions) -> Result<PgConnectOptions> {
         if let Some(lender) = &self.lender {
             return Ok(lender::options(lender).application_name(&self.config.application_name()));
@@ -74,8 +74,7 @@ impl RunStatement for PooledConnection {
     async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
         let (mut conflicts, mut termination, mut has_moved) = (0, None, false);
         loop {
-            // This future owns the connection meanwhile: if it is dropped, the connection is
-            // closed.
+            // This future now owns the connection, so dropping it closes the connection.
             let (mut connection, was_idle) = match take_primary(self).await {
                 Ok(taken) => taken,
                 // The statement that was sent before may have been executed.
@@ -127,7 +126,7 @@ pub(crate) async fn take_primary(pooled: &mut PooledConnection) -> Result<(Conne
     Ok((pooled.take().await?, false))
 }
 
-/// The error of a statement. The connection is kept unless it is of no more use.
+/// Classifies a statement's error, and returns the connection to the pool if it is still usable.
 fn fail(
     pooled: &mut PooledConnection,
     connection: Connection,
@@ -153,7 +152,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn connections_of_a_burst_are_closed_when_nobody_used_them_for_a_while() {
+    async fn idle_connections_close_after_a_burst() {
         let server = PostgresServer::start(&[]);
         let config = Arc::new(PostgresConfig::from_url(&server.url().parse().unwrap()).unwrap());
         let connector =
@@ -167,11 +166,11 @@ mod tests {
         assert_eq!(server.psql(count), "4");
         let mut used = acquired.pop().unwrap();
         drop(acquired);
-        until("the end of those that nobody uses", || (server.psql(count) == "1").then_some(()));
+        until("the idle connections to close", || (server.psql(count) == "1").then_some(()));
         let reply = used.run(&Statement::new("asking", "select 1::bigint as one"), &[]).await;
         assert!(reply.is_ok());
         drop(used);
-        until("the end of the last", || (server.psql(count) == "0").then_some(()));
+        until("the last connection to close", || (server.psql(count) == "0").then_some(()));
         assert!(pool.acquire().await.unwrap().run(&Statement::new("asking", "select 1"), &[]).await.is_ok());
     }
 }

@@ -63,7 +63,7 @@ async fn send(connection: &mut PgConnection, sql: Arc<str>, values: Option<&[Val
     query.fetch_all(connection).await
 }
 
-/// A listening connection. One task [receives](SharedListener::receive) on it, and steps aside for statements.
+/// A listening connection. One task [receives](SharedListener::receive) on it, and yields to statements.
 pub(crate) struct SharedListener {
     /// `None` after a statement was interrupted.
     listener: Mutex<Option<AbortOnDrop>>,
@@ -96,7 +96,7 @@ impl SharedListener {
         rows
     }
 
-    /// Delivers one notification, or steps aside for a statement. Returns false once the connection has ended.
+    /// Delivers one notification, or yields to a statement. Returns false once the connection has ended.
     ///
     /// # Cancel safety
     ///

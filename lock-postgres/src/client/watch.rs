@@ -48,8 +48,7 @@ enum ListenerState {
     Failed(Error, Instant),
 }
 
-/// Interval of the checks of a silent connection while somebody waits: a connection that is dead
-/// looks like one that has nothing to report.
+/// How often a silent connection is checked while there are waiters. A dead connection looks the same as an idle one.
 const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How long waiters poll after a listening connection was refused, before the next attempt.
@@ -158,7 +157,7 @@ impl Wakeups {
     ///
     /// # Cancel safety
     ///
-    /// Opening the connection goes on, for other waiters.
+    /// The connection attempt continues for other waiters.
     pub(crate) async fn ensure_listening(&self) -> Result<()> {
         let mut state = self.state()?;
         match state.wait_for(|state| !matches!(state, ListenerState::Connecting)).await.as_deref() {
@@ -169,7 +168,7 @@ impl Wakeups {
         }
     }
 
-    /// The state of the task that listens; the task is started if there is none.
+    /// Returns the listener task's state, and starts the task if necessary.
     fn state(&self) -> Result<watch::Receiver<ListenerState>> {
         let mut listener = locked(&self.listener);
         if let Some(listener) = &*listener
@@ -200,8 +199,7 @@ async fn listen(client: Arc<Client>, subscribers: Arc<Subscribers>, state: watch
             state.send_replace(ListenerState::Listening);
             forward(&client, &listener, check, &subscribers).await;
             listener.close();
-            // In this order: whoever subscribes later listens anew, and whoever subscribed before
-            // is notified.
+            // The order matters: later subscribers start a new listener, and earlier ones are notified.
             state.send_replace(ListenerState::Ended);
             subscribers.notify_all();
         }
@@ -246,7 +244,7 @@ async fn open_listener(
     pooled.put_back(model);
     drop(pooled);
     endpoint.options = connector.with_current_login(endpoint.options).await?;
-    // The client listens only on a connection of a pool.
+    // sqlx can only listen on a pooled connection.
     let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
     let pool = pool.test_before_acquire(false).acquire_timeout(config.connect_timeout);
     let listening = async {
@@ -257,8 +255,7 @@ async fn open_listener(
         Ok(listener)
     };
     let mut listener = listening.await.map_err(|failed| error::classify_connect(&server, &failed))?;
-    // Something between us and the server may accept `listen` and pass nothing on: only a
-    // notification proves it.
+    // A proxy may accept `listen` and forward nothing, so only a received notification proves that it works.
     client.run(&Statement::new(ACTION, "select pg_notify($1, '')"), &[Value::text(channel)]).await?;
     if !matches!(listener.try_recv().await, Ok(Some(_))) {
         return Err(Error::no_answer(format_args!("{server}: {ACTION}"), config.connect_timeout, Effect::None));
@@ -281,7 +278,7 @@ impl Subscription {
     ///
     /// No notification is lost when the future is dropped.
     pub(crate) async fn recv(&mut self) {
-        // It cannot fail: the sender is kept here.
+        // This cannot fail, because `self` keeps the sender alive.
         let _ = self.notifications.changed().await;
     }
 
@@ -331,7 +328,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_waits_for_a_name_is_told_of_it_and_of_no_other() {
+    async fn subscribers_are_notified_only_of_their_name() {
         let subscribers = Arc::new(Subscribers::default());
         let (mut a, mut also_a) = (subscribers.subscribe("a"), subscribers.subscribe("a"));
         let mut b = subscribers.subscribe("b");
@@ -346,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscriber_that_leaves_while_it_is_notified_leaves_no_entry() {
+    fn unsubscribing_during_notification_leaves_no_entry() {
         struct Leave(Mutex<Option<Subscription>>);
         impl std::task::Wake for Leave {
             fn wake(self: Arc<Self>) {
@@ -364,7 +361,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_departure_reaches_only_the_successor_whenever_it_arrives() {
+    async fn departure_notifies_only_the_successor() {
         let subscribers = Arc::new(Subscribers::default());
         for (origin, has_ended) in [("a", false), ("a!", true)] {
             let (early, late) = (subscribers.subscribe("\u{3}job"), subscribers.subscribe("\u{3}job"));
@@ -376,6 +373,6 @@ mod tests {
         }
         let lost = subscribers.subscribe("\u{3}job");
         subscribers.notify_all();
-        assert!(!lost.recv_from("a").await, "a broken connection gives nobody a turn");
+        assert!(!lost.recv_from("a").await, "a broken connection was reported as an ended lease");
     }
 }

@@ -27,7 +27,7 @@ pub enum KeyForm {
     Madelson,
 }
 
-/// The key of an advisory lock; the two forms never meet.
+/// The key of an advisory lock. Keys of different variants never conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum AdvisoryKey {
     One(i64),
@@ -73,7 +73,7 @@ impl AdvisoryKey {
     }
 }
 
-/// The two halves as `pg_locks` shows them, and which form it is.
+/// Formats the key as `pg_locks` shows it: both halves, and the variant.
 impl fmt::Display for AdvisoryKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (number, form) = (self.number().cast_unsigned(), if matches!(self, AdvisoryKey::One(_)) { 1 } else { 2 });
@@ -82,7 +82,7 @@ impl fmt::Display for AdvisoryKey {
 }
 
 fn raw(text: &str) -> Option<AdvisoryKey> {
-    // Only one spelling of each key: "+1", "01" and " 1" would be other names with the same key.
+    // Accept only the canonical spelling, because "+1", "01" and " 1" are different names with the same key.
     let canonical = |part: &str, value: String| (part == value).then_some(());
     match text.split_once(',') {
         None => {
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_raw_key_is_the_number_itself_in_one_spelling() {
+    fn raw_key_must_be_a_canonical_number() {
         assert_eq!(key(KeyForm::Raw, "42"), AdvisoryKey::One(42));
         assert_eq!(key(KeyForm::Raw, "-9223372036854775808"), AdvisoryKey::One(i64::MIN));
         assert_eq!(key(KeyForm::Raw, "4,-2"), AdvisoryKey::Two(4, -2));
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn derived_keys_are_those_of_the_other_clients() {
+    fn derived_keys_match_other_clients() {
         // From the documentation of sqlx's `PgAdvisoryLock::new`.
         assert_eq!(
             key(KeyForm::Sqlx, "my first Postgres advisory lock!"),
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_found_again_in_the_columns_of_pg_locks() {
+    fn key_display_matches_pg_locks() {
         assert_eq!(AdvisoryKey::One(-1).to_string(), "4294967295:4294967295:1");
         assert_eq!(AdvisoryKey::One(5).to_string(), "0:5:1");
         assert_eq!(AdvisoryKey::Two(1, -1).to_string(), "1:4294967295:2");

@@ -1,4 +1,4 @@
-//! [`PostgresConfig`]: the database and the table, and how to use them.
+//! [`PostgresConfig`]: the store's settings.
 
 pub(crate) mod key_form;
 pub(crate) mod libpq;
@@ -42,8 +42,7 @@ pub struct PostgresConfig {
     pub tls: Tls,
     /// The connections' application name, by default `leasehold` and the table name.
     pub application_name: Option<String>,
-    /// The table of leases, by default [`Table::DEFAULT`], or [`Table::DEFAULT_ADVISORY`] with
-    /// advisory locks.
+    /// The lease table, by default [`Table::DEFAULT`], or [`Table::DEFAULT_ADVISORY`] with advisory locks.
     pub table: Table,
     /// Whether locks are lease rows or advisory locks.
     pub mode: Mode,
@@ -182,7 +181,7 @@ impl PostgresConfig {
         self.tls.check()
     }
 
-    /// Checks that nothing is set that the program's own pool decides.
+    /// Refuses settings that the application's pool determines.
     pub(crate) fn check_borrowing(&self) -> Result<()> {
         let default = PostgresConfig::default();
         let settings = [
@@ -200,7 +199,7 @@ impl PostgresConfig {
         refuse_beside("your own pool", &settings)
     }
 
-    /// This configuration with the login that is right now.
+    /// Returns this configuration with the current credentials.
     pub(crate) async fn logged_in(&self) -> Result<Cow<'_, PostgresConfig>> {
         let Some(provider) = &self.credentials else { return Ok(Cow::Borrowed(self)) };
         let credentials = provider.credentials(self.connect_timeout).await?;
@@ -298,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_url_is_read() {
+    fn all_url_forms_are_parsed() {
         let config = read("postgres://me:p%40ss@a:7000,b/orders?table=locks.lease&sslmode=verify-full&failover=none");
         let config = config.unwrap();
         assert_eq!(config.hosts, [("a".to_owned(), Some(7000)), ("b".to_owned(), None)]);
@@ -313,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_accepted_is_refused_with_what_would_be() {
+    fn invalid_url_error_names_the_remedy() {
         for (url, says) in [
             ("postgres://a?tpyo=1", "table, mode"),
             ("postgres://a?table=x;drop", "letters"),
@@ -338,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn no_debug_shows_a_password() {
+    fn debug_hides_the_password() {
         let config = read("postgres://me:hunter2@a/db").unwrap();
         assert!(!format!("{config:?}").contains("hunter"), "{config:?}");
     }

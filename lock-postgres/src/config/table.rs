@@ -1,4 +1,4 @@
-//! [`Table`]: the name of the table of leases.
+//! [`Table`]: the name of the lease table.
 
 use std::fmt;
 
@@ -56,22 +56,22 @@ impl Table {
         &self.name
     }
 
-    /// The table of leases, as SQL names it.
+    /// The quoted name of the lease table.
     pub(crate) fn leases(&self) -> String {
         format!("\"{}\".\"{}\"", self.schema, self.name)
     }
 
-    /// The table of one row, as SQL names it.
+    /// The quoted name of the meta table.
     pub(crate) fn meta(&self) -> String {
         format!("\"{}\".\"{}_meta\"", self.schema, self.name)
     }
 
-    /// The name of the table of shares within the schema.
+    /// The unqualified name of the shares table.
     pub(crate) fn shares_name(&self) -> String {
         format!("{}_shares", self.name)
     }
 
-    /// The table of shares, as SQL names it.
+    /// The quoted name of the shares table.
     pub(crate) fn shares(&self) -> String {
         format!("\"{}\".\"{}\"", self.schema, self.shares_name())
     }
@@ -83,7 +83,7 @@ impl Table {
     }
 
     /// Inserts the table names for `{t}`, `{m}`, `{s}` and `{q}`, and the `{channel}`. `{far}` becomes the expiry of a
-    /// shared name's row: a time that never comes, and that releases without shares can read too.
+    /// shared name's row: a far-future time that versions without shares can also read.
     pub(crate) fn with_names(&self, sql: &str) -> String {
         let sql = sql.replace("{t}", &self.leases()).replace("{m}", &self.meta()).replace("{s}", &self.shares());
         sql.replace("{q}", &format!("\"{}\".\"{}_queue\"", self.schema, self.name))

@@ -1,4 +1,4 @@
-//! [`FenceCondition::admit`]: the check in a transaction of `sqlx`.
+//! [`FenceCondition::admit`]: the fence check for a `sqlx` transaction.
 
 use lock_core::{Result, Sequencer};
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
@@ -38,7 +38,7 @@ impl FenceCondition {
         let check = |sql: &str| {
             sqlx::query(AssertSqlSafe(sql.to_owned()))
                 .bind(holder.name().as_str())
-                // No token of a table is greater.
+                // No stored token exceeds a `bigint`.
                 .bind(i64::try_from(holder.token().number()).unwrap_or(i64::MAX))
                 .bind(holder.holder().to_string())
         };

@@ -42,7 +42,7 @@ impl FenceCondition {
 
     pub(crate) fn of(table: &Table) -> FenceCondition {
         let held = format!("{} where name = $1 and token = $2 and holder = $3 for key share", table.leases());
-        // A semaphore's row has its name after a mark.
+        // A semaphore's row name has a prefix.
         let share = format!(
             "{} where name in ($1, chr(1) || $1) and token = $2 and holder = $3 and not revoked for key share",
             table.shares()

@@ -10,7 +10,7 @@ use crate::layout::statement::Statement;
 /// Delimits the name in the notification of a departure, which ends with the holder. No lock name contains it.
 pub(crate) const DEPARTURE_MARK: char = '\u{3}';
 
-/// Follows the holder in that notification if its exclusive lease has ended, so that its successor can go.
+/// Follows the holder in that notification if its exclusive lease has ended, so that its successor can proceed.
 pub(crate) const END_MARK: char = '!';
 
 /// The columns that announce the end of an exclusive lease, if it is `$awaited`: to those that watch the name, and to
@@ -45,7 +45,7 @@ const WAITERS: &str = "select z.holder as waiter, z.info as waiter_info,
     from {q} z where z.name = $1 and z.expires_at > clock_timestamp() order by z.place, z.holder";
 
 /// `{place}` yields the claim's place. A reader's predecessor is the nearest entry that is not a reader.
-const STANDING: &str = concat!(
+const READ_POSITION: &str = concat!(
     "with me as ({place}),
      a as materialized (
          select z.holder, z.place, z.most, z.expires_at from {q} z
@@ -120,12 +120,12 @@ pub(crate) fn statements(table: &Table) -> QueueStatements<Statement> {
         let sql = sql.replace("{is_evicted}", &IS_EVICTED.replace("{holder}", "$2"));
         Statement::new(action, table.with_names(&sql.replace("{notify}", NOTIFY_DEPARTURE)))
     };
-    let standing = STANDING.replace("{waiters}", WAITERS).replace("{max_ahead}", &MAX_AHEAD.to_string());
-    let look = || make("waiting for a lock", &standing.replace("{place}", FIND_PLACE));
+    let position = READ_POSITION.replace("{waiters}", WAITERS).replace("{max_ahead}", &MAX_AHEAD.to_string());
+    let look = || make("waiting for a lock", &position.replace("{place}", FIND_PLACE));
     QueueStatements {
         look: look(),
         look_ahead: look(),
-        enter: make("entering the queue", &standing.replace("{place}", TAKE_PLACE)),
+        enter: make("entering the queue", &position.replace("{place}", TAKE_PLACE)),
         extend: make("waiting for a lock", EXTEND),
         leave: make("leaving the queue", LEAVE),
         evict: make("evicting a waiter", EVICT),

@@ -15,9 +15,9 @@ use crate::layout::statement::Value;
 pub(crate) struct Row {
     pub(crate) holder: Option<Holder>,
     pub(crate) token: u64,
-    /// The [`Description`], which only people are shown.
+    /// The holder's [`Description`], as JSON.
     info: Option<String>,
-    /// Nobody has it any more, and it stays blocked.
+    /// The lease has no holder, but still blocks the name.
     pub(crate) vacant: bool,
     held_for: Duration,
     /// Zero if the lease has ended.
@@ -44,7 +44,7 @@ impl Row {
         })
     }
 
-    /// True if it is the row of a name that sharers have. Their own rows say who they are.
+    /// Returns true for the row of a shared name, whose holders are in the shares table.
     pub(crate) fn is_shared(&self) -> bool {
         self.remaining > Duration::from_micros(MAX_MICROS)
     }
@@ -55,7 +55,7 @@ impl Row {
         Some((name_of_row(&name)?, Row::read(row)?))
     }
 
-    /// The holder, for people. The caller, who knows the realm, adds the token.
+    /// Describes the holder. The caller adds the token, which needs the realm.
     pub(crate) fn held_by(&self) -> HeldBy {
         let mut by = HeldBy::default();
         if self.is_shared() {
@@ -66,7 +66,7 @@ impl Row {
         by.held_for = Some(self.held_for);
         by.remaining = Some(self.remaining);
         by.vacant = self.vacant;
-        // One that cannot be parsed is left out, and the holder taken for that of a plain lock.
+        // An invalid description is ignored, and the lease is reported as a plain lock.
         let description = self.info.as_ref().and_then(|info| serde_json::from_str::<Description>(info).ok());
         if let Some(description) = description {
             by.share = description.share;
@@ -86,8 +86,8 @@ pub(crate) fn token_limit(claim: &Claim) -> i64 {
     claim.token().and_then(|token| i64::try_from(token).ok()).unwrap_or(i64::MAX)
 }
 
-/// The columns that every row is returned with, of a lease or of a share: the holder, and the times
-/// in microseconds. `extract` would compute them as decimal numbers, at several times the cost.
+/// The columns returned for every lease or share row. Times are in microseconds. `extract` would compute them as
+/// decimals, at several times the cost.
 macro_rules! row_columns {
     () => {
         "l.holder, l.token, l.info, l.revoked,
@@ -99,7 +99,7 @@ macro_rules! row_columns {
 
 pub(crate) use row_columns;
 
-/// The holder in the row of a name that readers share.
+/// The placeholder holder in the row of a name that readers share.
 pub(crate) const READERS: &str = "00000000000000000000000000000000";
 
 /// A time as a `bigint` of microseconds.

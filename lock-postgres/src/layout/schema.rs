@@ -12,10 +12,10 @@ pub(crate) const VERSION: i32 = 2;
 /// How long the script waits for other runs of it.
 pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The script. Free rows stay until they are pruned, so that their tokens go on rising. No index has
-/// a column that a lock changes, so that no step writes to one. The fence needs none either: every
-/// statement that lets somebody else in locks the row `for update`, which excludes transactions that
-/// have read it `for key share`, and a renewal does not.
+/// The creation script. Free rows stay until they are pruned, so that their tokens keep rising. No index covers a
+/// column that lock operations change, so they never write to one. The fence needs no index either: every statement
+/// that admits another holder locks the row `for update`, which conflicts with a fenced transaction's `for key share`,
+/// and a renewal does not.
 const SCHEMA: &str = "begin;
 set local search_path = pg_catalog, pg_temp;
 -- Concurrent runs wait for each other, which blocks no lock operation.
@@ -96,8 +96,8 @@ end $$;
 commit;
 ";
 
-/// The part of the script for shares and waiters. It is an addition to layout 2: a program that does not know it
-/// finds a name held that is shared, and can go on beside those that do.
+/// The tables for shares and waiters, a compatible addition to layout 2. A version without them sees a shared name as
+/// held, so both can run side by side.
 const SHARES_SCHEMA: &str = "-- Readers, permits, and the marks of those who wait for them. A mark has no token.
 create table if not exists {s} (
     name text collate \"C\" not null,

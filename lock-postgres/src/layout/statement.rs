@@ -1,4 +1,4 @@
-//! [`Statement`]: one statement, for both forms of the protocol.
+//! [`Statement`]: SQL for both the simple and the extended query protocol.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -40,9 +40,8 @@ impl Statement {
         Statement { barrier: Some(barrier.into()), ..Statement::new(action, table.with_names(sql)) }
     }
 
-    /// The statement with its values as literals, for the protocol without parameters. Texts are
-    /// hexadecimal digits, so that nothing in them is ever read as SQL, whatever the server's
-    /// settings for strings are.
+    /// Returns the statement with literal values, for the simple query protocol. Strings are hex-encoded, so they are
+    /// never parsed as SQL, whatever the server's string settings.
     pub(crate) fn inlined(&self, values: &[Value]) -> String {
         with_literals(&self.sql, |index, text| values[index].write_literal(text))
     }
@@ -116,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_spelled_as_digits_and_nothing_else() {
+    fn inlined_values_cannot_inject_sql() {
         let statement = Statement::new("", "select $1, $2, $10");
         let mut values = vec![Value::text("'; drop $1"), Value::Number(-7)];
         values.extend((0..7).map(Value::Number));

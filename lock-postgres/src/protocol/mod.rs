@@ -1,8 +1,8 @@
 //! The lock operations that need more than one of `lock-sql`'s common statements.
 //!
 //! An exclusive holder is in the name's own row. Readers and permit holders each have a row in the shares table, so
-//! their renewals do not contend. While they exist, the name's row has a placeholder holder and never expires, so
-//! that every statement for locks finds it held, including those of releases that know no shares.
+//! their renewals do not contend. While they exist, the name's row has a placeholder holder and never expires. Every
+//! lock statement therefore finds it held, even in versions without shares.
 
 pub(crate) mod acquire;
 pub(crate) mod convert;

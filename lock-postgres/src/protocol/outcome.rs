@@ -60,13 +60,13 @@ impl RowDecoder {
         Lease::new(claim.ttl(), Some(seen.token.clone()), retention)
     }
 
-    /// The answer that this holder is in the way.
+    /// Returns a refusal that names the blocking holder.
     pub(crate) fn held(&self, seen: &ObservedRow, obstacle: Obstacle) -> Answer {
         let retry_after = match obstacle != Obstacle::Unannounced && !seen.row.is_shared() {
             true => seen.row.remaining,
             false => seen.row.remaining.min(self.poll_interval),
         };
-        // A mark is of a claim that holds nothing.
+        // A mark belongs to a waiter, which holds nothing.
         let is_mark = obstacle == Obstacle::Unannounced || seen.row.token == 0;
         let mut by = if is_mark { unknown_waiter() } else { seen.row.held_by() };
         by.token = Some(seen.token.clone()).filter(|_| by.holder.is_some());

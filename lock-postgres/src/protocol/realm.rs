@@ -1,4 +1,4 @@
-//! [`RealmCache`]: the realm of the data, as it was read last.
+//! [`RealmCache`]: the most recently read realm.
 
 use lock_core::{FencingToken, Realm};
 use lock_sql::KnownRealm;
@@ -6,9 +6,8 @@ use lock_sql::KnownRealm;
 use crate::client::reply::Reply;
 use crate::layout::realm::RealmId;
 
-/// The realm of the data, as it was read last: the identity in the table together with the
-/// identifier of the database system, so that data which is copied into another system becomes
-/// another realm by itself. It is read in the same statement as each token.
+/// The most recently read realm. It combines the meta table's ID with the cluster's system identifier, so data copied
+/// to another cluster automatically gets a new realm. It is read in the same statement as each token.
 #[derive(Debug)]
 pub(crate) struct RealmCache {
     known: KnownRealm,
@@ -20,7 +19,7 @@ impl RealmCache {
         RealmCache { known: KnownRealm::new(realm), origin }
     }
 
-    /// The realm as it was read last.
+    /// Returns the cached realm.
     pub(crate) fn current(&self) -> Realm {
         self.known.current()
     }

@@ -20,8 +20,8 @@ pub(super) async fn listen(cx: &Context) -> bool {
     cx.client.kind() == ConnectionKind::Direct && cx.wakeups.ensure_listening().await.is_ok()
 }
 
-/// Waits until what is in the way is released. It pends where nobody would announce that. Without notifications, it
-/// polls with `holders`.
+/// Waits until the blocking lease is released. It never returns if no notification would announce that. Without a
+/// listening connection, it polls with `holders`.
 pub(super) async fn wait<F: Future<Output = Result<Vec<HeldBy>>>>(
     cx: &Context,
     claim: &Claim,
@@ -46,12 +46,11 @@ pub(super) async fn wait<F: Future<Output = Result<Vec<HeldBy>>>>(
     let mut values = vec![Value::text(&name), Value::text(holder)];
     let mut statement = &cx.statements.register_waiter;
     if obstacle == Obstacle::Shares {
-        // An exclusive claim waits for all of them, one after the other; another for any.
+        // An exclusive claim waits for each share in turn. A shared claim waits for any of them.
         values.push(Value::Number(i64::from(!claim.share().is_exclusive())));
         statement = &cx.statements.register_share_waiter;
     }
-    // Only now, so that no notification is missed from here on. If the lease ended before,
-    // there will be none.
+    // Register after subscribing, so that no notification is missed. A lease that has already ended sends none.
     let mut backoff = Backoff::new(Duration::from_millis(1), MAX_PAUSE);
     loop {
         let reply = cx.client.run(statement, &values).await?;

@@ -1,4 +1,4 @@
-//! The deployments of the conformance suite: each is a schema of its own on one server.
+//! Deployments for the conformance suite, each in a separate schema of one server.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -22,7 +22,7 @@ fn by_url(url: StoreUrl) -> Opening {
     Box::pin(async move { Registry::new().with(PostgresDriver).open(&url, &Clock::system()).await })
 }
 
-/// Over a pool of the program, with the table and the time-outs of the URL.
+/// Opens a store over an application pool, with the URL's table and timeouts.
 #[cfg(feature = "sqlx-pool")]
 fn over_pool(url: StoreUrl) -> Opening {
     Box::pin(async move {
@@ -58,19 +58,19 @@ pub(crate) struct PostgresFactory {
 }
 
 impl PostgresFactory {
-    /// Directly to the server, with these keys of a URL.
+    /// Connects directly to the server, with these URL parameters.
     pub(crate) fn directly(keys: &'static str) -> PostgresFactory {
         let server = start_server();
         PostgresFactory { url: server.url(), open: by_url, keys, deployments: AtomicU32::new(0), _pooler: None, server }
     }
 
-    /// Over a pool of the program.
+    /// Uses an application pool.
     #[cfg(feature = "sqlx-pool")]
     pub(crate) fn over_pool() -> PostgresFactory {
         PostgresFactory { open: over_pool, ..PostgresFactory::directly("") }
     }
 
-    /// Through a pooler that shares connections.
+    /// Connects through a transaction pooler.
     pub(crate) fn pooled(keys: &'static str) -> PostgresFactory {
         let server = start_server();
         let pooler = PgBouncer::start(&server);
@@ -92,7 +92,7 @@ impl Factory for PostgresFactory {
         let name = format!("s{}", self.deployments.fetch_add(1, Ordering::Relaxed));
         let url = match self.ends_sessions() {
             false => format!("{}?table={name}.lease{}", self.url, self.keys),
-            // Advisory locks are those of a database, whatever the table is.
+            // Advisory locks are per database, regardless of the table.
             true => {
                 self.server.psql(&format!("create database {name}"));
                 let url = format!("{}/{name}", self.url.trim_end_matches("/postgres"));
@@ -119,7 +119,7 @@ impl Factory for PostgresFactory {
     }
 
     fn finding_codes(&self) -> &'static [&'static str] {
-        // Those of both stores.
+        // Both modes have the same codes.
         PostgresStore::FINDING_CODES
     }
 
@@ -135,7 +135,7 @@ impl Deployment for Schema {
     }
 
     async fn end_sessions(&self) -> Result<(), Failure> {
-        // Only those of this deployment, which its connections are named after.
+        // The application name identifies this deployment's connections.
         let end = "select pg_terminate_backend(pid) from pg_stat_activity where application_name = ";
         self.server.psql(&format!("{end}'leasehold {}.lease'", self.name));
         Ok(())

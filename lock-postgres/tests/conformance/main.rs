@@ -1,5 +1,5 @@
-//! The conformance suite on PostgreSQL: on lease rows, directly, through a pooler in transaction mode
-//! and over a pool of the program, and on advisory locks.
+//! The conformance suite on PostgreSQL: lease rows (direct, through a transaction pooler, and over an application pool)
+//! and advisory locks.
 
 mod deployment;
 

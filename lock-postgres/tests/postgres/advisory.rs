@@ -1,4 +1,4 @@
-//! Advisory locks beside those of other programs.
+//! Advisory locks, and their interaction with other programs.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Stdio;
@@ -30,8 +30,7 @@ impl Psql {
     }
 }
 
-/// A new table on the shared server. Advisory locks are those of the whole database, so each test
-/// also has its own lock names.
+/// Creates a table on the shared server. Advisory locks are per database, so each test also needs distinct lock names.
 async fn new_table(key: &str) -> (Arc<PostgresServer>, String, String) {
     static TABLES: AtomicU32 = AtomicU32::new(0);
     let (server, number) = (shared_server(), TABLES.fetch_add(1, Ordering::Relaxed));
@@ -50,7 +49,7 @@ async fn psql_excludes_and_is_excluded() {
         let claim = Claim::new(name(text), LONG);
         assert_eq!(psql.execute(&format!("select pg_advisory_lock({key}) is not null")), "t");
         let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("{key} is held by psql") };
-        assert_eq!(held.by.holder, None, "by another program");
+        assert_eq!(held.by.holder, None, "another program's lock has a holder ID");
         assert!(store.inspect(claim.name(), Space::Locks).await.unwrap().pop().is_some_and(|by| by.holder.is_none()));
         assert_eq!(psql.execute(&format!("select pg_advisory_unlock({key})")), "t");
         grant_eventually(&*store, &claim).await;
@@ -62,7 +61,7 @@ async fn psql_excludes_and_is_excluded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiter_gets_what_psql_gives_back_or_leaves_behind() {
+async fn waiter_acquires_after_psql_disconnects() {
     let (server, url, table) = new_table("raw").await;
     let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG).build();
     let mut psql = Psql::start(&server);
@@ -72,10 +71,10 @@ async fn a_waiter_gets_what_psql_gives_back_or_leaves_behind() {
     tokio::task::yield_now().await;
     let waiting = format!("wait_event_type = 'Lock' and application_name = 'leasehold {table}'");
     let waiting = format!("select count(*) from pg_stat_activity where {waiting}");
-    assert_eq!(server.psql(&waiting), "0", "nobody waits on the server");
-    // The process ends, and its connection with it.
+    assert_eq!(server.psql(&waiting), "0", "a waiter is blocked in the server");
+    // Ending the process closes its connection.
     drop(psql);
-    // Any of them: tasks start in any order.
+    // Tasks start in any order, so any waiter can be first.
     let first = waiters.join_next().await.unwrap().unwrap().unwrap();
     assert_eq!(server.psql("select pg_try_advisory_lock(1042)"), "f");
     waiters.shutdown().await;
@@ -85,7 +84,7 @@ async fn a_waiter_gets_what_psql_gives_back_or_leaves_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_of_the_other_client_crate_is_the_same_lock() {
+async fn sqlx_advisory_lock_excludes_and_is_excluded() {
     let (server, url, _) = new_table("sqlx").await;
     let store = open_any(&url).await.unwrap();
     let mut connection = <sqlx::PgConnection as sqlx::Connection>::connect(&server.url()).await.unwrap();
@@ -96,11 +95,11 @@ async fn a_lock_of_the_other_client_crate_is_the_same_lock() {
     held.release_now().await.unwrap();
     grant(&*store, &claim).await;
     let refused = theirs.try_acquire(&mut connection).await.unwrap();
-    assert!(refused.is_right(), "it is held");
+    assert!(refused.is_right(), "a held lock was granted");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_the_connection_is_told_at_once_and_frees_all_of_it() {
+async fn terminated_connection_loses_its_locks_at_once() {
     let (server, url, table) = new_table("sqlx").await;
     let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG).build();
     let guards = [locks.lock("a").acquire().await.unwrap(), locks.lock("b").acquire().await.unwrap()];
@@ -115,24 +114,24 @@ async fn the_end_of_the_connection_is_told_at_once_and_frees_all_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_server_is_noticed_and_what_was_held_there_is_lost() {
+async fn paused_server_ends_the_session() {
     let server = PostgresServer::start(&[]);
     let url = format!("{}?mode=advisory&key_form=sqlx", server.url());
     init(&url).await.unwrap();
     let locks = Locks::builder_of(open_any(&format!("{url}&response_timeout=500ms")).await.unwrap()).build();
     let guard = locks.lock("job").ttl(LONG).acquire().await.unwrap();
     server.pause();
-    assert_eq!(guard.lost().await, LossReason::SessionEnded, "the heartbeat has a deadline of its own");
+    assert_eq!(guard.lost().await, LossReason::SessionEnded, "the heartbeat should time out");
     server.resume();
     let next = locks.lock("job").ttl(LONG).acquire().await.unwrap();
     assert!(next.token_if_any() > guard.token_if_any());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn breaking_ends_the_connection_of_a_process_that_does_not_notice() {
+async fn break_terminates_an_unresponsive_holder() {
     let (server, url, table) = new_table("sqlx").await;
     let store = open_any(&url).await.unwrap();
-    // A holder whose process is stopped: a lock and a row as it leaves them.
+    // Imitate the lock and row of a holder whose process is stopped.
     let claim = Claim::new(name("stands still"), LONG);
     grant(&*store, &claim).await;
     let place = server.psql(&format!("select place from {table}"));
@@ -153,7 +152,7 @@ async fn breaking_ends_the_connection_of_a_process_that_does_not_notice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_that_somebody_keeps_locked_costs_no_other_lock() {
+async fn locked_row_affects_no_other_lock() {
     let (server, url, table) = new_table("sqlx").await;
     let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG).build();
     let mut guards = Vec::new();
@@ -168,7 +167,7 @@ async fn a_row_that_somebody_keeps_locked_costs_no_other_lock() {
         guard.renew().await.unwrap();
         assert!(guard.is_valid());
     }
-    // A request of another holder for it delays no one either.
+    // Another holder's request for that name delays no other lock either.
     assert!(locks.lock("kept 7").try_acquire().await.is_ok_and(|attempt| attempt.is_none()));
     assert!(guards.iter().all(|guard| guard.is_valid()));
     psql.execute("rollback; select 1");
@@ -179,7 +178,7 @@ async fn a_row_that_somebody_keeps_locked_costs_no_other_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_whose_row_is_refused_harms_no_other_and_is_not_left_behind() {
+async fn rejected_row_leaks_no_lock_and_fails_no_other() {
     let (server, url, table) = new_table("raw").await;
     let store = open_any(&url).await.unwrap();
     let schema = table.split('.').next().unwrap();
@@ -188,7 +187,7 @@ async fn a_lock_whose_row_is_refused_harms_no_other_and_is_not_left_behind() {
              if new.name = '2007' then raise 'not this one'; end if; return new; end $$;
          create trigger refuse before insert or update on {table} for each row execute function {schema}.refuse()"
     ));
-    // In the second turn there are rows.
+    // In the second round the rows exist.
     for _ in 0..2 {
         let mut requests = tokio::task::JoinSet::new();
         for number in 2_000..2_040 {
@@ -206,13 +205,13 @@ async fn a_lock_whose_row_is_refused_harms_no_other_and_is_not_left_behind() {
             let released = store.release(&claim, Duration::ZERO).await.unwrap();
             assert_eq!(released == ReleaseOutcome::Held, number != 2_007);
         }
-        // Until the end of the transaction: a session may last a moment longer than `psql`.
+        // A transaction-level lock, because the session may briefly outlive `psql`.
         assert_eq!(server.psql("select pg_try_advisory_xact_lock(2007)"), "t");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_many_that_ask_for_one_key_at_once_one_gets_it() {
+async fn concurrent_requests_for_one_key_grant_one() {
     let (_server, url, _) = new_table("with_advisory_lock").await;
     let store = open_any(&url).await.unwrap();
     // "plumless" and "buckeroo" have the same CRC-32.
@@ -234,14 +233,14 @@ async fn of_many_that_ask_for_one_key_at_once_one_gets_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_server_whose_lock_table_is_full_refuses_more_and_keeps_what_is_held() {
+async fn full_lock_table_refuses_new_locks_and_keeps_held_ones() {
     let server = PostgresServer::start(&["max_locks_per_transaction=10", "max_connections=20"]);
     let url = format!("{}?mode=advisory&key_form=sqlx", server.url());
     init(&url).await.unwrap();
     let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG).build();
     let (mut guards, mut refused) = (Vec::new(), None);
     while refused.is_none() {
-        assert!(guards.len() < 100_000, "the table of the server has no end");
+        assert!(guards.len() < 100_000, "the server's lock table never filled up");
         let requests: Vec<_> =
             (0..100).map(|one| locks.lock(format!("{} of {one}", guards.len())).try_acquire()).collect();
         let requests: Vec<_> = requests.into_iter().map(tokio::spawn).collect();
@@ -258,7 +257,7 @@ async fn a_server_whose_lock_table_is_full_refuses_more_and_keeps_what_is_held()
         guard.renew().await.unwrap();
         assert!(guard.is_valid());
     }
-    // What is released makes room.
+    // Releasing locks makes room.
     for guard in guards.drain(..200) {
         guard.release().await.unwrap();
     }
@@ -268,7 +267,7 @@ async fn a_server_whose_lock_table_is_full_refuses_more_and_keeps_what_is_held()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn ten_thousand_locks_of_one_process_are_kept_listed_and_released() {
+async fn ten_thousand_locks_are_held_listed_and_released() {
     let server = PostgresServer::start(&["max_locks_per_transaction=256"]);
     let url = format!("{}?mode=advisory&key_form=sqlx", server.url());
     init(&url).await.unwrap();
@@ -284,5 +283,5 @@ async fn ten_thousand_locks_of_one_process_are_kept_listed_and_released() {
     assert!(guards.iter().all(|guard| guard.is_valid()));
     drop(guards);
     locks.close().await;
-    eventually("the end of all locks", async || equal(server.psql(held), "0")).await;
+    eventually("the release of all locks", async || equal(server.psql(held), "0")).await;
 }

@@ -33,7 +33,7 @@ fn assert_unknown<T: std::fmt::Debug>(what: &str, outcome: Result<T>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn no_step_counts_whose_wait_for_the_standby_was_cancelled() {
+async fn cancelled_standby_wait_makes_the_outcome_unknown() {
     let server = server_with_app(&[]).await;
     let advisory = format!("{}?mode=advisory&response_timeout=1s", server.url());
     init(&advisory).await.unwrap();
@@ -70,7 +70,7 @@ async fn no_step_counts_whose_wait_for_the_standby_was_cancelled() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_standby_that_is_connected_but_hangs_confirms_nothing() {
+async fn hanging_standby_confirms_no_commit() {
     let primary = server_with_app(&[]).await;
     let standby = PostgresServer::standby_of(&primary, &[]);
     primary.set("synchronous_standby_names", "*");

@@ -18,14 +18,14 @@ use crate::fixture::{LONG, init, open};
 const CHILD: &str = "LEASEHOLD_TEST_CONNECTIONS";
 const PROCESSES: usize = 11;
 const TASKS: usize = 64;
-/// Number of times that each process acquires a lock before its part is done.
+/// The number of acquisitions after which a process reports that it is done.
 const CYCLES: usize = 1_000;
 
-/// Takes locks until it is killed; says when it has done its part, and somebody waits for a lock.
+/// Takes locks until it is killed, and prints "done" after `CYCLES` acquisitions.
 async fn take_locks(url: &str) -> ! {
     let locks = Locks::builder_of(open(url).await).ttl(LONG).build();
     let process = std::process::id();
-    // It is renewed meanwhile, on the connection for that.
+    // This lock is renewed throughout.
     let held = locks.lock(format!("held by {process}")).acquire().await.unwrap();
     let cycles = Arc::new(AtomicUsize::new(0));
     let mut tasks = JoinSet::new();
@@ -33,7 +33,7 @@ async fn take_locks(url: &str) -> ! {
         let (locks, cycles) = (locks.clone(), cycles.clone());
         tasks.spawn(async move {
             for cycle in 0_usize.. {
-                // Some are free, some are held by tasks here or elsewhere.
+                // Some names are uncontended, and others are shared between processes.
                 let name = if task % 4 == 0 { format!("shared {task}") } else { format!("{task} of {process}") };
                 let guard = locks.lock(name).acquire().await.unwrap();
                 match cycle % 2 {
@@ -52,10 +52,10 @@ async fn take_locks(url: &str) -> ! {
         ended.unwrap();
     }
     drop(held);
-    unreachable!("its tasks go on until it is killed")
+    unreachable!("the tasks run until the process is killed")
 }
 
-/// A process that takes locks, and a thread that sends a word when it has done its part.
+/// Starts a process that takes locks, and a thread that signals `done` when the process reports it.
 fn start_child(url: &str, done: &mpsc::UnboundedSender<()>) -> Process {
     let mut command = Command::new(std::env::current_exe().unwrap());
     let test = std::thread::current().name().unwrap().to_owned();
@@ -84,9 +84,9 @@ async fn eleven_busy_processes_use_three_connections_each_at_most() {
     let count =
         "select count(*) from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()";
     let (mut most, mut ended, started) = (0_i64, 0, Instant::now());
-    // The last samples have all of them at work.
+    // Processes keep running after they report, so the last samples include all of them.
     while ended < PROCESSES {
-        assert!(started.elapsed() < 2 * WAIT_TIMEOUT, "{ended} of {PROCESSES} have done their part");
+        assert!(started.elapsed() < 2 * WAIT_TIMEOUT, "only {ended} of {PROCESSES} processes finished");
         most = most.max(sqlx::query_scalar(count).fetch_one(&mut observer).await.unwrap());
         if tokio::time::timeout(Duration::from_millis(5), done.recv()).await.is_ok() {
             ended += 1;

@@ -1,4 +1,4 @@
-//! Faults that come after a store was opened, and that its diagnosis finds.
+//! Diagnosis of faults that arise after a store was opened.
 
 use lock_core::{LockStore, Severity};
 use lock_postgres::{AdvisoryStore, PostgresStore};
@@ -6,13 +6,13 @@ use lock_testkit::PostgresServer;
 
 use crate::fixture::{Table, codes, init, open, open_any, shared_server, warnings};
 
-/// The codes of the findings that are worse than a plain fact, with their severities.
+/// Returns the severities and codes of the warnings and errors.
 async fn found(store: &dyn LockStore) -> Vec<(Severity, &'static str)> {
     warnings(store).await.iter().map(|finding| (finding.severity, finding.code)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_as_it_should_be_has_a_finding_for_each_fact_in_both_modes() {
+async fn healthy_server_has_only_info_findings_in_both_modes() {
     let table = Table::new().await;
     let advisory = format!("{}?table=diagnosed.lease&mode=advisory", shared_server().url());
     init(&advisory).await.unwrap();
@@ -25,7 +25,7 @@ async fn a_server_as_it_should_be_has_a_finding_for_each_fact_in_both_modes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_that_became_unlogged_is_an_error_of_the_guarantees() {
+async fn table_set_unlogged_breaks_the_guarantees() {
     let table = Table::new().await;
     let store = table.open().await;
     table.server.psql(&format!("alter table {} set unlogged", table.name));
@@ -34,7 +34,7 @@ async fn a_table_that_became_unlogged_is_an_error_of_the_guarantees() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_that_is_gone_is_an_error() {
+async fn dropped_table_is_an_error() {
     let table = Table::new().await;
     let store = table.open().await;
     table.server.psql(&format!("drop table {}", table.name));

@@ -1,4 +1,4 @@
-//! A standby that takes over, and lags.
+//! Failover to a lagging standby.
 
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ async fn refuses(later: &FencingToken, earlier: &FencingToken) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fail_over_to_a_standby_that_lags_makes_two_holders_whom_no_fence_tells_apart() {
+async fn failover_to_lagging_standby_repeats_a_token() {
     let mut primary = PostgresServer::start(&[]);
     init(&primary.url()).await.unwrap();
     let alone = open(&primary.url()).await;
-    assert!(Locks::builder_of(alone).build().for_correctness().is_ok(), "a server alone has no fail-over");
+    assert!(Locks::builder_of(alone).build().for_correctness().is_ok(), "a standalone server was refused");
 
     let standby = PostgresServer::standby_of(&primary, &[]);
     let both = format!("postgres://postgres@127.0.0.1:{},127.0.0.1:{}/postgres", primary.port(), standby.port());
-    // Declared in advance, whether it is detected at the server or in the URL.
+    // The weaker guarantee is reported in advance, whether the server or the URL reveals the standby.
     for url in [&primary.url(), &both] {
         let store = open(url).await;
         let tokens = store.guarantees().tokens_survive.unwrap();
@@ -44,7 +44,7 @@ async fn a_fail_over_to_a_standby_that_lags_makes_two_holders_whom_no_fence_tell
     // Replication is cut: the standby never receives what is granted now.
     standby.psql("alter system set primary_conninfo = ''");
     standby.psql("select pg_reload_conf()");
-    eventually("the end of the link", async || equal(primary.psql("select count(*) from pg_stat_replication"), "0"))
+    eventually("replication to stop", async || equal(primary.psql("select count(*) from pg_stat_replication"), "0"))
         .await;
     let guard = locks(&near).lock("job").acquire().await.unwrap();
     let old = guard.token_if_any().unwrap().clone();
@@ -54,20 +54,20 @@ async fn a_fail_over_to_a_standby_that_lags_makes_two_holders_whom_no_fence_tell
 
     let far = open(&both).await;
     let new = grant(&*far, &Claim::new(name("job"), LONG)).await;
-    assert!(guard.is_valid(), "and the first still believes");
-    assert_eq!(new, old, "the token is given twice");
-    assert!(!refuses(&new, &old).await, "and no fence tells them apart");
-    // The old holder's process finds the new primary by itself, and learns that its lease is lost.
+    assert!(guard.is_valid(), "the old guard should still be valid");
+    assert_eq!(new, old, "expected a duplicate token");
+    assert!(!refuses(&new, &old).await, "a fence distinguished equal tokens");
+    // The old holder's process finds the new primary, and detects that its lease is lost.
     let started = std::time::Instant::now();
     while guard.is_valid() {
-        assert!(guard.renew().await.is_err(), "a lease that another has cannot be renewed");
-        assert!(started.elapsed() < lock_testkit::WAIT_TIMEOUT, "it does not learn");
+        assert!(guard.renew().await.is_err(), "a lost lease was renewed");
+        assert!(started.elapsed() < lock_testkit::WAIT_TIMEOUT, "the guard is still valid after the failover");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_operator_declares_is_believed_and_a_standby_alone_is_refused() {
+async fn failover_can_be_declared_and_lone_standby_is_refused() {
     let primary = PostgresServer::start(&[]);
     init(&primary.url()).await.unwrap();
     let standby = PostgresServer::standby_of(&primary, &[]);
@@ -89,25 +89,28 @@ async fn what_an_operator_declares_is_believed_and_a_standby_alone_is_refused() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_standby_that_is_away_just_now_is_not_forgotten() {
+async fn disconnected_standby_is_remembered() {
     let primary = PostgresServer::start(&[]);
     init(&primary.url()).await.unwrap();
     let guarantees = async || open(&primary.url()).await.guarantees().tokens_survive.unwrap();
-    assert!(guarantees().await.contains(Fault::FailOver.into()), "it never had one");
+    assert!(guarantees().await.contains(Fault::FailOver.into()), "no failover guarantee without a standby");
     let mut standby = PostgresServer::standby_of(&primary, &[]);
-    assert!(!guarantees().await.contains(Fault::FailOver.into()), "it is there");
+    assert!(!guarantees().await.contains(Fault::FailOver.into()), "failover guarantee despite a connected replica");
     standby.kill();
-    eventually("its absence", async || equal(primary.psql("select count(*) from pg_stat_replication"), "0")).await;
-    assert!(!guarantees().await.contains(Fault::FailOver.into()), "and may come back");
+    eventually("the standby to disconnect", async || {
+        equal(primary.psql("select count(*) from pg_stat_replication"), "0")
+    })
+    .await;
+    assert!(!guarantees().await.contains(Fault::FailOver.into()), "the disconnected standby was forgotten");
     let found = warnings(&*open(&primary.url()).await).await;
     assert!(codes(&found) == ["standby"] && found[0].text.contains("seen before"), "{found:?}");
-    // The operator knows better.
+    // A declaration overrides the record.
     let declared = open(&format!("{}?failover=none", primary.url())).await;
     assert!(declared.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_standby_leaves_behind_tells_of_it() {
+async fn replication_settings_reveal_a_standby() {
     for (change, says) in [
         ("create role feeds login replication", "a replication role exists"),
         ("alter system set wal_keep_size = '64MB'; select pg_reload_conf()", "wal_keep_size"),

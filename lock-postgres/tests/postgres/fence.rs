@@ -1,4 +1,4 @@
-//! The statement of the fence that fails instead of returning no row.
+//! The fence statement that fails instead of returning no row.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use lock_core::{Claim, LockStore};
 use crate::fixture::{LONG, Table, grant, name};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_demand_fails_where_the_check_gives_no_row() {
+async fn demand_fails_where_check_returns_no_row() {
     let table = Table::new().await;
     let store = table.open().await;
     let claim = Claim::new(name("job"), LONG);

@@ -1,4 +1,4 @@
-//! The fixture of the tests: a server, tables, stores, and steps.
+//! Test servers, tables and stores.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -9,10 +9,10 @@ use lock_core::{Clock, LockStore, Locks, Registry, Result};
 use lock_postgres::{PostgresConfig, PostgresDriver, PostgresStore};
 use lock_testkit::{PostgresServer, WAIT_TIMEOUT};
 
-/// Far longer than any test: a test that passes did not wait for the end of such a lease.
+/// Far longer than any test, so a passing test cannot have waited for such a lease to expire.
 pub(crate) const LONG: Duration = Duration::from_secs(600);
 
-/// One server for all tests that do not harm it; it ends with the last of the concurrent tests.
+/// Returns the server that non-destructive tests share. It stops when the last of them ends.
 pub(crate) fn shared_server() -> Arc<PostgresServer> {
     static SHARED: Mutex<Weak<PostgresServer>> = Mutex::new(Weak::new());
     let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -39,7 +39,7 @@ impl Table {
         table
     }
 
-    /// Its URL, with more keys.
+    /// Returns the table's URL, with extra parameters.
     pub(crate) fn url(&self, keys: &str) -> String {
         format!("{}?table={}{keys}", self.server.url(), self.name)
     }
@@ -98,7 +98,7 @@ pub(crate) fn url_of_both(first: &PostgresServer, second: &PostgresServer) -> St
     format!("postgres://app@127.0.0.1:{},127.0.0.1:{}/postgres", first.port(), second.port())
 }
 
-/// The reason why a new process is refused for correctness, if it is.
+/// Returns the error of `for_correctness` on a new store, if any.
 pub(crate) async fn refusal(url: &str) -> Option<String> {
     locks(&open(url).await).for_correctness().err().map(|error| error.to_string())
 }

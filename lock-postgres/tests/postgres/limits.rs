@@ -1,4 +1,4 @@
-//! The limit rule under load: nobody ever holds beside more others than the limits admit.
+//! Share limits under load: concurrent holders never exceed them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +31,7 @@ async fn open_all(table: &Table, pooler: &PgBouncer) -> Vec<Arc<dyn LockStore>> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn nobody_holds_beside_more_others_than_the_limits_admit_at_any_isolation_while_rows_are_removed() {
+async fn limits_hold_at_every_isolation_level_during_pruning() {
     let table = Table::new().await;
     let pooler = PgBouncer::start(&table.server);
     let stores = open_all(&table, &pooler).await;
@@ -57,10 +57,9 @@ async fn nobody_holds_beside_more_others_than_the_limits_admit_at_any_isolation_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn the_same_load_breaks_the_limits_where_a_grant_does_not_see_those_that_came_in_between() {
+async fn load_detects_violations_without_the_token_check() {
     let table = Table::new().await;
-    // The statements compare the token of a name's row, which rises with each grant. This hides
-    // from them that it did.
+    // The statements detect concurrent grants by the token in the name's row. This trigger hides its increase.
     table.server.psql(&format!(
         "update {0}_meta set floor = 1000;
          create function {0}_hide() returns trigger language plpgsql as

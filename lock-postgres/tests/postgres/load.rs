@@ -10,10 +10,10 @@ use crate::fixture::{LONG, Table, init, name, open, open_any};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_crowd_shares_its_transactions() {
+async fn concurrent_calls_share_transactions() {
     const TASKS: usize = 64;
     const CYCLES: usize = 20;
-    // Its own: the number of its transactions is compared.
+    // A dedicated server, because the test counts its transactions.
     let server = PostgresServer::start(&["autovacuum=off"]);
     for mode in ["rows", "advisory&key_form=sqlx"] {
         let url = format!("{}?mode={mode}", server.url());
@@ -38,7 +38,7 @@ async fn a_crowd_shares_its_transactions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_server_without_another_connection_serves_a_crowd_over_those_that_are_open() {
+async fn open_connections_suffice_at_the_connection_limit() {
     let table = Table::new().await;
     let schema = table.name.split('.').next().unwrap();
     let role = format!("few_{schema}");

@@ -66,7 +66,7 @@ async fn neon_has_fsync_off_and_durable_storage() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pgbouncer_refuses_a_wrong_login_for_good() {
+async fn wrong_pgbouncer_login_is_a_permanent_error() {
     let server = server_with_app(&[]).await;
     let pooler = PgBouncer::start_with_passwords(&server);
     let url = |login: &str, database: &str| format!("postgres://{login}@127.0.0.1:{}/{database}", pooler.port());

@@ -1,4 +1,4 @@
-//! The store over a pool of the program.
+//! The store over an application's pool.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions};
 
 use crate::fixture::{LONG, Table, codes, locks, warnings};
 
-/// The pool of a program, whose connections are named after the table.
+/// Creates an application pool, whose connections are named after the table.
 async fn pool(table: &Table, size: u32) -> PgPool {
     let options: PgConnectOptions = table.server.url().parse().unwrap();
     let options = options.application_name(&format!("program {}", table.name));
@@ -27,7 +27,7 @@ async fn borrow(table: &Table, pool: &PgPool) -> Arc<PostgresStore> {
     Arc::new(PostgresStore::from_pool(pool.clone(), config(table)).await.unwrap())
 }
 
-/// Number of connections of the program's pool, and of those beside it.
+/// Returns the number of connections inside and outside the application's pool.
 fn count(table: &Table) -> (usize, usize) {
     let count = |owner: &str| {
         let name = format!("{owner} {}", table.name);
@@ -38,12 +38,12 @@ fn count(table: &Table) -> (usize, usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn there_is_no_connection_beside_the_pool_but_the_one_that_listens() {
+async fn only_the_listener_connects_outside_the_pool() {
     let table = Table::new().await;
     let pool = pool(&table, 4).await;
     let store = borrow(&table, &pool).await;
     assert_eq!(store.guarantees().waiting, WaitStyle::Queued);
-    eventually("the end of the one that looked for a pooler", async || count(&table).1 == 0).await;
+    eventually("the pooler probe to disconnect", async || count(&table).1 == 0).await;
     // A call that times out on a busy machine is withdrawn for a whole TTL, which keeps the store alive.
     let locks = Locks::builder_of(store.clone()).ttl(LONG).call_timeout(lock_testkit::WAIT_TIMEOUT).build();
     let mut tasks = tokio::task::JoinSet::new();
@@ -61,22 +61,22 @@ async fn there_is_no_connection_beside_the_pool_but_the_one_that_listens() {
         (of_pool, others) = (of_pool.max(now.0), others.max(now.1));
         while tasks.try_join_next().transpose().unwrap().is_some() {}
     }
-    assert!((1..=2).contains(&of_pool), "{of_pool} connections of the pool, of which the program may have 4");
-    assert!(others <= 1, "{others} connections beside the pool");
+    assert!((1..=2).contains(&of_pool), "the store uses {of_pool} of the pool's 4 connections");
+    assert!(others <= 1, "{others} connections outside the pool");
     locks.close().await;
     drop((locks, store));
-    // The program gets none back that has the settings of the store.
+    // No connection returns to the application with the store's settings.
     let mut taken = Vec::new();
     for _ in 0..4 {
         let mut connection = pool.acquire().await.unwrap();
         let limit: String = sqlx::query_scalar("show lock_timeout").fetch_one(&mut *connection).await.unwrap();
-        assert_eq!(limit, "0", "that of the server");
+        assert_eq!(limit, "0", "the connection kept the store's lock timeout");
         taken.push(connection);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_held_lock_outlives_a_program_that_uses_all_its_connections() {
+async fn held_lock_survives_an_exhausted_pool() {
     const TTL: Duration = Duration::from_secs(3);
     let table = Table::new().await;
     let pool = pool(&table, 4).await;
@@ -88,14 +88,14 @@ async fn a_held_lock_outlives_a_program_that_uses_all_its_connections() {
         queries.spawn(async move { sqlx::query("select pg_sleep(1)").execute(&pool).await.map(drop) });
     }
     tokio::time::sleep(TTL * 3 / 2).await;
-    assert!(guard.is_valid(), "it was renewed meanwhile");
+    assert!(guard.is_valid(), "the lease was not renewed while the pool was exhausted");
     locks.lock("another").acquire().await.unwrap().release().await.unwrap();
     guard.release().await.unwrap();
     queries.abort_all();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_writer_is_refused_in_its_own_transaction() {
+async fn stale_writer_is_fenced_in_its_transaction() {
     let table = Table::new().await;
     let pool = pool(&table, 4).await;
     let store = borrow(&table, &pool).await;
@@ -131,7 +131,7 @@ async fn a_late_writer_is_refused_in_its_own_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_pool_cannot_do_is_refused_in_plain_words() {
+async fn unsupported_pool_settings_are_refused() {
     let table = Table::new().await;
     let refusal = async |pool: PgPool, config| {
         let error = PostgresStore::from_pool(pool, config).await.err().unwrap();
@@ -153,11 +153,11 @@ async fn what_a_pool_cannot_do_is_refused_in_plain_words() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pooler_behind_the_pool_is_found_out() {
+async fn pooler_behind_the_pool_is_detected() {
     let table = Table::new().await;
     for pooler in [PgBouncer::start(&table.server), PgBouncer::start_ignoring_options(&table.server)] {
         let options = pooler.url().parse::<PgConnectOptions>().unwrap();
-        // As its users set it up.
+        // The usual settings for a pool behind PgBouncer.
         let options = options.extra_float_digits(None).statement_cache_capacity(0);
         let pool = PgPoolOptions::new().max_connections(4).connect_with(options).await.unwrap();
         let store = borrow(&table, &pool).await;
@@ -187,7 +187,7 @@ fn worker_runtime() -> tokio::runtime::Runtime {
 }
 
 #[test]
-fn idle_and_ended_runtimes_cost_no_connection_and_stop_no_lock() {
+fn idle_or_ended_runtimes_keep_no_connection() {
     let opener = worker_runtime();
     let (table, pool, store) = opener.block_on(async {
         let table = Table::new().await;
@@ -228,7 +228,7 @@ async fn stores_over_one_pool_share_two_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_inside_a_transaction_hides_no_grant() {
+async fn open_transaction_in_the_pool_hides_no_grant() {
     let table = Table::new().await;
     let left_open = pool(&table, 3).await;
     let mut taken = Vec::new();
@@ -239,7 +239,7 @@ async fn a_connection_inside_a_transaction_hides_no_grant() {
         taken.push(connection);
     }
     drop(taken);
-    eventually("their return", async || equal(left_open.num_idle(), 3)).await;
+    eventually("the connections to return to the pool", async || equal(left_open.num_idle(), 3)).await;
     let opened_by_hook = PgPoolOptions::new()
         .after_connect(|connection, _| {
             Box::pin(async move { sqlx::raw_sql("begin").execute(connection).await.map(drop) })
@@ -255,7 +255,7 @@ async fn a_connection_inside_a_transaction_hides_no_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_permit_is_admitted_and_a_downgraded_writer_is_not() {
+async fn fence_admits_sole_permit_but_not_downgraded_writer() {
     let table = Table::new().await;
     let pool = pool(&table, 4).await;
     let store = borrow(&table, &pool).await;

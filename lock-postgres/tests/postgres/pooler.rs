@@ -18,10 +18,10 @@ async fn a_pooler_is_found_out_and_said() {
         let pooled = open(&format!("{}?table={}", pooler.url(), table.name)).await;
         assert_eq!(pooled.guarantees().waiting, WaitStyle::Queued);
         assert_eq!(codes(&warnings(&*pooled).await), ["pooler"]);
-        assert_eq!(pooled.realm(), direct.realm(), "the same data");
+        assert_eq!(pooled.realm(), direct.realm(), "the realm differs behind the pooler");
         let claim = Claim::new(name("job"), LONG);
         let token = grant(&*pooled, &claim).await;
-        assert_eq!(grant(&*direct, &claim).await, token, "the same lock");
+        assert_eq!(grant(&*direct, &claim).await, token, "the token differs behind the pooler");
         let waiter = tokio::spawn(locks(&pooled).lock("job").acquire());
         direct.release(&claim, Duration::ZERO).await.unwrap();
         waiter.await.unwrap().unwrap().release().await.unwrap();
@@ -29,7 +29,7 @@ async fn a_pooler_is_found_out_and_said() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_clients_at_once_get_answers_to_their_own_questions() {
+async fn concurrent_clients_get_their_own_replies() {
     let table = Table::new().await;
     let pooler = PgBouncer::start(&table.server);
     let mut tasks = tokio::task::JoinSet::new();

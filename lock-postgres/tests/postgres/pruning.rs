@@ -1,4 +1,4 @@
-//! Pruning: removing the rows of names that nobody locks any more.
+//! Pruning the rows of unused names.
 
 use lock_testkit::eventually;
 use std::sync::Mutex;
@@ -7,7 +7,7 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use crate::fixture::{Table, open, try_open};
 
-/// Inserts this many rows of names that nobody has locked for eight days.
+/// Inserts rows of names that have been unused for eight days.
 fn insert_old_rows(table: &Table, rows: usize) {
     table.server.psql(&format!(
         "insert into {} (name, token, since, expires_at)
@@ -20,7 +20,7 @@ fn count_old_rows(table: &Table) -> usize {
     table.server.psql(&format!("select count(*) from {} where name like 'old %'", table.name)).parse().unwrap()
 }
 
-/// The log of all tests of this program.
+/// Captures the log of all tests in this binary.
 struct Log;
 
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
@@ -44,7 +44,7 @@ impl MakeWriter<'_> for Log {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn that_old_rows_cannot_be_removed_is_said_once() {
+async fn pruning_failure_is_logged_once() {
     tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_ansi(false).with_writer(Log).init();
     let table = Table::new().await;
     insert_old_rows(&table, 10);
@@ -58,7 +58,7 @@ async fn that_old_rows_cannot_be_removed_is_said_once() {
     let locks = crate::fixture::locks(&try_open(&url).await.unwrap());
     let mut guards = tokio::task::JoinSet::new();
     (0..2_000).for_each(|number| drop(guards.spawn(locks.lock(format!("job {number}")).acquire())));
-    assert!(guards.join_all().await.iter().all(Result::is_ok), "nobody else notices");
+    assert!(guards.join_all().await.iter().all(Result::is_ok), "a request failed because pruning did");
     let warnings = || String::from_utf8_lossy(&LOG.lock().unwrap()).matches("pruning old rows failed").count();
     eventually("a warning", async || warnings() > 0).await;
     assert_eq!(warnings(), 1);

@@ -1,4 +1,4 @@
-//! Rights, and secrets that must not be shown.
+//! Privileges, and secrets in error messages.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use lock_testkit::PostgresServer;
 use crate::fixture::{LONG, Table, grant, init, name, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_rights_that_the_page_lists_are_enough_and_fewer_are_denied() {
+async fn documented_privileges_are_needed_and_sufficient() {
     let table = Table::new().await;
     let schema = table.name.split('.').next().unwrap();
     let (name_of, role) = (&table.name, format!("app_{schema}"));
@@ -36,10 +36,10 @@ async fn the_rights_that_the_page_lists_are_enough_and_fewer_are_denied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_password_is_denied_and_shown_nowhere() {
+async fn wrong_password_is_denied_and_not_shown() {
     let rules = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(rules.path(), "host all all 127.0.0.1/32 scram-sha-256\n").unwrap();
-    // The server is another user.
+    // The server runs as another user.
     std::fs::set_permissions(rules.path(), std::fs::Permissions::from_mode(0o644)).unwrap();
     let server = PostgresServer::start(&[&format!("hba_file={}", rules.path().display())]);
     let url = server.url().replace("postgres@", "postgres:hunter2@");
@@ -50,7 +50,7 @@ async fn a_wrong_password_is_denied_and_shown_nowhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_without_tls_is_refused_where_tls_is_asked_for() {
+async fn server_without_tls_is_refused_if_tls_is_required() {
     let table = Table::new().await;
     for mode in ["require", "verify-ca", "verify-full"] {
         let error = try_open(&table.url(&format!("&sslmode={mode}"))).await.err().unwrap();

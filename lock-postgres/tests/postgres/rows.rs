@@ -1,4 +1,4 @@
-//! The statements beside other transactions.
+//! Statements that run concurrently with other transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ async fn a_waiter_does_not_block_the_connection_behind_a_locked_row() {
     let mut other = PgPool::connect(&table.server.url()).await.unwrap().begin().await.unwrap();
     sqlx::query(AssertSqlSafe(format!("select from {} for update", table.name))).execute(&mut *other).await.unwrap();
     let claim = Claim::new(name("job"), LONG);
-    let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("it is held") };
+    let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("a held lock was granted") };
     let mut waiting = store.wait(&claim, &held);
     // A statement that waits for the row fails after the lock timeout of one second.
     let early = tokio::time::timeout(Duration::from_secs(2), &mut waiting).await;
@@ -28,8 +28,7 @@ async fn a_waiter_does_not_block_the_connection_behind_a_locked_row() {
     waited.and(released).unwrap();
 }
 
-/// Many holders take turns on few names, while rows are pruned: no token is given twice, and none
-/// is lower than before.
+/// Has many holders take turns on two names, optionally during pruning, and checks that tokens are unique and rising.
 async fn take_turns(stores: &[Arc<PostgresStore>], pruned: bool) {
     let mut tasks = tokio::task::JoinSet::new();
     let (removed, pruned_count) = tokio::sync::watch::channel(0);
@@ -40,15 +39,13 @@ async fn take_turns(stores: &[Arc<PostgresStore>], pruned: bool) {
         tasks.spawn(async move {
             let mut tokens = Vec::new();
             for turn in 0..40 {
-                // All rows are free once. Before and after, it depends on chance whether pruning
-                // finds a free row.
+                // Free all rows at once, because otherwise pruning finds a free row only by chance.
                 if pruned && turn == 20 {
                     half_way.wait().await;
                     pruned_count.wait_for(|count| *count > 0).await.unwrap();
                 }
                 let job = (number + turn) % 2;
-                // So short that the row is old at once: the lease may have ended before its
-                // release.
+                // Short enough that the row can be pruned at once. The lease may expire before its release.
                 let ttl = if pruned { Duration::from_millis(10) } else { LONG };
                 let claim = Claim::new(name(&format!("job {job}")), ttl);
                 tokens.push((job, grant_eventually(&*store, &claim).await.number()));
@@ -85,7 +82,7 @@ async fn take_turns(stores: &[Arc<PostgresStore>], pruned: bool) {
     let count = all.len();
     all.sort_unstable();
     all.dedup();
-    assert_eq!(all.len(), count, "a token was given twice");
+    assert_eq!(all.len(), count, "a token was issued twice");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -95,7 +92,7 @@ async fn tokens_rise_while_rows_are_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_that_comes_back_goes_on_above_what_it_had() {
+async fn tokens_keep_rising_after_a_name_is_pruned() {
     let table = Table::new().await;
     let store = table.open().await;
     let mut last = 0;
@@ -106,7 +103,7 @@ async fn a_name_that_comes_back_goes_on_above_what_it_had() {
         last = token;
         store.release(&claim, Duration::ZERO).await.unwrap();
     }
-    // Its lease would have ended long ago.
+    // Backdate the lease's expiry.
     table.server.psql(&format!("update {} set expires_at = now() - interval '8 days'", table.name));
     store.prune(Duration::from_secs(7 * 86_400)).await.unwrap();
     assert_eq!(table.server.psql(&format!("select count(*) from {}", table.name)), "0");
@@ -114,7 +111,7 @@ async fn a_name_that_comes_back_goes_on_above_what_it_had() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_default_of_the_database_will_do() {
+async fn locks_work_with_any_database_defaults() {
     let server = PostgresServer::start(&["synchronous_commit=off", "default_transaction_isolation=serializable"]);
     let pooler = PgBouncer::start(&server);
     init(&format!("{}?table=lease", server.url())).await.unwrap();
@@ -128,7 +125,7 @@ async fn every_default_of_the_database_will_do() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_comes_first_in_the_path_of_the_user_decides_nothing() {
+async fn user_search_path_is_ignored() {
     let server = PostgresServer::start(&[]);
     let pooler = PgBouncer::start(&server);
     init(&format!("{}?table=lease", server.url())).await.unwrap();
@@ -147,7 +144,7 @@ async fn what_comes_first_in_the_path_of_the_user_decides_nothing() {
         let claim = Claim::new(name(kind), LONG);
         grant(&*store, &claim).await;
         let other = store.request(&Claim::new(name(kind), LONG)).await.unwrap();
-        assert!(matches!(other, Attempt::Held(_)), "{kind}: it is held, and was taken: {other:?}");
+        assert!(matches!(other, Attempt::Held(_)), "{kind}: a held lock was granted: {other:?}");
         let seen = store.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap();
         assert!(seen.remaining.unwrap() <= LONG, "{kind}: {seen:?}");
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), lock_core::ReleaseOutcome::Held);

@@ -1,4 +1,4 @@
-//! Run records beside the shares.
+//! Run records in the shares table.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn a_record_is_neither_listed_nor_pruned_with_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_privilege_or_table_is_named_and_leaves_locks_working() {
+async fn unusable_shares_table_fails_only_run_records() {
     let server = server_with_app(&[]).await;
     for (change, kind, says) in [
         ("revoke all on leasehold_shares from app", ErrorKind::Denied, "grant select, insert, update, delete"),

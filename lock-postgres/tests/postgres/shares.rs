@@ -1,4 +1,4 @@
-//! Readers and permits beside tables, programs and transactions of others.
+//! Readers and permits, with older tables, older versions and concurrent transactions.
 
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ fn claim_of(share: Share) -> Claim {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_of_an_earlier_version_keeps_its_locks_and_has_readers_after_init() {
+async fn init_adds_shares_to_old_tables_and_keeps_locks() {
     let table = Table::new().await;
     table.server.psql(&format!("drop table {}_shares", table.name));
     let early = table.open().await;
@@ -40,7 +40,7 @@ async fn a_table_of_an_earlier_version_keeps_its_locks_and_has_readers_after_ini
     assert!(matches!(store.request(&claim_of(Share::Read)).await.unwrap(), Attempt::Held(_)));
     store.break_lock(&name("job"), &held, BreakMode::Now).await.unwrap().unwrap();
 
-    // A program that connected before goes on, and readers keep its locks out.
+    // A store that connected before `init` keeps working, and readers exclude its locks.
     let reader = claim_of(Share::Read);
     assert!(grant(&*store, &reader).await > first);
     let late = claim_of(Share::Lock);
@@ -50,14 +50,14 @@ async fn a_table_of_an_earlier_version_keeps_its_locks_and_has_readers_after_ini
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_statement_of_an_earlier_version_finds_a_name_held_that_readers_share() {
+async fn earlier_versions_see_a_shared_name_as_held() {
     let table = Table::new().await;
     let store = table.open().await;
     let readers = [claim_of(Share::Read), claim_of(Share::Read)];
     for reader in &readers {
         grant(&*store, reader).await;
     }
-    // As such a program decides whether it may have the name, and which rows are old.
+    // The condition by which an earlier version decides that a name is free.
     let is_free = "holder is null or expires_at <= clock_timestamp()";
     let count = |what: &str| table.server.psql(&format!("select count(*) from {} where {what}", table.name));
     assert_eq!(count(is_free), "0");
@@ -68,7 +68,7 @@ async fn the_statement_of_an_earlier_version_finds_a_name_held_that_readers_shar
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_rights_on_the_table_of_shares_there_are_locks_and_nothing_else() {
+async fn only_locks_work_without_privileges_on_shares() {
     let table = Table::new().await;
     let schema = table.name.split('.').next().unwrap();
     let (lease, role) = (&table.name, format!("{schema}_locker"));
@@ -91,7 +91,7 @@ async fn without_rights_on_the_table_of_shares_there_are_locks_and_nothing_else(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn shares_that_nobody_released_are_removed_with_their_names_and_no_token_comes_again() {
+async fn expired_shares_are_pruned_and_repeat_no_token() {
     let table = Table::new().await;
     let store = table.open().await;
     let mut last = 0;
@@ -108,7 +108,7 @@ async fn shares_that_nobody_released_are_removed_with_their_names_and_no_token_c
         removed += store.prune(Duration::ZERO).await.unwrap();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    assert_eq!(table.server.psql(&rows), "1|1", "what is held stays");
+    assert_eq!(table.server.psql(&rows), "1|1", "only the held lease should remain");
     for share in [Share::Read, TWO, Share::Lock] {
         let claim = claim_of(share);
         assert!(grant(&*store, &claim).await.number() > last);
@@ -117,7 +117,7 @@ async fn shares_that_nobody_released_are_removed_with_their_names_and_no_token_c
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiter_for_a_permit_is_told_of_every_release() {
+async fn permit_waiter_is_notified_of_any_release() {
     let table = Table::new().await;
     let (here, there) = (locks(&table.open().await), locks(&table.open().await));
     let waits = format!("select count(*) from {}_shares where waited_for", table.name);
@@ -135,7 +135,7 @@ async fn a_waiter_for_a_permit_is_told_of_every_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crowd_of_readers_gets_in_over_one_connection() {
+async fn many_readers_share_one_connection() {
     const MANY: usize = 2_000;
     let table = Table::new().await;
     let store = open(&table.url("&connections=1")).await;
@@ -219,7 +219,7 @@ async fn a_revoked_permit_stays_taken_and_a_broken_one_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_raised_token_of_a_reader_is_below_that_of_every_later_writer() {
+async fn later_writers_exceed_a_raised_reader_token() {
     let table = Table::new().await;
     let store = table.open().await;
     let (reader, other) = (claim_of(Share::Read), claim_of(Share::Read));
@@ -230,7 +230,7 @@ async fn the_raised_token_of_a_reader_is_below_that_of_every_later_writer() {
         assert_eq!(raiser.raise(&reader, number).await.unwrap(), expected, "to {number}");
     }
     assert_eq!(grant(&*store, &reader).await.number(), 100);
-    assert_eq!(grant(&*store, &other).await.number(), second, "another reader keeps its own");
+    assert_eq!(grant(&*store, &other).await.number(), second, "the other reader's token changed");
     for claim in [&reader, &other] {
         store.release(claim, Duration::ZERO).await.unwrap();
     }
@@ -238,7 +238,7 @@ async fn the_raised_token_of_a_reader_is_below_that_of_every_later_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_writer_becomes_a_reader_only_after_its_fenced_transaction() {
+async fn downgrade_waits_for_the_fenced_transaction() {
     let table = Table::new().await;
     let (pool, store) = (PgPool::connect(&table.server.url()).await.unwrap(), table.open().await);
     let locks = locks(&store);
@@ -251,7 +251,7 @@ async fn a_writer_becomes_a_reader_only_after_its_fenced_transaction() {
     let converting = tokio::spawn(writer.downgrade());
     for _ in 0..3 {
         let attempt = store.request(&claim_of(Share::Read)).await.unwrap();
-        assert!(matches!(attempt, Attempt::Held(_)), "a reader beside the writer's transaction: {attempt:?}");
+        assert!(matches!(attempt, Attempt::Held(_)), "reader granted during a fenced transaction: {attempt:?}");
     }
     transaction.commit().await.unwrap();
     let reader = converting.await.unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! Which standbys could take over, and what a role that cannot see them is promised.
+//! Standby detection, and the guarantees for a role that cannot see standbys.
 
 use std::process::Stdio;
 
@@ -69,7 +69,7 @@ async fn a_backup_or_a_logical_consumer_is_not_a_standby() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_denied_probe_never_strengthens_the_verdict_or_prevents_locking() {
+async fn denied_probe_adds_no_guarantee_and_allows_locking() {
     let server = server_with_app(&[]).await;
     let url = as_app(&server.url());
     let signs = [
@@ -105,7 +105,7 @@ async fn a_denied_probe_never_strengthens_the_verdict_or_prevents_locking() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_declared_synchronous_failover_needs_a_role_that_can_confirm_commits() {
+async fn declared_synchronous_failover_needs_stats_privilege() {
     let server = server_with_app(&[]).await;
     let url = format!("{}?failover=synchronous", as_app(&server.url()));
     assert_eq!(refusal(&url).await, None, "the storage replicates");
@@ -116,7 +116,7 @@ async fn a_declared_synchronous_failover_needs_a_role_that_can_confirm_commits()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sign_that_only_some_roles_can_read_is_recorded_for_all() {
+async fn privileged_standby_evidence_is_recorded_for_all_roles() {
     let server = server_with_app(&[]).await;
     let url = as_app(&server.url());
     server.set("primary_conninfo", "application_name=former");

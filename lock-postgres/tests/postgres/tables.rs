@@ -1,4 +1,4 @@
-//! The tables: their creation, and which are refused.
+//! Creating, migrating and validating the tables.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -9,7 +9,7 @@ use lock_testkit::{PostgresServer, equal, eventually};
 use crate::fixture::{LONG, Table, grant, init, name, open_any, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_missing_newer_or_of_the_other_mode_is_refused_with_what_to_do() {
+async fn missing_or_incompatible_tables_are_refused() {
     let table = Table::new().await;
     let missing = try_open(&format!("{}?table=nowhere.lease", table.server.url())).await.err().unwrap();
     let other_mode = open_any(&table.url("&mode=advisory")).await.err().unwrap();
@@ -28,7 +28,7 @@ async fn what_is_missing_newer_or_of_the_other_mode_is_refused_with_what_to_do()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unlogged_table_promises_nothing_that_a_crash_would_break() {
+async fn unlogged_table_has_no_crash_guarantee() {
     let table = Table::new().await;
     table.server.psql(&format!("alter table {} set unlogged", table.name));
     let store = table.open().await;
@@ -38,7 +38,7 @@ async fn an_unlogged_table_promises_nothing_that_a_crash_would_break() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_of_the_first_layout_is_brought_up_to_date_and_keeps_what_is_in_it() {
+async fn init_migrates_layout_1_and_keeps_its_leases() {
     let table = Table::new().await;
     let claim = Claim::new(name("job"), LONG);
     let token = grant(&*table.open().await, &claim).await;
@@ -62,17 +62,17 @@ async fn a_table_of_the_first_layout_is_brought_up_to_date_and_keeps_what_is_in_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_index_that_each_lock_would_have_to_change_is_removed() {
+async fn init_drops_the_obsolete_token_index() {
     let table = Table::new().await;
     let indexes = format!("select count(*) from pg_index where indrelid = '{}'::regclass", table.name);
     table.server.psql(&format!("alter table {} add unique (name, token)", table.name));
     assert_eq!(table.server.psql(&indexes), "2");
     init(&table.url("")).await.unwrap();
-    assert_eq!(table.server.psql(&indexes), "1", "the primary key");
+    assert_eq!(table.server.psql(&indexes), "1", "only the primary key should remain");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn init_waits_for_another_init_but_not_for_long_in_front_of_locks() {
+async fn init_waits_for_init_but_only_briefly_for_tables() {
     let server = PostgresServer::start(&[]);
     let mut other = server.psql_command().stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     let mut session = other.stdin.take().unwrap();

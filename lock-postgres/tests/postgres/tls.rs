@@ -6,7 +6,7 @@ use lock_testkit::{Authority, PostgresServer};
 use crate::fixture::{LONG, grant, init, name, open, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_mode_does_what_it_says_where_a_program_links_two_kinds_of_tls() {
+async fn every_sslmode_works_with_two_tls_providers() {
     let ours = Authority::new();
     ours.sign("server", "DNS:elsewhere.test");
     let rules = ours.file("rules");
@@ -16,7 +16,7 @@ async fn every_mode_does_what_it_says_where_a_program_links_two_kinds_of_tls() {
     let server = PostgresServer::start(&["ssl=on", &keys[0], &keys[1], &format!("hba_file={rules}")]);
     let url = |mode: &str| format!("{}?sslmode={mode}&ca={}", server.url(), ours.file("ca.pem"));
     init(&url("require")).await.unwrap();
-    // Its certificate is of the trusted authority, but for another name.
+    // The certificate is signed by the trusted CA, but for another name.
     for (mode, accepted) in [
         ("disable", false),
         ("allow", true),

@@ -1,4 +1,4 @@
-//! A lease is its holder and its token.
+//! A lease is identified by its holder and its token.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn grant_twice(store: &dyn LockStore, claim: &Claim) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_release_or_handover_leaves_a_newer_lease_of_its_holder_alone() {
+async fn late_release_keeps_the_holders_newer_lease() {
     let table = Table::new().await;
     let store = table.open().await;
     let cases = [Share::Lock, Share::Write, Share::Read, permit(2)].map(|share| {
@@ -59,7 +59,7 @@ async fn a_late_release_leaves_a_newer_advisory_lock_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_that_shares_is_not_granted_the_whole_name() {
+async fn reader_is_not_granted_an_exclusive_lock() {
     let table = Table::new().await;
     let store = table.open().await;
     let locks = locks(&store);

@@ -15,31 +15,31 @@ fn count_connections(table: &Table, which: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_waiters_share_one_connection_and_leave_nothing_behind() {
+async fn waiters_share_one_connection_and_leak_nothing() {
     let table = Table::new().await;
     let holder = locks(&table.open().await).lock("job").acquire().await.unwrap();
     let others = locks(&table.open().await);
     let waiters: Vec<_> = (0..100).map(|_| tokio::spawn(others.lock("job").acquire())).collect();
-    eventually("the wish to be told", async || {
+    eventually("the waiter's registration", async || {
         equal(table.server.psql(&format!("select waited_for from {}", table.name)), "t")
     })
     .await;
     eventually("one connection for each store", async || equal(count_connections(&table, "true"), 2)).await;
-    assert_eq!(count_connections(&table, "wait_event_type = 'Lock'"), 0, "nobody waits on the server");
+    assert_eq!(count_connections(&table, "wait_event_type = 'Lock'"), 0, "a waiter is blocked in the server");
     waiters.iter().for_each(|waiter| waiter.abort());
     for waiter in waiters {
         assert!(waiter.await.is_err_and(|error| error.is_cancelled()));
     }
     others.close().await;
-    eventually("no statement under way", async || equal(count_connections(&table, "state = 'active'"), 0)).await;
+    eventually("no active statement", async || equal(count_connections(&table, "state = 'active'"), 0)).await;
     assert_eq!(count_connections(&table, "wait_event_type = 'Lock'"), 0);
     holder.release().await.unwrap();
     drop(others);
-    eventually("the end of their connection", async || count_connections(&table, "true") <= 1).await;
+    eventually("the waiters' connection to close", async || count_connections(&table, "true") <= 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiter_of_another_process_is_told_of_a_release() {
+async fn waiter_in_another_process_is_notified() {
     let table = Table::new().await;
     let (here, there) = (locks(&table.open().await), locks(&table.open().await));
     let mut guard = here.lock("job").acquire().await.unwrap();
@@ -57,7 +57,7 @@ async fn a_waiter_of_another_process_is_told_of_a_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiter_whose_connection_broke_is_told_all_the_same() {
+async fn waiter_is_notified_after_reconnecting() {
     let table = Table::new().await;
     let (here, there) = (locks(&table.open().await), locks(&table.open().await));
     let guard = here.lock("job").acquire().await.unwrap();
@@ -74,7 +74,7 @@ async fn a_waiter_whose_connection_broke_is_told_all_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_told_where_nobody_waits() {
+async fn no_notification_is_requested_without_waiters() {
     let table = Table::new().await;
     let store = table.open().await;
     let claim = Claim::new(name("job"), LONG);
@@ -85,7 +85,7 @@ async fn nothing_is_told_where_nobody_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_that_died_without_a_word_is_noticed_while_somebody_waits() {
+async fn waiter_detects_a_silently_dead_connection() {
     let table = Table::new().await;
     let proxy = Proxy::to(table.server.port());
     let own = format!(":{}/", table.server.port());
@@ -94,12 +94,12 @@ async fn a_connection_that_died_without_a_word_is_noticed_while_somebody_waits()
     let holder = locks(&table.open().await).lock("job").acquire().await.unwrap();
     let waiter = tokio::spawn(far.lock("job").acquire());
     let waits = format!("select waited_for from {}", table.name);
-    eventually("the wish to be told", async || equal(table.server.psql(&waits), "t")).await;
+    eventually("the waiter's registration", async || equal(table.server.psql(&waits), "t")).await;
     proxy.drop_traffic();
     holder.release().await.unwrap();
-    // The lease would have lasted for ten minutes: the waiter notices that its connection is dead,
-    // and requests again.
-    let next = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("in time").unwrap().unwrap();
+    // The lease would last ten minutes, so the waiter must notice its dead connection and request again.
+    let next =
+        tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("the waiter timed out").unwrap().unwrap();
     next.release().await.unwrap();
 }
 
@@ -111,7 +111,7 @@ async fn enqueue(table: &Table, store: &dyn LockStore, claim: &Claim) -> Content
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_second_waiter_sleeps_through_the_grant_ahead_and_is_told_of_its_end() {
+async fn second_waiter_wakes_only_when_the_lease_ahead_ends() {
     let table = Table::new().await;
     let (store, other) = (&*table.open().await, &*table.open().await);
     for end in ["release", "linger", "break", "downgrade", "expiry"] {

@@ -116,7 +116,7 @@ pub(crate) fn with_own_keys(url: &StoreUrl) -> Result<StoreUrl> {
     let empty = PARAMETERS.into_iter().filter(|(key, _)| url.value(key) == Some(""));
     let url = empty.fold(url.clone().with_standard_scheme(), |url, (key, _)| url.without_key(key));
     let has = |keys: [&str; 2]| keys.iter().any(|key| url.value(key).is_some());
-    // These are no files yet, or the environment has the other half of the pair.
+    // Left for `resolve`: the value is not a file, or the environment has the other half of the pair.
     let is_for_later = |key: &str| match key {
         "sslrootcert" => url.value(key) == Some("system"),
         "sslcert" => !has(["sslkey", "key"]),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_libpq_mean_ours() {
+    fn libpq_parameters_are_translated() {
         let url = own("postgres://h/db?sslrootcert=/ca.pem&sslcert=/c.pem&sslkey=/k.pem&sslmode=verify-full").unwrap();
         let ours = own("postgres://h/db?ca=/ca.pem&certificate=/c.pem&key=/k.pem&sslmode=verify-full").unwrap();
         assert_eq!(url, ours);
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_by_both_of_its_names_is_refused() {
+    fn duplicate_setting_under_a_synonym_is_refused() {
         for (libpq, key) in SYNONYMS {
             let pair = match key {
                 "certificate" => "&key=k",

@@ -124,7 +124,7 @@ fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
         if let Some(certificate) = given.get("sslcert") {
             (tls.certificate, tls.key) = (Some(certificate.into()), key);
         } else if let Some((certificate, key)) = default("postgresql.crt").zip(key) {
-            // Nobody named this certificate, and the server may need none.
+            // This certificate is only a default, and the server may need none.
             match Tls::default().identity(&certificate, &key).load_files() {
                 Ok(_) => (tls.certificate, tls.key) = (Some(certificate), Some(key)),
                 Err(error) => {

@@ -1,19 +1,17 @@
 //! The SQL that grants and converts shares.
 //!
-//! Whatever adds a holder to a name locks the name's row and raises its token. A statement counts
-//! the shares of its snapshot, which is older than its lock on the row: it compares the token of
-//! the row that it locked with that of the snapshot. If they differ, somebody came in between whom
-//! it cannot see; it changes nothing, and is sent again.
+//! Every statement that adds a holder locks the name's row and raises its token. It counts the shares in its snapshot,
+//! which is older than the row lock, so it compares the locked row's token with the snapshot's. If they differ, an
+//! invisible holder was added in between. The statement then changes nothing, and is retried.
 //!
-//! A share that has ended counts until its row is removed, and a row that another transaction has
-//! locked is not removed: it was just renewed, or its holder's transaction is fenced by it.
+//! An expired share counts until its row is removed. A locked row is not removed, because it was just renewed or it
+//! fences its holder's transaction.
 
 use crate::layout::queue::notify_end;
 use crate::layout::record::row_columns;
 
-/// The shares in the way of the name `$1`. `k` has a row if the name's row, which `c` has locked, is
-/// the one that the snapshot sees. `r` has the shares that have ended, locked for their removal, and
-/// `n` all others, those of the caller too.
+/// The shares that block the name `$1`. `k` has a row if the name's row, which `c` has locked, is the version in the
+/// snapshot. `r` has the expired shares, locked for removal, and `n` all others, including the caller's.
 macro_rules! shares_of_name {
     ($free:literal) => {
         concat!(
@@ -33,10 +31,10 @@ macro_rules! shares_of_name {
     };
 }
 
-/// The rows that say who is in the way: entry 0 is the name's own, and the other one the share that
-/// ends first or, if there is none, a mark. `granted` is null if the name is reserved for waiters. `y` has
-/// evaluated that once, so that an entry which lapses meanwhile cannot change the reason for a refusal.
-macro_rules! rows_in_the_way {
+/// The rows that block a request. Entry 0 is the name's row, and the other is the share that expires first, or else a
+/// mark. `granted` is null if the name is reserved for waiters. `y` evaluates that once, so that an entry which lapses
+/// meanwhile cannot change the reason for a refusal.
+macro_rules! blocking_rows {
     ($entry:literal) => {
         concat!(
             " union all
@@ -54,14 +52,13 @@ macro_rules! rows_in_the_way {
     };
 }
 
-/// True for the share of a claim that asks. With `is true` it is one look into a hash table for each
-/// share. The planner knows nothing of the number of shares, and would else compare each with each.
-pub(super) const IS_ASKING: &str = "(holder in (select w.holder from w)) is true";
+/// True for the share of a requesting claim. `is true` makes it one hash lookup per share. The planner cannot estimate
+/// the number of shares, and would otherwise choose a quadratic join.
+pub(super) const IS_REQUESTER: &str = "(holder in (select w.holder from w)) is true";
 
-/// Grants shares of the name `$1` to claims of one limit, `$5`: to as many of them as the limits
-/// admit, in their order. `$2` are the holders, `$3` the TTLs, `$4` the descriptions, and `$6` the
-/// holder that the name's row shows from then on. A claim that has its share is given it again. A
-/// waiting claim's mark keeps out sharers, also if nobody holds the name.
+/// Grants shares of the name `$1`, in order, to as many claims with the limit `$5` as the limits admit. `$2` are the
+/// holders, `$3` the TTLs, `$4` the descriptions, and `$6` the placeholder holder for the name's row. A claim that
+/// already has a share is granted it again. A waiter's mark keeps out new shares, even if the name is free.
 pub(super) const GRANT: &str = concat!(
     "with y as materialized (select {is_reserved} as reserved),
      w as materialized (
@@ -73,7 +70,7 @@ pub(super) const GRANT: &str = concat!(
              coalesce(bool_or(token = 0), false) as marked from n),
      a as materialized (
          select w.*, row_number() over (order by w.entry) as place from w
-         where w.holder not in (select n.holder from n where {is_asking} and n.token > 0)),
+         where w.holder not in (select n.holder from n where {is_requester} and n.token > 0)),
      g as materialized (
          select a.* from a, q, k where a.place + q.holders <= least($5, q.most) and ($5 = 1 or not q.marked)
              and not (select reserved from y)),
@@ -101,7 +98,7 @@ pub(super) const GRANT: &str = concat!(
              info = excluded.info, revoked = false, waited_for = false
          returning *),
      o as materialized (
-         select h.holder from {s} h where h.name = $1 and {is_asking} and h.token > 0
+         select h.holder from {s} h where h.name = $1 and {is_requester} and h.token > 0
              and h.expires_at > clock_timestamp() for no key update of h skip locked),
      e as (
          update {s} h set expires_at = clock_timestamp() + w.ttl * interval '1 microsecond', info = w.info
@@ -109,19 +106,18 @@ pub(super) const GRANT: &str = concat!(
      select w.entry, true as granted, ",
     row_columns!(),
     " from (select * from i union all select * from e) l join w on w.holder = l.holder, {m} m where m.id = 1",
-    rows_in_the_way!("case when $5 > 1 and (select marked from q) then -2 else -1 end")
+    blocking_rows!("case when $5 > 1 and (select marked from q) then -2 else -1 end")
 );
 
-/// Inserts the row of a name that nobody holds, with a token above those of all rows that were
-/// removed.
+/// Inserts a free row for a name, with a token above those of all removed rows.
 pub(super) const INSERT_FREE: &str = "insert into {t} (name, token, since, expires_at)
     select $1, f.floor + 1, clock_timestamp(), clock_timestamp()
     from (select floor from {m} where id = 1 for share) f
     where not exists (select from {t} l where l.name = $1)
     on conflict do nothing";
 
-/// Grants a whole name to `$2` that had shares, if all of them have ended, and removes their rows
-/// and the claim's own mark.
+/// Grants a formerly shared name exclusively to `$2`, if all shares have ended. It removes their rows and the claim's
+/// mark.
 pub(super) const TAKE_OVER: &str = concat!(
     "with y as materialized (select {is_reserved} as reserved),",
     shares_of_name!("l.holder is null or l.holder = $2 or l.expires_at = {far} or l.expires_at <= clock_timestamp()"),
@@ -144,7 +140,7 @@ pub(super) const TAKE_OVER: &str = concat!(
      select 1::bigint as entry, true as granted, ",
     row_columns!(),
     " from u l, {m} m where m.id = 1",
-    rows_in_the_way!("-1")
+    blocking_rows!("-1")
 );
 
 /// Leaves or extends the mark of a claim that waits for sharers to leave, unless another claim has
@@ -189,9 +185,9 @@ pub(super) const DOWNGRADE: &str = concat!(
          and l.expires_at > clock_timestamp() and not exists (select from c)"
 );
 
-/// Turns the share with the token `$4` into the lease of the whole name, with a fresh token, if there is no other share.
-/// If the claim has the whole name already, that is returned. A row that is not granted: the name
-/// changed meanwhile, or is being changed.
+/// Upgrades the share with the token `$4` to an exclusive lease with a new token, if there is no other share. An
+/// existing exclusive lease of the claim is returned. A row with `granted` false means that the name was changed
+/// concurrently.
 pub(super) const UPGRADE: &str = concat!(
     "with ",
     shares_of_name!("l.expires_at = {far}"),

@@ -1,9 +1,8 @@
 //! The SQL for lease rows. Each statement checks and acts in one step.
 //!
-//! Each runs in a transaction of its own, READ COMMITTED: a statement that waited for a row
-//! evaluates its conditions again on the new version. No statement that grants waits. Times are
-//! those of the server's clock at the moment when the row is read: `now()` would be the start of
-//! the transaction.
+//! Each is a separate READ COMMITTED transaction, so a statement that waited for a row re-evaluates its conditions on
+//! the new version. Statements that grant never wait. Times come from the server's clock when the row is read, because
+//! `now()` would be the start of the transaction.
 
 mod grants;
 mod runs;
@@ -48,8 +47,7 @@ pub(crate) struct SingleOrBatch {
     pub(crate) batch: Statement,
 }
 
-/// The source of claims: `$1` the names, `$2` the holders, `$3` the TTLs, `$4` the holder
-/// information.
+/// The claims: `$1` are the names, `$2` the holders, `$3` the TTLs, and `$4` the descriptions.
 const SINGLE_CLAIM: &str = "not materialized (
          select $1::text as name, $2::text as holder, $3::bigint as ttl, $4::text as info, 1::bigint as entry)";
 const CLAIM_BATCH: &str = "materialized (
@@ -143,10 +141,8 @@ const REGISTER_WAITER: &str = "with h as materialized (
     select exists (select from u) or exists (select from h where waited_for) as announced,
         exists (select from h) as held";
 
-/// Renews leases that are held and have not expired. A row that another transaction has locked is
-/// left out, so that it does not delay the others: it is neither renewed nor lost, and asked for again.
-/// A batch has hundreds of entries, of which the server expects ten: a join of two lists of them would take
-/// the square of their number.
+/// Renews held, unexpired leases. A locked row is skipped so that it does not delay the others, and the caller retries
+/// it. The planner expects ten entries where a batch has hundreds, so joining two such lists would take quadratic time.
 const RENEW: &str = "with w as materialized (
         select * from unnest($1::text[], $2::text[], $3::bigint[]) with ordinality as w(name, holder, ttl, entry)),
     c as materialized (
@@ -195,8 +191,8 @@ const RELEASE_BATCH: &str = concat!(
 /// A column that lets the commit return before it is flushed. The next grant's commit flushes all earlier ones.
 const UNSYNCED: &str = ", set_config('synchronous_commit', 'off', true)";
 
-/// Releases a lock that lingers for `$4` microseconds if it was held: a holder that does not exist
-/// (`$5`) has it meanwhile. Waiters are notified, since its end has changed.
+/// Releases a lock. If it was held, the placeholder holder `$5` blocks it for another `$4` microseconds. Waiters are
+/// notified, because its expiry has changed.
 const RELEASE_LINGERING: &str = concat!(
     "with o as materialized (
         select l.name, l.expires_at > clock_timestamp() as held, l.waited_for from {t} l
@@ -214,14 +210,13 @@ const RELEASE_LINGERING: &str = concat!(
     " from o"
 );
 
-/// Replaces the description of a holder, with the value in it. Its release is announced from then
-/// on, to those who observe it.
+/// Replaces a holder's description, which contains the value. Observers are then also notified of its release.
 const PUBLISH: &str = "with u as (
         update {t} set info = $3, waited_for = true
         where name = $1 and holder = $2 and not revoked and expires_at > clock_timestamp() returning 1)
     select exists (select from u) as changed, case when exists (select from u) then pg_notify({channel}, $1) end";
 
-/// Tells observers of a new holder, and has them told of its release.
+/// Notifies observers of a new holder, and later of its release.
 const ANNOUNCE: &str = "with u as (
         update {t} set waited_for = true where name = $1 and holder = $2 returning 1)
     select pg_notify({channel}, $1) from u";
@@ -245,8 +240,8 @@ const LIST: &str = concat!(
      order by l.name limit $2"
 );
 
-/// Uses up a token and puts a holder that does not exist in the row, until the lease would have
-/// ended. It waits for a transaction that is fenced by this lease.
+/// Consumes a token, and blocks the name with a placeholder holder until the lease would have expired. It waits for any
+/// transaction that this lease fences.
 const REVOKE: &str = concat!(
     "with o as materialized (
          select * from {t} where name = $1 and holder = $2 and expires_at > clock_timestamp() for update),
@@ -258,7 +253,7 @@ const REVOKE: &str = concat!(
     " from o l, u, {m} m where m.id = 1"
 );
 
-/// Uses up a token and frees the name.
+/// Consumes a token and frees the name.
 const FREE: &str = concat!(
     "with o as materialized (
          select * from {t} where name = $1 and holder = $2 and expires_at > clock_timestamp() for update),
@@ -272,10 +267,9 @@ const FREE: &str = concat!(
     " from o l, u, {m} m where m.id = 1"
 );
 
-/// One step of pruning: of the next `$2` rows in the order of names, removes those that nobody has
-/// locked for `$1` microseconds. The floor is raised to their tokens in the same transaction, so
-/// that no token is given twice. A row that another transaction has locked stays. A statement that
-/// reads the floor waits only for this small step.
+/// One pruning step: of the next `$2` rows by name, removes those unused for `$1` microseconds. The same transaction
+/// raises the floor to their tokens, so that no token is issued twice. Locked rows are skipped. A statement that reads
+/// the floor waits only for this small step.
 const PRUNE: &str = "with w as materialized (
         select l.name from {t} l where l.name > {after} order by l.name limit $2),
     c as materialized (
@@ -317,7 +311,7 @@ impl Statements {
             grant: ByTurn::new(|turn| {
                 let served = "select holder from i union all select holder from e";
                 let sql = for_turn(grants::GRANT, turn, "$1", served, false);
-                write("acquiring a shared lock", &sql.replace("{is_asking}", grants::IS_ASKING))
+                write("acquiring a shared lock", &sql.replace("{is_requester}", grants::IS_REQUESTER))
             }),
             insert_free: make("acquiring a shared lock", grants::INSERT_FREE),
             mark: make("waiting for a lock", grants::MARK),

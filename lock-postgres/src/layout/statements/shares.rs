@@ -2,8 +2,8 @@
 
 use crate::layout::record::row_columns;
 
-/// Registers a waiter on the share of `$2`, or on all shares of the name if one that is released
-/// may let it in (`$3` is 1). Returns whether all of those that are in the way will be announced.
+/// Registers a waiter on the share of `$2`, or on all shares of the name if any release may admit it (`$3` is 1).
+/// Returns whether the release of every blocking share will be announced.
 pub(super) const REGISTER_WAITER: &str = "with c as materialized (
         select h.holder from {s} h
         where h.name = $1 and (h.holder = $2 or $3 = 1) and h.token > 0 and h.expires_at > clock_timestamp()
@@ -15,10 +15,9 @@ pub(super) const REGISTER_WAITER: &str = "with c as materialized (
         where h.name = $1 and (h.holder = $2 or $3 = 1) and h.token > 0 and h.expires_at > clock_timestamp()
         ) as announced from c";
 
-/// Releases shares and removes marks. The row of a share that fences a transaction stays until that
-/// has ended, and is of no more use to its holder. A share that lingers (`$3`) is replaced by that of
-/// a holder that does not exist (`$4`). With the last share the name's row becomes free, so that the
-/// next lock needs no look at shares.
+/// Releases shares and removes marks. A share that fences a transaction is revoked, and its row stays until that
+/// transaction ends. A lingering share (`$3`) passes to a placeholder holder (`$4`). Releasing the last share frees the
+/// name's row, so that the next lock request need not read the shares.
 pub(super) const RELEASE: &str = "with w as materialized (
         select * from unnest($1::text[], $2::text[], $3::bigint[], $4::text[], $5::bigint[])
             with ordinality as w(name, holder, linger, vacant, token, entry)),
@@ -64,9 +63,8 @@ pub(super) const RELEASE: &str = "with w as materialized (
             then pg_notify({channel}, w.name) end
     from w left join a on a.name = w.name and a.holder = w.holder and a.token <= w.token";
 
-/// Renews shares that are held and have not expired, as leases are renewed: see
-/// [`RENEW`](super::RENEW). The name's row says that there are shares,
-/// unless an operator took the whole name away with a program that knows none.
+/// Renews held, unexpired shares, like [`RENEW`](super::RENEW). The name's row must still be shared, because an
+/// operator may have broken the whole name with a version that has no shares.
 pub(super) const RENEW: &str = "with w as materialized (
         select * from unnest($1::text[], $2::text[], $3::bigint[]) with ordinality as w(name, holder, ttl, entry)),
     c as materialized (
@@ -87,8 +85,7 @@ pub(super) const RENEW: &str = "with w as materialized (
             and exists (select from {t} l where l.name = h.name and l.expires_at = {far}))
     from w where w.entry not in (select u.entry from u)";
 
-/// Replaces the description of a holder, with the value in it. Its release is announced from then on,
-/// to those who observe it.
+/// Replaces a holder's description, which contains the value. Observers are then also notified of its release.
 pub(super) const PUBLISH: &str = "with u as (
         update {s} set info = $3, waited_for = true
         where name = $1 and holder = $2 and token > 0 and not revoked and expires_at > clock_timestamp() returning 1)
@@ -135,8 +132,8 @@ pub(super) const LIST: &str = concat!(
      order by name, token"
 );
 
-/// Uses up a token, and gives the share to a holder that does not exist, until it would have ended.
-/// It waits for a transaction that is fenced by this share.
+/// Consumes a token, and gives the share to a placeholder holder until it would have expired. It waits for any
+/// transaction that this share fences.
 pub(super) const REVOKE: &str = concat!(
     "with o as materialized (
          select * from {s} where name = $1 and holder = $2 and token > 0 and not revoked
@@ -148,7 +145,7 @@ pub(super) const REVOKE: &str = concat!(
     " from o l, t, {m} m where m.id = 1"
 );
 
-/// Uses up a token and removes the share.
+/// Consumes a token and removes the share.
 pub(super) const FREE: &str = concat!(
     "with o as materialized (
          select * from {s} where name = $1 and holder = $2 and token > 0 and expires_at > clock_timestamp()
@@ -160,8 +157,8 @@ pub(super) const FREE: &str = concat!(
     " from o l, t, {m} m where m.id = 1"
 );
 
-/// Removes the shares that ended `$1` microseconds ago, of the next `$2` names in their order, and
-/// frees the rows of names that have none left, so that they can be removed too.
+/// For the next `$2` names, removes the shares that expired at least `$1` microseconds ago. It frees the rows of names
+/// without remaining shares, so that they can be pruned too.
 pub(super) const PRUNE: &str = "with w as materialized (
         select l.name, l.token, l.expires_at from {t} l where l.name > {after} order by l.name limit $2),
     r as materialized (

@@ -82,19 +82,19 @@ struct ObservedShares {
     /// The row of each claim that was granted.
     granted: Vec<Option<ObservedRow>>,
     name: Option<ObservedRow>,
-    in_the_way: Option<(Obstacle, ObservedRow)>,
+    blocker: Option<(Obstacle, ObservedRow)>,
 }
 
 impl ObservedShares {
     fn read(decoder: &RowDecoder, reply: &Reply, claims: usize) -> Result<ObservedShares> {
-        let mut all = ObservedShares { granted: (0..claims).map(|_| None).collect(), name: None, in_the_way: None };
+        let mut all = ObservedShares { granted: (0..claims).map(|_| None).collect(), name: None, blocker: None };
         for row in &reply.rows {
             let observed = decoder.decode(reply, row)?;
             match reply.get::<i64>(row, "entry")? {
                 0 => all.name = Some(observed),
-                -1 => all.in_the_way = Some((Obstacle::Shares, observed)),
+                -1 => all.blocker = Some((Obstacle::Shares, observed)),
                 // The mark of a waiting claim.
-                -2 => all.in_the_way = Some((Obstacle::Unannounced, observed)),
+                -2 => all.blocker = Some((Obstacle::Unannounced, observed)),
                 _ => all.granted[reply.entry(row, claims)?] = Some(observed),
             }
         }
@@ -113,7 +113,7 @@ impl ObservedShares {
         if name.is_reserved {
             return Answer::Reserved;
         }
-        match &self.in_the_way {
+        match &self.blocker {
             // The share has expired, but still fences a transaction.
             Some((_, ended)) if ended.row.remaining.is_zero() => {
                 let mut by = HeldBy::default();
