@@ -1,4 +1,4 @@
-//! Errors: how those of the client are classified.
+//! Classification of sqlx errors.
 
 use lock_core::internal::SERVER_FULL;
 use lock_core::{Effect, Error, ErrorKind};
@@ -14,8 +14,8 @@ pub(crate) fn number(error: &sqlx::Error) -> Option<u16> {
     Some(error.as_database_error()?.try_downcast_ref::<MySqlDatabaseError>()?.number())
 }
 
-/// True if the connection is of no more use: it is broken, the server ends it, or may not write any
-/// more.
+/// Returns true if the connection is unusable: it is broken, the server is closing it, or the server is no longer the
+/// primary.
 pub(crate) fn ends_connection(error: &sqlx::Error) -> bool {
     match number(error) {
         None => true,
@@ -66,8 +66,7 @@ pub(crate) fn locked(server: &str, action: &str, table: &Table) -> Error {
     Error::refused(ErrorKind::Unavailable, text)
 }
 
-/// The error of a step. A refusal of the server means that nothing was changed, except where it ends
-/// the connection.
+/// Classifies a step's error. An error from the server means that nothing was changed, unless it closes the connection.
 pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error {
     let Some(number) = number(error) else { return connection_broke(server, action, error) };
     let (kind, what) = match number {

@@ -34,7 +34,7 @@ pub struct MySqlStore {
 lock_sql::impl_store!(MySqlStore);
 
 impl MySqlStore {
-    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    /// The finding codes that every diagnosis includes.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
     /// Connects, checks the server and its data, and logs warnings for settings that endanger locks.

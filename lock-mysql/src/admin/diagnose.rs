@@ -1,4 +1,4 @@
-//! The diagnosis: the server, its replicas and the tables, read anew.
+//! Diagnosis of the server, its replicas and the tables.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::admin::guarantees::ServerStatus;
 use crate::admin::{fence_rows, init};
 use crate::client::{Client, connect};
 
-/// The codes of the findings. Every answer has each of them.
+/// The finding codes that every diagnosis includes.
 pub(crate) const FINDING_CODES: &[&str] = &[
     "version",
     "durability",
@@ -24,8 +24,7 @@ pub(crate) const FINDING_CODES: &[&str] = &[
     "realm",
 ];
 
-/// The findings about the server and the tables, for a store that promised this when it was opened,
-/// and that knows the data as this realm.
+/// Probes the server and the tables again, and compares them with the store's `promised` guarantees and `known` realm.
 pub(crate) async fn findings(client: &Arc<Client>, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let realm = init::read(client).await;

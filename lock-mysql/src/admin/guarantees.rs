@@ -99,7 +99,7 @@ impl ServerStatus {
         fact.protects(if self.durable == Some(false) { CRASH_OR_POWER_LOSS } else { lost })
     }
 
-    /// The faults through which it can lose commits that were answered.
+    /// Returns the faults that can lose acknowledged commits.
     fn lost_by(&self) -> Faults {
         let (mut lost, variables) = (Faults::NONE, &self.variables);
         match variables.get("innodb_flush_log_at_trx_commit") {
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
     use crate::admin::replicas::Threads;
 
-    /// A server with these settings and counters in place of the right ones.
+    /// Returns a safely configured server, with these settings and counters overridden.
     fn server(settings: &[(&str, &str)]) -> ServerStatus {
         let right = [
             ("innodb_flush_log_at_trx_commit", "1"),
@@ -201,21 +201,21 @@ mod tests {
         server.guarantees().tokens_survive.unwrap()
     }
 
-    /// The codes of the findings that are worse than a plain fact.
+    /// Returns the codes of the warnings and errors.
     fn warnings(server: &ServerStatus) -> Vec<&'static str> {
         let findings = server.findings(&[]).into_iter();
         findings.filter(|finding| finding.severity > Severity::Info).map(|finding| finding.code).collect()
     }
 
     #[test]
-    fn a_server_alone_promises_all_and_is_enough_for_correctness() {
+    fn standalone_server_has_all_guarantees() {
         assert_eq!(server(&[]).guarantees(), AT_BEST);
         assert!(AT_BEST.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
         assert_eq!(warnings(&server(&[])), [] as [&str; 0]);
     }
 
     #[test]
-    fn a_server_that_could_take_over_takes_the_fail_over_away_unless_the_operator_knows_better() {
+    fn replica_removes_failover_guarantee_unless_declared() {
         let replicated = server(&[("slaves_connected", "1")]);
         assert!(!tokens(&replicated).contains(Fault::FailOver.into()));
         assert_eq!(warnings(&replicated), ["replica"]);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_probe_costs_every_guarantee_that_it_could_have_refuted() {
+    fn failed_probe_removes_the_guarantees_it_checks() {
         type Denial = fn(&mut ServerStatus);
         let fail_over = Faults::from(Fault::FailOver);
         let denials: [(&str, Denial, Faults); 4] = [
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn an_even_number_of_galera_servers_is_found() {
+    fn even_galera_cluster_size_is_a_warning() {
         for (servers, is_found) in [("0", false), ("2", true), ("3", false)] {
             let server = server(&[("wsrep_on", "ON"), ("wsrep_cluster_size", servers)]);
             assert_eq!(warnings(&server).contains(&"quorum"), is_found, "{servers:?}");
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_synced_is_not_promised() {
+    fn unsynced_commits_weaken_guarantees() {
         let (power, crash) = (Faults::from(Fault::PowerLoss), Faults::of(&[Fault::Crash, Fault::PowerLoss]));
         for (settings, lost) in [
             (&[("innodb_flush_log_at_trx_commit", "2")][..], power),
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_server_is_found() {
+    fn old_server_is_a_warning() {
         for (version, is_supported) in
             [("10.6.1-MariaDB", true), ("10.5.9-MariaDB-log", false), ("8.0.36", true), ("5.7.44", false)]
         {

@@ -16,11 +16,11 @@ use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::emptied::{ADD_MARK, LACKS_MARK};
 use crate::protocol::Context;
 
-/// Time limit for creating the tables: a disk that is busy takes seconds for it.
+/// The timeout for creating the tables, which takes seconds on a busy disk.
 const INIT_TIMEOUT: Duration = Duration::from_secs(30);
 const INIT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The row of the table of one row, and the number of tables that are transactional.
+/// Reads the meta row, and counts the transactional tables.
 const META: &str = "select version, realm, (
         select count(*) from information_schema.tables
         where table_schema = convert($1 using utf8mb4) and engine = 'InnoDB'
@@ -29,7 +29,7 @@ const META: &str = "select version, realm, (
         ) as transactional
     from {m} where id = 1";
 
-/// Checks that the tables exist, and are those that this program needs; returns the realm.
+/// Checks that the tables exist and are compatible, and returns the realm.
 pub(crate) async fn read(client: &Arc<Client>) -> Result<Realm> {
     let table = &client.config().table;
     let statement = Statement::new("inspecting the tables", META);

@@ -39,7 +39,7 @@ const BACKUPS: &str = "select processlist_id as id from performance_schema.sessi
 
 const WAS_SEEN: &str = "select replica_seen is not null as was_seen from {m} where id = 1";
 
-/// Records that a replica was seen, for processes that connect while it is away.
+/// Records that a replica was seen, for processes that connect while it is disconnected.
 const RECORD_REPLICA: &str = "update {m} set replica_seen = utc_timestamp(6)
     where id = 1 and (replica_seen is null or replica_seen < utc_timestamp(6) - interval 1 day)";
 

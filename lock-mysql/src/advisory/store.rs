@@ -34,7 +34,7 @@ pub struct AdvisoryStore {
     named_locks: NamedLocks,
 }
 
-/// Time for the process of a holder to notice that its lock was broken.
+/// How long to wait for the holder's process to notice that its lock was broken.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl AdvisoryStore {
@@ -66,7 +66,7 @@ impl AdvisoryStore {
         self.rows.context.client.run(Statement::new(action, sql).with(&[])).await
     }
 
-    /// The connection that has the lock of this name, of whatever program.
+    /// Returns the connection that holds this named lock, in any program.
     async fn connection_of(&self, name: &LockName) -> Result<Option<u64>> {
         let sql = format!("select is_used_lock({}) as connection", lock_name(name.as_str()));
         let reply = self.ask("inspecting a named lock", &sql).await?;

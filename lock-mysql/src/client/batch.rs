@@ -1,4 +1,4 @@
-//! [`send`]: sends steps as one message, and tells what became of each.
+//! [`send`]: sends steps as one message, and returns the outcome of each.
 
 use std::time::Duration;
 
@@ -33,11 +33,11 @@ impl Outcome {
 const MAX_CONFLICT_RETRIES: usize = 8;
 
 /// How long steps wait for a new primary after the old one has refused them.
-const SWITCH_OVER_TIMEOUT: Duration = Duration::from_secs(2);
-const SWITCH_OVER_INTERVAL: Duration = Duration::from_millis(100);
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(2);
+const SWITCHOVER_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Sends steps, and returns the outcome of each, in their order. They travel in one message, and the
-/// server runs one after the other. After a step that failed, the rest is sent again without it.
+/// Sends steps in one message, and returns their outcomes in order. The server runs them sequentially. After a failed
+/// step, the remaining ones are sent again.
 pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, steps: &[&Step]) -> Vec<Result<Outcome>> {
     let mut outcomes: Vec<Result<Outcome>> = Vec::with_capacity(steps.len());
     let (started, mut conflicts, mut is_switching) = (Instant::now(), 0, false);
@@ -57,13 +57,13 @@ pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, st
             None => {}
             Some(Failure::Conflict(error)) if conflicts < MAX_CONFLICT_RETRIES => {
                 doubt = doubt.or(Some(error).filter(Error::may_have_taken_effect));
-                // The other one has its turn first.
+                // Let the conflicting transaction finish first.
                 sleep(Duration::from_millis(conflicts as u64)).await;
                 conflicts += 1;
             }
-            Some(Failure::NotPrimary(_)) if started.elapsed() < SWITCH_OVER_TIMEOUT => {
+            Some(Failure::NotPrimary(_)) if started.elapsed() < SWITCHOVER_TIMEOUT => {
                 if is_switching {
-                    sleep(SWITCH_OVER_INTERVAL).await;
+                    sleep(SWITCHOVER_INTERVAL).await;
                 }
                 is_switching = true;
             }
@@ -72,7 +72,7 @@ pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, st
             }
             Some(Failure::RowLocked(error)) => {
                 outcomes.push(doubt.take().map_or_else(|| Ok(Outcome::RowLocked(error.clone())), Err));
-                // Behind a locked table each further step would wait as long, after its caller has gone.
+                // Behind a locked table, each remaining step would wait just as long, after its caller has timed out.
                 if started.elapsed() >= config.response_timeout {
                     outcomes.resize_with(steps.len(), || Err(error.clone()));
                 }
@@ -86,7 +86,7 @@ pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, st
     outcomes
 }
 
-/// Why a message was not answered to its end.
+/// Why a message did not complete.
 enum Failure {
     /// One step conflicted with another transaction, and was rolled back.
     Conflict(Error),
@@ -99,8 +99,8 @@ enum Failure {
     Unanswered(Error),
 }
 
-/// Sends as many of these steps as fit in a message. `outcomes` gets those that were answered; the failure
-/// is that of the next one.
+/// Sends as many steps as fit in one message, and appends the completed ones to `outcomes`. A failure belongs to the
+/// next step.
 async fn send_once(
     pooled: &mut PooledConnection,
     config: &MySqlConfig,
@@ -116,7 +116,7 @@ async fn send_once(
             return Some(Failure::Refused(error));
         }
     };
-    // This future owns the connection meanwhile: if it is dropped, the connection is closed.
+    // This future now owns the connection, so dropping it closes the connection.
     let ended = timeout(limit, connection.run_steps(&config.table, steps, &mut replies)).await;
     let (answered, is_unconfirmed) = replies.split(steps);
     let next = steps.get(answered.len());
@@ -159,8 +159,7 @@ async fn send_once(
     }
 }
 
-/// Ends the transaction that a failed step has left open; returns false if the connection is of no
-/// more use.
+/// Rolls back the transaction that a failed step left open. Returns false if the connection is unusable.
 async fn roll_back(connection: &mut Connection, limit: Duration) -> bool {
     matches!(timeout(limit, connection.run("rollback".to_owned(), &mut Vec::new())).await, Ok(Ok(())))
 }

@@ -23,15 +23,14 @@ use crate::config::MySqlConfig;
 use crate::error;
 use crate::layout::record::text;
 
-/// The settings of every session, whatever the defaults of the server and of the user are.
+/// The settings of every session, which override the server's and the user's defaults.
 ///
-/// `sql_mode`: without the modes that change how a statement is read, or the order in which an update
-/// computes its columns. `innodb_lock_wait_timeout`: the time limit for a row, in seconds.
-/// `lock_wait_timeout`: that for a table; it expires before the client gives up, because a thread that waits
-/// for a table does not notice a closed connection.
-/// `completion_type`: a commit must not begin another transaction, or later grants stay uncommitted.
-/// `timestamp`: the server's own clock, which a session can replace. The last one is known to MariaDB
-/// alone.
+/// `sql_mode` omits the modes that change parsing, or the order in which an update computes its columns.
+/// `innodb_lock_wait_timeout` limits the wait for a row, in seconds. `lock_wait_timeout` limits the wait for a table,
+/// and expires before the client's timeout, because a thread that waits for a table does not notice a closed
+/// connection. `completion_type` keeps a commit from starting another transaction, which would leave later grants
+/// uncommitted. `timestamp` restores the server's clock, which a session can override. Only MariaDB has
+/// `max_statement_time`.
 const SETTINGS: &str = "set @leasehold = '{mark}', session autocommit = 1,
     session sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', session innodb_lock_wait_timeout = 1,
     session time_zone = '+00:00', session timestamp = default, session unique_checks = 1,
@@ -41,11 +40,11 @@ const SETTINGS: &str = "set @leasehold = '{mark}', session autocommit = 1,
     /*M! , session max_statement_time = {limit} */;
     set session transaction isolation level read committed";
 
-/// The same for a server that logs statements, and could not log those of READ COMMITTED. All of ours
-/// are right at both levels.
+/// The isolation level for statement-based logging, which does not support READ COMMITTED. All statements of this crate
+/// are correct at both levels.
 const STATEMENT_LOG_ISOLATION: &str = "set session transaction isolation level repeatable read";
 
-/// The variables that a new connection is checked by.
+/// The variables that are checked on a new connection.
 const CHECKED: [&str; 9] = [
     "autocommit",
     "binlog_format",
@@ -58,8 +57,8 @@ const CHECKED: [&str; 9] = [
     "transaction_isolation",
 ];
 
-/// Connects to the primary among the servers, with the login that is right now. Each server has the
-/// whole connect time-out. A read-only session is the last choice.
+/// Connects to the primary with the current credentials. Each server gets the full connect timeout. A read-only session
+/// is the last choice.
 pub(crate) async fn connect(config: &MySqlConfig) -> Result<Connection> {
     let config = &*config.logged_in().await?;
     let (mut refusal, mut read_only) = (None, None);
@@ -70,7 +69,7 @@ pub(crate) async fn connect(config: &MySqlConfig) -> Result<Connection> {
         match connected.unwrap_or_else(|_| Err(late())) {
             Ok(connection) if connection.is_read_only => read_only = read_only.or(Some(connection)),
             Ok(connection) => return Ok(connection),
-            // The refusal of a server that is up explains more than the silence of one that is down.
+            // A refusal is more informative than the timeout of a server that is down.
             Err(error) if !error.is_retryable() => refusal = Some(error),
             Err(error) => drop(refusal.get_or_insert(error)),
         }
@@ -111,8 +110,7 @@ async fn connect_to(config: &MySqlConfig, address: Address<'_>) -> Result<Connec
     Err(logins.explain(config, &error::classify_connect(&server, &refusal)))
 }
 
-/// Gives the session of a new connection its settings, and checks that they stay, and that the server
-/// may write.
+/// Applies the session settings to a new connection, and checks that they persist and that the server is writable.
 pub(crate) async fn open_session(
     mut client: RawConnection,
     server: String,
@@ -125,7 +123,7 @@ pub(crate) async fn open_session(
     let table_limit = config.response_timeout.as_secs().saturating_sub(1).max(1);
     let settings = settings.replace("{table_limit}", &table_limit.to_string());
     run(&mut client, settings, &mut Vec::new()).await.map_err(failure)?;
-    // In a message of its own: something between us and the server may give it to another session.
+    // A separate message, to detect a proxy that routes it to another session.
     let names = named(&[&CHECKED[..], &READ_ONLY, &CLUSTER_VARIABLES].concat());
     // Replicas filter logged statements by the selected database.
     let check = format!(
@@ -182,8 +180,7 @@ async fn check_membership(client: &mut RawConnection, server: &str, variables: &
     }
 }
 
-/// Checks that a new connection leads to a server that may write, in a session that keeps its mark
-/// and its settings.
+/// Checks that the server is writable, and that the session has kept its mark and settings.
 fn check_session(server: &str, keeps_mark: bool, variables: &Variables) -> Result<()> {
     check_writable(server, variables)?;
     if variables.is_on("log_bin") && variables.get("sql_log_bin").eq_ignore_ascii_case("off") {
@@ -228,7 +225,7 @@ pub(crate) fn addresses(config: &MySqlConfig) -> Vec<Address<'_>> {
     hosts.chain(config.socket.as_deref().map(Address::Socket)).collect()
 }
 
-/// The options of a connection to this server, without the login. The settings of its session come later, all at once.
+/// Returns the connect options for this server, without credentials. Session settings are applied after connecting.
 pub(crate) fn connect_options(config: &MySqlConfig, address: Address<'_>) -> Result<MySqlConnectOptions> {
     let options = MySqlConnectOptions::new().set_names(false).timezone(None);
     let mut options = options.pipes_as_concat(false).no_engine_substitution(false);
@@ -244,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_that_does_not_keep_what_is_set_is_refused_and_so_is_one_that_may_not_write() {
+    fn unstable_or_read_only_session_is_refused() {
         let right = [
             ("autocommit", "ON"),
             ("innodb_lock_wait_timeout", "1"),

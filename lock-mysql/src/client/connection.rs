@@ -62,8 +62,8 @@ impl Replies {
 }
 
 impl Connection {
-    /// Runs statements with `;` between them, as one message, without a time limit. `results` gets
-    /// the reply to each, as it comes; those after one that failed were not run.
+    /// Sends `;`-separated statements as one message, without a timeout, and appends each reply to `results`.
+    /// Statements after a failed one are not run.
     pub(crate) async fn run(&mut self, sql: String, results: &mut Vec<StatementResult>) -> Result<(), sqlx::Error> {
         run(&mut self.client, sql, results).await
     }

@@ -37,7 +37,7 @@ impl Logins {
         self.users.iter().map(String::as_str).flat_map(of_user).collect()
     }
 
-    /// Adds to the refusal of all logins which defaults were used.
+    /// Adds the defaults that were tried to a login error.
     pub(crate) fn explain(&self, config: &MySqlConfig, refusal: &Error) -> Error {
         let mut text = refusal.to_string();
         if config.user.is_none() {

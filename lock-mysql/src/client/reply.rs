@@ -13,7 +13,7 @@ use crate::layout::record::{bytes, number, text};
 /// The reply to one statement.
 pub(crate) struct StatementResult {
     pub(crate) rows: Vec<MySqlRow>,
-    /// Number of rows that a change found, also if they were so already.
+    /// The number of rows that a write matched, whether or not their values changed.
     pub(crate) affected: u64,
     /// The last value of `last_insert_id(…)`.
     pub(crate) last_insert_id: u64,
@@ -51,8 +51,7 @@ impl Reply {
         self.rows().filter_map(lease).collect()
     }
 
-    /// True if it changed a row, or found it so already: the only statement, or the last one of a
-    /// transaction.
+    /// Returns true if the only statement, or the last one before the commit, matched a row.
     pub(crate) fn changed(&self) -> bool {
         let last = if let [.., last, _commit] = &self.results[..] { Some(last) } else { self.results.first() };
         last.is_some_and(|result| result.affected > 0)

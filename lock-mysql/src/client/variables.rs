@@ -1,12 +1,12 @@
-//! [`Variables`]: settings and counters of a server, by their names.
+//! [`Variables`]: a server's settings and counters.
 
 use std::collections::HashMap;
 
 use sqlx::Row as _;
 use sqlx::mysql::MySqlRow;
 
-/// Settings or counters of a server, by their names, as `show variables` and `show status` give
-/// them. A server of another make or version may lack some.
+/// The output of `show variables` or `show status`, by name. The available names depend on the server's vendor and
+/// version.
 #[derive(Debug, Default)]
 pub(crate) struct Variables(HashMap<String, String>);
 

@@ -1,4 +1,4 @@
-//! [`MySqlConfig`]: the database and the table, and how to use them.
+//! [`MySqlConfig`]: the store's settings.
 
 pub(crate) mod other_clients;
 pub(crate) mod table;
@@ -35,7 +35,7 @@ pub struct MySqlConfig {
     /// The TLS files. With a CA file, TLS is required and verified in every mode except `Disable`. The system's
     /// CAs are always trusted too.
     pub tls: Tls,
-    /// The table of leases, by default [`Table::DEFAULT`] in the database of the URL.
+    /// The lease table, by default [`Table::DEFAULT`] in the database of the URL.
     pub table: Table,
     /// The kind of locks.
     pub mode: Mode,
@@ -235,7 +235,7 @@ impl MySqlConfig {
         lock_sql::check_limits(self.connections, timeouts, self.prune_after)
     }
 
-    /// Checks the settings, and that none is set that the program's own pool decides.
+    /// Checks the settings, and refuses those that the application's pool determines.
     pub(crate) fn check_borrowing(&self) -> Result<()> {
         let default = MySqlConfig::new([], self.table.clone());
         let settings = [
@@ -253,7 +253,7 @@ impl MySqlConfig {
         self.check_limits()
     }
 
-    /// This configuration with the login that is right now.
+    /// Returns this configuration with the current credentials.
     pub(crate) async fn logged_in(&self) -> Result<Cow<'_, MySqlConfig>> {
         let Some(provider) = &self.credentials else { return Ok(Cow::Borrowed(self)) };
         let credentials = provider.credentials(self.connect_timeout).await?;
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_url_is_read() {
+    fn all_url_forms_are_parsed() {
         let config = read("mysql://me:p%40ss@a:7000,b/orders?table=locks.lease&sslmode=verify-full&failover=none");
         let config = config.unwrap();
         assert_eq!(config.hosts, [("a".to_owned(), 7000), ("b".to_owned(), 3306)]);
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_accepted_is_refused_with_what_would_be() {
+    fn invalid_url_error_names_the_remedy() {
         for (url, says) in [
             ("mysql://a/d?tpyo=1", "table, mode, failover"),
             ("mysql://a", "no database is given"),
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn no_debug_shows_a_password() {
+    fn debug_hides_the_password() {
         let config = read("mysql://me:hunter2@a/db").unwrap();
         assert!(!format!("{config:?}").contains("hunter"), "{config:?}");
     }

@@ -1,4 +1,4 @@
-//! [`Table`]: the name of the table of leases.
+//! [`Table`]: the name of the lease table.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ impl Table {
     /// `leasehold`, in the database of the URL.
     pub const DEFAULT: &str = "leasehold";
 
-    /// The server accepts names of 64 characters, endings included.
+    /// The server accepts names of 64 characters, including the suffix.
     const MAX_NAME_BYTES: usize = 50;
 
     /// Parses a table name: either `database.name`, or `name` within `database`.
@@ -45,7 +45,7 @@ impl Table {
                 Self::MAX_NAME_BYTES
             )));
         }
-        // A database that exists may have any name. A quote is the only character with a meaning.
+        // An existing database may have any name. Only a backtick is special inside a quoted identifier.
         if database.len() > 64 || database.contains(['`', '\0']) {
             let text =
                 format!("the database name {database:?} is invalid: it must be at most 64 characters, without `");
@@ -64,7 +64,7 @@ impl Table {
         &self.name
     }
 
-    /// The endings of the tables' names, each with what stands for its table in our SQL.
+    /// The suffix of each table, with its placeholder in the SQL.
     const TABLES: [(&str, &str); 5] =
         [("", "t"), ("_shares", "s"), ("_fence", "tf"), ("_shares_fence", "sf"), ("_meta", "m")];
 
@@ -73,8 +73,8 @@ impl Table {
         Self::TABLES.map(|(ending, _)| format!("{}{ending}", self.name))
     }
 
-    /// Inserts the table names into `sql`, as well as `{database}`, and for `{far}` the end of the row of a
-    /// shared name: one that never comes. It makes one pass, since a database name may contain braces.
+    /// Inserts the table names and `{database}` into `sql`. `{far}` becomes the far-future expiry of a shared name's
+    /// row. It makes one pass, since a database name may contain braces.
     pub(crate) fn with_names(&self, sql: &str) -> String {
         let mut text = String::with_capacity(sql.len() + 256);
         let mut rest = sql;
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_in_the_database_of_its_name_or_else_in_that_of_the_url() {
+    fn table_database_defaults_to_the_urls() {
         assert_eq!(Table::parse("lease", Some("orders")).unwrap().to_string(), "orders.lease");
         assert_eq!(Table::parse("locks.lease", Some("orders")).unwrap().to_string(), "locks.lease");
         let table = Table::parse("lease", Some("my-orders")).unwrap();

@@ -1,4 +1,4 @@
-//! [`FenceCondition::admit`]: the check in a transaction of `sqlx`.
+//! [`FenceCondition::admit`]: the fence check for a `sqlx` transaction.
 
 use lock_core::{Error, Result, Sequencer};
 use sqlx::{AssertSqlSafe, MySql, Row as _, Transaction};

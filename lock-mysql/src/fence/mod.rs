@@ -91,7 +91,7 @@ impl FenceCondition {
         let rows = |table_name: &str, name: &str| {
             table.with_names(&format!("from {table_name} where name = {name} and token = ? and holder = unhex(?)"))
         };
-        // A semaphore's row has its name after a mark.
+        // A semaphore's row name has a prefix.
         let rows = [rows("{tf}", NAME), rows("{sf}", NAME), rows("{sf}", &format!("concat(x'01', {NAME})"))];
         let locate: Vec<_> = rows.iter().enumerate().map(|(index, rows)| format!("select {index} {rows}")).collect();
         let [check, check_read, check_permit] = rows.map(|rows| format!("select 1 {rows}{refusal} lock in share mode"));

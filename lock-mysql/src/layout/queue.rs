@@ -28,7 +28,7 @@ const WAITERS: &str = "select lower(hex(holder)) as waiter, info as waiter_info,
         timestampdiff(microsecond, since, utc_timestamp(6)) as waited
     from {q} where name = $1 and expires_at > utc_timestamp(6) order by place, holder";
 
-const STANDING: &str = concat!(
+const READ_POSITION: &str = concat!(
     "select ",
     row_columns!(),
     ", 1 as holders, 1 as least_held, l.holder = $2 as own from {m} m join {t} l on l.name = $1
@@ -99,11 +99,11 @@ const DEQUEUE: &str = "select coalesce(max(place), 0) into @place from {q}
 pub(crate) fn statements(logs_statements: bool) -> QueueStatements<Statement> {
     let make = |action, sql: &str| Statement::new(action, expand(sql));
     let ahead = AHEAD.replace("{max_ahead}", &MAX_AHEAD.to_string());
-    let standing = STANDING.replace("{waiters}", WAITERS).replace("{ahead}", &ahead.replace("{name_state}", ""));
+    let position = READ_POSITION.replace("{waiters}", WAITERS).replace("{ahead}", &ahead.replace("{name_state}", ""));
     let take_place = if logs_statements { TAKE_PLACE_LOGGED } else { TAKE_PLACE };
     QueueStatements {
-        enter: make("entering the queue", &format!("{take_place}; {standing}")),
-        look: make("waiting for a lock", &standing),
+        enter: make("entering the queue", &format!("{take_place}; {position}")),
+        look: make("waiting for a lock", &position),
         look_ahead: make("waiting for a lock", &ahead.replace("{name_state}", NAME_STATE)).hint(),
         extend: make("waiting for a lock", EXTEND),
         leave: make("leaving the queue", LEAVE),

@@ -30,13 +30,13 @@ pub(crate) struct Row {
 /// The state of a name or share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// Nobody has it.
+    /// The name has no holder.
     Free,
-    /// The holder has it, until the lease ends.
+    /// The holder has it until the lease expires.
     Held,
-    /// Nobody has it, and it stays blocked until then.
+    /// It has no holder, but stays blocked until it expires.
     Vacant,
-    /// Sharers may have it, whose own rows say who they are.
+    /// It may have holders in the shares table.
     Shared,
 }
 
@@ -52,7 +52,7 @@ impl Row {
             state: State::parse(state),
             holder: Holder::from_u128(u128::from_be_bytes(holder)),
             token: number(row, "token")?,
-            // One that cannot be parsed is left out, and the holder taken for that of a plain lock.
+            // An invalid description is ignored, and the lease is reported as a plain lock.
             description: bytes(row, "info")?.and_then(|info| serde_json::from_slice(info).ok()),
             value: bytes(row, "value")?.map(<[u8]>::to_vec),
             held_for: micros("held_for")?,
@@ -60,7 +60,7 @@ impl Row {
         }))
     }
 
-    /// True if it keeps others out: held, or vacant, and not over.
+    /// Returns true if the row is held or vacant, and has not expired.
     pub(crate) fn is_taken(&self) -> bool {
         matches!(self.state, State::Held | State::Vacant) && !self.remaining.is_zero()
     }
@@ -70,7 +70,7 @@ impl Row {
         self.state == State::Held && self.holder == holder && !self.remaining.is_zero()
     }
 
-    /// The holder, for people. The caller, who knows the realm, adds the token.
+    /// Describes the holder. The caller adds the token, which needs the realm.
     pub(crate) fn held_by(&self) -> HeldBy {
         let mut by = HeldBy::holder(self.holder);
         by.share = self.share();
@@ -99,8 +99,7 @@ impl State {
     }
 }
 
-/// The columns that every row `l` is returned with, of a lease or of a share, beside the table of one
-/// row `m`. Times are in microseconds.
+/// The columns returned for every lease or share row `l`, joined with the meta row `m`. Times are in microseconds.
 macro_rules! row_columns {
     () => {
         "m.realm, l.name, l.holder, l.state, l.token, l.info, l.value,
@@ -111,8 +110,8 @@ macro_rules! row_columns {
 
 pub(crate) use row_columns;
 
-/// The bytes of a column; `Some(None)` for null, and `None` if there is no such column. All values
-/// of this protocol are text, whatever type the server gives an expression.
+/// Returns a column's bytes, `Some(None)` for null, or `None` if there is no such column. The text protocol sends every
+/// value as text, whatever its SQL type.
 pub(crate) fn bytes<'r>(row: &'r MySqlRow, column: &str) -> Option<Option<&'r [u8]>> {
     row.try_get_unchecked(column).ok()
 }

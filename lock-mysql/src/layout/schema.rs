@@ -7,17 +7,16 @@ use crate::config::table::Table;
 /// The layout version of this program.
 pub(crate) const VERSION: u32 = 1;
 
-/// The script. Free rows stay until they are pruned, so that their tokens go on rising.
+/// The creation script. Free rows stay until they are pruned, so that their tokens keep rising.
 ///
-/// The tables of the fence repeat the name, token and holder of each lease; the server keeps them so.
-/// A transaction of the caller locks such a row, and whatever changes the token or the holder, or
-/// removes the lease, waits for it. A renewal and a release of a whole name change neither, and pass.
-/// An index of the leases would not do: at REPEATABLE READ its entries are locked with the gap before
-/// them, and so with the next grant of another name.
+/// The fence tables mirror the name, token and holder of each lease through foreign keys. A fenced transaction locks
+/// such a row, and any statement that changes the token or holder, or deletes the lease, waits for it. Renewals and
+/// exclusive releases change neither, so they are not blocked. An index on the lease table would not work: at
+/// REPEATABLE READ its entries are locked with the preceding gap, which would block the next grant of another name.
 ///
 /// There is no index on `expires_at`, which each renewal would have to update.
 ///
-/// Names are bytes, so that no collation takes two of them for one.
+/// Names are binary, so that no collation treats two of them as equal.
 ///
 /// Replicas filter table definitions by the selected database. The realm is drawn when the script runs, and
 /// again before a missing lease table is created, because tokens then start over. `pruned_to = x'00'` marks a

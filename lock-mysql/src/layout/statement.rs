@@ -18,7 +18,7 @@ pub(crate) struct Statement {
     sql: Arc<str>,
     /// Number of statements; the server replies to each.
     pub(crate) statements: usize,
-    /// After an error a transaction is open, and is to be rolled back.
+    /// An error leaves a transaction open, which must be rolled back.
     pub(crate) is_transaction: bool,
     /// False if it only reads.
     pub(crate) writes: bool,
@@ -82,7 +82,7 @@ impl Statement {
         let sql = sql.into();
         // No literal of ours has a semicolon.
         let statements = 1 + sql.matches(';').count();
-        // A change has no rows in its reply, which this protocol writes in another way.
+        // Only updates are prepared: they return no rows, which the binary protocol encodes differently.
         let prepared = (statements == 1 && sql.starts_with("update") && sql.contains('$')).then(|| Prepared::of(&sql));
         let is_transaction = sql.contains("start transaction");
         let writes =
@@ -112,7 +112,7 @@ impl Statement {
     }
 }
 
-/// The places of values in a list, as `$1, $2, $3`.
+/// Returns a list of placeholders, such as `$1, $2, $3`.
 pub(crate) fn places(numbers: impl Iterator<Item = usize>) -> String {
     numbers.map(|number| format!("${number}")).collect::<Vec<_>>().join(", ")
 }
@@ -129,8 +129,8 @@ impl Prepared {
 }
 
 impl Step {
-    /// The step as text, which can travel with others. Each value is written as digits, so that
-    /// nothing in it is ever read as SQL, whatever the server's settings for strings are.
+    /// Returns the step as text, which can be batched. Strings are hex-encoded, so they are never parsed as SQL,
+    /// whatever the server's string settings.
     pub(crate) fn text(&self, table: &Table, is_logged: bool) -> String {
         let sql = with_conditions(&self.sql, is_logged);
         table.with_names(&with_literals(&sql, |index, sql| self.values[index].write_literal(sql)))
@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_spelled_as_digits_and_nothing_else() {
+    fn inlined_values_cannot_inject_sql() {
         let statement = Statement::new("", "start transaction; select $1, $2, $10, $1; commit");
         let mut values = vec![Value::text("'; drop $2"), Value::Number(7)];
         values.extend((0..7).map(Value::Number));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_change_is_prepared_with_its_values_in_the_order_of_their_places() {
+    fn single_update_is_prepared_with_ordered_values() {
         let step = Statement::new("", "update t set a = $2, b = $1 where a = $2").with(&[1, 2].map(Value::Number));
         let (prepared, values) = step.prepared().unwrap();
         assert_eq!(prepared, "update t set a = ?, b = ? where a = ?");

@@ -1,4 +1,4 @@
-//! Converting leases: a writer's to a reader's, and back.
+//! Converting a lease between reading and writing.
 
 use lock_core::kit::sql::row_name_of;
 use lock_core::{Claim, Lease, Result, Share};
@@ -6,9 +6,9 @@ use lock_sql::{Description, to_micros};
 
 use crate::layout::statement::Value;
 use crate::protocol::Context;
-use crate::protocol::acquire::shared::{read_standing, remove_ended_shares};
+use crate::protocol::acquire::shared::{read_name_rows, remove_ended_shares};
 
-/// Maximum number of attempts. Another follows when shares that have ended were removed.
+/// The maximum number of attempts. A conversion is retried after expired shares were removed.
 const MAX_ATTEMPTS: usize = 4;
 
 pub(super) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
@@ -26,13 +26,13 @@ pub(super) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) 
     ];
     for _ in 0..MAX_ATTEMPTS {
         let reply = cx.client.run(statement.with(&values)).await?;
-        let standing = read_standing(cx, &reply)?;
-        let token = if to.is_exclusive() { standing.whole_token(claim) } else { standing.share_token() };
+        let rows = read_name_rows(cx, &reply)?;
+        let token = if to.is_exclusive() { rows.whole_token(claim) } else { rows.share_token() };
         if let Some(token) = token {
             return Ok(Some(cx.decoder.lease(claim, token)));
         }
-        let was_removed = to.is_exclusive() && standing.is_stale;
-        if !was_removed && (!standing.has_ended_share() || !remove_ended_shares(cx, claim).await?) {
+        let was_removed = to.is_exclusive() && rows.is_stale;
+        if !was_removed && (!rows.has_ended_share() || !remove_ended_shares(cx, claim).await?) {
             break;
         }
     }

@@ -68,7 +68,7 @@ impl Dialect for Context {
     type Statement = Statement;
     type Value = Value;
     type Reply = Reply;
-    /// In advisory mode, who has the claim's named lock.
+    /// In advisory mode, the owner of the claim's named lock.
     type Attachment = OnceLock<NamedLocks>;
 
     fn statements(&self) -> &CommonStatements<Statement> {

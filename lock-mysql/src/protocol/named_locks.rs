@@ -1,4 +1,4 @@
-//! [`NamedLocks`]: the locks of `GET_LOCK` that this process has.
+//! [`NamedLocks`]: the `GET_LOCK` locks of this process.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -19,8 +19,8 @@ use crate::error;
 use crate::layout::record::{bytes, number};
 use crate::layout::statement::{Statement, Value};
 
-/// The locks of `GET_LOCK` that this process has: all on one connection, which a task in the
-/// background keeps, and which has them as long as it lives.
+/// The `GET_LOCK` locks of this process. They share one connection, which a background task keeps alive, and they end
+/// with it.
 #[derive(Clone)]
 pub(crate) struct NamedLocks {
     client: Arc<Client>,
@@ -35,7 +35,7 @@ struct State {
     held: HashMap<String, HeldLock>,
     /// Locks that another program took during a reconnect, and whose leases must end.
     lost: Vec<(String, HeldLock)>,
-    /// A task keeps them.
+    /// The background task is running.
     has_keeper: bool,
 }
 
@@ -44,13 +44,13 @@ struct HeldLock {
     holder: Holder,
     token: u64,
     ttl: Duration,
-    /// Tells a repeated grant from the earlier one.
+    /// Distinguishes a repeated grant from the earlier one.
     granted_at: Instant,
 }
 
 const ACTION: &str = "holding named locks";
 
-/// Interval at which the task looks whose lease has ended, and whether the connection lives.
+/// How often the task checks the connection and looks for ended leases.
 const KEEP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The longest wait for a reply before the connection is replaced.
@@ -61,7 +61,7 @@ const MYSQL_MAX_NAME_CHARS: usize = 64;
 /// Maximum number of bytes of a lock's name in MariaDB.
 const MARIADB_MAX_NAME_BYTES: usize = 192;
 
-/// The rows of those names that are taken.
+/// Returns the rows of the names that are taken.
 const TAKEN: &str = "select name, if(state = 'held', holder, null) as holder from {t}
     where name in ({names}) and state not in ('free', 'shared') and expires_at > utc_timestamp(6)";
 
@@ -70,8 +70,8 @@ impl NamedLocks {
         NamedLocks { client: client.clone(), release_row: release_row.clone(), state: Arc::default() }
     }
 
-    /// Takes the lock with the name of this claim, if it is free or the claim's own; returns whether
-    /// it did. It is finished in the background, if the caller has gone.
+    /// Takes the claim's named lock if it is free or already the claim's, and returns whether it did. The call
+    /// completes in the background if the caller is cancelled.
     pub(crate) async fn acquire(&self, claim: &Claim, token: u64) -> Result<bool> {
         let (locks, name) = (self.clone(), claim.name().to_string());
         let wanted = HeldLock { holder: claim.holder(), token, ttl: claim.ttl(), granted_at: Instant::now() };
@@ -83,7 +83,7 @@ impl NamedLocks {
             let is_granted = match state.held.get(&name) {
                 Some(held) => held.holder == wanted.holder,
                 None => {
-                    let sql = format!("{}; {}", state.limit_silence(wanted.ttl), get_lock(&name, wanted.holder, 0));
+                    let sql = format!("{}; {}", state.idle_timeout_sql(wanted.ttl), get_lock(&name, wanted.holder, 0));
                     is_granted(state.run(locks.client.config(), &sql).await?.last())
                 }
             };
@@ -195,13 +195,13 @@ impl State {
         }
     }
 
-    /// Takes all locks on a new connection. Where another program was faster, the lease ends too.
+    /// Retakes all locks on a new connection. If another program took one first, its lease ends too.
     async fn move_to(&mut self, connection: Connection, config: &MySqlConfig) -> Result<()> {
         self.connection = Some(connection);
         let locks: Vec<_> = self.held.iter().map(|(name, held)| (name.clone(), *held)).collect();
         // The server may not have noticed yet that the earlier connection has ended.
         let again = locks.iter().map(|(name, held)| format!("; {}", get_lock(name, held.holder, 1)));
-        let sql: String = std::iter::once(self.limit_silence(Duration::ZERO)).chain(again).collect();
+        let sql: String = std::iter::once(self.idle_timeout_sql(Duration::ZERO)).chain(again).collect();
         let results = self.run_once(config, &sql).await?.inspect_err(|_| self.connection = None)?;
         for (lock, result) in locks.into_iter().zip(&results[1..]) {
             if !is_granted(Some(result)) {
@@ -212,9 +212,9 @@ impl State {
         Ok(())
     }
 
-    /// Lets the server end a connection that is silent for longer than any of its leases, this one
-    /// included: that of a process that stands still.
-    fn limit_silence(&self, ttl: Duration) -> String {
+    /// Returns SQL that makes the server close the connection of a paused process, once it has been idle for longer
+    /// than `ttl` and every held lease.
+    fn idle_timeout_sql(&self, ttl: Duration) -> String {
         let longest = self.held.values().map(|held| held.ttl).fold(ttl, Duration::max);
         format!("set session wait_timeout = {}", longest.as_secs() + 2)
     }
@@ -245,8 +245,8 @@ pub(crate) fn marker_of(holder: Holder) -> String {
     marker(&Value::from(holder).literal())
 }
 
-/// The name of a lock, as existing code gives it. Where the server does not accept the name, because of
-/// its length or a character outside utf8mb3, no existing code can have it, and its SHA-256 stands for it.
+/// Returns SQL for the lock name that existing code uses. If the server rejects the name, because of its length or a
+/// character outside utf8mb3, no existing code can hold it, and its SHA-256 is used instead.
 pub(crate) fn lock_name(name: &str) -> String {
     let (accepted, digest) =
         (format!("convert({} using utf8mb4)", literal(name)), format!("sha2({}, 256)", literal(name)));

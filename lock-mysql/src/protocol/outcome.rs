@@ -18,8 +18,7 @@ pub(crate) struct RowDecoder {
 }
 
 impl RowDecoder {
-    /// The rows of a reply. A row of the table of one row alone, which says that a name has none,
-    /// is left out.
+    /// Decodes the rows of a reply. It skips a bare meta row, which means that the name has no row.
     pub(crate) fn rows(&self, reply: &Reply) -> Result<Vec<Row>> {
         let mut rows = Vec::new();
         for row in reply.rows() {
@@ -35,13 +34,13 @@ impl RowDecoder {
 
     /// The lease of this claim with this token.
     pub(crate) fn lease(&self, claim: &Claim, token: u64) -> Lease {
-        // A server that may have forgotten leases has no vote, however long it has been up: it may
-        // be another one by now.
+        // A server that may have lost leases gets no vote in a quorum, whatever its uptime, because another server may
+        // have replaced it.
         let retention = if self.retains_all { Retention::Complete } else { Retention::Since(Duration::ZERO) };
         Lease::new(claim.ttl(), Some(self.token(token)), retention)
     }
 
-    /// The answer that this holder is in the way.
+    /// Returns a refusal that names the blocking holder.
     pub(crate) fn held(&self, row: &Row) -> Answer {
         Answer::Held(Obstacle::Lease, Contention::new(self.held_by(row), row.remaining))
     }
@@ -50,7 +49,7 @@ impl RowDecoder {
         FencingToken::new(self.realm.current(), number)
     }
 
-    /// The holder, for people.
+    /// Describes the holder, including its token.
     pub(crate) fn held_by(&self, row: &Row) -> HeldBy {
         let mut by = row.held_by();
         by.token = Some(self.token(row.token));
@@ -58,11 +57,11 @@ impl RowDecoder {
     }
 }
 
-/// Retry interval where another transaction keeps a row locked: no lease says how long.
+/// The retry interval for a locked row, where no lease says how long to wait.
 const ROW_LOCKED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The answer that another transaction keeps a row locked: it is about to be granted the name, or is
-/// fenced by the last lease of it.
+/// Returns the refusal for a locked row. The other transaction is about to be granted the name, or is fenced by its
+/// last lease.
 pub(crate) fn row_locked() -> Answer {
     Answer::Held(Obstacle::Unannounced, Contention::new(HeldBy::default(), ROW_LOCKED_RETRY_INTERVAL))
 }

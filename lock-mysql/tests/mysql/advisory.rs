@@ -1,4 +1,4 @@
-//! The locks of `GET_LOCK`, beside existing code that takes them.
+//! `GET_LOCK` locks, and their interaction with existing code.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdout, Stdio};
@@ -11,7 +11,7 @@ use lock_testkit::{MariaDb, Process, equal, eventually};
 
 use crate::fixture::{LONG, Table, grant, grant_eventually, name, session};
 
-/// Existing code: a client that takes locks by their names.
+/// A client that imitates existing code which uses `GET_LOCK`.
 struct Other(Process, BufReader<ChildStdout>);
 
 impl Other {
@@ -37,18 +37,18 @@ async fn open(table: &Table) -> Arc<dyn LockStore> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn existing_code_excludes_and_is_excluded_and_so_is_a_store_with_rows_alone() {
+async fn advisory_mode_excludes_get_lock_and_row_mode() {
     let table = Table::new().await;
     let (store, rows) = (open(&table).await, table.open().await);
     let mut other = Other::connect(&table.server);
     let claim = Claim::new(name("nightly report"), LONG);
     assert_eq!(other.ask("get_lock('nightly report', 0)"), "1");
-    let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("the other client has it") };
-    assert_eq!(held.by.holder, None, "a holder without a name");
+    let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("a held named lock was granted") };
+    assert_eq!(held.by.holder, None, "another program's lock has a holder ID");
     assert_eq!(store.inspect(claim.name(), Space::Locks).await.unwrap().len(), 1);
     assert_eq!(other.ask("release_lock('nightly report')"), "1");
     let token = grant(&*store, &claim).await;
-    assert_eq!(grant(&*open(&table).await, &claim).await, token, "asked again through another store");
+    assert_eq!(grant(&*open(&table).await, &claim).await, token, "a retry changed the token");
     assert_eq!(other.ask("get_lock('nightly report', 0)"), "0");
     assert!(matches!(rows.request(&Claim::new(name("nightly report"), LONG)).await.unwrap(), Attempt::Held(_)));
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
@@ -56,7 +56,7 @@ async fn existing_code_excludes_and_is_excluded_and_so_is_a_store_with_rows_alon
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiter_gets_what_existing_code_gives_back() {
+async fn waiter_acquires_after_existing_code_disconnects() {
     let table = Table::new().await;
     let locks = Locks::builder_of(open(&table).await).ttl(LONG).build();
     let mut other = Other::connect(&table.server);
@@ -64,21 +64,21 @@ async fn a_waiter_gets_what_existing_code_gives_back() {
     let waiter = tokio::spawn(locks.lock("waited for").acquire());
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert!(!waiter.is_finished());
-    // Its process ends, and its connection with it.
+    // Ending the process closes its connection.
     drop(other);
     waiter.await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_that_breaks_is_replaced_and_who_was_faster_has_the_lock() {
+async fn reconnect_retakes_only_free_named_locks() {
     let table = Table::new().await;
     let locks = Locks::builder_of(open(&table).await).ttl(LONG).build();
     let (kept, taken) = (locks.lock("kept").acquire().await.unwrap(), locks.lock("taken").acquire().await.unwrap());
     let mut other = Other::connect(&table.server);
-    // Both in one message: nobody else comes in between.
+    // One message, so that the store cannot retake the lock in between.
     let lost = "is_used_lock('taken') into @c; kill @c; select get_lock('taken', 5)";
     assert_eq!(other.ask(lost), "1");
-    eventually("the other lock's return", async || {
+    eventually("the other lock to be retaken", async || {
         equal(table.server.sql("select is_used_lock('kept') is not null"), "1")
     })
     .await;
@@ -89,7 +89,7 @@ async fn a_connection_that_breaks_is_replaced_and_who_was_faster_has_the_lock() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lease_that_ends_or_is_broken_frees_the_name_for_existing_code() {
+async fn expired_or_broken_lease_frees_its_named_lock() {
     let table = Table::new().await;
     let store = open(&table).await;
     let mut other = Other::connect(&table.server);
@@ -106,7 +106,7 @@ async fn a_lease_that_ends_or_is_broken_frees_the_name_for_existing_code() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn long_names_exclude_existing_code_as_far_as_the_server_accepts_them() {
+async fn long_names_exclude_up_to_the_servers_limit() {
     let table = Table::new().await;
     let store = open(&table).await;
     let mut other = Other::connect(&table.server);
@@ -119,7 +119,7 @@ async fn long_names_exclude_existing_code_as_far_as_the_server_accepts_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_is_refused_for_correctness() {
+async fn advisory_mode_is_refused_for_correctness() {
     let table = Table::new().await;
     let locks = Locks::builder_of(open(&table).await).build();
     assert_eq!(locks.for_correctness().err().unwrap().kind(), ErrorKind::TooWeak);
@@ -142,7 +142,7 @@ async fn breaking_a_lock_does_not_kill_its_next_holder() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn breaking_a_lock_kills_only_a_stalled_holder_that_has_no_other_lock() {
+async fn break_kills_only_a_stalled_holder_without_other_locks() {
     let table = Table::new().await;
     let proxy = lock_testkit::Proxy::to(table.server.port());
     let url =
@@ -165,7 +165,7 @@ async fn breaking_a_lock_kills_only_a_stalled_holder_that_has_no_other_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_locked_table_costs_no_named_lock() {
+async fn named_lock_survives_a_locked_table() {
     let table = Table::new().await;
     let store = open(&table).await;
     grant(&*store, &Claim::new(name("outlasts"), LONG)).await;

@@ -96,7 +96,7 @@ async fn a_single_primary_group_has_a_fence_and_keeps_run_records() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_server_of_a_galera_cluster_is_refused_for_correctness_and_grants_locks() {
+async fn galera_grants_locks_but_is_refused_for_correctness() {
     let server = galera();
     init(&server.url()).await.unwrap();
     let store = open(&server.url()).await;
@@ -123,7 +123,10 @@ async fn a_galera_node_outside_the_primary_component_is_skipped() {
     let url = format!("mysql://root@127.0.0.1:{},127.0.0.1:{}/locks", outside.port(), healthy.port());
     let earlier = open(&url).await;
     outside.sql("set global wsrep_cluster_address = ''");
-    eventually("its exit", async || outside.sql("show status like 'wsrep_ready'").ends_with("OFF")).await;
+    eventually("the node to leave its cluster", async || {
+        outside.sql("show status like 'wsrep_ready'").ends_with("OFF")
+    })
+    .await;
     for (one, store) in [("a", try_open(&url).await.unwrap()), ("b", earlier)] {
         grant(&*store, &Claim::new(name(one), LONG)).await;
     }

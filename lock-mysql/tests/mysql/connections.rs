@@ -16,7 +16,7 @@ async fn a_busy_process_uses_two_connections() {
         tasks.spawn(async move {
             for cycle in 0..10 {
                 let guard = locks.lock(format!("job {}", task % 48)).acquire().await.unwrap();
-                // Who drops it gives it back in the background.
+                // A dropped guard is released in the background.
                 if cycle % 2 == 0 { guard.release().await.unwrap() } else { drop(guard) }
             }
         });

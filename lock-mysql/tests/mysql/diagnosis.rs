@@ -1,4 +1,4 @@
-//! Faults that come after a store was opened, and that its diagnosis finds.
+//! Diagnosis of faults that arise after a store was opened.
 
 use lock_core::{LockStore, Severity};
 use lock_mysql::MySqlStore;
@@ -6,13 +6,13 @@ use lock_testkit::MariaDb;
 
 use crate::fixture::{Table, codes, init, open, warnings};
 
-/// The codes of the findings that are worse than a plain fact, with their severities.
+/// Returns the severities and codes of the warnings and errors.
 async fn found(store: &dyn LockStore) -> Vec<(Severity, &'static str)> {
     warnings(store).await.iter().map(|finding| (finding.severity, finding.code)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_as_it_should_be_has_a_finding_for_each_fact() {
+async fn healthy_server_has_only_info_findings() {
     let table = Table::new().await;
     table.server.sql(&format!("grant select, insert, update, delete on {0}_queue to {0}@'127.0.0.1'", table.name));
     let findings = table.open().await.diagnose().await.unwrap();
@@ -21,7 +21,7 @@ async fn a_server_as_it_should_be_has_a_finding_for_each_fact() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tables_that_are_gone_or_became_untransactional_are_an_error() {
+async fn dropped_or_non_transactional_tables_are_an_error() {
     let table = Table::new().await;
     let store = table.open().await;
     for change in ["alter table {t}_meta engine = Aria", "drop table {t}_fence", "drop table {t}_meta"] {
@@ -34,7 +34,7 @@ async fn tables_that_are_gone_or_became_untransactional_are_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_stops_syncing_is_a_warning_and_breaks_what_was_promised() {
+async fn disabling_sync_breaks_the_guarantees() {
     let server = MariaDb::start(&[]);
     init(&server.url()).await.unwrap();
     let store = open(&server.url()).await;
@@ -44,7 +44,7 @@ async fn a_server_that_stops_syncing_is_a_warning_and_breaks_what_was_promised()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_declaration_overrides_a_probe_and_a_refusal_names_its_cause() {
+async fn declaration_overrides_probe_and_refusal_names_cause() {
     let table = Table::on(MariaDb::start(&["--innodb-flush-log-at-trx-commit=2"]).into()).await;
     let refusal = crate::fixture::locks(&table.open().await).for_correctness().unwrap_err().to_string();
     assert!(refusal.contains("innodb_flush_log_at_trx_commit") && refusal.contains("durable=true"), "{refusal}");
@@ -56,7 +56,7 @@ async fn a_declaration_overrides_a_probe_and_a_refusal_names_its_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unreadable_note_of_a_replica_is_unknown_and_does_not_prevent_locking() {
+async fn unreadable_replica_record_still_allows_locking() {
     let table = Table::new().await;
     let t = &table.name;
     table.server.sql(&format!(

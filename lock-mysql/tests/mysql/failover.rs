@@ -22,10 +22,10 @@ pub(crate) fn follow(replica: &MariaDb, primary: &MariaDb) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fail_over_to_a_replica_that_lags_makes_two_holders_and_gives_a_token_twice() {
+async fn failover_to_lagging_replica_repeats_a_token() {
     let mut primary = MariaDb::start(&[&LOGS[..], &["--server-id=1"]].concat());
     init(&primary.url()).await.unwrap();
-    assert!(is_safe(&*open(&primary.url()).await), "a server alone has no fail-over");
+    assert!(is_safe(&*open(&primary.url()).await), "a standalone server was refused");
     let replica = MariaDb::start(&[&LOGS[..], &["--server-id=2"]].concat());
     follow(&replica, &primary);
     eventually("the replica's tables", async || {
@@ -48,38 +48,40 @@ async fn a_fail_over_to_a_replica_that_lags_makes_two_holders_and_gives_a_token_
     let claim = Claim::new(name("job"), LONG);
     grant(&*near, &claim).await;
     near.release(&claim, Duration::ZERO).await.unwrap();
-    eventually("its copy", async || equal(replica.sql("select count(*) from leasehold where state = 'free'"), "1"))
-        .await;
-    // It never receives what is granted now.
+    eventually("the replicated release", async || {
+        equal(replica.sql("select count(*) from leasehold where state = 'free'"), "1")
+    })
+    .await;
+    // The replica never receives the next grant.
     replica.sql("stop slave");
     let guard = locks(&near).lock("job").acquire().await.unwrap();
     primary.kill();
     replica.sql("reset slave all; set global read_only = 0");
     let new = grant(&*open(&both).await, &Claim::new(name("job"), LONG)).await;
-    assert!(guard.is_valid(), "the first still believes");
-    assert_eq!(Some(&new), guard.token_if_any(), "the token is given twice");
-    // The old holder's process finds the new primary by itself, and learns that its lease is lost.
+    assert!(guard.is_valid(), "the old guard should still be valid");
+    assert_eq!(Some(&new), guard.token_if_any(), "expected a duplicate token");
+    // The old holder's process finds the new primary, and detects that its lease is lost.
     let started = Instant::now();
     while guard.is_valid() {
-        assert!(guard.renew().await.is_err(), "a lease that another has cannot be renewed");
-        assert!(started.elapsed() < WAIT_TIMEOUT, "it does not learn");
+        assert!(guard.renew().await.is_err(), "a lost lease was renewed");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "the guard is still valid after the failover");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_is_away_is_not_forgotten_and_what_an_operator_declares_is_believed() {
+async fn disconnected_replica_is_remembered_unless_declared() {
     let mut primary = MariaDb::start(&[&LOGS[..], &["--server-id=1"]].concat());
     init(&primary.url()).await.unwrap();
     let mut replica = MariaDb::start(&["--server-id=2"]);
     follow(&replica, &primary);
-    eventually("its connection", async || {
+    eventually("the replica to connect", async || {
         equal(primary.sql("select count(*) from information_schema.processlist where command like 'Binlog Dump%'"), "1")
     })
     .await;
-    assert!(!is_safe(&*open(&primary.url()).await), "it is there");
+    assert!(!is_safe(&*open(&primary.url()).await), "failover guarantee despite a connected replica");
     replica.kill();
-    // This forgets the counters, and the user is removed.
+    // Remove the other evidence: a restart resets the counters.
     primary.restart();
     primary.sql("drop user copy@'127.0.0.1'");
     let found = warnings(&*open(&primary.url()).await).await;
@@ -90,7 +92,7 @@ async fn a_replica_that_is_away_is_not_forgotten_and_what_an_operator_declares_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_has_left_is_found_without_privileges_and_a_backup_user_is_no_replica() {
+async fn former_replica_is_detected_but_backup_user_is_not() {
     let primary = MariaDb::start(&[&LOGS[..], &["--server-id=1"]].concat());
     let table = crate::fixture::Table::on(primary.into()).await;
     table.server.sql("create user backup; grant replication slave on *.* to backup");
@@ -98,9 +100,9 @@ async fn a_replica_that_has_left_is_found_without_privileges_and_a_backup_user_i
     let mut replica = MariaDb::start(&["--server-id=2"]);
     follow(&replica, &table.server);
     let connected = || table.server.sql("show status like 'slaves_connected'").ends_with('1');
-    eventually("its connection", async || connected()).await;
+    eventually("the replica to connect", async || connected()).await;
     replica.kill();
     table.server.sql("kill hard user copy@'127.0.0.1'");
-    eventually("the end of its connection", async || !connected()).await;
+    eventually("the replica to disconnect", async || !connected()).await;
     assert!(!is_safe(&*table.open().await));
 }

@@ -1,4 +1,4 @@
-//! The fixture of the tests: a server, tables, stores, and steps.
+//! Test servers, tables and stores.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -10,10 +10,10 @@ use lock_mysql::{MySqlConfig, MySqlDriver, MySqlStore};
 use lock_testkit::{MariaDb, Proxy, WAIT_TIMEOUT};
 use sqlx::{AssertSqlSafe, Connection as _, MySql, MySqlConnection, Transaction};
 
-/// Far longer than any test: a test that passes did not wait for the end of such a lease.
+/// Far longer than any test, so a passing test cannot have waited for such a lease to expire.
 pub(crate) const LONG: Duration = Duration::from_secs(600);
 
-/// One server for all tests that do not harm it; it ends with the last of the concurrent tests.
+/// Returns the server that non-destructive tests share. It stops when the last of them ends.
 pub(crate) fn shared_server() -> Arc<MariaDb> {
     static SHARED: Mutex<Weak<MariaDb>> = Mutex::new(Weak::new());
     let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -27,7 +27,7 @@ pub(crate) fn shared_server() -> Arc<MariaDb> {
 /// The tables of one test, and their server.
 pub(crate) struct Table {
     pub(crate) server: Arc<MariaDb>,
-    /// Their name, and that of their user.
+    /// The name of the lease table, and of its user.
     pub(crate) name: String,
 }
 
@@ -63,7 +63,7 @@ impl Table {
         ));
     }
 
-    /// The URL for its user, with more keys.
+    /// Returns the URL for the table's user, with extra parameters.
     pub(crate) fn url(&self, keys: &str) -> String {
         self.url_of(&self.name, keys)
     }
@@ -82,7 +82,7 @@ impl Table {
         open(&self.url(keys).replace(&own, &format!(":{}/", proxy.port()))).await
     }
 
-    /// Number of connections of its user for which this holds.
+    /// Counts the user's connections that match the SQL condition `which`.
     pub(crate) fn count_connections(&self, which: &str) -> usize {
         let of = format!("user = '{}'", self.name);
         let count = format!("select count(*) from information_schema.processlist where {of} and {which}");

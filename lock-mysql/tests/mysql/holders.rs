@@ -31,7 +31,7 @@ async fn a_late_release_leaves_a_newer_lease_of_its_holder() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_with_a_shared_lease_is_not_granted_an_exclusive_one() {
+async fn shared_holder_is_not_granted_an_exclusive_lease() {
     let table = Table::new().await;
     let store = table.open().await;
     for (held, wanted) in

@@ -1,4 +1,4 @@
-//! The limit rule under load: nobody ever holds beside more others than the limits admit.
+//! Share limits under load: concurrent holders never exceed them.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::fixture::{LONG, Table, init, open};
 
 const CROWD: Crowd = Crowd { clients: 12, shares: ALL_SHARES, ttl: LONG, pace: Duration::from_millis(4) };
 
-/// Removes rows all the time; with this idle time every free row is old. Returns how many.
+/// Prunes every free row until `is_over` is set, and returns the number removed.
 async fn prune(store: Arc<MySqlStore>, is_over: Arc<AtomicBool>) -> u64 {
     let mut removed = 0;
     while !is_over.load(Ordering::Relaxed) {
@@ -26,8 +26,8 @@ async fn prune(store: Arc<MySqlStore>, is_over: Arc<AtomicBool>) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn nobody_holds_beside_more_others_than_the_limits_admit_while_rows_are_removed() {
-    // The log decides on the isolation level of the sessions.
+async fn limits_hold_during_pruning() {
+    // The binary log format determines the sessions' isolation level.
     for options in [&[][..], &["--log-bin=binlog", "--binlog-format=statement", "--sync-binlog=1"]] {
         let server = MariaDb::start(options);
         let url = format!("{}?connections=4", server.url());
@@ -44,7 +44,7 @@ async fn nobody_holds_beside_more_others_than_the_limits_admit_while_rows_are_re
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn the_same_load_breaks_the_limits_where_the_tables_know_no_transactions() {
+async fn load_detects_violations_without_transactions() {
     let table = Table::new().await;
     let stores: [Arc<dyn LockStore>; 3] = [table.open().await, table.open().await, table.open().await];
     table.server.sql(

@@ -1,6 +1,6 @@
-//! The store on real servers, beyond the suite.
+//! Tests on real servers, in addition to the conformance suite.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests panic on unexpected errors")]
 
 mod advisory;
 mod blocking;

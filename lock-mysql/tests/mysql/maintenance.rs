@@ -23,7 +23,7 @@ async fn open(url: &str) -> Result<Arc<dyn LockStore>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_planned_switch_over_that_leaves_the_old_primary_running() {
+async fn locks_survive_a_switchover_with_old_primary_running() {
     let [old, new] = ["--server-id=1", "--server-id=2"].map(|id| MariaDb::start(&[&LOGS[..], &[id]].concat()));
     init(&old.url()).await.unwrap();
     follow(&new, &old);
@@ -39,7 +39,7 @@ async fn a_planned_switch_over_that_leaves_the_old_primary_running() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_restart_and_an_audit_trigger() {
+async fn locks_survive_a_restart_and_an_audit_trigger() {
     let mut server = MariaDb::start(&[]);
     let url = deploy(&server, &format!("127.0.0.1:{}", server.port())).await;
     let scenario = Maintenance::new([server.port()]);
@@ -56,7 +56,7 @@ async fn a_restart_and_an_audit_trigger() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn dumps_and_a_major_upgrade() {
+async fn locks_survive_dumps_and_a_major_upgrade() {
     let mut server = start(Release::MySql84, &[]);
     let url = deploy(&server, &format!("127.0.0.1:{}", server.port())).await;
     let scenario = Maintenance::new([server.port()]).ttl(LONG_TTL);
@@ -73,7 +73,7 @@ async fn dumps_and_a_major_upgrade() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
-async fn a_new_primary_and_a_rolling_restart_of_a_group() {
+async fn locks_survive_group_switchover_and_rolling_restart() {
     let mut group = MySqlGroup::start(3, &[]);
     let url = format!("{}?failover=synchronous", deploy(group.primary(), &group.hosts()).await);
     let scenario = Maintenance::new(group.ports()).ttl(LONG_TTL);

@@ -132,7 +132,7 @@ async fn requests_behind_a_global_read_lock_end_on_the_server() {
         assert!(store.request(&Claim::new(name("job"), LONG)).await.unwrap_err().is_retryable());
     }
     let waiting = "select count(*) from performance_schema.processlist where state like 'Waiting for global%'";
-    let ended = eventually("their end", async || equal(table.server.sql(waiting), "0"));
+    let ended = eventually("the blocked statements to end", async || equal(table.server.sql(waiting), "0"));
     tokio::time::timeout(Duration::from_secs(30), ended).await.unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! The store over a pool of the program.
+//! The store over an application's pool.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ async fn borrow(table: &Table, pool: &MySqlPool) -> Arc<MySqlStore> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn there_is_no_connection_beside_the_pool() {
+async fn no_connection_is_opened_outside_the_pool() {
     let table = Table::new().await;
     let pool = pool(&table, 4).await;
     let locks = locks(&borrow(&table, &pool).await);
@@ -42,19 +42,19 @@ async fn there_is_no_connection_beside_the_pool() {
     }
     locks.close().await;
     drop(locks);
-    // The program gets none back that has the settings of the store.
+    // No connection returns to the application with the store's settings.
     let wait = "select cast(@@session.innodb_lock_wait_timeout as signed)";
     let mut taken = Vec::new();
     for _ in 0..4 {
         let mut connection = pool.acquire().await.unwrap();
         let seconds: i64 = sqlx::query_scalar(wait).fetch_one(&mut *connection).await.unwrap();
-        assert_eq!(seconds, 50, "that of the server");
+        assert_eq!(seconds, 50, "the connection kept the store's lock timeout");
         taken.push(connection);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_writer_is_refused_in_its_own_transaction() {
+async fn stale_writer_is_fenced_in_its_transaction() {
     let table = Table::new().await;
     let pool = pool(&table, 4).await;
     let store = borrow(&table, &pool).await;
@@ -80,14 +80,14 @@ async fn a_late_writer_is_refused_in_its_own_transaction() {
     write(permit.sequencer()).await.unwrap();
     let sequencer = permit.sequencer();
     permit.release().await.unwrap();
-    // Whoever comes next removes the row of the share.
+    // The share's row is gone by the next grant.
     let next = locks.semaphore("workers", 3).acquire().await.unwrap();
     assert_eq!(write(sequencer).await.unwrap_err().kind(), ErrorKind::Fenced);
     drop(next);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_pool_cannot_do_is_refused_in_plain_words() {
+async fn unsupported_pool_settings_are_refused() {
     let table = Table::new().await;
     let refusal = async |pool: MySqlPool, config| {
         let error = MySqlStore::from_pool(pool, config).await.err().unwrap();

@@ -1,4 +1,4 @@
-//! Pruning: removing the rows of names that nobody locks any more.
+//! Pruning the rows of unused names.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use sqlx::{Connection, MySqlConnection};
 
 use crate::fixture::{LONG, Table, grant, init, locks, name, open, request};
 
-/// Inserts this many rows of names that nobody has locked for eight days.
+/// Inserts rows of names that have been unused for eight days.
 fn insert_old_rows(table: &Table, rows: usize) {
     table.server.sql(&format!(
         "insert into {} (name, holder, state, token, since, expires_at)
@@ -23,20 +23,20 @@ fn count_old_rows(table: &Table) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn that_old_rows_cannot_be_removed_harms_nobody() {
+async fn pruning_failure_fails_no_request() {
     let table = Table::new().await;
     insert_old_rows(&table, 10);
     table.server.sql(&format!("revoke delete on locks.{0} from {0}@'127.0.0.1'", table.name));
     let locks = locks(&table.open().await);
     let mut guards = tokio::task::JoinSet::new();
     (0..1_000).for_each(|number| drop(guards.spawn(locks.lock(format!("job {number}")).acquire())));
-    assert!(guards.join_all().await.iter().all(Result::is_ok), "nobody else notices");
-    eventually("their rows", async || equal(count_old_rows(&table), 10)).await;
+    assert!(guards.join_all().await.iter().all(Result::is_ok), "a request failed because pruning did");
+    eventually("the old rows to remain", async || equal(count_old_rows(&table), 10)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_who_comes_while_old_rows_are_removed_keeps_its_name() {
-    // Nobody else has transactions on this server.
+async fn reader_granted_during_pruning_keeps_its_lock() {
+    // A dedicated server, because the test inspects its transactions.
     let server = MariaDb::start(&[]);
     init(&server.url()).await.unwrap();
     let store = open(&server.url()).await;
@@ -45,7 +45,7 @@ async fn a_reader_who_comes_while_old_rows_are_removed_keeps_its_name() {
     let first = Claim::new(name("job"), LONG).with_share(Share::Read);
     grant(&*store, &first).await;
     store.release(&first, Duration::ZERO).await.unwrap();
-    // The next reader, with the steps of its grant drawn out.
+    // Imitate the next reader's grant, statement by statement.
     let mut reader = MySqlConnection::connect(&server.url()).await.unwrap();
     let token = "start transaction; update leasehold set token = token + 1 where name = 'job'";
     sqlx::raw_sql(token).execute(&mut reader).await.unwrap();
@@ -62,5 +62,5 @@ async fn a_reader_who_comes_while_old_rows_are_removed_keeps_its_name() {
     sqlx::raw_sql(share).execute(&mut reader).await.unwrap();
     pruning.await.unwrap().unwrap();
     let attempt = request(&*store, &Claim::new(name("job"), LONG)).await;
-    assert!(matches!(attempt, Attempt::Held(_)), "the name was granted beside a reader: {attempt:?}");
+    assert!(matches!(attempt, Attempt::Held(_)), "the lock was granted despite a reader: {attempt:?}");
 }

@@ -33,7 +33,7 @@ pub(crate) async fn serve_in_order(store: &dyn LockStore, server: &MariaDb) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_statement_logging_waiters_are_ordered_and_no_grant_waits_for_an_entry() {
+async fn queue_works_with_statement_logging() {
     let server = MariaDb::start(&["--log-bin=binlog", "--binlog-format=statement"]);
     init(&server.url()).await.unwrap();
     let store = open(&server.url()).await;

@@ -8,7 +8,7 @@ use lock_testkit::MariaDb;
 use crate::fixture::{LONG, grant, init, name, open, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_call_leaves_a_read_only_server_even_if_its_user_may_write_there() {
+async fn privileged_user_leaves_a_read_only_server() {
     let (old, new) = (MariaDb::start(&[]), MariaDb::start(&[]));
     init(&old.url()).await.unwrap();
     init(&new.url()).await.unwrap();

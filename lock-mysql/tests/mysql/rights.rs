@@ -1,13 +1,13 @@
-//! Rights, and secrets that must not be shown.
+//! Privileges, and secrets in error messages.
 
 use lock_core::ErrorKind;
 
 use crate::fixture::{Table, init, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fewer_rights_than_the_page_lists_are_denied() {
+async fn missing_privileges_are_denied() {
     let table = Table::new().await;
-    // All other tests have these, and no more.
+    // The fixture's user has exactly the required privileges.
     table.open().await;
     let denied = init(&table.url("").replace("table=t", "table=other")).await.err().unwrap();
     assert_eq!(denied.kind(), ErrorKind::Denied, "{denied}");
@@ -17,7 +17,7 @@ async fn fewer_rights_than_the_page_lists_are_denied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_password_is_denied_and_shown_nowhere() {
+async fn wrong_password_is_denied_and_not_shown() {
     let table = Table::new().await;
     table.server.sql(&format!("alter user {}@'127.0.0.1' identified by 'the right one'", table.name));
     let url = table.url("").replace('@', ":hunter2@");

@@ -1,4 +1,4 @@
-//! The statements beside other transactions.
+//! Statements that run concurrently with other transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::fixture::{Table, grant_eventually, init, locks, name, open};
 async fn take_turns(store: Arc<dyn LockStore>, turns: usize) -> Vec<(usize, u64)> {
     let mut tokens = Vec::new();
     for turn in 0..turns {
-        // So short that the row is old at once: the lease may have ended before its release.
+        // Short enough that the row can be pruned at once. The lease may expire before its release.
         let claim = Claim::new(name(&format!("job {}", turn % 2)), Duration::from_millis(10));
         tokens.push((turn % 2, grant_eventually(&*store, &claim).await.number()));
         store.release(&claim, Duration::ZERO).await.unwrap();
@@ -26,7 +26,7 @@ async fn tokens_rise_while_rows_are_removed() {
     let table = Table::new().await;
     let stores = [table.open().await, table.open().await];
     let mut removed = 0;
-    // Until one was removed between two of its leases.
+    // Repeat until a row was pruned between two leases.
     while removed == 0 {
         let tasks: Vec<_> = (0..8).map(|task| tokio::spawn(take_turns(stores[task % 2].clone(), TURNS))).collect();
         while !tasks.iter().all(|task| task.is_finished()) {
@@ -45,12 +45,12 @@ async fn tokens_rise_while_rows_are_removed() {
         let count = all.len();
         all.sort_unstable();
         all.dedup();
-        assert_eq!(all.len(), count, "a token was given twice");
+        assert_eq!(all.len(), count, "a token was issued twice");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_rows_of_names_that_come_together_are_made_together() {
+async fn concurrent_new_names_are_inserted_in_batches() {
     let server = MariaDb::start(&[]);
     init(&server.url()).await.unwrap();
     lock_new_names(&server, 1).await;

@@ -8,7 +8,7 @@ use lock_testkit::MariaDb;
 use crate::fixture::{LONG, grant, init, name, open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_default_of_a_server_will_do() {
+async fn locks_work_with_any_server_defaults() {
     let server = MariaDb::start(&[
         "--sql-mode=ANSI,ORACLE,NO_BACKSLASH_ESCAPES,SIMULTANEOUS_ASSIGNMENT,EMPTY_STRING_IS_NULL",
         "--autocommit=0",
@@ -39,11 +39,11 @@ async fn every_default_of_a_server_will_do() {
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{share}");
     }
     let age = server.sql("select max(abs(timestampdiff(second, since, utc_timestamp()))) < 600 from leasehold");
-    assert_eq!(age, "1", "it is the server's own clock");
+    assert_eq!(age, "1", "the lease used the session's clock");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn names_that_a_collation_takes_for_one_are_two() {
+async fn names_are_compared_byte_for_byte() {
     let table = crate::fixture::Table::new().await;
     let store = table.open().await;
     for one in ["job", "JOB", "jöb", "job ", "job\u{301}"] {

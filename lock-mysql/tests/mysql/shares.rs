@@ -1,4 +1,4 @@
-//! Readers and permits beside transactions of others.
+//! Readers and permits, with concurrent transactions.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -20,7 +20,7 @@ async fn pool(table: &Table) -> MySqlPool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn shares_that_nobody_released_are_removed_with_their_names_and_no_token_comes_again() {
+async fn expired_shares_are_pruned_and_repeat_no_token() {
     let table = Table::new().await;
     let store = table.open().await;
     let mut last = 0;
@@ -33,19 +33,19 @@ async fn shares_that_nobody_released_are_removed_with_their_names_and_no_token_c
     let rows = format!("select (select count(*) from {0}), (select count(*) from {0}_shares)", table.name);
     assert_eq!(table.server.sql(&rows), "3\t3");
     let over = format!("select count(*) from {}_shares where expires_at <= utc_timestamp(6)", table.name);
-    eventually("the end of two", async || equal(table.server.sql(&over), "2")).await;
-    // The first pass ends the names, whose last lease was just now by then.
+    eventually("two expired shares", async || equal(table.server.sql(&over), "2")).await;
+    // The first pass frees the shared names, and the second removes their rows.
     for _ in 0..2 {
         store.prune(Duration::ZERO).await.unwrap();
     }
-    assert_eq!(table.server.sql(&rows), "1\t1", "what is held stays");
+    assert_eq!(table.server.sql(&rows), "1\t1", "only the held lease should remain");
     for share in [Share::Lock, TWO] {
         assert!(grant(&*store, &claim_of(share)).await.number() > last);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_writer_becomes_a_reader_only_after_its_fenced_transaction() {
+async fn downgrade_waits_for_the_fenced_transaction() {
     let table = Table::new().await;
     let (pool, store) = (pool(&table).await, table.open().await);
     for isolation in ["read uncommitted", "read committed", "repeatable read", "serializable"] {
@@ -69,7 +69,7 @@ async fn a_writer_becomes_a_reader_only_after_its_fenced_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_rows_of_readers_that_died_do_not_pile_up_where_only_readers_come() {
+async fn expired_reader_rows_are_removed_without_writers() {
     let table = Table::new().await;
     let store = table.open().await;
     let rows = format!("select count(*) from {}_shares", table.name);

@@ -1,4 +1,4 @@
-//! The tables: their creation, and which are refused.
+//! Creating, repairing and validating the tables.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::failover::{LOGS, follow};
 use crate::fixture::{LONG, Table, codes, grant, init, name, open, session, shared_server, try_open, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_missing_of_another_layout_or_not_transactional_is_refused_with_what_to_do() {
+async fn missing_or_incompatible_tables_are_refused() {
     let table = Table::new().await;
     let missing = try_open(&format!("{}?table=nowhere", table.server.url())).await.err().unwrap();
     let no_database = try_open(&format!("{}?table=nowhere.lease", table.server.url())).await.err().unwrap();
@@ -78,7 +78,7 @@ async fn tables_and_grants_reach_a_replica_that_filters_by_database() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fence_rows_that_an_inconsistent_dump_left_are_found_and_repaired() {
+async fn inconsistent_fence_rows_are_reported_and_repaired() {
     let table = Table::new().await;
     let (store, t) = (table.open().await, &table.name);
     let (lock, reader) = (Claim::new(name("job"), LONG), Claim::new(name("read"), LONG).with_share(Share::Read));
@@ -105,7 +105,7 @@ async fn fence_rows_that_an_inconsistent_dump_left_are_found_and_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn init_waits_for_a_slow_one() {
+async fn init_waits_for_a_concurrent_init() {
     let table = Table::new().await;
     let slow = session(&table.server, &format!("begin; select * from {}_meta for update", table.name)).await;
     let url = table.url_of("root", "");

@@ -5,7 +5,7 @@ use lock_testkit::{Authority, MariaDb};
 
 use crate::fixture::{LONG, grant, init, name, open, shared_server, try_open};
 
-/// A server with this certificate, and what it answers to its users.
+/// Starts a server with this certificate and extra options.
 fn start(authority: &Authority, certificate: &str, options: &[&str]) -> MariaDb {
     let file =
         |option: &str, ending: &str| format!("--ssl-{option}={}", authority.file(&format!("{certificate}.{ending}")));
@@ -14,7 +14,7 @@ fn start(authority: &Authority, certificate: &str, options: &[&str]) -> MariaDb 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_mode_does_what_it_says_where_a_program_links_two_kinds_of_tls() {
+async fn every_sslmode_works_with_two_tls_providers() {
     let ours = Authority::new();
     ours.sign("server", "DNS:elsewhere.test");
     ours.sign("client", "DNS:client.test");
@@ -22,7 +22,7 @@ async fn every_mode_does_what_it_says_where_a_program_links_two_kinds_of_tls() {
         start(&ours, "server", &["--require-secure-transport=on", &format!("--ssl-ca={}", ours.file("ca.pem"))]);
     let url = |mode: &str| format!("{}?sslmode={mode}&ca={}", server.url(), ours.file("ca.pem"));
     init(&url("require")).await.unwrap();
-    // Its certificate is of the trusted authority, but for another name.
+    // The certificate is signed by the trusted CA, but for another name.
     for (mode, is_accepted) in
         [("disable", false), ("prefer", true), ("require", true), ("verify-ca", true), ("verify-full", false)]
     {
@@ -39,13 +39,13 @@ async fn every_mode_does_what_it_says_where_a_program_links_two_kinds_of_tls() {
     }
     server.try_sql("create user known@'127.0.0.1' require x509; grant all on locks.* to known@'127.0.0.1'").unwrap();
     let known = url("verify-ca").replace("root@", "known@");
-    assert_eq!(try_open(&known).await.err().unwrap().kind(), ErrorKind::Denied, "it has no certificate");
+    assert_eq!(try_open(&known).await.err().unwrap().kind(), ErrorKind::Denied, "login without a certificate");
     let (pem, key) = (ours.file("client.pem"), ours.file("client.key"));
     open(&format!("{known}&certificate={pem}&key={key}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_without_tls_is_refused_where_tls_is_asked_for() {
+async fn server_without_tls_is_refused_if_tls_is_required() {
     let server = shared_server();
     for mode in ["require", "verify-ca", "verify-full"] {
         let error = try_open(&format!("{}?sslmode={mode}", server.url())).await.err().unwrap();

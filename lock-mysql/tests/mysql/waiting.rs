@@ -13,8 +13,8 @@ fn count_statements(table: &Table) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_the_queue_a_hundred_waiters_cost_as_much_as_one_and_leave_nothing_behind() {
-    // Nobody else asks this server.
+async fn unqueued_waiters_share_one_poll_and_leak_nothing() {
+    // A dedicated server, because the test counts its statements.
     let server = lock_testkit::MariaDb::start(&[]);
     let table = Table { server: server.into(), name: "leasehold".to_owned() };
     crate::fixture::init(&table.server.url()).await.unwrap();
@@ -25,7 +25,7 @@ async fn without_the_queue_a_hundred_waiters_cost_as_much_as_one_and_leave_nothi
     let others = locks(&open(&url).await);
     let waiters: Vec<_> = (0..100).map(|_| tokio::spawn(others.lock("job").acquire())).collect();
     let second = || async { tokio::time::sleep(Duration::from_secs(1)).await };
-    // Each has asked once by then.
+    // By then each waiter has sent its first request.
     second().await;
     let before = count_statements(&table);
     second().await;
@@ -38,12 +38,12 @@ async fn without_the_queue_a_hundred_waiters_cost_as_much_as_one_and_leave_nothi
     others.close().await;
     let before = count_statements(&table);
     second().await;
-    assert!(count_statements(&table) - before < 5, "nobody waits, and somebody asks");
+    assert!(count_statements(&table) - before < 5, "polling continues without waiters");
     holder.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiter_of_another_process_learns_of_a_release() {
+async fn waiter_in_another_process_sees_the_release() {
     let table = Table::new().await;
     let (here, there) = (locks(&table.open().await), locks(&table.open().await));
     let mut guard = here.lock("job").acquire().await.unwrap();
@@ -58,7 +58,7 @@ async fn a_waiter_of_another_process_learns_of_a_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiter_whose_connection_died_without_a_word_learns_of_a_release() {
+async fn waiter_recovers_from_a_silently_dead_connection() {
     let table = Table::new().await;
     let proxy = Proxy::to(table.server.port());
     let far = table.open_through(&proxy, "&connect_timeout=500ms&response_timeout=500ms").await;
@@ -68,7 +68,8 @@ async fn a_waiter_whose_connection_died_without_a_word_learns_of_a_release() {
     waiting.recv().await.unwrap();
     proxy.drop_traffic();
     holder.release().await.unwrap();
-    let next = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("in time").unwrap().unwrap();
+    let next =
+        tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("the waiter timed out").unwrap().unwrap();
     assert!(next.remaining() > LONG / 2);
     next.release().await.unwrap();
 }

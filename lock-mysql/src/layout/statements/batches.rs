@@ -10,9 +10,9 @@ use crate::layout::statement::{Statement, Step, places};
 /// Grants those of the `{claims}` whose lock is free, has expired, or is the claim's own, and returns
 /// the rows of their `{names}`.
 ///
-/// A row that is missing is not inserted. One whose last lease fences a transaction is not granted, nor
-/// waited for: that transaction has locked its row in the table of the fence. An update computes its
-/// columns from left to right, and the condition says the same whichever of them are new already.
+/// Missing rows are not inserted. A name whose last lease fences a transaction is skipped, because its fence row is
+/// locked. An update computes its columns from left to right, and the condition has the same value whichever of them
+/// are already assigned.
 const REQUEST: &str = concat!(
     "start transaction;
      insert into {t} (name, holder, state, token, since, expires_at, info, value)

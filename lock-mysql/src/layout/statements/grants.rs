@@ -1,19 +1,18 @@
 //! The SQL that grants and converts shares.
 //!
-//! Whatever adds a holder to a name locks the name's row first, and raises its token. Each of these
-//! steps is one message with a transaction in it: no client is in between that could stand still
-//! while the row is locked. What is read after the lock is as it is then, at every isolation level,
-//! since the first read of a transaction makes its snapshot.
+//! Every step that adds a holder first locks the name's row, and raises its token. Each step is a whole transaction in
+//! one message, so a paused client cannot keep the row locked. Reads after the lock are current at every isolation
+//! level, because a transaction takes its snapshot at its first read.
 //!
-//! A share that has ended counts until its row is removed. So does one whose holder's transaction is
-//! fenced by it: its row cannot be removed before.
+//! An expired share counts until its row is removed. So does one that fences its holder's transaction, because its row
+//! cannot be removed until that ends.
 
 use crate::layout::record::row_columns;
 use crate::layout::statement::Statement;
 
-/// Locks the row of the name `$1`, and reads who has it besides `$2`: if it is `@taken` as a whole,
-/// the number of `@others` that have shares and their least limit, and if the claim has its own
-/// lease already, as `@whole` or `@shared`. Without a row all are 0 or null, and nothing is granted.
+/// Locks the row of the name `$1`, and reads whether it is `@taken` exclusively, the number of `@others` with shares
+/// and their smallest limit, and whether `$2` already has an exclusive (`@whole`) or `@shared` lease. Without a row all
+/// are 0 or null, and nothing is granted.
 const LOCK_NAME: &str = "set @taken = null, @marked = 0, @whole = 0, @shared = 0, @others = 0, @least = null,
         @fenced = 0, @reserved = 0, @ended = 0;
     start transaction;
@@ -50,8 +49,8 @@ const SHOW_NAME: &str = concat!(
       where m.id = 1 order by l.expires_at limit 1)"
 );
 
-/// Grants a share of the limit `$6`, if the limits of all admit it and no other claim has a mark. A
-/// claim that has its lease is given it again, whatever that is of.
+/// Grants a share with the limit `$6`, if all limits admit it and no other claim has a mark. A claim that already has a
+/// lease of either kind is granted it again.
 pub(super) const GRANT: &str = "{lock_name};
     {read_queue}
     set @granted = not @reserved and not @taken and not @marked and not @shared
@@ -73,15 +72,15 @@ pub(super) const GRANT: &str = "{lock_name};
 /// Withdraws the grant if the name's row was skipped, because its last holder still fences a transaction.
 const NOTE_FENCE: &str = "set @fenced = @granted and row_count() = 0; set @granted = @granted and not @fenced";
 
-/// Extends the lease that the claim has already.
+/// Extends the claim's existing lease.
 const EXTEND_OWN: &str = "update {s} set expires_at = timestampadd(microsecond, $3, utc_timestamp(6)), value = $5
         where name = $1 and holder = $2 and @shared;
     update {t} set expires_at = timestampadd(microsecond, $3, utc_timestamp(6)), value = $5
         where name = $1 and @whole";
 
-/// Grants a whole name that is, or was, shared, if nobody else has it. Otherwise a claim that waits
-/// (`$6` is its time, or 0) leaves or extends its mark, unless another has one. A share of the
-/// claim's own holder is in the way too, and is not extended.
+/// Grants an exclusive lease on a name that is or was shared, if it has no other holder. Otherwise a waiting claim
+/// leaves or extends its mark for `$6` microseconds (0 for none), unless another claim has one. A share of the same
+/// holder also blocks the grant, and is not extended.
 pub(super) const TAKE_OVER: &str = "{lock_name};
     {read_queue}
     set @granted = not @reserved and not @taken and not @shared and not @others;
@@ -118,8 +117,8 @@ pub(super) const DOWNGRADE: &str = "{lock_name};
     {show_name};
     commit";
 
-/// Turns the share of `$2` into the lease of the whole name, with a fresh token, if there is no other
-/// share. If the claim has the whole name already, that is returned.
+/// Upgrades the share of `$2` to an exclusive lease with a new token, if there is no other share. An existing exclusive
+/// lease of the claim is returned.
 pub(super) const UPGRADE: &str = "{lock_name};
     set @granted = @shared and not @others
         and exists (select 1 from {s} where name = $1 and holder = $2 and token = $6);

@@ -1,10 +1,9 @@
-//! The SQL for the rows of names. Each step checks and acts at once.
+//! The SQL for lease rows. Each step checks and acts atomically.
 //!
-//! A single statement is a transaction of its own. What it changes it reads as it is now, and not as
-//! it was in a snapshot, at every isolation level. `utc_timestamp(6)` is the moment at which the
-//! statement began: later than its sending, so that no lease is shorter than its holder believes, and
-//! never later than now, so that no lease seems ended that has not. It is the server's own clock in
-//! UTC, whatever the time zone of the session is, and replicates under every format of the log.
+//! A single statement is a separate transaction. At every isolation level, it reads the current version of the rows
+//! that it changes. `utc_timestamp(6)` is the statement's start time. That is after it was sent, so no lease expires
+//! while its holder considers it valid, and never in the future, so no live lease looks expired. It is the server's
+//! clock in UTC, regardless of the session's time zone, and replicates under every binary log format.
 
 pub(crate) mod batches;
 pub(crate) mod emptied;
@@ -45,9 +44,8 @@ pub(crate) struct Statements {
     pub(crate) prune_next: Statement,
 }
 
-/// Grants a lock that is free, has expired, or is the claim's own. The reply says if it did, and by
-/// `last_insert_id` the token; it is of the realm `$6`, or nothing was granted. An update computes
-/// its columns from left to right.
+/// Grants a lock that is free, has expired, or is the claim's own, provided that the realm is `$6`. The affected row
+/// count reports the grant, and `last_insert_id` the token. An update computes its columns from left to right.
 const REQUEST: &str = "update {t} set
         token = last_insert_id(if(state = 'held' and holder = $2, token, token + 1)),
         since = if(state = 'held' and holder = $2, since, utc_timestamp(6)),
@@ -71,16 +69,16 @@ const COMMIT_PROBE: &str = "start transaction;
     update {m} set floor = floor + 1, pruned_to = if(@had_rows, {marked(pruned_to)}, pruned_to) where id = 1;
     commit";
 
-/// The row of a name; only its realm, if there is none.
+/// Returns the row of a name, or only the realm if there is none.
 const LOOK: &str = concat!(
     "select ",
     row_columns!(),
     ", {is_reserved} as reserved from {m} m left join {t} l on l.name = $1 where m.id = 1"
 );
 
-/// Inserts the first rows of these `{names}`, which nobody holds; `{wanted}` selects the same ones.
-/// Their token is that of the floor, below which are those of all rows that were removed. The floor is
-/// read under a lock that pruning waits for. If another process inserts the same row, that is as good.
+/// Inserts free rows for the `{names}`, which `{wanted}` also selects. Their token is the floor, which covers the
+/// tokens of all removed rows. The floor is read under a lock that pruning waits for. A concurrent insert of the same
+/// row is harmless.
 ///
 /// If the table was [`emptied`] by `TRUNCATE` or `DELETE`, the floor jumps past its lost tokens.
 /// Fence rows that a `TRUNCATE` left get their leases back, or they would admit former holders forever.
@@ -110,8 +108,8 @@ pub(crate) fn insert_free(count: usize, marks: Marks) -> String {
 const RELEASE: &str = "update {t} set state = 'free', value = null
     where name = $1 and holder = $2 and token <= $3 and state = 'held' and expires_at > utc_timestamp(6)";
 
-/// Releases a lock that lingers for `$4` microseconds: a holder that does not exist (`$5`) has it
-/// meanwhile. The holder stays if it is fencing a transaction, which the change would wait for.
+/// Releases a lock, which the placeholder holder `$5` then blocks for `$4` microseconds. The holder is kept if it
+/// fences a transaction, because changing it would wait for that transaction.
 const RELEASE_LINGERING: &str = "update {t} set
         state = 'vacant', holder = if({name_is_unfenced}, $5, holder), value = null,
         expires_at = timestampadd(microsecond, $4, utc_timestamp(6))
@@ -158,8 +156,8 @@ const LIST: &str = concat!(
       order by name, token"
 );
 
-/// Uses up a token, and ends the lease of the holder `$2`, as `{change}` says. The row that is
-/// returned is that of the lease before. It waits for a transaction that is fenced by this lease.
+/// Consumes a token, ends the lease of the holder `$2` with `{change}`, and returns the old row. It waits for any
+/// transaction that this lease fences.
 const EVICT: &str = concat!(
     "start transaction;
      select count(*) into @found from {t} where name = $1 for update;
@@ -174,14 +172,14 @@ const EVICT: &str = concat!(
 
 const NEW_REALM: &str = "update {m} set realm = $1 where id = 1";
 
-/// One step of pruning: of the next `$2` rows in the order of names, removes those that nobody has
-/// locked for `$1` microseconds. The floor is raised to their tokens in the same transaction, so that
-/// no token is given twice. Whoever inserts a row waits for the floor, and so for this small step.
+/// One pruning step: of the next `$2` rows by name, removes those unused for `$1` microseconds. The same transaction
+/// raises the floor to their tokens, so that no token is issued twice. Inserts wait for the floor, and so for this
+/// small step.
 ///
-/// A shared name without shares is free. That takes three statements, since one that waits for a row
-/// goes on with the shares that there were when it began, and would miss that of the holder for whom
-/// it waited. The first one locks the shared names, and gives them an end: only this transaction sees
-/// such an end, and so the others do not touch a name that became shared meanwhile.
+/// A shared name without shares is freed. That takes three statements, because a statement that waits for a row still
+/// sees the shares from its start, and would miss the share of the holder that it waited for. The first locks the
+/// shared names and sets an expiry that only this transaction sees, so the other two skip names that became shared
+/// meanwhile.
 const PRUNE: &str = "start transaction;
     select {after}, {had_rows} into @after, @had_rows from {m} where id = 1 for update;
     select count(*), max(name) into @seen, @last

@@ -8,19 +8,18 @@ pub(super) const IS_HELD: &str = "name = $1 and holder = $2 and state = 'held' a
 /// Releases a share that is held, unless its token is above `$3`.
 pub(super) const RELEASE: &str = "delete from {s} where {is_held} and token <= $3 and {share_is_unfenced}";
 
-/// The same for one that fences a transaction: its row stays until that has ended, and is of no more
-/// use to its holder.
+/// Releases a share that fences a transaction. Its row stays, vacant, until that transaction ends.
 pub(super) const RELEASE_FENCED: &str =
     "update {s} set state = 'vacant', value = null, expires_at = utc_timestamp(6) where {is_held} and token <= $3";
 
-/// Releases a share that lingers for `$4` microseconds: a holder that does not exist (`$5`) has it
-/// meanwhile. The holder stays if it is fencing a transaction, which the change would wait for.
+/// Releases a share, which the placeholder holder `$5` then keeps for `$4` microseconds. The holder is kept if it
+/// fences a transaction, because changing it would wait for that transaction.
 pub(super) const RELEASE_LINGERING: &str = "update {s} set
         state = 'vacant', holder = if({share_is_unfenced}, $5, holder), value = null,
         expires_at = timestampadd(microsecond, $4, utc_timestamp(6))
     where {is_held} and token <= $3";
 
-/// Removes the mark of a claim that waits no more.
+/// Removes the mark of a claim that has stopped waiting.
 pub(super) const REMOVE_MARK: &str =
     "update {t} set wanted_by = null, wanted_until = null where name = $1 and wanted_by = $2";
 
@@ -34,9 +33,8 @@ pub(super) const RAISE: &str = "start transaction;
         where name = $1 and exists (select 1 from {s} where {is_held} and token = $3);
     commit";
 
-/// Uses up a token, and ends the share of the holder `$2`, as `{change}` says. The row that is
-/// returned is that of the share before, and `used` the token. It waits for a transaction that is
-/// fenced by this share.
+/// Consumes a token, and ends the share of the holder `$2` with `{change}`. Returns the old row, and the token as
+/// `used`. It waits for any transaction that this share fences.
 pub(super) const EVICT: &str = concat!(
     "set @used = 0;
      start transaction;

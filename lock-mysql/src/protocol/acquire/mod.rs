@@ -20,7 +20,7 @@ use crate::protocol::prune::maybe_prune;
 /// Requests a lease once.
 pub(super) async fn request(cx: &Context, request: Request<'_>) -> Result<Answer> {
     let Request { claim, turn, is_last, .. } = request;
-    // Nearly all that ask for a lock find it without shares, but a writer comes among readers.
+    // A plain lock rarely meets shares, but a writer usually does.
     let expects_shares =
         claim.share() == Share::Write || Home::of(claim)[0] == Home::Share || request.has_mark.load(Ordering::Relaxed);
     // Only the request for a share tells a fenced transaction from a lost race.
@@ -52,7 +52,7 @@ async fn request_lock(cx: &Context, request: Request<'_>) -> Result<Answer> {
         return Ok(answer);
     }
     drop(permit);
-    // The claim enters the queue next, which reads who is in the way.
+    // The claim enters the queue next, which also reads the blocking holder.
     if turn == Turn::Newcomer
         && claim.queues()
         && locked(&cx.last_awaited).take_if(|name| name == claim.name()).is_some()

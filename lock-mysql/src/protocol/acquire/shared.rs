@@ -1,4 +1,4 @@
-//! Requests of shares, and of locks where shares are in the way.
+//! Requests for shares, and for locks whose name has shares.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use crate::protocol::Context;
 use crate::protocol::outcome::row_locked;
 use crate::protocol::prune::{maybe_prune, prune_shares};
 
-/// The rows of a name after a claim was granted it, or not.
+/// The rows of a name after a request.
 #[derive(Default)]
-pub(crate) struct Standing {
+pub(crate) struct NameRows {
     name: Option<Row>,
     /// The share of the claim.
     own: Option<Row>,
     /// The share that ends first among the others.
     other: Option<Row>,
-    /// Time for which the mark of another claim lasts.
+    /// The remaining time of another claim's mark.
     marked: Duration,
     /// Only a fenced transaction of the last holder prevented the grant.
     is_fenced: bool,
@@ -32,8 +32,8 @@ pub(crate) struct Standing {
     pub(crate) is_stale: bool,
 }
 
-impl Standing {
-    /// The token of the claim, if it has the whole name.
+impl NameRows {
+    /// Returns the claim's token, if it holds the name exclusively.
     pub(crate) fn whole_token(&self, claim: &Claim) -> Option<u64> {
         self.name.as_ref().filter(|row| row.is_held_by(claim.holder())).map(|row| row.token)
     }
@@ -43,7 +43,7 @@ impl Standing {
         self.own.as_ref().map(|row| row.token)
     }
 
-    /// True if a share that has ended is in the way, and its row is to be removed.
+    /// Returns true if another holder's share has expired, and its row must be removed.
     pub(crate) fn has_ended_share(&self) -> bool {
         self.other.as_ref().is_some_and(|row| row.remaining.is_zero())
     }
@@ -76,19 +76,19 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
         Outcome::RowLocked(error) if !is_whole && !cx.logs_statements => return Err(error),
         Outcome::RowLocked(error) => return blocked(cx, error).await,
     };
-    let standing = read_standing(cx, &reply)?;
+    let rows = read_name_rows(cx, &reply)?;
     // A lease that others can share must not be granted as an exclusive one.
     let is_weaker = |own: &&Row| is_whole || claim.share().is_exclusive() && !own.share().is_exclusive();
-    if let Some(own) = standing.own.as_ref().filter(is_weaker) {
+    if let Some(own) = rows.own.as_ref().filter(is_weaker) {
         return Ok(cx.decoder.held(own));
     }
-    if let Some(token) = standing.whole_token(claim).or(standing.share_token()) {
-        if standing.has_ended_share() {
+    if let Some(token) = rows.whole_token(claim).or(rows.share_token()) {
+        if rows.has_ended_share() {
             prune_shares(cx, claim);
         }
         return Ok(Answer::Granted(cx.decoder.lease(claim, token)));
     }
-    let Some(name) = &standing.name else {
+    let Some(name) = &rows.name else {
         cx.client.run(cx.statements.insert_free.with(&values[..1])).await?;
         maybe_prune(cx, 1).await;
         return Ok(Answer::Busy);
@@ -96,49 +96,47 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
     if name.is_taken() {
         return Ok(cx.decoder.held(name));
     }
-    if standing.is_reserved {
+    if rows.is_reserved {
         return Ok(Answer::Reserved);
     }
-    if standing.is_stale {
+    if rows.is_stale {
         return Ok(Answer::Busy);
     }
-    if standing.has_ended_share() {
+    if rows.has_ended_share() {
         return remove_ended_shares(cx, claim).await.map(|removed| if removed { Answer::Busy } else { row_locked() });
     }
-    if standing.is_fenced {
+    if rows.is_fenced {
         return Ok(unexplained());
     }
-    let (obstacle, by, remaining) = match &standing.other {
-        // A whole name is kept by shares alone.
-        Some(row) if is_whole || standing.marked.is_zero() => {
-            (Obstacle::Shares, cx.decoder.held_by(row), row.remaining)
-        }
-        // The shares in the way were released meanwhile, which does not lock the name's row.
-        None if standing.marked.is_zero() => return Ok(unexplained()),
+    let (obstacle, by, remaining) = match &rows.other {
+        // Only shares block an exclusive claim, not marks.
+        Some(row) if is_whole || rows.marked.is_zero() => (Obstacle::Shares, cx.decoder.held_by(row), row.remaining),
+        // The blocking shares were released meanwhile, which does not lock the name's row.
+        None if rows.marked.is_zero() => return Ok(unexplained()),
         // The mark of another claim, which holds nothing.
-        _ => (Obstacle::Unannounced, unknown_waiter(), standing.marked),
+        _ => (Obstacle::Unannounced, unknown_waiter(), rows.marked),
     };
     let retry_after = if marks { remaining.min(MARK_INTERVAL) } else { remaining };
     Ok(Answer::Held(obstacle, Contention::new(by, retry_after)))
 }
 
-/// Decodes the reply to a statement that changes who has a name.
-pub(crate) fn read_standing(cx: &Context, reply: &Reply) -> Result<Standing> {
-    let mut standing = Standing::default();
+/// Decodes the reply to a statement that changes a name's holders.
+pub(crate) fn read_name_rows(cx: &Context, reply: &Reply) -> Result<NameRows> {
+    let mut rows = NameRows::default();
     for (found, row) in reply.rows().zip(cx.decoder.rows(reply)?) {
         match text(found, "role").flatten() {
             Some("name") => {
-                standing.marked = Duration::from_micros(number(found, "marked").unwrap_or(0));
-                standing.is_fenced = number(found, "fenced") == Some(1_u8);
-                standing.is_reserved = number(found, "reserved") == Some(1_u8);
-                standing.is_stale = number(found, "stale") == Some(1_u8);
-                standing.name = Some(row);
+                rows.marked = Duration::from_micros(number(found, "marked").unwrap_or(0));
+                rows.is_fenced = number(found, "fenced") == Some(1_u8);
+                rows.is_reserved = number(found, "reserved") == Some(1_u8);
+                rows.is_stale = number(found, "stale") == Some(1_u8);
+                rows.name = Some(row);
             }
-            Some("own") => standing.own = Some(row),
-            _ => standing.other = Some(row),
+            Some("own") => rows.own = Some(row),
+            _ => rows.other = Some(row),
         }
     }
-    Ok(standing)
+    Ok(rows)
 }
 
 /// Removes the shares of a name that have ended; returns false if fenced transactions keep all of them.
