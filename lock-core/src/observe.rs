@@ -105,8 +105,8 @@ pub(crate) fn released(Observed { name, holder, meter }: Observed<'_>) {
 }
 
 pub(crate) fn gave_up_withdrawing(Observed { name, holder, .. }: Observed<'_>, error: &Error) {
-    static GIVEN_UP: Burst = Burst::new("more locks were not given back");
-    const TEXT: &str = "not given back: its TTL will end it";
+    static GIVEN_UP: Burst = Burst::new("more releases failed");
+    const TEXT: &str = "release failed; the lease will expire";
     match GIVEN_UP.admits() {
         true => tracing::warn!(%name, %holder, %error, "{TEXT}"),
         false => tracing::debug!(%name, %holder, %error, "{TEXT}"),
