@@ -1,4 +1,4 @@
-//! [`Authority`]: certificates of a test.
+//! [`Authority`]: a CA for test certificates.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,8 +10,8 @@ use tempfile::TempDir;
 use crate::PostgresServer;
 use crate::postgres::run;
 
-/// A certificate authority with what it has signed, in a folder of its own: `ca.pem`, and for each
-/// certificate `NAME.pem` and `NAME.key`, which only the user of servers may read.
+/// A certificate authority in a temporary directory. The directory contains `ca.pem`, and `NAME.pem` and `NAME.key` for
+/// each certificate. Only the server user can read those keys.
 #[derive(Debug)]
 pub struct Authority(TempDir);
 
@@ -25,16 +25,16 @@ impl Default for Authority {
 }
 
 impl Authority {
-    /// An authority that has signed nothing.
+    /// Creates a CA.
     ///
     /// # Panics
     ///
-    /// If `openssl` cannot make it.
+    /// If `openssl` fails.
     #[track_caller]
     pub fn new() -> Authority {
-        let authority = Authority(tempfile::tempdir().expect("a folder for certificates"));
+        let authority = Authority(tempfile::tempdir().expect("a directory for certificates"));
         // Servers run as another user.
-        fs::set_permissions(authority.folder(), fs::Permissions::from_mode(0o755)).expect("a folder of the test");
+        fs::set_permissions(authority.folder(), fs::Permissions::from_mode(0o755)).expect("a test directory");
         authority.run("openssl", &format!("req -x509 {KEY} -keyout ca.key -out ca.pem -subj /CN=authority -days 2"));
         authority
     }
@@ -43,17 +43,17 @@ impl Authority {
     ///
     /// # Panics
     ///
-    /// If `openssl` cannot make it.
+    /// If `openssl` fails.
     #[track_caller]
     pub fn sign(&self, file: &str, host: &str) {
         self.sign_by("openssl", "", file, host);
     }
 
-    /// Like [`sign`](Authority::sign), for one that expired a week ago.
+    /// Like [`sign`](Authority::sign), but the certificate expired a week ago.
     ///
     /// # Panics
     ///
-    /// If `openssl` cannot make it.
+    /// If `openssl` fails.
     #[track_caller]
     pub fn sign_expired(&self, file: &str, host: &str) {
         self.sign_by("faketime", "-f -10d openssl ", file, host);
@@ -62,7 +62,7 @@ impl Authority {
     #[track_caller]
     fn sign_by(&self, program: &str, prefix: &str, file: &str, host: &str) {
         let extensions = format!("subjectAltName={host}\nbasicConstraints=CA:FALSE\n");
-        fs::write(self.folder().join("extensions"), extensions).expect("a file of the test");
+        fs::write(self.folder().join("extensions"), extensions).expect("a test file");
         self.run("openssl", &format!("req {KEY} -keyout {file}.key -out {file}.csr -subj /CN={file}"));
         let sign = "-CA ca.pem -CAkey ca.key -CAcreateserial -days 2 -extfile extensions";
         self.run(program, &format!("{prefix}x509 -req -in {file}.csr -out {file}.pem {sign}"));

@@ -1,5 +1,5 @@
-/* A wall clock that a test sets, for a server that is started with this library preloaded: every reading of the wall
- * clock is moved by the seconds that stand in a file. Other clocks are left alone. It allocates nothing. */
+/* An adjustable wall clock for a server that preloads this library. Every reading of the wall clock is offset by the
+ * number of seconds in a file. Other clocks are unaffected. It allocates nothing. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-//! [`WallClock`]: a wall clock that a test sets.
+//! [`WallClock`]: an adjustable wall clock for servers.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -9,11 +9,10 @@ use tempfile::TempDir;
 
 use crate::process::not_installed;
 
-/// A wall clock that a test sets, for the servers that are started with it. It moves no other
-/// clock.
+/// An adjustable wall clock for the servers that are started with it. Other clocks are unaffected.
 ///
-/// It is a small library of this crate, built with `cc` and preloaded: `faketime` does not work
-/// with the allocator of Debian's Redis.
+/// It is a small preloaded library, built with `cc`, because `faketime` does not work with the allocator of Debian's
+/// Redis.
 #[derive(Debug)]
 pub struct WallClock {
     folder: TempDir,
@@ -35,7 +34,7 @@ impl WallClock {
     /// If it cannot be built.
     #[track_caller]
     pub fn new() -> WallClock {
-        let folder = tempfile::tempdir().expect("a folder for a clock");
+        let folder = tempfile::tempdir().expect("a directory for a clock");
         let source = folder.path().join("clock.c");
         fs::write(&source, include_str!("clock.c")).expect("the clock's source is written");
         let offset = File::create(folder.path().join("offset")).expect("a file for an offset");
@@ -50,9 +49,9 @@ impl WallClock {
         clock
     }
 
-    /// True if one can be built here: that takes a C compiler, `cc`.
+    /// Returns true if the C compiler `cc`, which builds the library, is installed.
     pub fn is_available() -> bool {
-        Command::new("cc").arg("--version").output().is_ok_and(|said| said.status.success())
+        Command::new("cc").arg("--version").output().is_ok_and(|result| result.status.success())
     }
 
     fn library(&self) -> PathBuf {
@@ -70,7 +69,7 @@ impl WallClock {
         self.offset.write_all_at(format!("{ahead:+020}").as_bytes(), 0).expect("an offset is written");
     }
 
-    /// Lets the program that this command starts read this clock.
+    /// Makes the command's process use this clock.
     pub fn preload_into(&self, command: &mut Command) {
         command.env("LD_PRELOAD", self.library()).env("LEASEHOLD_CLOCK_OFFSET", self.folder.path().join("offset"));
     }
@@ -81,13 +80,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_reads_the_clock_that_was_set() {
+    fn preloaded_program_reads_the_offset() {
         let clock = WallClock::new();
         let year = || {
             let mut command = Command::new("date");
             clock.preload_into(command.arg("+%Y"));
-            let said = command.output().expect("date runs");
-            String::from_utf8_lossy(&said.stdout).trim().parse::<i32>().expect("a year")
+            let result = command.output().expect("date runs");
+            String::from_utf8_lossy(&result.stdout).trim().parse::<i32>().expect("a year")
         };
         let before = year();
         clock.set(2 * 366 * 24 * 3600);

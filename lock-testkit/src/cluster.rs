@@ -1,10 +1,10 @@
-//! [`Cluster`]: the operations of a store whose servers vote.
+//! [`Cluster`]: operations on a consensus cluster.
 
 use crate::Server;
 
-/// The operations of a store of several servers, of which a majority decides.
+/// Operations on a cluster of servers that decide by majority.
 pub trait Cluster: Server {
-    /// The servers' own addresses, as `host:port`.
+    /// The servers' direct addresses, as `host:port`.
     fn endpoints(&self) -> Vec<String>;
 
     /// The index of the leader.
@@ -16,15 +16,15 @@ pub trait Cluster: Server {
     /// Suspends one server.
     fn pause_one(&mut self, index: usize);
 
-    /// Continues one server.
+    /// Resumes one server.
     fn resume_one(&mut self, index: usize);
 
-    /// Starts the servers that do not run, on their data, and waits until every one answers.
+    /// Restarts the stopped servers on their existing data, and waits until all respond.
     fn start_all(&mut self);
 }
 
-/// Implements [`Cluster`] and [`Server`] for a type with this field of servers, each of which has its
-/// client port in a field of this name. What follows is part of [`Server`] too.
+/// Implements [`Cluster`] and [`Server`], given the field that holds the servers and each server's client port field.
+/// Any remaining tokens are added to the [`Server`] implementation.
 macro_rules! cluster {
     ($cluster:ident, $servers:ident, $port:ident $($more:tt)*) => {
         impl crate::Cluster for $cluster {
@@ -80,7 +80,7 @@ macro_rules! cluster {
             }
 
             fn fail_over(&mut self) {
-                assert!(self.$servers.len() > 2, "no other server can take its place");
+                assert!(self.$servers.len() > 2, "there is no server to fail over to");
                 let leader = self.leader();
                 self.$servers[leader].kill();
             }

@@ -1,4 +1,4 @@
-//! [`Disk`]: a disk that fills up, and loses its power.
+//! [`Disk`]: simulates a full disk and power loss.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,15 +12,15 @@ use crate::folder::with_disk;
 use crate::kill_on_exit::KillOnExit;
 use crate::postgres::run;
 
-/// A small disk of its own, for servers or files that shall find it full or lose its power. It is a
-/// file with a file system, mounted in a temporary folder, which takes the rights of root.
+/// A small dedicated disk that can be filled or lose power. It is a file system image mounted in a temporary directory,
+/// which requires root.
 #[derive(Debug)]
 pub struct Disk {
     folder: TempDir,
     _unmount: KillOnExit,
 }
 
-/// Size of a disk. Its file has holes: it takes what is written.
+/// The size of the sparse image file.
 const SIZE_BYTES: u64 = 512 << 20;
 
 impl Disk {
@@ -32,52 +32,52 @@ impl Disk {
     #[track_caller]
     #[expect(clippy::new_without_default, reason = "it mounts a file system")]
     pub fn new() -> Disk {
-        let folder = tempfile::tempdir().expect("a folder for a disk");
+        let folder = tempfile::tempdir().expect("a directory for a disk");
         // Servers may run as another user.
-        fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).expect("a folder of the test");
+        fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).expect("a test directory");
         let mounted = folder.path().join(MOUNTED);
-        fs::create_dir(&mounted).expect("a folder for a disk");
+        fs::create_dir(&mounted).expect("a directory for a disk");
         let disk = Disk { _unmount: KillOnExit::unmount(&mounted), folder };
         File::create(disk.image()).and_then(|image| image.set_len(SIZE_BYTES)).expect("a file for a disk");
-        // No blocks are kept back for root.
+        // Reserve no blocks for root.
         run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(disk.image()));
         disk.mount();
         disk
     }
 
-    /// The folder at which it is mounted.
+    /// The mount point.
     pub fn path(&self) -> PathBuf {
         self.folder.path().join(MOUNTED)
     }
 
-    /// Runs `start`: the servers that it starts in this thread have their folders on this disk.
+    /// Runs `start`. Servers that it starts on this thread keep their data on this disk.
     pub fn hold<T>(&self, start: impl FnOnce() -> T) -> T {
         with_disk(&self.path(), start)
     }
 
-    /// Writes out all that is still in memory.
+    /// Flushes all cached writes.
     ///
     /// # Panics
     ///
     /// If that fails.
     #[track_caller]
     pub fn sync(&self) {
-        File::open(self.path()).and_then(|disk| Ok(syncfs(disk)?)).expect("a disk that takes what was written");
+        File::open(self.path()).and_then(|disk| Ok(syncfs(disk)?)).expect("the disk syncs");
     }
 
-    /// What was written and not synced is gone, as after a power loss. What uses the disk must have been
-    /// killed before; a file that is still open stays what it was.
+    /// Discards unsynced writes, as a power loss does. Kill the disk's users first: a file that is still open keeps its
+    /// old contents.
     ///
     /// # Panics
     ///
     /// If it cannot be mounted again.
     #[track_caller]
     pub fn lose_power(&mut self) {
-        // The file has what has reached the disk, and not what is in the memory of its file system.
+        // The image contains only what reached the disk, without the file system's cache.
         let copy = self.folder.path().join("copy");
         run(Command::new("cp").arg("--sparse=always").arg(self.image()).arg(&copy));
         unmount(&self.path());
-        fs::rename(copy, self.image()).expect("a file of the test");
+        fs::rename(copy, self.image()).expect("a test file");
         self.mount();
     }
 
@@ -98,7 +98,7 @@ impl Disk {
         }
     }
 
-    /// Makes room after [`fill`](Disk::fill).
+    /// Frees the space used by [`fill`](Disk::fill).
     ///
     /// # Panics
     ///
@@ -117,12 +117,12 @@ impl Disk {
 
     #[track_caller]
     fn mount(&self) {
-        // Nothing is written out by itself while a test runs.
+        // The long commit interval prevents background writeback during a test.
         run(Command::new("mount").args(["-o", "loop,commit=300"]).arg(self.image()).arg(self.path()));
     }
 }
 
-/// Name of the folder at which a disk is mounted.
+/// The name of the mount point.
 const MOUNTED: &str = "disk";
 /// Name of the file that fills a disk.
 const FILLER: &str = "filler";
@@ -133,7 +133,7 @@ impl Drop for Disk {
     }
 }
 
-/// Unmounts a disk, at which files may still be open.
+/// Unmounts lazily, because files may still be open.
 fn unmount(at: &Path) {
     // It may not be mounted.
     drop(Command::new("umount").arg("-l").arg(at).output());
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs root"]
-    fn a_power_loss_leaves_what_was_synced_and_nothing_else() {
+    fn power_loss_keeps_only_synced_files() {
         let mut disk = Disk::new();
         for (name, is_synced) in [("synced", true), ("unsynced", false)] {
             let file = File::create(disk.path().join(name)).expect("room");
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs root"]
-    fn a_full_disk_takes_nothing_until_there_is_room() {
+    fn full_disk_rejects_writes_until_space_is_freed() {
         let disk = Disk::new();
         disk.fill();
         assert!(fs::write(disk.path().join("more"), [1; 4096]).is_err());

@@ -1,4 +1,4 @@
-//! [`new_folder`]: a folder for the data of a server.
+//! Data directories for servers.
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -6,27 +6,26 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 thread_local! {
-    /// The disk for what this thread starts, if it has one of its own.
+    /// The dedicated disk, if any, for servers started on this thread.
     static DISK: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
 }
 
-/// A folder for the data of a server: on the disk that [`Disk::hold`](crate::Disk::hold) says, and
-/// otherwise a temporary one.
+/// Creates a temporary data directory, on the disk selected by [`Disk::hold`](crate::Disk::hold) if there is one.
 ///
 /// # Panics
 ///
 /// If it cannot be created.
 pub fn new_folder() -> TempDir {
-    folder_on_disk().unwrap_or_else(|| tempfile::tempdir().expect("a temporary folder"))
+    folder_on_disk().unwrap_or_else(|| tempfile::tempdir().expect("a temporary directory"))
 }
 
-/// A folder on the disk of its own that this thread's servers have; `None` if they have none.
+/// Creates a directory on this thread's dedicated disk, or returns `None` if it has none.
 pub(crate) fn folder_on_disk() -> Option<TempDir> {
     let disk = DISK.with_borrow(Clone::clone)?;
-    Some(tempfile::tempdir_in(disk).expect("a folder on a disk of its own"))
+    Some(tempfile::tempdir_in(disk).expect("a directory on the dedicated disk"))
 }
 
-/// Runs `start`, whose servers have their folders on the disk that is mounted there.
+/// Runs `start` with new data directories placed under this mount point.
 pub(crate) fn with_disk<T>(mounted: &Path, start: impl FnOnce() -> T) -> T {
     DISK.set(Some(mounted.to_owned()));
     let started = start();

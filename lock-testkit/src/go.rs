@@ -1,4 +1,4 @@
-//! [`GoPrograms`]: programs in Go, which use other clients of a server.
+//! [`GoPrograms`]: Go programs that use a server's other client libraries.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::process::not_installed;
 use crate::{Process, WAIT_TIMEOUT};
 
-/// The programs of one module in Go, built when the first of them is started.
+/// The programs of one Go module, built on first use.
 #[derive(Debug)]
 pub struct GoPrograms {
     module: &'static str,
@@ -17,17 +17,17 @@ pub struct GoPrograms {
     built: OnceLock<PathBuf>,
 }
 
-/// A program in Go that runs, with its input and the lines that it prints. Dropped, it is killed.
+/// A running Go program with piped input and output. Dropping it kills the process.
 #[derive(Debug)]
 pub struct GoProgram {
     /// Its process.
     pub process: Process,
-    said: mpsc::Receiver<String>,
+    lines_rx: mpsc::Receiver<String>,
     input: ChildStdin,
 }
 
 impl GoPrograms {
-    /// The programs of the module in this folder, to be built below the folder `target`: a test's
+    /// The programs of the module in this directory. They are built under `target`, usually a test's
     /// `CARGO_TARGET_TMPDIR`.
     pub const fn new(module: &'static str, target: &'static str) -> GoPrograms {
         GoPrograms { module, target, built: OnceLock::new() }
@@ -44,14 +44,14 @@ impl GoPrograms {
         let mut process = Process::start(command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()));
         let input = process.child().stdin.take().expect("its input is a pipe");
         let lines = BufReader::new(process.child().stdout.take().expect("its output is a pipe")).lines();
-        let (say, said) = mpsc::channel();
-        std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| say.send(line)));
-        GoProgram { process, said, input }
+        let (lines_tx, lines_rx) = mpsc::channel();
+        std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| lines_tx.send(line)));
+        GoProgram { process, lines_rx, input }
     }
 
     fn build(&self) -> PathBuf {
-        let built = Path::new(self.target).join(Path::new(self.module).file_name().expect("a folder has a name"));
-        std::fs::create_dir_all(&built).expect("a folder for the programs");
+        let built = Path::new(self.target).join(Path::new(self.module).file_name().expect("a directory has a name"));
+        std::fs::create_dir_all(&built).expect("a directory for the programs");
         let build = || {
             let mut build = Command::new("go");
             build
@@ -64,7 +64,7 @@ impl GoPrograms {
             let output = build.output().unwrap_or_else(|error| not_installed("go", &error));
             output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
         };
-        // Its modules come over the network the first time, which may fail for a moment.
+        // The first build downloads modules, which can fail transiently.
         let built_at_last = (0..5).find_map(|tries| {
             std::thread::sleep(Duration::from_secs(tries));
             build().map_err(|error| println!("{error}")).ok()
@@ -75,32 +75,32 @@ impl GoPrograms {
 }
 
 impl GoProgram {
-    /// The next line that it prints, when it does.
+    /// Waits for the next line of output.
     ///
     /// # Panics
     ///
     /// If it prints none.
     #[track_caller]
     pub fn says(&self) -> String {
-        self.said.recv_timeout(WAIT_TIMEOUT).expect("another line")
+        self.lines_rx.recv_timeout(WAIT_TIMEOUT).expect("another line")
     }
 
-    /// True if it runs and has printed nothing more.
+    /// Returns true if it is running and has no unread output.
     pub fn is_silent(&self) -> bool {
-        matches!(self.said.try_recv(), Err(mpsc::TryRecvError::Empty))
+        matches!(self.lines_rx.try_recv(), Err(mpsc::TryRecvError::Empty))
     }
 
-    /// Gives it a line of input.
+    /// Writes a line to its input.
     ///
     /// # Panics
     ///
-    /// If it reads none any more.
+    /// If its input is closed.
     #[track_caller]
     pub fn tell(&mut self, line: &str) {
         writeln!(self.input, "{line}").expect("it reads its input");
     }
 
-    /// Ends its input, and with it the program.
+    /// Closes its input and waits for it to exit.
     pub fn finish(self) {
         let GoProgram { mut process, input, .. } = self;
         drop(input);

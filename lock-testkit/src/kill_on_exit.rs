@@ -1,13 +1,12 @@
-//! [`KillOnExit`]: ends a server that outlives its test.
+//! [`KillOnExit`]: kills a server that outlives its test.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::process::Process;
 
-/// Ends a server when this process ends without doing so, however it ends: a test program may exit
-/// without dropping what it owns. Dropped, it does nothing more; drop it before the server is
-/// reaped, whose process id may be given to another process afterwards.
+/// Kills a server when this process exits for any reason, since a test program may exit without running destructors.
+/// Dropping the guard disarms it. Drop it before reaping the server, whose process id can then be reused.
 ///
 /// It is a shell that reads a pipe which only this process holds open.
 #[derive(Debug)]
@@ -31,27 +30,27 @@ impl KillOnExit {
         process.wait();
     }
 
-    /// Asks the process with this id to quit, and removes its folder a second later.
+    /// Asks the process with this id to quit, and removes its directory a second later.
     #[track_caller]
     pub(crate) fn quit_and_remove(pid: u32, folder: &Path) -> KillOnExit {
         let script = "read -r _; kill -QUIT \"$1\"; sleep 1; rm -rf \"$2\"";
         KillOnExit::start(&[script, "kill-on-exit", &pid.to_string()], Some(folder))
     }
 
-    /// Kills the process with this id (`kill -9`), and removes its folder.
+    /// Kills the process with this id (`kill -9`), and removes its directory.
     #[track_caller]
     pub(crate) fn kill_and_remove(pid: u32, folder: &Path) -> KillOnExit {
         let script = "read -r _; kill -9 \"$1\"; sleep 1; rm -rf \"$2\"";
         KillOnExit::start(&[script, "kill-on-exit", &pid.to_string()], Some(folder))
     }
 
-    /// Removes a folder.
+    /// Removes a directory.
     #[track_caller]
     pub(crate) fn remove(folder: &Path) -> KillOnExit {
         KillOnExit::start(&["read -r _; rm -rf \"$1\"", "kill-on-exit"], Some(folder))
     }
 
-    /// Unmounts what is mounted there.
+    /// Unmounts this mount point.
     #[track_caller]
     pub(crate) fn unmount(at: &Path) -> KillOnExit {
         KillOnExit::start(&["read -r _; umount -l \"$1\"", "kill-on-exit"], Some(at))

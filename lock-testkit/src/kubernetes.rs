@@ -45,7 +45,7 @@ impl Kubernetes {
     /// If it is not installed, or does not start.
     pub fn start() -> Kubernetes {
         let mut command = Command::new(Release::Kubernetes134.program_or_on_path("kube-apiserver"));
-        let (folder, port, etcd) = (tempfile::tempdir().expect("a folder"), free_port(), Etcd::start(1));
+        let (folder, port, etcd) = (tempfile::tempdir().expect("a directory"), free_port(), Etcd::start(1));
         create_keys(folder.path());
         fs::write(folder.path().join("tokens"), format!("{ADMIN_TOKEN},admin,1,system:masters\n")).expect("a file");
         let client_authority = Authority::new();
@@ -147,7 +147,7 @@ impl Kubernetes {
         reply
     }
 
-    /// It names the server again, so that a test can put a proxy's port in its place.
+    /// Repeats the server's address in the URL, so that a test can substitute a proxy's port.
     fn url(&self, namespace: &str, kubeconfig: &Path) -> String {
         format!("kubernetes://{namespace}?kubeconfig={}&server=https://127.0.0.1:{}", kubeconfig.display(), self.port)
     }
@@ -172,7 +172,7 @@ impl Kubernetes {
 fn create_keys(folder: &Path) {
     let settings = "[ca]\ndefault_ca=a\n[a]\ndatabase=index\nserial=serial\nnew_certs_dir=.\ndefault_md=sha256\npolicy=p\n\
                     x509_extensions=e\n[p]\ncommonName=supplied\n[e]\nsubjectAltName=IP:127.0.0.1\n";
-    fs::create_dir(folder.join("certs")).expect("a folder");
+    fs::create_dir(folder.join("certs")).expect("a directory");
     fs::write(folder.join("index"), "").and_then(|()| fs::write(folder.join("ca.cnf"), settings)).expect("a file");
     for words in [
         "ecparam -name prime256v1 -genkey -noout -out accounts.key",

@@ -9,10 +9,10 @@
 //! | `conclude.rs` | repeating a test whose precondition was missed |
 //! | `tier.rs` | the test tier that is running |
 //! | `port.rs` | private ports |
-//! | `process.rs`, `kill_on_exit.rs` | a child process; its end when the test program exits early |
-//! | `go.rs` | programs in Go, which use other clients |
-//! | `clock.rs`, `clock.c` | a wall clock that a test sets |
-//! | `folder.rs`, `disk.rs` | folders of servers; a disk that fills up, and loses its power |
+//! | `process.rs`, `kill_on_exit.rs` | child processes, and their cleanup when the test program exits early |
+//! | `go.rs` | Go programs that use other client libraries |
+//! | `clock.rs`, `clock.c` | an adjustable wall clock |
+//! | `folder.rs`, `disk.rs` | data directories; full disks and power loss |
 //! | `authority.rs` | certificates |
 //! | `proxy.rs` | a TCP proxy that holds, cuts, delays and loses replies |
 //! | `server.rs` | operations that all servers share |

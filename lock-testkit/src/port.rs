@@ -5,25 +5,24 @@ use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
-/// Ports of servers. They are below the ephemeral ports: an outgoing connection could otherwise
-/// take a server's port before the server binds it or while the server is down, and a client could
-/// even connect to itself.
+/// Server ports are below the ephemeral range. Otherwise an outgoing connection could take a server's port while the
+/// server is down or starting, and a client could even connect to itself.
 const PORT_RANGE: Range<u16> = 10_000..32_000;
 
-/// Number of ports that a process takes at a time.
+/// The number of ports that a process reserves at a time.
 const BLOCK_SIZE: u16 = 100;
 
-/// The ports of one process. A free port alone could go to two processes, since a server binds it
-/// later.
+/// The ports reserved by one process. Without a reservation, two processes could pick the same free port before either
+/// server binds it.
 struct Ports {
     left: Range<u16>,
-    /// The first port of each block, bound until the process ends: the block is taken.
+    /// A block is reserved by keeping its first port bound until the process exits.
     taken: Vec<UdpSocket>,
 }
 
 static PORTS: Mutex<Ports> = Mutex::new(Ports::new());
 
-/// A port of 127.0.0.1 that has no listener and that no other test gets, of whatever process.
+/// Returns an unused port on 127.0.0.1 that no other test gets, in any process.
 ///
 /// # Panics
 ///
@@ -51,7 +50,8 @@ impl Ports {
         for _ in 0..1_000 {
             // Random, so that a port is not used again as soon as its server has ended.
             let blocks = PORT_RANGE.len() as u64 / u64::from(BLOCK_SIZE);
-            let block = u16::try_from(RandomState::new().hash_one(()) % blocks).expect("it is less than their number");
+            let block =
+                u16::try_from(RandomState::new().hash_one(()) % blocks).expect("the index is below the block count");
             let first = PORT_RANGE.start + block * BLOCK_SIZE;
             if let Ok(mark) = UdpSocket::bind(("127.0.0.1", first)) {
                 self.taken.push(mark);
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_processes_get_no_port_in_common() {
+    fn processes_reserve_disjoint_blocks() {
         let mut processes = [Ports::new(), Ports::new()];
         let mut blocks: Vec<u16> = Vec::new();
         for _ in 0..30 {

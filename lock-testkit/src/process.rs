@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::until;
 
-/// A child process of a test: a program under test, or a server for it. Dropped, it is killed.
+/// A child process, such as a server or the program under test. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -20,8 +20,7 @@ impl Process {
     ///
     /// # Panics
     ///
-    /// If it cannot be started: a program that a test needs and that is not installed fails the
-    /// test.
+    /// If it cannot be started. A missing program therefore fails the test.
     #[track_caller]
     pub fn start(command: &mut Command) -> Process {
         let name = command.get_program().to_string_lossy().into_owned();
@@ -41,32 +40,32 @@ impl Process {
         &mut self.child
     }
 
-    /// Suspends it, as a long pause of the machine does (`SIGSTOP`). Returns when it stands still.
+    /// Suspends it (`SIGSTOP`) to simulate a long pause, and waits until it has stopped.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
-        until("a process that stands still", || is_stopped(self.id()).then_some(()));
+        until("a stopped process", || is_stopped(self.id()).then_some(()));
     }
 
-    /// Continues it after a [`pause`](Process::pause) (`SIGCONT`).
+    /// Resumes it after a [`pause`](Process::pause) (`SIGCONT`).
     pub fn resume(&self) {
         self.signal(Signal::CONT);
     }
 
-    /// Asks it to end (`SIGTERM`).
+    /// Asks it to exit (`SIGTERM`).
     pub fn terminate(&self) {
         self.signal(Signal::TERM);
     }
 
     /// Kills it (`SIGKILL`), and waits until it has ended.
     pub fn kill(&mut self) {
-        // It may have ended by itself.
+        // It may have exited already.
         drop(self.child.kill());
         self.wait();
     }
 
     /// Its exit status if it has ended.
     pub fn try_wait(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().unwrap_or_else(|error| panic!("{} cannot be waited for: {error}", self.name))
+        self.child.try_wait().unwrap_or_else(|error| panic!("cannot wait for {}: {error}", self.name))
     }
 
     /// Waits until it has ended.
@@ -85,7 +84,7 @@ impl Process {
     pub fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("a process has an id");
         if let Err(error) = kill_process(pid, signal) {
-            panic!("{} got no signal: {error}", self.name);
+            panic!("cannot signal {}: {error}", self.name);
         }
     }
 }
@@ -125,15 +124,14 @@ fn install_advice(program: &str) -> String {
     format!("on Debian and Ubuntu, run: apt-get install {packages}")
 }
 
-/// True if all threads of this process are stopped, or have ended. On a busy machine some go on for a
-/// while after the signal.
+/// Returns true if all threads of this process have stopped or exited. On a busy machine, some keep running for a while
+/// after the signal.
 pub(crate) fn is_stopped(pid: u32) -> bool {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     threads.filter_map(|thread| state_in(&thread.path().join("stat"))).all(|state| "TtZX".contains(state))
 }
 
-/// The state of a process or thread, as its `stat` file says it: the letter after the name, which is in
-/// parentheses.
+/// The state letter in the `stat` file of a process or thread. It follows the parenthesized name.
 pub(crate) fn state_in(stat: &Path) -> Option<char> {
     fs::read_to_string(stat).ok()?.rsplit_once(')')?.1.trim_start().chars().next()
 }
@@ -148,12 +146,12 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "run: apt-get install etcd-server etcd-client")]
-    fn a_missing_server_names_its_package() {
+    fn missing_server_names_its_package() {
         Process::start(&mut Command::new("/missing/etcd"));
     }
 
     #[test]
-    fn a_process_is_gone_when_it_is_killed() {
+    fn kill_ends_the_process() {
         let mut process = sleeper();
         assert!(process.try_wait().is_none());
         process.kill();
@@ -161,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_process_stays_until_it_goes_on() {
+    fn paused_process_handles_sigterm_after_resume() {
         let mut process = sleeper();
         process.pause();
         assert!(is_stopped(process.id()));

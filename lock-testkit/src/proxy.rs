@@ -1,4 +1,4 @@
-//! [`Proxy`]: a TCP proxy that a test can hold, cut, delay, or make lose replies.
+//! [`Proxy`]: a TCP proxy for fault injection.
 
 use std::collections::HashSet;
 use std::io::{Read, Write};
@@ -7,8 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A TCP proxy to a server that a test can hold, cut, delay, or make lose replies. Dropped, it is
-/// cut.
+/// A TCP proxy that can hold or delay traffic, cut connections and drop replies. Dropping it closes all connections.
 #[derive(Debug)]
 pub struct Proxy {
     shared: Arc<Shared>,
@@ -39,7 +38,7 @@ struct State {
 struct Connection {
     client: TcpStream,
     server: TcpStream,
-    /// A reply was lost: its client waits for an answer that never comes.
+    /// Whether a reply was dropped, which leaves the client waiting.
     lost_reply: bool,
     /// Its traffic is dropped.
     is_dropped: bool,
@@ -96,7 +95,7 @@ impl Proxy {
         self.set(Mode::Forward);
     }
 
-    /// Holds all traffic, both ways: connections stay open, and nothing arrives.
+    /// Holds traffic in both directions. Connections stay open, but nothing arrives.
     pub fn hold(&self) {
         self.set(Mode::Hold);
     }
@@ -222,7 +221,7 @@ impl Shared {
             if !delay.is_zero() && line.is_none() {
                 line = self.delay_line(&to, port, replies);
             }
-            // Once there is a delay line, everything takes it, so that the order stays.
+            // Once there is a delay line, all data goes through it, to preserve the order.
             let delivered = match &line {
                 Some(line) => line.send((Instant::now() + delay, piece.to_vec())).is_ok(),
                 None => self.deliver(piece, &mut to, port, replies),
@@ -338,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_forwards_holds_and_goes_on() {
+    fn held_traffic_arrives_after_forward() {
         let proxy = Proxy::to(echo().0);
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
         assert!(answers(&mut stream));
@@ -350,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_reply_is_applied_and_its_connection_ends() {
+    fn lost_reply_applies_the_request_and_closes() {
         let (port, count) = echo();
         let proxy = Proxy::to(port);
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
@@ -366,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forgotten_connection_stays_open_and_carries_nothing_while_new_ones_do() {
+    fn drop_traffic_silences_only_open_connections() {
         let proxy = Proxy::to(echo().0);
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
         assert!(answers(&mut stream));
@@ -379,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_on_a_long_line_are_under_way_at_the_same_time() {
+    fn delayed_chunks_are_in_flight_concurrently() {
         const DELAY: Duration = Duration::from_millis(200);
         const PIECES: u32 = 100;
         const SIZE: usize = 16 << 10;
@@ -397,12 +396,12 @@ mod tests {
         stream.write_all(&vec![0; SIZE * PIECES as usize]).unwrap();
         stream.read_exact(&mut [0]).unwrap();
         let took = start.elapsed();
-        assert!(took >= 2 * DELAY, "there and back: {took:?}");
-        assert!(took < PIECES * DELAY / 2, "one after the other: {took:?}");
+        assert!(took >= 2 * DELAY, "the round trip took only {took:?}");
+        assert!(took < PIECES * DELAY / 2, "the delays added up to {took:?}");
     }
 
     #[test]
-    fn a_link_can_be_cut_for_one_process() {
+    fn block_process_affects_only_that_process() {
         let proxy = Proxy::to(echo().0);
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
         let own = std::process::id();
@@ -416,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_link_answers_nobody() {
+    fn cut_ends_old_and_new_connections() {
         let proxy = Proxy::to(echo().0);
         let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
         proxy.cut();

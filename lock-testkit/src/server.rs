@@ -1,7 +1,6 @@
 //! [`Server`]: the operations that all servers share.
 
-/// The operations that all servers share. An implementation is one server, or several that form one
-/// store.
+/// Operations that all servers share. An implementation is a single server, or several that form one store.
 pub trait Server: Send + Sync {
     /// The ports by which clients reach it.
     fn ports(&self) -> Vec<u16>;
@@ -9,13 +8,13 @@ pub trait Server: Send + Sync {
     /// Suspends it.
     fn pause(&self);
 
-    /// Continues it.
+    /// Resumes it.
     fn resume(&self);
 
-    /// Kills it, all of it at once (`kill -9`).
+    /// Kills all its processes at once (`kill -9`).
     fn crash(&mut self);
 
-    /// Starts on its data what does not run. Returns when it answers.
+    /// Restarts the stopped servers on their existing data, and waits until they respond.
     fn recover(&mut self);
 
     /// Kills it and starts it again on its data. Returns when it answers.
@@ -24,30 +23,30 @@ pub trait Server: Send + Sync {
         self.recover();
     }
 
-    /// Kills so many of its servers that the others cannot decide; the only one, if there is one.
+    /// Kills a majority of its servers, or the only one.
     fn lose_majority(&mut self) {
         self.crash();
     }
 
-    /// Keeps from the replicas what the leader does not wait for. By default it waits for all of them.
+    /// Suspends asynchronous replication. The default does nothing, which suits synchronous replication.
     fn hold_replication(&mut self) {}
 
-    /// Kills the leader for good, and lets another server take its place.
+    /// Kills the leader permanently, and lets another server take over.
     ///
     /// # Panics
     ///
     /// If there is no other.
     fn fail_over(&mut self) {
-        panic!("no other server can take its place")
+        panic!("there is no server to fail over to")
     }
 
-    /// Sets its wall clock this many seconds ahead of the machine's, or behind it, and no other clock.
+    /// Offsets its wall clock from the machine's by this many seconds. Other clocks are unaffected.
     ///
     /// # Panics
     ///
-    /// If it was started without a clock of its own.
+    /// If it was started without an adjustable clock.
     fn set_clock(&self, _ahead: i64) {
-        panic!("it has no clock of its own")
+        panic!("the server has no adjustable clock")
     }
 }
 
@@ -82,7 +81,7 @@ impl<S: Server> Server for Vec<S> {
     }
 }
 
-/// Implements [`Server`] for one server by its own methods.
+/// Implements [`Server`] for a single server by delegating to its inherent methods.
 macro_rules! single_server {
     ($server:ident) => {
         impl crate::Server for $server {

@@ -4,8 +4,7 @@ use std::fmt::Debug;
 use std::panic::Location;
 use std::time::{Duration, Instant};
 
-/// Time limit for something that must happen: far more than it takes, since test machines are slow
-/// at times.
+/// The time limit for an expected event. It is generous because test machines can be slow.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -6,7 +6,7 @@ use crate::until;
 
 pub(super) const MANAGEMENT_TOKEN: &str = "5ca1ab1e-0000-0000-0000-000000000000";
 
-/// The settings of an agent that denies what no token allows.
+/// Agent settings for ACLs that deny by default.
 pub(super) fn settings() -> String {
     let tokens = format!(r#"{{ "initial_management": "{MANAGEMENT_TOKEN}", "agent": "{MANAGEMENT_TOKEN}" }}"#);
     format!(r#""acl": {{ "enabled": true, "default_policy": "deny", "tokens": {tokens} }}, "#)

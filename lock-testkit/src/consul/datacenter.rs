@@ -1,4 +1,4 @@
-//! [`Consul`]: a datacenter of one server or more.
+//! [`Consul`]: a datacenter of one or more servers.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,25 +13,25 @@ use crate::cluster::cluster;
 use crate::folder::new_folder;
 use crate::{Proxy, free_port, until};
 
-/// Consul servers of one datacenter on private ports, with their data in a temporary folder.
-/// Dropped, they are killed and the folder removed.
+/// The Consul servers of one datacenter, on private ports. Dropping it kills them and removes their temporary data
+/// directory.
 ///
-/// They elect a leader within about a second, and take sessions from 100 milliseconds on, so that
-/// tests need not wait long. Apart from such timers they have Consul's defaults: autopilot removes a
-/// dead server, and an agent takes 200 connections from one address.
+/// To keep tests short, they elect a leader within about a second and accept session TTLs from 100 milliseconds. Apart
+/// from such timers they have Consul's defaults: autopilot removes a dead server, and an agent accepts 200 connections
+/// per address.
 #[derive(Debug)]
 pub struct Consul {
     servers: Vec<ConsulServer>,
-    /// The setting with which an agent joins.
+    /// The `retry_join` setting for new agents.
     join: String,
-    /// The settings of a server that is added.
+    /// The settings for servers that are added later.
     role: String,
     folder: TempDir,
 }
 
-/// Elections take about a second, and a server that is asked to end does so at once.
+/// Elections take about a second, and shutdown is immediate.
 const QUICK: &str = r#""performance": { "raft_multiplier": 1, "leave_drain_time": "100ms" }, "#;
-/// A leader keeps its place although it gets no processor for a while.
+/// The leader survives a period of CPU starvation.
 const STEADY: &str = r#""performance": { "raft_multiplier": 5, "leave_drain_time": "100ms" }, "#;
 /// A server that joins, or returns after autopilot removed it, votes after one second instead of ten.
 const QUICK_PROMOTION: &str = r#""autopilot": { "server_stabilization_time": "1s" }, "#;
@@ -49,8 +49,8 @@ impl Consul {
         Consul::start_with(count, "")
     }
 
-    /// Like [`start`](Consul::start), for a datacenter that no test disturbs. Each new leader counts
-    /// the time of all sessions anew, and so a busy machine would make them last for longer.
+    /// Like [`start`](Consul::start), for tests that inject no faults. Each election restarts all session timers, so
+    /// spurious elections on a busy machine would extend sessions.
     pub fn start_steady(count: usize) -> Consul {
         Consul::start_servers(count, None, STEADY)
     }
@@ -75,8 +75,8 @@ impl Consul {
         secret
     }
 
-    /// Like [`start`](Consul::start), with more settings for every server: members of a JSON
-    /// object, each with a comma after it.
+    /// Like [`start`](Consul::start), with extra settings forevery server: JSON object members, each followed by a
+    /// comma.
     pub fn start_with(count: usize, settings: &str) -> Consul {
         Consul::start_servers(count, None, &format!("{QUICK}{settings}"))
     }
@@ -89,7 +89,7 @@ impl Consul {
         consul
     }
 
-    /// Starts one server that also answers over TLS, at this port.
+    /// Starts one server that also serves TLS on this port.
     pub fn start_with_tls(port: u16, settings: &str) -> Consul {
         Consul::start_servers(1, Some(port), &format!("{QUICK}{settings}"))
     }
@@ -100,7 +100,7 @@ impl Consul {
         consul
     }
 
-    /// Servers that do not run yet.
+    /// Configures the servers without starting them.
     fn new(count: usize, tls_port: Option<u16>, settings: &str) -> Consul {
         let ports: Vec<_> = (0..count).map(|_| free_port()).collect();
         let join: Vec<_> = ports.iter().map(|port| format!("\"127.0.0.1:{port}\"")).collect();
@@ -145,7 +145,7 @@ impl Consul {
         until("a federation", || self.servers[0].http("PUT", &path, "").filter(|(status, _)| *status == 200));
     }
 
-    /// The servers' own addresses, as `host:port`.
+    /// The servers' direct addresses, as `host:port`.
     pub fn endpoints(&self) -> Vec<String> {
         self.servers.iter().map(ConsulServer::endpoint).collect()
     }
@@ -165,7 +165,7 @@ impl Consul {
         &mut self.servers[index]
     }
 
-    /// Starts all servers that do not run, on their data, and waits until every one answers and votes.
+    /// Restarts the stopped servers on their existing data, and waits until all respond and vote.
     pub fn start_all(&mut self) {
         for server in &mut self.servers {
             server.spawn();
@@ -202,8 +202,7 @@ impl Consul {
         until("a leader", || (0..self.servers.len()).find(|&index| self.is_leader(index)))
     }
 
-    /// The index of the leader, ignoring this server, which may still believe in its own
-    /// leadership.
+    /// The index of the leader, ignoring this server, which may still consider itself the leader.
     pub fn leader_other_than(&self, index: usize) -> usize {
         let others = || (0..self.servers.len()).filter(move |other| *other != index);
         until("another leader", || others().find(|&other| self.is_leader(other)))
@@ -218,7 +217,7 @@ impl Consul {
         facts.is_some_and(|(_, facts)| facts.split_whitespace().collect::<String>().contains(r#""leader":"true""#))
     }
 
-    /// A command `consul` for the first server: `consul lock …`.
+    /// A `consul` command, such as `consul lock`, that talks to the first server.
     pub fn command(&self, subcommand: &str) -> Command {
         let mut command = Command::new(program());
         command.arg(subcommand).env("CONSUL_HTTP_ADDR", self.servers[0].endpoint());
@@ -227,7 +226,7 @@ impl Consul {
     }
 }
 
-/// An agent that does not run yet.
+/// Configures an agent without starting it.
 fn agent(folder: &Path, name: &str, (gossip_port, tls_port): (u16, Option<u16>), role: &str) -> ConsulServer {
     let (http_port, wan_port) = (free_port(), free_port());
     let data = folder.join(name);

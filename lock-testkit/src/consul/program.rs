@@ -1,4 +1,4 @@
-//! [`program`]: the program `consul`.
+//! Locates the `consul` executable.
 
 use std::env;
 use std::io::ErrorKind;
@@ -10,7 +10,7 @@ use crate::release::user_cache;
 /// The version that `./test.sh` builds, from `scripts/consul/go.mod`.
 const VERSION: &str = "1.14.11";
 
-/// The program `consul`: that of the search path, or the one that `./test.sh` has built.
+/// The `consul` on `PATH`, or else the one that `./test.sh` built.
 ///
 /// # Panics
 ///

@@ -15,11 +15,11 @@ use crate::{Process, Proxy, until};
 /// One server, or one client agent, of a [`Consul`](crate::Consul).
 #[derive(Debug)]
 pub struct ConsulServer {
-    /// The file of its settings; its log is beside it.
+    /// The configuration file. The log is in the same directory.
     pub(super) settings: PathBuf,
-    /// It runs in development mode.
+    /// Whether it runs in development mode.
     pub(super) is_in_memory: bool,
-    /// Requests to it carry the management token.
+    /// Whether requests carry the management token.
     pub(super) has_acl: bool,
     pub(super) http_port: u16,
     pub(super) wan_port: u16,
@@ -40,7 +40,7 @@ impl ConsulServer {
         &self.proxy
     }
 
-    /// Its own address, as `host:port`.
+    /// Its direct address, as `host:port`.
     pub fn endpoint(&self) -> String {
         format!("127.0.0.1:{}", self.http_port)
     }
@@ -49,7 +49,7 @@ impl ConsulServer {
     ///
     /// # Panics
     ///
-    /// If it does not run.
+    /// If it is not running.
     pub fn process(&self) -> &Process {
         self.process.as_ref().expect("the server runs")
     }
@@ -61,8 +61,7 @@ impl ConsulServer {
         }
     }
 
-    /// Asks it to end, as an operator does, and waits until it has. A client agent leaves the
-    /// cluster then.
+    /// Stops it gracefully and waits for it to exit. A client agent also leaves the cluster.
     pub fn stop(&mut self) {
         self.process().terminate();
         self.wait_for_exit();
@@ -71,7 +70,7 @@ impl ConsulServer {
     /// Makes it leave the cluster, as `consul leave` does, and waits until it has ended. A leader
     /// transfers its leadership first.
     pub fn leave(&mut self) {
-        // It may end before it answers.
+        // It may exit before it responds.
         self.http("PUT", "/v1/agent/leave", "");
         self.wait_for_exit();
     }
@@ -83,7 +82,7 @@ impl ConsulServer {
         }
     }
 
-    /// Starts it on its data, and waits until it answers.
+    /// Starts it on its existing data, and waits until it answers.
     pub fn start(&mut self) {
         self.spawn();
         self.wait_until_serving();
@@ -98,28 +97,27 @@ impl ConsulServer {
         let mut command = Command::new(program());
         command.arg("agent").args(self.is_in_memory.then_some("-dev")).arg("-config-file").arg(&self.settings);
         command.stdin(Stdio::null()).stdout(log).stderr(Stdio::null());
-        // Two servers share two processors with the tests: more threads only wait for each other.
+        // The servers share two CPUs with the tests, so more threads would only contend.
         command.env("GOMAXPROCS", "2");
         let process = Process::start(&mut command);
         self.kill_on_exit = Some(KillOnExit::kill(process.id()));
         self.process = Some(process);
     }
 
-    /// Waits until it answers a reading that a majority has confirmed.
+    /// Waits until it serves a consistent read.
     pub(super) fn wait_until_serving(&self) {
-        // Also to a token that it refuses, which it can do only when it has a leader.
+        // Rejecting the token counts too, because that also needs a leader.
         let is_answered = |(status, _): &(u16, String)| *status < 500;
-        until("a Consul that serves", || self.http("GET", "/v1/kv/%25serving?consistent", "").filter(is_answered));
+        until("Consul to be ready", || self.http("GET", "/v1/kv/%25serving?consistent", "").filter(is_answered));
     }
 
-    /// Sends one request; the status and the body of the answer, or `None` if there is none within 10
-    /// seconds.
+    /// Sends one request. Returns the status and the body, or `None` if there is no response within 10 seconds.
     pub fn http(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.http_port)).ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
         let length = body.len();
         let token = if self.has_acl { format!("X-Consul-Token: {MANAGEMENT_TOKEN}\r\n") } else { String::new() };
-        // Without the chunks of HTTP/1.1.
+        // HTTP/1.0 avoids chunked encoding.
         let head = format!("{method} {path} HTTP/1.0\r\nHost: consul\r\n{token}Content-Length: {length}\r\n\r\n{body}");
         stream.write_all(head.as_bytes()).ok()?;
         let mut answer = String::new();

@@ -1,4 +1,4 @@
-//! [`Etcd`]: a cluster of one member or more.
+//! [`Etcd`]: a cluster of one or more members.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,11 +11,9 @@ use crate::cluster::cluster;
 use crate::folder::new_folder;
 use crate::{Proxy, free_port, until};
 
-/// An etcd cluster on private ports, with its data in a temporary folder. Dropped, it is killed and
-/// its folder removed.
+/// An etcd cluster on private ports. Dropping it kills the members and removes their temporary data directory.
 ///
-/// Its election time-out is half a second, so that tests need not wait long; the shortest TTL that
-/// it grants is one second.
+/// The election timeout is half a second, to keep tests short. The minimum lease TTL is one second.
 #[derive(Debug)]
 pub struct Etcd {
     pub(super) members: Vec<EtcdMember>,
@@ -23,7 +21,7 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// The election time-out of these clusters.
+    /// The election timeout of these clusters.
     pub const ELECTION_TIMEOUT: Duration = ELECTION_TIMEOUT;
 
     /// The default cluster token of etcd. The id of a cluster is derived from its token and the
@@ -39,7 +37,7 @@ impl Etcd {
         Etcd::start_cluster(count, false, &[])
     }
 
-    /// Like [`start`](Etcd::start), with additional arguments for every member.
+    /// Like [`start`](Etcd::start), with additional arguments forevery member.
     pub fn start_with(count: usize, args: &[&str]) -> Etcd {
         Etcd::start_cluster(count, false, args)
     }
@@ -80,7 +78,7 @@ impl Etcd {
         etcd
     }
 
-    /// The members' own addresses, as `host:port`.
+    /// The members' direct addresses, as `host:port`.
     pub fn endpoints(&self) -> Vec<String> {
         self.members.iter().map(|member| format!("127.0.0.1:{}", member.client_port)).collect()
     }
@@ -100,7 +98,7 @@ impl Etcd {
         &mut self.members[index]
     }
 
-    /// Starts all members that do not run, on their data, and waits until every one answers.
+    /// Restarts the stopped members on their existing data, and waits until all respond.
     pub fn start_all(&mut self) {
         for member in &mut self.members {
             member.spawn();
@@ -203,8 +201,7 @@ impl Etcd {
         self.members.iter().all(|member| member.http("GET /health", "").is_some_and(|body| body.contains("\"true\"")))
     }
 
-    /// The index of the leader, ignoring this member, which may still believe in its own
-    /// leadership.
+    /// The index of the leader, ignoring this member, which may still consider itself the leader.
     pub fn leader_other_than(&self, index: usize) -> usize {
         let others = || (0..self.members.len()).filter(move |other| *other != index);
         until("another leader", || others().find(|&other| self.members[other].is_leader()))
@@ -236,7 +233,7 @@ impl Etcd {
         Some(number.parse::<f64>().expect("a number") as u64)
     }
 
-    /// A command `etcdctl` for this cluster.
+    /// An `etcdctl` command for this cluster.
     pub fn etcdctl(&self) -> Command {
         etcdctl_at(&self.endpoints())
     }

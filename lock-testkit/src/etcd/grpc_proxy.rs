@@ -7,7 +7,7 @@ use super::cluster::Etcd;
 use crate::kill_on_exit::KillOnExit;
 use crate::{Process, free_port, until};
 
-/// `etcd grpc-proxy` in front of a cluster. Dropped, it is killed.
+/// `etcd grpc-proxy` in front of a cluster. Dropping it kills the process.
 #[derive(Debug)]
 pub struct EtcdGrpcProxy {
     port: u16,

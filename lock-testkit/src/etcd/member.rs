@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::kill_on_exit::KillOnExit;
 use crate::{Process, Proxy, Release, until};
 
-/// The election time-out.
+/// The election timeout.
 pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The `etcd` program of the selected release. Every release is operated with Debian's `etcdctl`.
@@ -56,7 +56,7 @@ impl EtcdMember {
     ///
     /// # Panics
     ///
-    /// If it does not run.
+    /// If it is not running.
     pub fn process(&self) -> &Process {
         self.process.as_ref().expect("the member runs")
     }
@@ -78,7 +78,7 @@ impl EtcdMember {
         }
     }
 
-    /// Starts it on its data, and waits until it answers.
+    /// Starts it on its existing data, and waits until it answers.
     pub fn start(&mut self) {
         self.spawn();
         self.wait_until_healthy();

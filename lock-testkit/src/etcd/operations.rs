@@ -1,4 +1,4 @@
-//! What an operator does to a running cluster with `etcdctl`.
+//! Maintenance operations on a running cluster, using `etcdctl`.
 
 use super::cluster::Etcd;
 use super::member::EtcdMember;

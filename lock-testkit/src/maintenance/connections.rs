@@ -1,4 +1,4 @@
-//! [`count`]: the connections that servers have open.
+//! [`count`]: counts open server connections.
 
 /// Counts the accepted sockets on these local ports, including those whose client has gone.
 pub(super) fn count(ports: &[u16]) -> usize {
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_counts_until_the_server_closes_it() {
+    fn connection_counts_until_the_server_closes_it() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         assert_eq!(count(&[address.port()]), 0);

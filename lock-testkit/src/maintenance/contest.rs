@@ -22,7 +22,7 @@ impl Contest {
     /// Acquires, holds and releases the lock.
     pub(super) async fn take_turn(&self, locks: &Locks) -> Result<()> {
         let guard = locks.lock("contested").wait(Duration::from_secs(1)).acquire().await?;
-        // A grant that arrived after its end says nothing about the order.
+        // A grant that arrived already expired says nothing about the order.
         guard.check()?;
         let previous = locked(&self.previous).replace((guard.validity(), guard.token_if_any().cloned()));
         if let Some((lease, token)) = previous {

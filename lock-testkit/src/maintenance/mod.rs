@@ -20,7 +20,7 @@ const ARRIVAL_INTERVAL: Duration = Duration::from_millis(500);
 /// How many connections the scenario's three clients may add, for each server, to those open at the start.
 const SPARE_CONNECTIONS: usize = 12;
 
-/// Runs an operation, such as a switch-over or a backup, while a store is in use.
+/// Runs an operation, such as a switchover or a backup, while a store is in use.
 ///
 /// A plain holder, a reader, two permit holders and a waiter are active, two clients take turns on another
 /// lock, and new clients keep arriving. The scenario asserts that no leases overlap, tokens rise, nothing
@@ -57,7 +57,7 @@ impl Maintenance {
         Maintenance { keeps_realm: false, ..self }
     }
 
-    /// For asynchronous replication, which can lose a grant made during a switch-over. The clients then take
+    /// For asynchronous replication, which can lose a grant made during a switchover. The clients then take
     /// turns only before and after the operation.
     pub fn may_lose_new_grants(self) -> Maintenance {
         Maintenance { keeps_new_grants: false, ..self }

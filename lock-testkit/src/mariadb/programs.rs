@@ -52,7 +52,7 @@ impl Programs {
         ["--no-defaults".to_owned()].into_iter().chain(paths).chain(others.map(str::to_owned)).collect()
     }
 
-    /// A folder with the data of a new server. Initialising takes seconds, so a process does it once and
+    /// A directory with the data of a new server. Initialising takes seconds, so a process does it once and
     /// copies the result.
     #[track_caller]
     pub(super) fn new_data(self) -> TempDir {

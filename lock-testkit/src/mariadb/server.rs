@@ -13,8 +13,8 @@ use crate::process::not_installed;
 use crate::server::single_server;
 use crate::{Process, Release, free_port, until};
 
-/// A MariaDB server on a private port, with its own data folder. It runs as an unprivileged user, as
-/// it must, even if the tests run as root. Dropped, it is killed and its folder removed.
+/// A MariaDB server on a private port. It runs as an unprivileged user even if the tests run as root. Dropping it kills
+/// the server and removes its data directory.
 ///
 /// It is a MySQL server if [`Release::MySql84`] or [`Release::MySql9`] is selected when it is created.
 #[derive(Debug)]
@@ -27,8 +27,7 @@ pub struct MariaDb {
     kill_on_exit: KillOnExit,
 }
 
-/// Name of the file with the offset of the server's clock. It is missing where the server has no
-/// clock of its own.
+/// The file with the server's clock offset. It exists only if the clock is adjustable.
 const CLOCK_FILE: &str = "clock";
 
 impl MariaDb {
@@ -50,7 +49,7 @@ impl MariaDb {
         MariaDb::launch(programs, programs.new_data(), || port, options)
     }
 
-    /// Starts a server with its own wall clock, which [`set_clock`](MariaDb::set_clock) sets.
+    /// Starts a server with an adjustable wall clock; see [`set_clock`](MariaDb::set_clock).
     ///
     /// # Panics
     ///
@@ -63,7 +62,7 @@ impl MariaDb {
         MariaDb::launch(programs, folder, free_port, &[])
     }
 
-    /// Sets its wall clock this many seconds ahead of the machine's, or behind it, and no other clock.
+    /// Offsets its wall clock from the machine's by this many seconds. Other clocks are unaffected.
     #[track_caller]
     pub fn set_clock(&self, ahead: i64) {
         let (new, clock) = (self.folder.path().join("clock.new"), self.folder.path().join(CLOCK_FILE));
@@ -92,12 +91,12 @@ impl MariaDb {
         self.port
     }
 
-    /// Its URL, of the database `locks`.
+    /// The URL of its `locks` database.
     pub fn url(&self) -> String {
         format!("mysql://root@127.0.0.1:{}/locks", self.port)
     }
 
-    /// The output of its own client for these statements: one row a line, columns separated by tabs.
+    /// Runs statements with the command-line client. Returns one row per line, with tab-separated columns.
     ///
     /// # Panics
     ///
@@ -125,7 +124,7 @@ impl MariaDb {
         }
     }
 
-    /// Its own client, connected to this server, without statements.
+    /// A command for the command-line client, connected to this server.
     pub fn client(&self) -> Command {
         client(self.programs, &self.folder)
     }
@@ -174,7 +173,7 @@ impl MariaDb {
         self.process.pause();
     }
 
-    /// Continues it (`SIGCONT`).
+    /// Resumes it (`SIGCONT`).
     pub fn resume(&self) {
         self.process.resume();
     }
@@ -193,8 +192,7 @@ fn spawn(programs: Programs, port: u16, folder: &TempDir, options: &[String]) ->
     let mut command = match folder.path().join(CLOCK_FILE).exists() {
         false => unprivileged(&programs.server()),
         true => {
-            // Only in the server: `setpriv` would leave files of faketime behind that belong to the
-            // first user.
+            // Preload only into the server. In `setpriv`, faketime would leave files owned by the original user.
             let mut command = unprivileged(Path::new("env"));
             command.arg(format!("LD_PRELOAD={}", faketime_library().display())).arg(programs.server());
             command.env("FAKETIME_TIMESTAMP_FILE", path(CLOCK_FILE));
@@ -228,7 +226,7 @@ fn client(programs: Programs, folder: &TempDir) -> Command {
 /// Waits until a server answers; returns false if it has exited.
 #[track_caller]
 fn wait_until_ready(programs: Programs, folder: &TempDir, process: &mut Process) -> bool {
-    until("a MariaDB that answers", || {
+    until("MariaDB to be ready", || {
         if process.try_wait().is_some() {
             return Some(false);
         }

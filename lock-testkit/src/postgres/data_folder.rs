@@ -1,4 +1,4 @@
-//! The folders of servers.
+//! Data directories for SQL servers.
 
 use std::process::Command;
 
@@ -9,38 +9,37 @@ use crate::folder::folder_on_disk;
 
 use super::programs::{run, server_program, server_user};
 
-/// A folder owned by the user that servers run as: on the disk of this thread's servers, if they have
-/// one.
+/// Creates a directory owned by the server user, on this thread's dedicated disk if it has one.
 pub(crate) fn new_folder() -> TempDir {
     folder_on_disk().map_or_else(new_folder_in_memory, owned)
 }
 
-/// A folder owned by the user that servers run as. It is in memory where there is room: other tests
-/// write to the disk at the same time, and a commit would wait for them.
+/// Creates a directory owned by the server user, in memory if there is room. On disk, commits would wait for the writes
+/// of other tests.
 pub(crate) fn new_folder_in_memory() -> TempDir {
     let folder = match has_room("/dev/shm") {
         true => tempfile::tempdir_in("/dev/shm"),
         false => tempfile::tempdir(),
     };
-    owned(folder.expect("a folder for a server"))
+    owned(folder.expect("a directory for a server"))
 }
 
 fn owned(folder: TempDir) -> TempDir {
     if let Some(user) = server_user() {
         let owner = format!("{user}:");
         let done = Command::new("chown").arg(owner).arg(folder.path()).status();
-        assert!(done.is_ok_and(|status| status.success()), "the folder of a server cannot be given to {user}");
+        assert!(done.is_ok_and(|status| status.success()), "cannot change the owner of the data directory to {user}");
     }
     folder
 }
 
-/// Whether the file system of a folder has room for several servers.
+/// Whether the file system of a directory has room for several servers.
 fn has_room(folder: &str) -> bool {
     const MIN_FREE_BYTES: u64 = 2 << 30;
     rustix::fs::statvfs(folder).is_ok_and(|found| found.f_bavail * found.f_frsize > MIN_FREE_BYTES)
 }
 
-/// A folder with the initial data of a server (`initdb`).
+/// A directory with the initial data of a server (`initdb`).
 #[track_caller]
 pub(super) fn new_database(release: Option<Release>, options: &[&str]) -> TempDir {
     let folder = new_folder();
@@ -52,5 +51,5 @@ pub(super) fn new_database(release: Option<Release>, options: &[&str]) -> TempDi
 }
 
 pub(super) fn data_path(folder: &TempDir) -> String {
-    folder.path().join("data").to_str().expect("a temporary folder has a plain name").to_owned()
+    folder.path().join("data").to_str().expect("the directory name is UTF-8").to_owned()
 }

@@ -1,4 +1,4 @@
-//! [`PgBouncer`]: a pooler before a server.
+//! [`PgBouncer`]: a connection pooler.
 
 use std::fs;
 use std::process::Stdio;
@@ -11,8 +11,8 @@ use super::server::PostgresServer;
 use crate::kill_on_exit::KillOnExit;
 use crate::{Process, free_port, until};
 
-/// A `pgbouncer` in transaction mode before a server, on a private port: four server connections
-/// for up to 1000 clients. Dropped, it is killed.
+/// A `pgbouncer` in transaction mode on a private port, with four server connections for up to 1000 clients. Dropping
+/// it kills the process.
 #[derive(Debug)]
 pub struct PgBouncer {
     port: u16,
@@ -22,7 +22,7 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Starts it before `server`.
+    /// Starts it in front of `server`.
     ///
     /// # Panics
     ///
@@ -64,7 +64,7 @@ impl PgBouncer {
             let mut command = unprivileged(&path_of("pgbouncer"));
             let command = command.arg("-q").arg(&ini).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
             let mut process = Process::start(command);
-            let up = until("a pgbouncer that listens", || match process.try_wait() {
+            let up = until("pgbouncer to listen", || match process.try_wait() {
                 Some(_) => Some(false),
                 None => std::net::TcpStream::connect(("127.0.0.1", port)).is_ok().then_some(true),
             });
@@ -81,7 +81,7 @@ impl PgBouncer {
         self.port
     }
 
-    /// Its URL, of the database `postgres`.
+    /// The URL of its `postgres` database.
     pub fn url(&self) -> String {
         format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
     }

@@ -23,7 +23,7 @@ impl PooledPostgres {
         PooledPostgres { pooler: PgBouncer::start(&server), server }
     }
 
-    /// Its URL, of the database `postgres`.
+    /// The URL of its `postgres` database.
     pub fn url(&self) -> String {
         self.pooler.url()
     }

@@ -16,7 +16,7 @@ pub(crate) fn run(command: &mut Command) {
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// A server program of PostgreSQL, run as the user of servers.
+/// A PostgreSQL server program, run as the server user.
 pub(super) fn server_program(release: Option<Release>, name: &str) -> Command {
     unprivileged(&path_in(release, name))
 }
@@ -31,7 +31,7 @@ pub(super) fn path_in(release: Option<Release>, name: &str) -> PathBuf {
     release.map_or_else(|| path_of(name), |release| release.program(name))
 }
 
-/// A program, run as the user of servers.
+/// A command that runs as the server user.
 pub(crate) fn unprivileged(path: &Path) -> Command {
     let mut command = match server_user() {
         None => Command::new(path),
@@ -41,17 +41,17 @@ pub(crate) fn unprivileged(path: &Path) -> Command {
             command
         }
     };
-    // That user may not be allowed to enter the folder of the test.
+    // That user may lack access to the test's working directory.
     command.current_dir("/");
     command
 }
 
-/// The user that servers run as if the tests run as root: the one that Debian's package creates.
+/// The server user when the tests run as root. Debian's package creates it.
 pub(super) fn server_user() -> Option<&'static str> {
     getuid().is_root().then_some("postgres")
 }
 
-/// The path of a program. Debian has a folder for each version of the server; the newest is used.
+/// The path of a program. Debian has a directory for each version of the server; the newest is used.
 pub(super) fn path_of(name: &str) -> PathBuf {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let newest = versions

@@ -1,10 +1,9 @@
-//! [`ReplicatedPostgres`]: a primary, and a standby that takes its place.
+//! [`ReplicatedPostgres`]: a primary and an asynchronous standby.
 
 use super::server::PostgresServer;
 use crate::{Server, until};
 
-/// A primary, and a standby that it does not wait for, and that takes its place without what it had not
-/// received.
+/// A primary and an asynchronous standby. A failover loses whatever the standby has not received.
 #[derive(Debug)]
 pub struct ReplicatedPostgres {
     primary: PostgresServer,
@@ -12,7 +11,7 @@ pub struct ReplicatedPostgres {
 }
 
 impl ReplicatedPostgres {
-    /// Starts both, and waits until the standby is fed.
+    /// Starts both, and waits until the standby is streaming.
     ///
     /// # Panics
     ///
@@ -24,7 +23,7 @@ impl ReplicatedPostgres {
         ReplicatedPostgres { primary, standby }
     }
 
-    /// The URL of both, of the database `postgres`.
+    /// The URL of the `postgres` database, with both hosts.
     pub fn url(&self) -> String {
         format!("postgres://postgres@127.0.0.1:{},127.0.0.1:{}/postgres", self.primary.port(), self.standby.port())
     }
@@ -58,7 +57,7 @@ impl Server for ReplicatedPostgres {
     fn hold_replication(&mut self) {
         let replay = |server: &PostgresServer| server.psql("select pg_last_wal_replay_lsn()");
         let sent = self.primary.psql("select pg_current_wal_lsn()");
-        until("a standby that has all so far", || {
+        until("the standby to catch up", || {
             let is_behind = format!("select '{}'::pg_lsn < '{sent}'::pg_lsn", replay(&self.standby));
             (self.standby.psql(&is_behind) == "f").then_some(())
         });

@@ -18,8 +18,8 @@ use crate::process::{is_stopped, not_installed};
 use crate::server::single_server;
 use crate::{Process, Release, free_port, until};
 
-/// A PostgreSQL server on a private port, with its own data folder. It runs as an unprivileged
-/// user, as it must, even if the tests run as root. Dropped, it is killed and its folder removed.
+/// A PostgreSQL server on a private port. It runs as an unprivileged user even if the tests run as root. Dropping it
+/// kills the server and removes its data directory.
 #[derive(Debug)]
 pub struct PostgresServer {
     port: u16,
@@ -42,8 +42,7 @@ impl PostgresServer {
         PostgresServer::launch(release, new_database(release, &[]), settings)
     }
 
-    /// Starts a server with its own wall clock, which [`set_clock`](PostgresServer::set_clock)
-    /// sets.
+    /// Starts a server with an adjustable wall clock; see [`set_clock`](PostgresServer::set_clock).
     ///
     /// # Panics
     ///
@@ -56,7 +55,7 @@ impl PostgresServer {
         PostgresServer::launch(release, folder, &[])
     }
 
-    /// Makes the user that servers run as the owner of a file, and its only reader.
+    /// Makes the server user the owner and only reader of a file.
     ///
     /// # Panics
     ///
@@ -65,10 +64,14 @@ impl PostgresServer {
     pub fn give_to_server_user(file: &Path) {
         if let Some(user) = server_user() {
             let done = Command::new("chown").arg(format!("{user}:")).arg(file).status();
-            assert!(done.is_ok_and(|status| status.success()), "{} cannot be given to {user}", file.display());
+            assert!(
+                done.is_ok_and(|status| status.success()),
+                "cannot change the owner of {} to {user}",
+                file.display()
+            );
         }
         let private = std::os::unix::fs::PermissionsExt::from_mode(0o600);
-        fs::set_permissions(file, private).expect("a file of the test");
+        fs::set_permissions(file, private).expect("a test file");
     }
 
     /// Requires this user's password at each new connection.
@@ -82,14 +85,14 @@ impl PostgresServer {
         let others = fs::read_to_string(&rules).expect("the rules of a server");
         fs::write(&rules, format!("host all {user} all scram-sha-256\n{others}")).expect("the rules of a server");
         self.psql("select pg_reload_conf()");
-        until("a password that is required", || {
+        until("password authentication", || {
             let mut command = self.psql_command();
             let connected = command.args(["-w", "-U", user, "-c", "select 1"]).env_remove("PGPASSWORD").output();
             connected.is_ok_and(|output| !output.status.success()).then_some(())
         });
     }
 
-    /// Sets its wall clock this many seconds ahead of the machine's, or behind it, and no other clock.
+    /// Offsets its wall clock from the machine's by this many seconds. Other clocks are unaffected.
     #[track_caller]
     pub fn set_clock(&self, ahead: i64) {
         let (new, clock) = (self.folder.path().join("clock.new"), self.folder.path().join(CLOCK_FILE));
@@ -107,7 +110,7 @@ impl PostgresServer {
             .args(["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-D", &data_path(&folder)])
             .args(["-R", "-X", "stream", "-c", "fast", "--no-sync"]));
         let standby = PostgresServer::launch(primary.release, folder, settings);
-        until("a standby that is fed", || {
+        until("a streaming standby", || {
             (primary.psql("select count(*) from pg_stat_replication where state = 'streaming'") != "0").then_some(())
         });
         standby
@@ -133,12 +136,12 @@ impl PostgresServer {
         self.port
     }
 
-    /// Its URL, of the database `postgres`.
+    /// The URL of its `postgres` database.
     pub fn url(&self) -> String {
         format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
     }
 
-    /// The output of `psql` for these statements: one row a line, columns separated by `|`.
+    /// Runs statements with `psql`. Returns one row per line, with columns separated by `|`.
     ///
     /// # Panics
     ///
@@ -178,7 +181,7 @@ impl PostgresServer {
     pub fn kill(&mut self) {
         let children = children_of(self.process.id());
         self.process.kill();
-        // Its children end by themselves when they notice; not all notice at once.
+        // Its children would exit when they notice, but that can take a while.
         signal_all(&children, Signal::KILL);
         until("the end of its processes", || children.iter().all(|pid| is_gone(*pid)).then_some(()));
     }
@@ -203,10 +206,10 @@ impl PostgresServer {
         self.process.pause();
         let children = children_of(self.process.id());
         signal_all(&children, Signal::STOP);
-        until("processes that stand still", || children.iter().all(|pid| is_stopped(*pid)).then_some(()));
+        until("stopped processes", || children.iter().all(|pid| is_stopped(*pid)).then_some(()));
     }
 
-    /// Continues it (`SIGCONT`).
+    /// Resumes it (`SIGCONT`).
     pub fn resume(&self) {
         signal_all(&children_of(self.process.id()), Signal::CONT);
         self.process.resume();
@@ -246,8 +249,7 @@ impl Drop for PostgresServer {
     }
 }
 
-/// Name of the file with the offset of the server's clock. It is missing where the server has no
-/// clock of its own.
+/// The file with the server's clock offset. It exists only if the clock is adjustable.
 const CLOCK_FILE: &str = "clock";
 
 #[track_caller]
@@ -256,8 +258,7 @@ fn spawn(release: Option<Release>, port: u16, folder: &TempDir, settings: &[Stri
     let mut command = match clock.exists() {
         false => server_program(release, "postgres"),
         true => {
-            // Only in the server: `setpriv` would leave files of faketime behind that belong to the
-            // first user.
+            // Preload only into the server. In `setpriv`, faketime would leave files owned by the original user.
             let mut command = unprivileged(Path::new("env"));
             command.arg(format!("LD_PRELOAD={}", faketime_library().display())).arg(path_in(release, "postgres"));
             command.env("FAKETIME_TIMESTAMP_FILE", clock);
@@ -288,7 +289,7 @@ fn spawn(release: Option<Release>, port: u16, folder: &TempDir, settings: &[Stri
 #[track_caller]
 fn wait_until_ready(port: u16, process: &mut Process) -> bool {
     let port = port.to_string();
-    until("a PostgreSQL that answers", || {
+    until("PostgreSQL to be ready", || {
         if process.try_wait().is_some() {
             return Some(false);
         }

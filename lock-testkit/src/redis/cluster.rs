@@ -1,4 +1,4 @@
-//! [`RedisCluster`]: three masters, with replicas or without.
+//! [`RedisCluster`]: three masters, with or without replicas.
 
 use std::process::{Command, Stdio};
 
@@ -62,7 +62,7 @@ impl RedisCluster {
     #[track_caller]
     fn wait_until_complete(&self) {
         for server in &self.servers {
-            until("a cluster that is whole", || {
+            until("a complete cluster", || {
                 let is_ok = server.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok");
                 let masters = masters(server.port());
                 let knows_all = masters.len() == 3 && masters.iter().all(|master| !master.slots.is_empty());

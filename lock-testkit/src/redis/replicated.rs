@@ -1,4 +1,4 @@
-//! [`ReplicatedRedis`]: a server, and a replica that takes its place.
+//! [`ReplicatedRedis`]: a master and an asynchronous replica.
 
 use std::thread;
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::server::RedisServer;
 use crate::{Proxy, Server, until};
 
-/// A server, and a replica that takes its place without what it had not received. Clients always find
-/// the master at the same port, as behind an address that moves.
+/// A master and an asynchronous replica. A failover loses whatever the replica has not received. Clients always reach
+/// the master at the same port, as with a floating address.
 #[derive(Debug)]
 pub struct ReplicatedRedis {
     servers: [RedisServer; 2],
     master: usize,
-    /// The way of what the master writes to its replica.
+    /// Carries the replication stream.
     replication: Proxy,
     clients: Proxy,
 }
@@ -38,8 +38,7 @@ impl ReplicatedRedis {
         format!("redis://127.0.0.1:{}", self.clients.port())
     }
 
-    /// Kills the master after its replica has been behind for `lag`. The replica takes its place, and the
-    /// other is started again as its replica.
+    /// Holds replication for `lag`, kills the master and promotes the replica. The old master restarts as a replica.
     #[track_caller]
     pub fn swap(&mut self, lag: Duration) {
         self.hold_replication();
@@ -59,7 +58,7 @@ impl ReplicatedRedis {
     }
 }
 
-/// A number in a server's report on its replication.
+/// A numeric field of `INFO replication`.
 fn offset(server: &RedisServer, field: &str) -> Option<u64> {
     server.cli(&["INFO", "replication"]).lines().find_map(|line| line.strip_prefix(field)?.trim().parse().ok())
 }
@@ -86,11 +85,11 @@ impl Server for ReplicatedRedis {
         self.replicate();
     }
 
-    /// The replica has what was written until now, and nothing after it.
+    /// Lets the replica catch up, and then withholds all later writes.
     fn hold_replication(&mut self) {
         let written = until("a master's offset", || offset(&self.servers[self.master], "master_repl_offset:"));
         let received = || offset(&self.servers[1 - self.master], "slave_repl_offset:");
-        until("a replica that has all so far", || received().filter(|received| *received >= written));
+        until("the replica to catch up", || received().filter(|received| *received >= written));
         self.replication.hold();
     }
 

@@ -16,7 +16,7 @@ pub struct RedisSentinels {
     sentinels: Vec<Sentinel>,
 }
 
-/// A sentinel's port, and what it owns in the order in which that is dropped.
+/// A sentinel's port, followed by its resources in drop order.
 type Sentinel = (u16, KillOnExit, Process, TempDir);
 
 impl RedisSentinels {
@@ -33,7 +33,7 @@ impl RedisSentinels {
         RedisSentinels::start_with(3, settings)
     }
 
-    /// The same with this number of sentinels, of which two must agree.
+    /// Like [`start`](RedisSentinels::start), with this number of sentinels and a quorum of two.
     #[track_caller]
     pub fn start_with(sentinels: usize, settings: &[&str]) -> RedisSentinels {
         let master = RedisServer::start(settings);
@@ -105,7 +105,7 @@ impl RedisSentinels {
 
 #[track_caller]
 fn spawn_sentinel(master: u16) -> Sentinel {
-    let (port, folder) = (free_port(), tempfile::tempdir().expect("a folder for a sentinel"));
+    let (port, folder) = (free_port(), tempfile::tempdir().expect("a directory for a sentinel"));
     let path = folder.path().join("sentinel.conf");
     let name = RedisSentinels::SERVICE;
     let folder_name = folder.path().display();

@@ -13,15 +13,14 @@ use crate::process::not_installed;
 use crate::server::single_server;
 use crate::{Process, Release, WallClock, free_port, until};
 
-/// A `redis-server` on a private port, with its own folder. Dropped, it is killed and its folder
-/// removed.
+/// A `redis-server` on a private port. Dropping it kills the server and removes its data directory.
 #[derive(Debug)]
 pub struct RedisServer {
     port: u16,
     settings: Vec<String>,
     program: PathBuf,
     clock: Option<WallClock>,
-    // In this order: the guard ends before the process is reaped, and the process before its folder.
+    // Drop order matters: disarm the guard, then reap the process, then remove the directory.
     kill_on_exit: Option<KillOnExit>,
     process: Process,
     folder: TempDir,
@@ -39,7 +38,7 @@ impl RedisServer {
         RedisServer::start_with(None, settings)
     }
 
-    /// Starts a server with its own wall clock, which [`set_clock`](RedisServer::set_clock) sets.
+    /// Starts a server with an adjustable wall clock; see [`set_clock`](RedisServer::set_clock).
     ///
     /// # Panics
     ///
@@ -66,13 +65,13 @@ impl RedisServer {
     ///
     /// # Panics
     ///
-    /// If it was started without a clock of its own, or does not read it.
+    /// If it was started without an adjustable clock, or ignores it.
     #[track_caller]
     pub fn set_clock(&self, ahead: i64) {
-        self.clock.as_ref().expect("it was started with a clock of its own").set(ahead);
+        self.clock.as_ref().expect("the server has an adjustable clock").set(ahead);
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a time after 1970");
         let wanted = i64::try_from(now.as_secs()).expect("a small time") + ahead;
-        until("a server that reads its clock", || {
+        until("the server to use the new time", || {
             let shown: i64 = self.cli(&["TIME"]).lines().next()?.parse().ok()?;
             ((shown - wanted).abs() < 100).then_some(())
         });
@@ -100,7 +99,7 @@ impl RedisServer {
         self.port
     }
 
-    /// Its folder, for its files and its unix socket.
+    /// Its directory, for its files and its unix socket.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -151,14 +150,14 @@ impl RedisServer {
         assert!(fs::read(file).is_ok_and(|backup| !backup.is_empty()), "redis-cli --rdb wrote no backup");
     }
 
-    /// Kills it and starts it again, on the same port and folder.
+    /// Kills it and starts it again, on the same port and directory.
     #[track_caller]
     pub fn restart(&mut self) {
         self.kill();
         self.start_again();
     }
 
-    /// Starts it again after it has ended, on the same port and folder.
+    /// Starts it again after it has ended, on the same port and directory.
     #[track_caller]
     pub fn start_again(&mut self) {
         self.process = spawn(&self.program, self.port, &self.folder, &self.settings, self.clock.as_ref());
@@ -171,14 +170,14 @@ impl RedisServer {
         self.process.pause();
     }
 
-    /// Continues it (`SIGCONT`).
+    /// Resumes it (`SIGCONT`).
     pub fn resume(&self) {
         self.process.resume();
     }
 
     #[track_caller]
     fn wait_until_ready(&mut self) {
-        until("a Redis that answers", || {
+        until("Redis to be ready", || {
             if let Some(status) = self.process.try_wait() {
                 let log = fs::read_to_string(self.folder.path().join("server.log")).unwrap_or_default();
                 panic!("the Redis at port {} has ended, {status}: {log}", self.port);
@@ -205,7 +204,7 @@ pub(super) fn selected_program() -> PathBuf {
 
 #[track_caller]
 fn spawn(program: &Path, port: u16, folder: &TempDir, settings: &[String], clock: Option<&WallClock>) -> Process {
-    let folder = folder.path().to_str().expect("a temporary folder has a plain name");
+    let folder = folder.path().to_str().expect("the directory name is UTF-8");
     let mut command = Command::new(program);
     command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir", folder]);
     // The delay is only a timer: a master waits for more replicas before it syncs the first.
@@ -234,7 +233,7 @@ pub fn redlock_url(servers: &[RedisServer]) -> String {
     format!("redlock://{}", hosts.join(","))
 }
 
-/// A prefix for keys that no other test of this process has.
+/// A key prefix that is unique within this process.
 pub fn unique_prefix() -> String {
     static PREFIXES: AtomicU32 = AtomicU32::new(0);
     format!("test{}:", PREFIXES.fetch_add(1, Ordering::Relaxed))

@@ -1,4 +1,4 @@
-//! [`SlotMigration`]: a slot on its way to another master.
+//! [`SlotMigration`]: moves a cluster slot between masters.
 
 use super::masters::masters;
 use super::server::cli;
@@ -26,7 +26,7 @@ impl SlotMigration {
 
     #[track_caller]
     fn set(&self, at: u16, state: &str, other: u16) {
-        until("a slot that is set", || {
+        until("CLUSTER SETSLOT to succeed", || {
             let id = cli(other, &["CLUSTER", "MYID"]);
             (cli(at, &["CLUSTER", "SETSLOT", &self.slot.to_string(), state, &id]) == "OK").then_some(())
         });
@@ -35,7 +35,7 @@ impl SlotMigration {
     /// Moves one key.
     #[track_caller]
     pub fn move_key(&self, key: &str) {
-        until("a key that has moved", || {
+        until("MIGRATE to succeed", || {
             let done = cli(self.from, &["MIGRATE", "127.0.0.1", &self.to.to_string(), key, "0", "5000"]);
             matches!(done.as_str(), "OK" | "NOKEY").then_some(())
         });
@@ -54,7 +54,7 @@ impl SlotMigration {
         self.set(self.to, "NODE", self.to);
         self.set(self.from, "NODE", self.to);
         for port in &self.members {
-            until("a slot whose owner is known", || {
+            until("the slot's new owner to be known", || {
                 masters(*port).iter().any(|master| master.port == self.to && master.owns(self.slot)).then_some(())
             });
         }

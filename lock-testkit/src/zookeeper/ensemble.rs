@@ -1,4 +1,4 @@
-//! [`ZooKeeper`]: an ensemble of one server or more.
+//! [`ZooKeeper`]: an ensemble of one or more servers.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,10 +12,9 @@ use crate::cluster::cluster;
 use crate::folder::new_folder;
 use crate::{Proxy, Release, WallClock, free_port, until};
 
-/// A ZooKeeper ensemble on private ports, with its data in a temporary folder. Dropped, it is
-/// killed and its folder removed.
+/// A ZooKeeper ensemble on private ports. Dropping it kills the servers and removes their temporary data directory.
 ///
-/// Its tick is half a second, so that tests need not wait long; the longest session is two minutes.
+/// The tick is half a second, to keep tests short. The maximum session timeout is two minutes.
 /// [`start_stock`](ZooKeeper::start_stock) has the vendor's settings instead.
 #[derive(Debug)]
 pub struct ZooKeeper {
@@ -47,15 +46,13 @@ impl ZooKeeper {
         ZooKeeper::start_with(count, false, &[], &[], None)
     }
 
-    /// Like [`start`](ZooKeeper::start), with proxies between the servers, for
-    /// [`isolate`](ZooKeeper::isolate). An isolated server answers its clients for twenty seconds,
-    /// and not only for five.
+    /// Like [`start`](ZooKeeper::start), with proxies between the servers, for [`isolate`](ZooKeeper::isolate). An
+    /// isolated server keeps serving clients for twenty seconds instead of five.
     pub fn start_linked(count: usize) -> ZooKeeper {
         ZooKeeper::start_with(count, true, &[], &[], None)
     }
 
-    /// Like [`start`](ZooKeeper::start), with additional lines in the servers' configuration, and
-    /// properties of their virtual machines.
+    /// Like [`start`](ZooKeeper::start), with extra configuration lines and JVM properties.
     pub fn start_configured(lines: &[&str], properties: &[&str]) -> ZooKeeper {
         ZooKeeper::start_with(1, false, lines, properties, None)
     }
@@ -93,7 +90,7 @@ impl ZooKeeper {
         let mut servers = Vec::new();
         for (index, (client_port, ..)) in ports.iter().enumerate() {
             let own = folder.path().join(format!("s{index}"));
-            std::fs::create_dir(&own).expect("a folder");
+            std::fs::create_dir(&own).expect("a directory");
             std::fs::write(own.join("myid"), (index + 1).to_string()).expect("a server's number");
             let mut config = configuration(&own, *client_port, if linked { 40 } else { 10 });
             for (to, (_, leader, votes)) in ports.iter().enumerate().filter(|_| count > 1) {
@@ -146,7 +143,7 @@ impl ZooKeeper {
         &mut self.servers[index]
     }
 
-    /// Starts all servers that do not run, on their data, and waits until every one answers.
+    /// Restarts the stopped servers on their existing data, and waits until all respond.
     pub fn start_all(&mut self) {
         for server in &mut self.servers {
             server.spawn();
@@ -241,6 +238,6 @@ cluster! {
 
     fn set_clock(&self, ahead: i64) {
         let clocks = self.servers.iter().map(|server| server.clock.as_ref());
-        clocks.for_each(|clock| clock.expect("it was started with a clock of its own").set(ahead));
+        clocks.for_each(|clock| clock.expect("the server has an adjustable clock").set(ahead));
     }
 }

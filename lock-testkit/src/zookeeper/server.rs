@@ -44,7 +44,7 @@ impl ZooKeeperServer {
         &self.proxy
     }
 
-    /// Its own address, as `host:port`.
+    /// Its direct address, as `host:port`.
     pub fn endpoint(&self) -> String {
         format!("127.0.0.1:{}", self.client_port)
     }
@@ -53,7 +53,7 @@ impl ZooKeeperServer {
     ///
     /// # Panics
     ///
-    /// If it does not run.
+    /// If it is not running.
     pub fn process(&self) -> &Process {
         self.process.as_ref().expect("the server runs")
     }
@@ -69,7 +69,7 @@ impl ZooKeeperServer {
     pub fn stop(&mut self) {
         if let Some(process) = &self.process {
             process.terminate();
-            until("a ZooKeeper that has stopped", || is_stopped(process.id()).then_some(()));
+            until("ZooKeeper to stop", || is_stopped(process.id()).then_some(()));
         }
         self.kill();
     }
@@ -102,18 +102,18 @@ impl ZooKeeperServer {
             crate::process::not_installed(jar, &error);
         }
         let mut command = Command::new("java");
-        // A fast start matters: it lives for seconds.
+        // Optimize for startup time, since the server runs only for seconds.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx256m", "-cp"]);
         command.arg(self.release.map_or_else(|| CLASS_PATH.into(), |release| release.directory().join("jars/*")));
         command
     }
 
-    /// The folder of its data.
+    /// The directory of its data.
     pub fn data(&self) -> PathBuf {
         self.folder.join("version-2")
     }
 
-    /// Starts it on its data, and waits until it serves.
+    /// Starts it on its existing data, and waits until it serves.
     pub fn start(&mut self) {
         self.spawn();
         self.wait_until_serving();
@@ -141,7 +141,7 @@ impl ZooKeeperServer {
     }
 
     pub(super) fn wait_until_serving(&self) {
-        until("a ZooKeeper that serves", || self.mode());
+        until("ZooKeeper to be ready", || self.mode());
     }
 
     /// `leader`, `follower` or `standalone`; `None` if it does not serve.

@@ -1,4 +1,4 @@
-//! [`end_session`]: ends a session in place of its client.
+//! [`end_session`]: closes another client's session.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -24,7 +24,7 @@ pub(super) fn end_session(port: u16, session: i64) -> Option<bool> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(20))).ok()?;
     stream.write_all(&[packet(&connect), packet(&end)].concat()).ok()?;
-    // Length, protocol version and time-out precede the session id, which is zero if the session
+    // Length, protocol version and timeout precede the session id, which is zero if the session
     // has expired.
     let mut answer = [0; 20];
     stream.read_exact(&mut answer).ok()?;
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_numbers_of_javas_generator_are_known() {
+    fn java_bytes_matches_java_util_random() {
         // new java.util.Random(42).nextInt() is -1170105035.
         assert_eq!(java_bytes(42)[..4], (-1_170_105_035_i32).to_le_bytes());
     }
