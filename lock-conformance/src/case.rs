@@ -14,7 +14,7 @@ type Run = fn(Context) -> Pin<Box<dyn Future<Output = CaseResult> + Send>>;
 /// A test of one promise that every store makes.
 #[derive(Clone, Copy)]
 pub(crate) struct Case {
-    /// `group::sentence`.
+    /// `group::case`.
     pub(crate) name: &'static str,
     pub(crate) requirements: &'static [Requirement],
     pub(crate) run: Run,

@@ -156,7 +156,7 @@ impl Context {
         match self.request(store, claim).await? {
             RequestOutcome::Granted(granted) => Ok(granted),
             RequestOutcome::Held(waiting) => {
-                Err(format!("\"{}\" must be free, and is held by {}", claim.name(), waiting.by).into())
+                Err(format!("\"{}\" should be free, but is held by {}", claim.name(), waiting.by).into())
             }
         }
     }
@@ -165,9 +165,7 @@ impl Context {
     pub(crate) async fn expect_held(&self, store: &Arc<dyn LockStore>, claim: &Claim) -> Result<Contention, Failure> {
         match self.request(store, claim).await? {
             RequestOutcome::Held(waiting) => Ok(waiting),
-            RequestOutcome::Granted(_) => {
-                Err(format!("\"{}\" is held by another, and was granted all the same", claim.name()).into())
-            }
+            RequestOutcome::Granted(_) => Err(format!("\"{}\" was granted to a second holder", claim.name()).into()),
         }
     }
 
@@ -194,7 +192,7 @@ impl Context {
         let name = claim.name();
         self.while_valid(
             claim,
-            check!(outcome == ReleaseOutcome::Held, "the release of \"{name}\" by its holder found {outcome:?}"),
+            check!(outcome == ReleaseOutcome::Held, "the holder's release of \"{name}\" returned {outcome:?}"),
         )
     }
 
@@ -219,15 +217,17 @@ impl Context {
         match (answer, renewed) {
             (Some(answer), _) => Ok((batch.sent(), answer)),
             (None, Err(error)) => Err(error.into()),
-            (None, Ok(())) => Err("the renewal was neither answered nor failed".into()),
+            (None, Ok(())) => Err("the renewal returned neither an outcome nor an error".into()),
         }
     }
 
     /// Checks that the store shows this claim as the holder.
     pub(crate) async fn expect_holder(&self, store: &Arc<dyn LockStore>, claim: &Claim) -> Result<HeldBy, Failure> {
         let Some(by) = store.inspect(claim.name(), Space::Locks).await?.pop() else {
-            return self
-                .while_valid(claim, Err(format!("\"{}\" is held, and the store shows nobody", claim.name()).into()));
+            return self.while_valid(
+                claim,
+                Err(format!("\"{}\" is held, but the store shows no holder", claim.name()).into()),
+            );
         };
         self.while_valid(
             claim,
@@ -240,7 +240,7 @@ impl Context {
     /// it at once.
     pub(crate) async fn expect_free(&self, store: &Arc<dyn LockStore>, name: &LockName) -> CaseResult {
         let by = store.inspect(name, Space::Locks).await?;
-        ensure!(by.is_empty(), "\"{name}\" must be free, and is shown as held: {by:?}");
+        ensure!(by.is_empty(), "\"{name}\" should be free, but is shown as held: {by:?}");
         let claim = self.claim(name);
         self.expect_granted(store, &claim).await?;
         self.release_held(store, &claim).await
@@ -263,7 +263,7 @@ pub(crate) enum RequestOutcome {
 impl GrantedLease {
     /// The token of a store that promises tokens.
     pub(crate) fn token(&self) -> Result<FencingToken, Failure> {
-        self.lease.token.clone().ok_or_else(|| "the store claims tokens, and granted a lease without one".into())
+        self.lease.token.clone().ok_or_else(|| "the store promises tokens, but granted a lease without one".into())
     }
 }
 
@@ -272,7 +272,7 @@ pub(crate) fn name(text: &str) -> LockName {
     LockName::new(text).expect("BUG: the suite's own names are valid")
 }
 
-/// Waits until a condition holds; only the deadline of the case ends it.
+/// Waits until a condition holds. Only the case's deadline limits the wait.
 pub(crate) async fn until<F: Future<Output = bool>>(mut holds: impl FnMut() -> F) {
     while !holds().await {
         tokio::time::sleep(Duration::from_millis(2)).await;

@@ -70,7 +70,7 @@ pub trait Deployment: Send + Sync + 'static {
     ///
     /// Any; the case then fails with it.
     async fn inflict(&self, fault: Fault) -> Result<(), Failure> {
-        Err(format!("this deployment cannot make the fault: {fault}").into())
+        Err(format!("this deployment cannot inflict the fault: {fault}").into())
     }
 
     /// Ends every session at the server, as if it had lost their heartbeats. Their handles learn it

@@ -7,13 +7,12 @@ use crate::Random;
 const NAMES: u64 = 50;
 const TOKENS: u64 = 30;
 
-/// Numbers that are near each other, and those at which a comparison of texts, of floating point
-/// numbers or of signed ones goes wrong.
+/// Adjacent numbers, and boundaries at which text, floating-point or signed comparisons go wrong.
 const NUMBERS: [u64; 12] =
     [0, 1, 2, 3, 9, 10, 11, 1 << 53, (1 << 53) + 1, i64::MAX as u64, i64::MAX as u64 + 1, u64::MAX];
 
-/// Tries a fence of your own, such as a function in a database: it gets random tokens for new names, of
-/// holders that are alone and of such that share, and has to admit those that a [`Fence`] admits.
+/// Tests a custom fence, such as a database function. It receives random exclusive and shared tokens for new names, and
+/// must admit exactly those that a [`Fence`] admits.
 ///
 /// # Panics
 ///
@@ -26,7 +25,7 @@ pub async fn try_fence(mut admits: impl AsyncFnMut(&LockName, &FencingToken) -> 
         let mut history = Vec::new();
         for _ in 0..TOKENS {
             let realm = if random.one_in(10) { Realm::new("another:realm") } else { realm.clone() };
-            // Few different ones at a time, so that not all but the greatest are refused.
+            // Use a narrow range for each name, or nearly every token would be refused.
             let number = NUMBERS[(seed % 9 + random.below(4)) as usize];
             let share = random.one_of(&[Share::Lock, Share::Read]);
             let token = FencingToken::new(realm, number).of_share(share);

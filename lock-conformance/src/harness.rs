@@ -22,7 +22,7 @@ pub fn run(factory: impl Factory) -> ExitCode {
 }
 
 /// Like [`run`], for a store with several configurations. The cases of each are named
-/// `configuration::group::sentence`.
+/// `configuration::group::case`.
 pub fn run_each(configurations: impl IntoIterator<Item = (&'static str, Arc<dyn Factory>)>) -> ExitCode {
     run_trials(configurations.into_iter().flat_map(|(name, factory)| trials(name, factory)).collect())
 }
@@ -54,7 +54,7 @@ fn trials(configuration: &str, factory: Arc<dyn Factory>) -> Vec<Trial> {
     let trial = |case: &'static Case| {
         let (suite, name) = (suite.clone(), named(case.name));
         Trial::test(name.clone(), move || {
-            let outcome = suite.run_case(case, &capabilities, &AtomicBool::new(false)).ok_or("it was stopped")?;
+            let outcome = suite.run_case(case, &capabilities, &AtomicBool::new(false)).ok_or("the run was stopped")?;
             eprint!("{}", outcome.inconclusive_lines(&name));
             match outcome.verdict {
                 Verdict::Failed(why) => Err(why.into()),

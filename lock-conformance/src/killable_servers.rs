@@ -13,7 +13,7 @@ use crate::report::Verdict;
 use crate::steps::patient;
 use crate::suite::Suite;
 
-/// How servers of one kind are started and disturbed.
+/// How to start one kind of server and inject faults into it.
 #[derive(Debug)]
 pub struct ServerControls<S> {
     /// Starts one.
@@ -22,9 +22,9 @@ pub struct ServerControls<S> {
     pub restart: fn(&mut S),
     /// Suspends it.
     pub pause: fn(&S),
-    /// Continues it.
+    /// Resumes it.
     pub resume: fn(&S),
-    /// The URL of the data with this number, which no other deployment has.
+    /// The URL of the deployment with this unique number.
     pub url: fn(&S, u32) -> String,
 }
 
@@ -52,11 +52,11 @@ impl<S: Send + 'static> KillableServers<S> {
         KillableServers { registry, controls: Arc::new(controls), idle: Arc::default(), deployments: Arc::default() }
     }
 
-    /// Runs the cases whose names have this part.
+    /// Runs the cases whose names contain `part`.
     ///
     /// # Panics
     ///
-    /// If one fails, or fewer than `least` are not ignored.
+    /// If a case fails, or fewer than `least` pass.
     pub fn expect_passed(&self, part: &str, least: usize) {
         let report = Suite::new(self.clone()).only(part).threads(2).run().unwrap_or_else(|error| panic!("{error}"));
         let passed = report.outcomes().iter().filter(|outcome| matches!(outcome.verdict, Verdict::Passed)).count();
@@ -93,7 +93,7 @@ impl<S: Send + 'static> Deployment for KillableServer<S> {
     async fn inflict(&self, fault: Fault) -> Result<(), Failure> {
         let controls = &self.servers.controls;
         let mut server = self.server.lock().await;
-        let server = server.as_mut().ok_or("it was dropped")?;
+        let server = server.as_mut().ok_or("the server was dropped")?;
         match fault {
             Fault::Crash => (controls.restart)(server),
             _ => {

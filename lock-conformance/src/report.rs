@@ -13,7 +13,7 @@ pub struct Report {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Outcome {
-    /// The case, as `group::sentence`.
+    /// The case, as `group::case`.
     pub case: &'static str,
     /// Its verdict.
     pub verdict: Verdict,

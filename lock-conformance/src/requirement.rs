@@ -59,7 +59,7 @@ impl Requirement {
             if !survived.contains(fault.into()) {
                 Some(format!("{what} do not survive: {fault}"))
             } else {
-                (!capabilities.faults.contains(fault.into())).then(|| format!("the deployment cannot make: {fault}"))
+                (!capabilities.faults.contains(fault.into())).then(|| format!("the deployment cannot inflict: {fault}"))
             }
         };
         let lacks = |has: bool, why: &str| (!has).then(|| why.to_owned());
@@ -77,8 +77,8 @@ impl Requirement {
                 Some(survived) => survives("tokens", survived, fault),
             },
             Requirement::RecordsSurvive(fault) => survives("records", promised.records_survive, fault),
-            Requirement::TokenRaiser => lacks(capabilities.has_token_raiser, "no raising of tokens"),
-            Requirement::RecordStore => lacks(capabilities.has_record_store, "keeps nothing for a quorum"),
+            Requirement::TokenRaiser => lacks(capabilities.has_token_raiser, "no token raiser"),
+            Requirement::RecordStore => lacks(capabilities.has_record_store, "no quorum record"),
             Requirement::RunStore => lacks(capabilities.has_run_store, "keeps no run records"),
             Requirement::Offers(offer) => {
                 (!promised.offers.contains(offer.into())).then(|| format!("does not offer: {offer}"))

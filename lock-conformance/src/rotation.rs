@@ -8,14 +8,14 @@ use lock_core::{Credentials, CredentialsProvider, Error, ErrorKind, Registry};
 /// Time after which the test gives up.
 const MAX_DURATION: Duration = Duration::from_secs(60);
 
-/// The login of a store that is about to change.
+/// A store login whose password is about to change.
 #[derive(Clone, Copy, Debug)]
 pub struct Rotation<'a> {
     /// The store's URL, without a login.
     pub url: &'a str,
     /// The user; none for a store that has only tokens.
     pub user: Option<&'a str>,
-    /// The password at first.
+    /// The initial password.
     pub first: &'a str,
     /// The password after the change.
     pub second: &'a str,
@@ -23,13 +23,13 @@ pub struct Rotation<'a> {
     pub ttl: Duration,
 }
 
-/// Holds a lock while `change` gives the user another password at the server, and ends its
-/// connections where the server does not: new ones log in with the new password, and nothing is lost.
-/// One with the old password is refused, and no text shows it.
+/// Holds a lock while `change` sets a new password on the server. `change` must also close the user's connections if
+/// the server does not. Checks that new connections use the new password, that the lock is not lost, and that the old
+/// password is refused without appearing in any message.
 ///
 /// # Panics
 ///
-/// If it is otherwise.
+/// If a check fails.
 pub async fn survive_rotation(registry: &Registry, rotation: Rotation<'_>, change: impl FnOnce()) {
     let Rotation { url, user, first, second, ttl } = rotation;
     let password = Arc::new(Mutex::new(first.to_owned()));
@@ -48,7 +48,7 @@ pub async fn survive_rotation(registry: &Registry, rotation: Rotation<'_>, chang
     let locks = connect().await.expect("the first password is right");
     let held = locks.lock("held").acquire().await.expect("a free lock");
     change();
-    let refused = connect().await.expect_err("the first password is wrong by now");
+    let refused = connect().await.expect_err("the old password is refused");
     assert_eq!(refused.kind(), ErrorKind::Denied, "{refused}");
     assert!(!format!("{refused} {refused:?} {locks:?}").contains(first), "{refused:?} {locks:?}");
     second.clone_into(&mut password.lock().unwrap_or_else(PoisonError::into_inner));
@@ -60,7 +60,7 @@ pub async fn survive_rotation(registry: &Registry, rotation: Rotation<'_>, chang
     }
     let others = connect().await.expect("the second password is right");
     let waiter = tokio::spawn(others.lock("held").acquire());
-    held.release().await.expect("it was held until now");
-    let next = waiter.await.expect("a waiter").expect("its turn");
-    next.release().await.expect("it was held until now");
+    held.release().await.expect("the lock is still held");
+    let next = waiter.await.expect("a waiter").expect("the waiter acquires the lock");
+    next.release().await.expect("the lock is still held");
 }

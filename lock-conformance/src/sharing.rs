@@ -1,4 +1,4 @@
-//! The steps of cases in which several holders share a name.
+//! Steps for cases in which several holders share a name.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use crate::context::{Context, RequestOutcome};
 use crate::ensure::{CaseResult, ensure};
 use crate::factory::Failure;
 
-/// The share of one of so many permits.
+/// The share of one permit with this limit.
 pub(crate) const fn permit_of(permits: u32) -> Share {
     Share::Permit(NonZeroU32::new(permits).expect("BUG: a semaphore has a permit"))
 }
 
-/// True if the two are the same part of a name. Lock and writer differ in no promise, and not every
-/// store keeps them apart.
+/// Returns true if the shares are equivalent. A lock and a writer have the same guarantees, and not every store
+/// distinguishes them.
 fn is_same_part(one: Share, other: Share) -> bool {
     (one.space(), one.limit()) == (other.space(), other.limit())
 }
@@ -79,7 +79,7 @@ impl Context {
         space: Space,
     ) -> CaseResult {
         let by = store.inspect(name, space).await?;
-        ensure!(by.is_empty(), "\"{name}\" must be free, and is shown as held: {by:?}");
+        ensure!(by.is_empty(), "\"{name}\" should be free, but is shown as held: {by:?}");
         let alone = self.claim_of(name, if space == Space::Locks { Share::Write } else { permit_of(1) });
         self.expect_granted(store, &alone).await?;
         self.release_held(store, &alone).await

@@ -4,34 +4,34 @@ use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, Claim, FencingToken, Finding, LockName, LockStore, Result, Severity, StoreUrl};
 
-/// Time after which a step gives up: far longer than anything takes that comes to pass.
+/// The time limit of a step, far longer than any successful step takes.
 const MAX_DURATION: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The name that this text is.
+/// Parses a lock name.
 ///
 /// # Panics
 ///
-/// If it is none.
+/// If the name is invalid.
 pub fn name(text: &str) -> LockName {
     LockName::new(text).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// The URL with generous time-outs, unless it has others: on a busy machine any reply can be slow.
+/// Adds generous default timeouts to the URL, because any reply can be slow on a busy machine.
 ///
 /// # Errors
 ///
-/// If it is no URL of a store.
+/// If the store URL is invalid.
 pub fn patient(url: &str) -> Result<StoreUrl> {
     let with_default = |url: StoreUrl, key| if url.value(key).is_some() { url } else { url.with_key(key, "30s") };
     Ok(["connect_timeout", "response_timeout"].into_iter().fold(url.parse()?, with_default))
 }
 
-/// Requests until the store answers: a lost connection is noticed by the first call over it.
+/// Retries a request until the store answers, since the first call on a lost connection fails.
 ///
 /// # Panics
 ///
-/// If it fails for good, or for too long.
+/// If the error is permanent, or lasts too long.
 pub async fn request(store: &dyn LockStore, claim: &Claim) -> Attempt {
     let started = Instant::now();
     loop {
@@ -51,7 +51,7 @@ pub async fn request(store: &dyn LockStore, claim: &Claim) -> Attempt {
 pub async fn grant(store: &dyn LockStore, claim: &Claim) -> FencingToken {
     match request(store, claim).await {
         Attempt::Granted(lease) => lease.token.expect("a token"),
-        Attempt::Held(by) => panic!("it must be free, and is held by {by:?}"),
+        Attempt::Held(by) => panic!("the lock should be free, but is held by {by:?}"),
     }
 }
 
@@ -71,7 +71,7 @@ pub async fn grant_eventually(store: &dyn LockStore, claim: &Claim) -> FencingTo
     }
 }
 
-/// The findings of the store that are worse than a plain fact.
+/// The store's findings above [`Severity::Info`].
 ///
 /// # Panics
 ///

@@ -38,7 +38,7 @@ impl Suite {
         Suite::from_factory(Arc::new(factory))
     }
 
-    /// The names of all cases, as `group::sentence`, in the order in which they run.
+    /// The names of all cases, as `group::case`, in the order in which they run.
     pub fn case_names() -> impl Iterator<Item = &'static str> {
         cases::all().map(|case| case.name)
     }
@@ -112,7 +112,7 @@ impl Suite {
         let probed: Result<_, Failure> = runtime.block_on(async {
             let deployment = self.factory.deploy().await?;
             let opened = tokio::time::timeout(self.deadline, deployment.open()).await;
-            let store = opened.map_err(|_| "opening the store brought no answer")??;
+            let store = opened.map_err(|_| "opening the store timed out")??;
             Ok(Capabilities {
                 guarantees: store.guarantees(),
                 faults: self.factory.faults(),
@@ -139,8 +139,8 @@ impl Suite {
             if let Some(why) = case.skip_reason(capabilities) {
                 break Verdict::Ignored(why);
             }
-            // This case keeps the servers too busy to renew the short leases of the others. And the others may be
-            // the reason why a case does not conclude.
+            // The large batch keeps the servers too busy to renew other cases' short leases. A repeatedly inconclusive
+            // case also runs alone, because the other cases may be the cause.
             let runs_alone = case.name == "renewal::of_a_thousand_entries_answers_all" || inconclusive.len() >= 2;
             let _turn = if runs_alone { (Some(SERVERS.write()), None) } else { (None, Some(SERVERS.read())) };
             let monitor = StallMonitor::start();
@@ -188,7 +188,7 @@ impl Suite {
                         let codes = factory.finding_codes();
                         (case.run)(Context::new(deployment, &capabilities, ttl, codes)).await
                     };
-                    let late = || format!("it came to no end within {deadline:.0?}").into();
+                    let late = || format!("the case did not finish within {deadline:.0?}").into();
                     tokio::time::timeout(deadline, result).await.unwrap_or_else(|_| Err(late()))
                 });
                 runtime.shutdown_background();
@@ -203,7 +203,9 @@ impl Suite {
                 Ok(result) => return Some(result),
                 Err(_) if stop.load(Ordering::Relaxed) => return None,
                 Err(_) if Instant::now() > give_up_at => {
-                    return Some(Err(format!("it blocked its thread for longer than {:.0?}", self.deadline).into()));
+                    return Some(Err(
+                        format!("the case blocked its thread for longer than {:.0?}", self.deadline).into()
+                    ));
                 }
                 Err(_) => {}
             }
@@ -227,5 +229,5 @@ fn runtime() -> Result<Runtime, Failure> {
 fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
-    format!("it panicked: {}", text.unwrap_or_default())
+    format!("the case panicked: {}", text.unwrap_or_default())
 }

@@ -1,5 +1,4 @@
-//! The suite on the memory store: with a TTL for each lease, and with sessions that carry the leases;
-//! with a queue, and without one.
+//! Runs the suite on the memory store: with per-lease TTLs, with sessions, and without a queue.
 
 use std::process::ExitCode;
 use std::sync::Arc;

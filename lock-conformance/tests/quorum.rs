@@ -1,5 +1,4 @@
-//! The suite on quorums of three and of five stores in memory, which have no queue, as the stores
-//! that vote in earnest.
+//! Runs the suite on quorums of three and five memory stores. Like real members, they have no queue.
 
 use std::process::ExitCode;
 use std::sync::Arc;

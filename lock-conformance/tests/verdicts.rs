@@ -56,7 +56,7 @@ fn two_holders_fail_without_a_second_attempt() {
     let (outcome, attempts) = run("exclusion::a_held_lock_is_refused_on_every_handle", |attempt, data| {
         disturbed(if attempt == 1 { MemoryStore::new() } else { data }, Call::Request, Disturbance::Delay(TTL))
     });
-    assert!(has_failed_with(&outcome, "granted all the same") && outcome.inconclusive.is_empty(), "{outcome:?}");
+    assert!(has_failed_with(&outcome, "granted to a second holder") && outcome.inconclusive.is_empty(), "{outcome:?}");
     assert_eq!(attempts, 1);
 }
 

@@ -24,7 +24,7 @@ cases! { "cancellation";
     }
 }
 
-/// More await points than any of these futures has.
+/// An upper bound on the await points of these futures.
 const MAX_POLLS: usize = 200;
 
 /// Polls `work` at most `polls` times, once per wake-up, and drops it; returns its output if it
@@ -63,12 +63,12 @@ async fn of_an_acquire_of_a_free_lock_leaves_nothing(cx: Context) -> CaseResult 
         let acquired = poll_at_most(polls, locks.lock(job.as_str()).acquire()).await;
         expect_free_unless(&cx, &b, &job, acquired.is_some()).await?;
         if let Some(guard) = acquired {
-            ensure!(polls > 2, "the acquire has no await points");
+            ensure!(polls > 2, "the acquire completed after only {polls} polls");
             guard?.release().await?;
             return cx.expect_free(&b, &job).await;
         }
     }
-    Err("the acquire came to no end".into())
+    Err("the acquire never completed".into())
 }
 
 async fn expect_free_unless(
@@ -91,7 +91,7 @@ async fn of_a_try_leaves_nothing(cx: Context) -> CaseResult {
             return cx.expect_free(&b, &job).await;
         }
     }
-    Err("the try came to no end".into())
+    Err("try_acquire never completed".into())
 }
 
 async fn of_a_waiting_acquire_leaves_no_place(cx: Context) -> CaseResult {
@@ -120,13 +120,13 @@ async fn of_a_release_still_releases(cx: Context) -> CaseResult {
         let guard = locks.lock(job.as_str()).acquire().await?;
         let validity = guard.validity();
         let released = poll_at_most(polls, guard.release()).await;
-        ensure!(!validity.is_valid(), "a guard is believed in whose release was begun");
+        ensure!(!validity.is_valid(), "the guard is still valid after its release began");
         cx.expect_free_soon(&b, &job).await?;
         if let Some(released) = released {
             return Ok(released?);
         }
     }
-    Err("the release came to no end".into())
+    Err("the release never completed".into())
 }
 
 async fn of_a_renewal_keeps_the_lease(cx: Context) -> CaseResult {
@@ -134,7 +134,7 @@ async fn of_a_renewal_keeps_the_lease(cx: Context) -> CaseResult {
     let guard: LockGuard = locks.lock("job").acquire().await?;
     for polls in 1..MAX_POLLS {
         let renewed = poll_at_most(polls, guard.renew()).await;
-        guard.check().map_err(|why| format!("a renewal that was dropped ended the lease: {why}"))?;
+        guard.check().map_err(|why| format!("a cancelled renewal ended the lease: {why}"))?;
         cx.expect_held(&b, &cx.claim(&name("job"))).await?;
         if let Some(renewed) = renewed {
             renewed?;
@@ -143,7 +143,7 @@ async fn of_a_renewal_keeps_the_lease(cx: Context) -> CaseResult {
             return cx.expect_free(&b, &name("job")).await;
         }
     }
-    Err("the renewal came to no end".into())
+    Err("the renewal never completed".into())
 }
 
 /// A guard that is dropped after its runtime has ended is released by the next runtime that uses

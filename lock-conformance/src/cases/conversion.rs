@@ -1,4 +1,4 @@
-//! Conversions: a writer becomes a reader, and a reader that is alone a writer, in one step.
+//! Conversions: atomic downgrade of a writer, and upgrade of the only reader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,9 +42,9 @@ cases! { "conversion";
     }
 }
 
-/// Converts by the store itself, as the core does.
+/// Calls the store's converter directly, as the core does.
 async fn convert(store: &Arc<dyn LockStore>, claim: &Claim, to: Share) -> Result<Option<lock_core::Lease>, Failure> {
-    let converter = store.converter().ok_or("the store offers a conversion, and has no converter")?;
+    let converter = store.converter().ok_or("the store offers conversion but has no converter")?;
     let holders = store.inspect(claim.name(), claim.share().space()).await?;
     let own = holders.into_iter().find(|by| by.holder == Some(claim.holder()));
     let token = own.and_then(|by| by.token).map_or(0, |token| token.number());
@@ -56,9 +56,9 @@ async fn to_a_reader_lets_readers_in_and_keeps_writers_out(cx: Context) -> CaseR
     let writer = locks.rw_lock("job").write().await?;
     cx.expect_held(&b, &cx.claim_of(&job, Share::Read)).await?;
     let reader = writer.downgrade().await?;
-    ensure!(reader.is_valid(), "a writer that became a reader is lost: {:?}", reader.check());
+    ensure!(reader.is_valid(), "the downgraded lease was lost: {:?}", reader.check());
     let shown = b.inspect(&job, Space::Locks).await?;
-    ensure!(shown.len() == 1 && shown[0].share == Share::Read, "a writer that became a reader is shown as {shown:?}");
+    ensure!(shown.len() == 1 && shown[0].share == Share::Read, "the downgraded writer is shown as {shown:?}");
     let other = cx.claim_of(&job, Share::Read);
     cx.expect_granted(&b, &other).await?;
     cx.expect_held(&b, &cx.claim_of(&job, Share::Write)).await?;
@@ -77,7 +77,7 @@ async fn to_a_reader_lets_no_writer_in_that_waited(cx: Context) -> CaseResult {
     for _ in 0..3 {
         cx.expect_held(&b, &waiting).await?;
     }
-    ensure!(reader.is_valid(), "a writer that became a reader is lost: {:?}", reader.check());
+    ensure!(reader.is_valid(), "the downgraded lease was lost: {:?}", reader.check());
     reader.release().await?;
     cx.acquire_within(&b, &waiting, cx.prompt_timeout()).await?;
     cx.release_held(&b, &waiting).await?;
@@ -87,13 +87,13 @@ async fn to_a_reader_lets_no_writer_in_that_waited(cx: Context) -> CaseResult {
 async fn to_a_reader_of_a_broken_lease_is_refused(cx: Context) -> CaseResult {
     let (locks, b, job) = (cx.locks().await?, cx.open().await?, name("job"));
     let writer = locks.rw_lock("job").write().await?;
-    let seen = b.inspect(&job, Space::Locks).await?.pop().ok_or("a writer is not shown")?;
+    let seen = b.inspect(&job, Space::Locks).await?.pop().ok_or("the writer is not shown")?;
     b.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the writer that was seen was not evicted")?;
-    // Beside it a reader that was converted in vain could hold too.
+    // With a reader as the holder, a wrongly accepted downgrade would meet no conflict.
     let next = cx.claim_of(&job, Share::Read);
     cx.expect_granted(&b, &next).await?;
-    let error = writer.downgrade().await.err().ok_or("a lease that was broken became that of a reader")?;
-    ensure!(error.kind() == ErrorKind::Lost, "it failed otherwise: {error:?}");
+    let error = writer.downgrade().await.err().ok_or("a broken lease was downgraded")?;
+    ensure!(error.kind() == ErrorKind::Lost, "expected Lost, got {error:?}");
     cx.expect_holders(&b, &[&next]).await?;
     cx.release_held(&b, &next).await
 }
@@ -104,9 +104,9 @@ async fn to_a_reader_whose_reply_was_lost_is_asked_for_again(cx: Context) -> Cas
     let before = writer.token_if_any().cloned();
     faulty.script(Call::Convert, [Disturbance::FailApplied, Disturbance::FailApplied]);
     let reader = writer.downgrade().await?;
-    ensure!(faulty.calls(Call::Convert) == 3, "it was asked for {} times", faulty.calls(Call::Convert));
+    ensure!(faulty.calls(Call::Convert) == 3, "expected 3 conversion calls, got {}", faulty.calls(Call::Convert));
     let after = reader.token_if_any().cloned();
-    ensure!(after == before, "asked for again, {before:?} became {after:?}");
+    ensure!(after == before, "a retry changed the token from {before:?} to {after:?}");
     let other = cx.claim_of(&job, Share::Read);
     cx.expect_granted(&b, &other).await?;
     reader.release().await?;
@@ -115,7 +115,7 @@ async fn to_a_reader_whose_reply_was_lost_is_asked_for_again(cx: Context) -> Cas
     cx.expect_free(&b, &job).await
 }
 
-/// Locks whose calls have a short limit, on a store whose conversions are applied and not answered.
+/// Locks with a short call timeout, on a store that applies conversions but drops the replies.
 async fn locks_without_replies(cx: &Context, ttl: Duration) -> Result<(Arc<Faulty>, Locks), Failure> {
     let faulty = Faulty::new(cx.open().await?);
     faulty.always(Call::Convert, Disturbance::LoseReply);
@@ -123,7 +123,7 @@ async fn locks_without_replies(cx: &Context, ttl: Duration) -> Result<(Arc<Fault
     Ok((faulty.clone(), Locks::builder_of(faulty).ttl(ttl).call_timeout(call_timeout).build()))
 }
 
-/// Waits until the only holder has a share that is exclusive, or not.
+/// Waits until the only holder's share is as exclusive as `to`.
 async fn until_converted(store: &Arc<dyn LockStore>, to: Share) {
     until(|| async {
         let shown = store.inspect(&name("job"), Space::Locks).await.unwrap_or_default();
@@ -138,7 +138,7 @@ async fn to_a_reader_whose_reply_never_came_is_released(cx: Context) -> CaseResu
     let writer = locks.rw_lock("job").write().await?;
     let converting = tokio::spawn(writer.downgrade());
     until_converted(&b, Share::Read).await;
-    // Dropped, it gives back whatever it may hold.
+    // Cancellation releases the lease, whichever share it has.
     converting.abort();
     cx.expect_free_soon(&b, &name("job")).await
 }
@@ -173,7 +173,7 @@ async fn to_a_writer_whose_reply_never_came_is_renewed(cx: Context) -> CaseResul
     let converting = tokio::spawn(reader.try_upgrade());
     expect_renewed(&cx, &b, Share::Write, &validity).await?;
     faulty.heal();
-    converting.await??.map_err(|_| "asked for again, a conversion was refused")?.release().await?;
+    converting.await??.map_err(|_| "the retried upgrade was refused")?.release().await?;
     cx.expect_free(&b, &name("job")).await
 }
 
@@ -194,12 +194,12 @@ async fn expect_renewed(
 async fn to_a_writer_succeeds_alone(cx: Context) -> CaseResult {
     let (locks, b, job) = (cx.locks().await?, cx.open().await?, name("job"));
     let reader = locks.rw_lock("job").read().await?;
-    let writer = reader.try_upgrade().await?.map_err(|_| "the only reader did not become the writer")?;
+    let writer = reader.try_upgrade().await?.map_err(|_| "the only reader could not upgrade")?;
     for share in [Share::Read, Share::Write] {
         cx.expect_held(&b, &cx.claim_of(&job, share)).await?;
     }
     let shown = b.inspect(&job, Space::Locks).await?;
-    ensure!(shown.len() == 1 && shown[0].share.is_exclusive(), "a reader that became the writer is shown as {shown:?}");
+    ensure!(shown.len() == 1 && shown[0].share.is_exclusive(), "the upgraded reader is shown as {shown:?}");
     writer.release().await?;
     cx.expect_free(&b, &job).await
 }
@@ -216,13 +216,14 @@ async fn to_a_writer_beside_another_reader_changes_nothing(cx: Context) -> CaseR
         if is_first {
             cx.expect_granted(&b, &other).await?;
         }
-        let reader = reader.try_upgrade().await?.err().ok_or("a reader became the writer beside another reader")?;
-        ensure!(reader.is_valid(), "a refused conversion lost the reader: {:?}", reader.check());
+        let reader =
+            reader.try_upgrade().await?.err().ok_or("a reader was upgraded while another reader held the lock")?;
+        ensure!(reader.is_valid(), "a refused upgrade lost the read lease: {:?}", reader.check());
         let third = cx.claim_of(&job, Share::Read);
         cx.expect_granted(&b, &third).await?;
         cx.release_held(&b, &third).await?;
         cx.release_held(&b, &other).await?;
-        let writer = reader.try_upgrade().await?.map_err(|_| "the reader that was left did not become the writer")?;
+        let writer = reader.try_upgrade().await?.map_err(|_| "the remaining reader could not upgrade")?;
         writer.release().await?;
     }
     cx.expect_free(&b, &job).await
@@ -233,7 +234,7 @@ async fn of_two_readers_to_writers_at_once_fails_for_both(cx: Context) -> CaseRe
     let (one, other) = (a.rw_lock("job").read().await?, b.rw_lock("job").read().await?);
     let (one, other) = tokio::join!(one.try_upgrade(), other.try_upgrade());
     let (one, other) = (one?.err(), other?.err());
-    ensure!(one.is_some() && other.is_some(), "of two readers one became the writer: {one:?}, {other:?}");
+    ensure!(one.is_some() && other.is_some(), "one of two readers was upgraded: {one:?}, {other:?}");
     Ok(())
 }
 
@@ -241,10 +242,10 @@ async fn to_a_writer_that_is_asked_for_again_gives_the_same_token(cx: Context) -
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let claim = cx.claim_of(&job, Share::Read);
     cx.expect_granted(&a, &claim).await?;
-    let first = convert(&a, &claim, Share::Write).await?.ok_or("the only reader did not become the writer")?;
+    let first = convert(&a, &claim, Share::Write).await?.ok_or("the only reader could not upgrade")?;
     for _ in 0..2 {
-        let again = convert(&a, &claim, Share::Write).await?.ok_or("asked for again, a conversion was refused")?;
-        ensure!(again.token == first.token, "asked for again, {:?} became {:?}", first.token, again.token);
+        let again = convert(&a, &claim, Share::Write).await?.ok_or("the retried upgrade was refused")?;
+        ensure!(again.token == first.token, "a retry changed the token from {:?} to {:?}", first.token, again.token);
     }
     cx.expect_held(&b, &cx.claim_of(&job, Share::Read)).await?;
     cx.release_held(&a, &claim).await?;
@@ -253,23 +254,23 @@ async fn to_a_writer_that_is_asked_for_again_gives_the_same_token(cx: Context) -
 
 async fn to_a_writer_of_what_is_not_held_takes_nothing(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
-    // A reader that waits becomes no writer either, also when it could be granted.
+    // A waiting reader cannot upgrade either, even when the lock is free.
     let (writer, waiter) = (cx.claim_of(&job, Share::Write), cx.queueing_claim_of(&job, Share::Read));
     cx.expect_granted(&b, &writer).await?;
     cx.expect_held(&a, &waiter).await?;
-    ensure!(convert(&a, &waiter, Share::Write).await?.is_none(), "a reader that waits became the writer");
+    ensure!(convert(&a, &waiter, Share::Write).await?.is_none(), "a waiting reader was upgraded");
     cx.release_held(&b, &writer).await?;
-    ensure!(convert(&a, &waiter, Share::Write).await?.is_none(), "a reader that waits became the writer");
+    ensure!(convert(&a, &waiter, Share::Write).await?.is_none(), "a waiting reader was upgraded");
     a.release(&waiter, Duration::ZERO).await?;
     let never = cx.claim_of(&job, Share::Read);
-    ensure!(convert(&a, &never, Share::Write).await?.is_none(), "a reader that never held became the writer");
+    ensure!(convert(&a, &never, Share::Write).await?.is_none(), "a reader that never held the lock was upgraded");
     cx.expect_free(&b, &job).await?;
     let released = cx.claim_of(&job, Share::Read);
     cx.expect_granted(&a, &released).await?;
     cx.release_held(&a, &released).await?;
     let next = cx.claim_of(&job, Share::Read);
     cx.expect_granted(&b, &next).await?;
-    ensure!(convert(&a, &released, Share::Write).await?.is_none(), "a released reader became the writer");
+    ensure!(convert(&a, &released, Share::Write).await?.is_none(), "a released reader was upgraded");
     cx.expect_holders(&b, &[&next]).await?;
     cx.release_held(&b, &next).await
 }
@@ -278,12 +279,12 @@ async fn to_a_writer_is_not_undone_when_the_reader_asks_again(cx: Context) -> Ca
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let claim = cx.claim_of(&job, Share::Read);
     cx.expect_granted(&a, &claim).await?;
-    convert(&a, &claim, Share::Write).await?.ok_or("the only reader did not become the writer")?;
-    // As a request of the reader that comes late. Whatever it is told, it changes no share.
+    convert(&a, &claim, Share::Write).await?.ok_or("the only reader could not upgrade")?;
+    // Simulates a late request from the reader. Whatever the reply, the share must not change.
     cx.request(&a, &claim).await?;
     cx.expect_held(&b, &cx.claim_of(&job, Share::Read)).await?;
     let shown = b.inspect(&job, Space::Locks).await?;
-    ensure!(shown.len() == 1 && shown[0].share.is_exclusive(), "a reader that became the writer is shown as {shown:?}");
+    ensure!(shown.len() == 1 && shown[0].share.is_exclusive(), "the upgraded reader is shown as {shown:?}");
     cx.release_held(&a, &claim).await?;
     cx.expect_free(&b, &job).await
 }
@@ -300,7 +301,7 @@ async fn to_a_reader_that_is_applied_late_makes_no_writer_a_reader(cx: Context) 
             ensure!(writer.is_valid(), "the writer was lost: {:?}", writer.check());
             writer.release().await?;
         }
-        // It may be refused as long as the first conversion can still be applied.
+        // The upgrade may be refused while the downgrade can still be applied.
         Err(reader) => reader.release().await?,
     }
     cx.expect_free(&b, &job).await
@@ -310,7 +311,7 @@ async fn to_a_reader_that_is_applied_again_makes_no_writer_a_reader(cx: Context)
     let (faulty, b, job) = (Faulty::new(cx.open().await?), cx.open().await?, name("job"));
     faulty.script(Call::Convert, [Disturbance::ApplyTwice(cx.ttl / 2)]);
     let reader = cx.locks_on(faulty.clone()).rw_lock("job").write().await?.downgrade().await?;
-    let writer = reader.try_upgrade().await?.ok().ok_or("the only reader did not become the writer")?;
+    let writer = reader.try_upgrade().await?.ok().ok_or("the only reader could not upgrade")?;
     faulty.late_calls_end().await;
     cx.expect_held(&b, &cx.claim_of(&job, Share::Read)).await?;
     ensure!(writer.is_valid(), "the writer was lost: {:?}", writer.check());

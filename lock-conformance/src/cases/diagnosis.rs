@@ -1,4 +1,4 @@
-//! P7: the diagnosis of a store by its operators.
+//! P7: diagnostic findings.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ async fn of_a_healthy_store_finds_no_error(cx: Context) -> CaseResult {
 
 async fn says_what_it_looked_at_also_if_it_is_as_it_should_be(cx: Context) -> CaseResult {
     let findings = cx.open().await?.diagnose().await?;
-    ensure!(!findings.is_empty(), "an answer without a finding does not say what was looked at");
+    ensure!(!findings.is_empty(), "the diagnosis has no findings");
     if !cx.finding_codes.is_empty() {
         let found: BTreeSet<_> = findings.iter().map(|finding| finding.code).collect();
         let listed: BTreeSet<_> = cx.finding_codes.iter().copied().collect();
@@ -40,7 +40,7 @@ async fn has_each_code_once_for_each_subject(cx: Context) -> CaseResult {
     let findings = cx.open().await?.diagnose().await?;
     let mut seen = BTreeSet::new();
     let repeated = findings.iter().find(|finding| !seen.insert((finding.code, finding.subject.as_deref())));
-    ensure!(repeated.is_none(), "a code comes twice for one subject: {findings:?}");
+    ensure!(repeated.is_none(), "a code is repeated for one subject: {findings:?}");
     Ok(())
 }
 
@@ -52,7 +52,7 @@ async fn has_codes_in_kebab_case_and_texts_of_one_line(cx: Context) -> CaseResul
         ensure!(code.split('-').all(is_word), "the code {code:?} is not in kebab case");
         let subject = subject.unwrap_or_else(|| "none".to_owned());
         for part in [&text, &subject] {
-            ensure!(!part.trim().is_empty(), "the finding {code} says nothing");
+            ensure!(!part.trim().is_empty(), "the finding {code} has an empty text or subject");
             ensure!(!part.contains(['\n', '\r']), "the finding {code} is not one line: {part:?}");
         }
     }

@@ -47,13 +47,12 @@ async fn of_many_that_ask_at_once_one_is_granted(cx: Context) -> CaseResult {
         let until = cx.clock.now().after(cx.prompt_timeout());
         loop {
             let granted = request_at_once(&cx, &handles, &job).await?;
-            ensure!(granted <= 1, "of 12 that asked at once {granted} were granted");
+            ensure!(granted <= 1, "{granted} of 12 concurrent requests were granted");
             if granted == 1 {
                 break;
             }
-            // The members of a quorum can split their votes and refuse all claims; but not for
-            // ever.
-            ensure!(cx.clock.now() < until, "of 12 that asked at once, again and again, none was ever granted");
+            // A quorum's members can split their votes and refuse every claim, but not forever.
+            ensure!(cx.clock.now() < until, "none of 12 concurrent requests was granted, despite retries");
         }
     }
     Ok(())
@@ -106,7 +105,7 @@ async fn no_two_tasks_of_any_handles_are_inside_at_once(cx: Context) -> CaseResu
                 for _ in 0..3 {
                     let guard = locks.lock("job").acquire().await?;
                     let others = inside.fetch_add(1, Ordering::SeqCst);
-                    ensure!(others == 0, "{others} others were inside");
+                    ensure!(others == 0, "{others} other tasks were in the critical section");
                     let before = total.load(Ordering::SeqCst);
                     tokio::task::yield_now().await;
                     total.store(before + 1, Ordering::SeqCst);
@@ -121,7 +120,7 @@ async fn no_two_tasks_of_any_handles_are_inside_at_once(cx: Context) -> CaseResu
         done??;
     }
     let total = total.load(Ordering::SeqCst);
-    ensure!(total == 27, "27 were inside, and {total} were counted");
+    ensure!(total == 27, "expected 27 increments, got {total}");
     Ok(())
 }
 
@@ -129,7 +128,7 @@ async fn no_two_tasks_of_any_handles_are_inside_at_once(cx: Context) -> CaseResu
 async fn expect_survival(cx: Context, fault: Fault) -> CaseResult {
     let job = name("job");
     let holder = cx.claim(&job);
-    // It stays open: a fault that comes while a store closes in an orderly way would show less.
+    // Keep the handle open, because a clean shutdown could hide the effect of the fault.
     let before = cx.open().await?;
     cx.expect_granted(&before, &holder).await?;
     cx.deployment().inflict(fault).await?;

@@ -1,5 +1,4 @@
-//! P1: a lease is kept for as long as its holder may believe in it, and is freed afterwards without
-//! a renewal.
+//! P1: the store keeps a lease for as long as it is valid, and frees it afterwards unless it is renewed.
 
 use lock_core::{ErrorKind, Expiry, LossReason, Moment};
 
@@ -30,7 +29,7 @@ async fn expect_freed_on_time(
     let limit = cx.clock.until(valid_until) + cx.expiry_timeout();
     cx.acquire_within(handle, &next, limit).await?;
     let early = valid_until.since(cx.clock.now());
-    ensure!(early.is_zero(), "granted to another {early:?} before the belief of its holder ended");
+    ensure!(early.is_zero(), "granted to another holder {early:?} before the lease stopped being valid");
     cx.release_held(handle, &next).await
 }
 
@@ -38,8 +37,8 @@ async fn a_lease_is_kept_while_it_may_be_believed_in_and_freed_afterwards(cx: Co
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let granted = cx.expect_granted(&a, &cx.short_claim(&job)).await?;
     expect_freed_on_time(&cx, &b, &job, granted.valid_until).await?;
-    // A store may keep others out for a while after a lease that was not released, and the request that
-    // was under way at its end may have come in before that began.
+    // A store may block the name for a while after an unreleased lease expires. The previous request was in flight at
+    // the expiry and may have arrived before that block began, so check a second time.
     let granted = cx.acquire_within(&a, &cx.short_claim(&job), cx.expiry_timeout()).await?;
     expect_freed_on_time(&cx, &b, &job, granted.valid_until).await
 }
@@ -51,7 +50,7 @@ async fn a_lease_that_ended_is_granted_to_the_next_on_another_handle(cx: Context
     let next = cx.claim(&job);
     cx.acquire_within(&b, &next, cx.expiry_timeout()).await?;
     cx.expect_holder(&a, &next).await?;
-    // The former holder is a stranger now.
+    // The former holder has no special rights.
     cx.expect_held(&a, &earlier).await?;
     cx.release_held(&b, &next).await
 }
@@ -63,7 +62,7 @@ async fn asking_again_gives_a_full_ttl(cx: Context) -> CaseResult {
     tokio::time::sleep(cx.ttl / 2).await;
     let again = cx.while_valid(&claim, cx.expect_granted(&a, &claim).await)?;
     if matches!(cx.guarantees.expiry, Some(Expiry::Ttl(_))) {
-        ensure!(again.lease.ttl >= cx.ttl, "asked for {:?}, and given {:?}", cx.ttl, again.lease.ttl);
+        ensure!(again.lease.ttl >= cx.ttl, "requested a TTL of {:?}, got {:?}", cx.ttl, again.lease.ttl);
     }
     expect_freed_on_time(&cx, &b, &job, again.valid_until).await
 }
@@ -74,13 +73,13 @@ async fn a_fixed_lease_is_lost_at_its_end_and_freed(cx: Context) -> CaseResult {
     let guard = locks.lock("job").ttl(cx.ttl).fixed().acquire().await?;
     let ends = sent.after(guard.ttl());
     let lost = tokio::time::timeout(guard.ttl() + cx.expiry_timeout(), guard.lost()).await?;
-    ensure!(lost == LossReason::Expired, "a fixed lease was lost otherwise: {lost}");
-    ensure!(cx.clock.now() >= sent.after(guard.remaining()), "it was lost before its time");
+    ensure!(lost == LossReason::Expired, "expected the fixed lease to expire, got: {lost}");
+    ensure!(cx.clock.now() >= sent.after(guard.remaining()), "the fixed lease was lost early");
     let error = guard.renew().await.err().ok_or("a fixed lease was renewed after its end")?;
-    ensure!(error.kind() == ErrorKind::Lost, "the renewal of a lost lease failed otherwise: {error:?}");
+    ensure!(error.kind() == ErrorKind::Lost, "expected Lost from renewing a lost lease, got {error:?}");
     let next = cx.claim(&job);
     cx.acquire_within(&b, &next, cx.clock.until(ends) + cx.expiry_timeout()).await?;
-    ensure!(!guard.is_valid(), "granted to another while its guard is believed in");
+    ensure!(!guard.is_valid(), "granted to another holder while the guard is valid");
     Ok(())
 }
 
@@ -98,10 +97,10 @@ async fn a_guard_is_believed_in_for_less_than_the_ttl_that_was_granted(cx: Conte
     let locks = cx.locks().await?;
     let sent = cx.clock.now();
     let guard = locks.lock("job").acquire().await?;
-    let believed = cx.clock.now().after(guard.remaining());
-    // A renewal may have come in between: then the TTL counts from now.
+    let guard_deadline = cx.clock.now().after(guard.remaining());
+    // A renewal may have happened meanwhile, so the TTL may count from as late as now.
     let limit = sent.after(guard.ttl() + cx.clock.now().since(sent));
-    ensure!(believed <= limit, "it is believed in {:?} beyond its TTL", believed.since(limit));
+    ensure!(guard_deadline <= limit, "the guard is valid {:?} beyond its TTL", guard_deadline.since(limit));
     ensure!(guard.is_valid(), "a fresh guard is lost: {:?}", guard.check());
     guard.release().await?;
     Ok(())

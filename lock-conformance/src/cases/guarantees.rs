@@ -21,7 +21,7 @@ cases! { "guarantees";
 async fn are_the_same_on_every_handle(cx: Context) -> CaseResult {
     let (a, b) = (cx.open().await?, cx.open().await?);
     let (here, there) = (a.guarantees(), b.guarantees());
-    ensure!(here == there, "two handles promise different things: {here:?} and {there:?}");
+    ensure!(here == there, "two handles have different guarantees: {here:?} and {there:?}");
     cx.expect_granted(&a, &cx.claim(&name("job"))).await?;
     ensure!(a.guarantees() == here, "the guarantees changed with use: {:?}", a.guarantees());
     Ok(())
@@ -31,7 +31,12 @@ async fn leases_have_tokens_if_and_only_if_tokens_are_claimed(cx: Context) -> Ca
     let store = cx.open().await?;
     for text in ["a", "b"] {
         let lease = cx.expect_granted(&store, &cx.claim(&name(text))).await?.lease;
-        ensure!(lease.token.is_some() == cx.has_tokens(), "claimed: {}, given: {:?}", cx.has_tokens(), lease.token);
+        ensure!(
+            lease.token.is_some() == cx.has_tokens(),
+            "tokens promised: {}, token granted: {:?}",
+            cx.has_tokens(),
+            lease.token
+        );
     }
     Ok(())
 }
@@ -40,8 +45,12 @@ async fn leases_are_on_a_session_if_and_only_if_sessions_end_them(cx: Context) -
     let store = cx.open().await?;
     let lease = cx.expect_granted(&store, &cx.claim(&name("job"))).await?.lease;
     match cx.guarantees.expiry {
-        Some(Expiry::Ttl(_)) => ensure!(lease.session.is_none(), "a lease with a TTL of its own is on a session"),
-        Some(Expiry::Session(_)) => ensure!(lease.session.is_some(), "a lease that a session ends is on none"),
+        Some(Expiry::Ttl(_)) => {
+            ensure!(lease.session.is_none(), "the store promises per-lease TTLs, but the lease has a session")
+        }
+        Some(Expiry::Session(_)) => {
+            ensure!(lease.session.is_some(), "the store promises sessions, but the lease has none")
+        }
         Some(_) => {}
         None => return Err("the guarantees must say what ends a lease".into()),
     }
@@ -52,9 +61,9 @@ async fn a_lock_for_correctness_is_given_only_if_tokens_survive_enough(cx: Conte
     let locks = Locks::builder_of(cx.open().await?).ttl(cx.long_ttl()).build();
     let short = !cx.guarantees.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty();
     match locks.for_correctness() {
-        Err(_) => ensure!(short, "a store that promises enough was refused"),
+        Err(_) => ensure!(short, "a store with sufficient guarantees was refused"),
         Ok(fenced) => {
-            ensure!(!short, "a store that promises too little was not refused");
+            ensure!(!short, "a store with insufficient guarantees was accepted");
             let guard = fenced.lock("job").acquire().await?;
             ensure!(guard.token().realm() == &locks.realm(), "the token is of another realm: {}", guard.token());
             guard.release().await?;

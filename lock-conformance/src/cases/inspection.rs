@@ -59,8 +59,8 @@ async fn shows_what_the_holder_said_of_itself(cx: Context) -> CaseResult {
     let locks = Locks::builder_of(cx.open().await?).ttl(cx.long_ttl()).holder_info(text).build();
     let guard = locks.lock("job").acquire().await?;
     let by = cx.open().await?.inspect(guard.name(), Space::Locks).await?.pop().ok_or("a held lock is shown as free")?;
-    let info = by.info.ok_or("what the holder said of itself is not shown")?;
-    ensure!(info.text == text, "the holder said {text:?}, and the store shows {:?}", info.text);
+    let info = by.info.ok_or("the holder info is not shown")?;
+    ensure!(info.text == text, "expected the holder info {text:?}, got {:?}", info.text);
     ensure!(info.pid == std::process::id() && !info.host.is_empty(), "host or process are shown as {info:?}");
     guard.release().await?;
     Ok(())
@@ -75,11 +75,14 @@ async fn shows_how_long_the_lease_lasts_and_has_lasted(cx: Context) -> CaseResul
     let age = cx.clock.now().since(granted.sent);
     if let Some(remaining) = by.remaining {
         let ttl = granted.lease.ttl;
-        ensure!(!remaining.is_zero() && remaining <= ttl, "{remaining:?} of {ttl:?} are said to remain");
-        ensure!(remaining + age * 2 + cx.ttl * 4 >= ttl, "{remaining:?} of {ttl:?} are said to remain after {age:?}");
+        ensure!(!remaining.is_zero() && remaining <= ttl, "the store reports {remaining:?} remaining of {ttl:?}");
+        ensure!(
+            remaining + age * 2 + cx.ttl * 4 >= ttl,
+            "the store reports {remaining:?} remaining of {ttl:?} after {age:?}"
+        );
     }
     if let Some(held_for) = by.held_for {
-        ensure!(held_for <= age * 2 + cx.ttl * 4, "it is said to be held for {held_for:?} after {age:?}");
+        ensure!(held_for <= age * 2 + cx.ttl * 4, "the store reports a hold time of {held_for:?} after {age:?}");
     }
     Ok(())
 }
@@ -100,10 +103,10 @@ async fn of_an_ended_lease_shows_nobody(cx: Context) -> CaseResult {
     cx.expect_holder(&store, &claim).await?;
     let until = granted.sent.after(granted.lease.ttl).after(cx.expiry_timeout());
     while !store.inspect(&job, Space::Locks).await?.is_empty() {
-        ensure!(cx.clock.now() < until, "a lease that ended is still shown");
+        ensure!(cx.clock.now() < until, "an expired lease is still shown");
         tokio::time::sleep(cx.ttl / 20).await;
     }
-    ensure!(cx.clock.now() >= granted.valid_until, "a lease that is still believed in is no longer shown");
+    ensure!(cx.clock.now() >= granted.valid_until, "a valid lease is no longer shown");
     Ok(())
 }
 
@@ -113,8 +116,8 @@ async fn breaking_evicts_the_holder_that_was_seen(cx: Context) -> CaseResult {
         let claim = cx.claim(&job);
         cx.acquire_within(&a, &claim, cx.prompt_timeout()).await?;
         let seen = cx.expect_holder(&b, &claim).await?;
-        let broken = b.break_lock(&job, &seen, how).await?.ok_or("the holder that was seen was not evicted")?;
-        ensure!(broken.evicted.holder == Some(claim.holder()), "it is said that another was evicted: {broken:?}");
+        let broken = b.break_lock(&job, &seen, how).await?.ok_or("the observed holder was not evicted")?;
+        ensure!(broken.evicted.holder == Some(claim.holder()), "the eviction names another holder: {broken:?}");
         let by = a.inspect(&job, Space::Locks).await?;
         let still = by.into_iter().next().is_some_and(|by| by.holder == Some(claim.holder()) && !by.vacant);
         ensure!(!still, "an evicted holder is still shown as the holder after {how:?}");
@@ -160,8 +163,8 @@ async fn breaking_now_frees_the_lock_at_once(cx: Context) -> CaseResult {
     let claim = cx.claim(&job);
     cx.expect_granted(&a, &claim).await?;
     let seen = cx.expect_holder(&b, &claim).await?;
-    let broken = b.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the holder that was seen was not evicted")?;
-    ensure!(broken.free_in.is_zero(), "it is said to be free in {:?} only", broken.free_in);
+    let broken = b.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the observed holder was not evicted")?;
+    ensure!(broken.free_in.is_zero(), "the eviction reports a delay of {:?}", broken.free_in);
     cx.expect_free(&a, &job).await
 }
 
@@ -170,7 +173,7 @@ async fn breaking_now_excludes_no_later_holder(cx: Context) -> CaseResult {
     let evicted = cx.claim(&job);
     cx.expect_granted(&a, &evicted).await?;
     let seen = cx.expect_holder(&b, &evicted).await?;
-    b.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the holder that was seen was not evicted")?;
+    b.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the observed holder was not evicted")?;
     let now = cx.claim(&job);
     cx.expect_granted(&b, &now).await?;
     a.release(&evicted, Duration::ZERO).await?;
@@ -183,10 +186,9 @@ async fn a_revoked_lock_stays_blocked_and_belongs_to_nobody(cx: Context) -> Case
     let evicted = cx.claim(&job);
     cx.expect_granted(&a, &evicted).await?;
     let seen = cx.expect_holder(&b, &evicted).await?;
-    let broken =
-        b.break_lock(&job, &seen, BreakMode::Revoke).await?.ok_or("the holder that was seen was not evicted")?;
+    let broken = b.break_lock(&job, &seen, BreakMode::Revoke).await?.ok_or("the observed holder was not evicted")?;
     if broken.free_in.is_zero() {
-        return Err("a revoked lock is said to be free at once".into());
+        return Err("the revocation reports no delay".into());
     }
     let by = b.inspect(&job, Space::Locks).await?.pop().ok_or("a revoked lock is shown as free while it is blocked")?;
     ensure!(by.vacant, "a revoked lock is not shown as revoked: {by:?}");
@@ -204,12 +206,12 @@ async fn breaking_uses_up_a_token(cx: Context) -> CaseResult {
     for how in [BreakMode::Now, BreakMode::Revoke] {
         let seen = cx.expect_holder(&store, &claim).await?;
         let broken = store.break_lock(&job, &seen, how).await?;
-        let broken = cx.while_valid(&claim, broken.ok_or_else(|| "the holder that was seen was not evicted".into()))?;
-        let used = broken.token.ok_or("breaking used up no token")?;
-        ensure!(used > last, "{how:?} used up {used}, after {last}");
+        let broken = cx.while_valid(&claim, broken.ok_or_else(|| "the observed holder was not evicted".into()))?;
+        let used = broken.token.ok_or("the break consumed no token")?;
+        ensure!(used > last, "{how:?} consumed token {used} after {last}");
         claim = cx.short_claim(&job);
         last = cx.acquire_within(&store, &claim, cx.expiry_timeout()).await?.token()?;
-        ensure!(last > used, "the lease after {how:?} has {last}, and {used} was used up");
+        ensure!(last > used, "the lease after {how:?} has token {last}, but the break consumed {used}");
     }
     Ok(())
 }
@@ -220,9 +222,9 @@ async fn a_revoked_lock_is_free_when_the_old_lease_would_have_ended(cx: Context)
     let granted = cx.expect_granted(&a, &evicted).await?;
     let seen = cx.expect_holder(&b, &evicted).await?;
     let broken = b.break_lock(&job, &seen, BreakMode::Revoke).await?;
-    cx.while_valid(&evicted, check!(broken.is_some(), "the holder that was seen was not evicted"))?;
+    cx.while_valid(&evicted, check!(broken.is_some(), "the observed holder was not evicted"))?;
     let next = cx.claim(&job);
     cx.acquire_within(&b, &next, granted.lease.ttl + cx.expiry_timeout()).await?;
-    ensure!(cx.clock.now() >= granted.valid_until, "granted to another while the evicted holder may still believe");
+    ensure!(cx.clock.now() >= granted.valid_until, "granted to another holder while the evicted lease was still valid");
     Ok(())
 }

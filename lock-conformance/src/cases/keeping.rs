@@ -1,5 +1,4 @@
-//! The record that a member keeps for a quorum: a text beside its data, replaced by
-//! compare-and-swap.
+//! The quorum record: a text that each member stores with its data, replaced by compare-and-swap.
 
 use std::sync::Arc;
 
@@ -22,10 +21,7 @@ cases! { "keeping";
 }
 
 fn record_store(store: &Arc<dyn LockStore>) -> Result<&dyn RecordStore, Failure> {
-    Ok(store
-        .token_raiser()
-        .and_then(TokenRaiser::record_store)
-        .ok_or("one handle keeps a text, and another does not")?)
+    Ok(store.token_raiser().and_then(TokenRaiser::record_store).ok_or("only some handles have a record store")?)
 }
 
 async fn read(store: &Arc<dyn LockStore>) -> Result<StoredRecord, Failure> {
@@ -42,28 +38,28 @@ const AWKWARD_TEXT: &str = "{\"a\": [1, \"ä'\\\\ %s $1 \u{1f512}\"]}\n";
 async fn keeps_a_text_for_every_handle(cx: Context) -> CaseResult {
     let (a, b) = (cx.open().await?, cx.open().await?);
     let nothing = read(&a).await?;
-    ensure!(nothing.text.is_none(), "it keeps {nothing:?} before anybody asked for it");
-    ensure!(nothing.realm == a.realm(), "its data are of {}, and what it keeps is of {}", a.realm(), nothing.realm);
-    ensure!(replace(&a, &nothing, AWKWARD_TEXT).await?, "nothing was kept, and still is");
+    ensure!(nothing.text.is_none(), "a new store already has the record {nothing:?}");
+    ensure!(nothing.realm == a.realm(), "the store's realm is {}, but the record's is {}", a.realm(), nothing.realm);
+    ensure!(replace(&a, &nothing, AWKWARD_TEXT).await?, "the first write of the record was refused");
     for store in [&a, &b, &cx.open().await?] {
         let now = read(store).await?;
-        ensure!(now.text.as_deref() == Some(AWKWARD_TEXT) && now.realm == nothing.realm, "it keeps {now:?}");
+        ensure!(now.text.as_deref() == Some(AWKWARD_TEXT) && now.realm == nothing.realm, "unexpected record: {now:?}");
     }
     let long = "x".repeat(8_000);
-    ensure!(replace(&b, &read(&b).await?, &long).await?, "the text that it keeps was not changed");
-    ensure!(read(&a).await?.text.as_ref() == Some(&long), "it keeps another text than the last");
+    ensure!(replace(&b, &read(&b).await?, &long).await?, "an up-to-date write of the record was refused");
+    ensure!(read(&a).await?.text.as_ref() == Some(&long), "the record differs from the last write");
     Ok(())
 }
 
 async fn changes_nothing_if_another_came_first(cx: Context) -> CaseResult {
     let (a, b) = (cx.open().await?, cx.open().await?);
     let nothing = read(&a).await?;
-    ensure!(replace(&a, &nothing, "first").await?, "nothing was kept, and still is");
-    ensure!(!replace(&b, &nothing, "second").await?, "what another kept was changed by who did not know of it");
+    ensure!(replace(&a, &nothing, "first").await?, "the first write of the record was refused");
+    ensure!(!replace(&b, &nothing, "second").await?, "a stale write of the record was accepted");
     let first = read(&b).await?;
-    ensure!(replace(&a, &first, "third").await?, "the text that it keeps was not changed");
-    ensure!(!replace(&b, &first, "fourth").await?, "what another kept was changed by who did not know of it");
-    ensure!(read(&a).await?.text.as_deref() == Some("third"), "it keeps {:?}", read(&a).await?);
+    ensure!(replace(&a, &first, "third").await?, "an up-to-date write of the record was refused");
+    ensure!(!replace(&b, &first, "fourth").await?, "a stale write of the record was accepted");
+    ensure!(read(&a).await?.text.as_deref() == Some("third"), "unexpected record: {:?}", read(&a).await?);
     Ok(())
 }
 
@@ -71,7 +67,7 @@ async fn says_yes_again_after_a_lost_reply(cx: Context) -> CaseResult {
     let store = cx.open().await?;
     let nothing = read(&store).await?;
     for _ in 0..3 {
-        ensure!(replace(&store, &nothing, "text").await?, "who asks again is told that another came first");
+        ensure!(replace(&store, &nothing, "text").await?, "a repeated write was reported as a conflict");
     }
     Ok(())
 }
@@ -80,10 +76,10 @@ async fn changes_nothing_after_a_new_realm_was_begun(cx: Context) -> CaseResult 
     let (a, b) = (cx.open().await?, cx.open().await?);
     let nothing = read(&a).await?;
     let Ok(realm) = b.new_realm().await else { return Ok(()) };
-    ensure!(!replace(&a, &nothing, "text").await?, "a text was kept with data of another realm");
+    ensure!(!replace(&a, &nothing, "text").await?, "a write from the previous realm was accepted");
     let now = read(&a).await?;
-    ensure!(now.realm == realm, "it is of {realm}, and what it keeps of {}", now.realm);
-    ensure!(replace(&a, &now, "text").await?, "nothing was kept, and still is");
+    ensure!(now.realm == realm, "the store's realm is {realm}, but the record's is {}", now.realm);
+    ensure!(replace(&a, &now, "text").await?, "the first write of the record was refused");
     Ok(())
 }
 
@@ -104,7 +100,7 @@ async fn lets_one_of_many_that_come_at_once_change_it(cx: Context) -> CaseResult
     let now = read(&cx.open().await?).await?.text;
     ensure!(
         kept_by.len() == 1 && now.as_ref() == kept_by.first(),
-        "{kept_by:?} say that they came first; it is {now:?}"
+        "expected one winner, got {kept_by:?}; the record is {now:?}"
     );
     Ok(())
 }

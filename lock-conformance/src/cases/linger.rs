@@ -1,4 +1,4 @@
-//! Linger: a name that was released stays blocked for as long as it was to be held at least.
+//! Linger: a released name stays blocked for the rest of its minimum hold.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,9 +34,9 @@ async fn expect_free_after(
 ) -> CaseResult {
     let next = cx.claim_of(name, Share::Write);
     cx.acquire_within(store, &next, linger + cx.expiry_timeout()).await?;
-    // The margin is for clocks of different speed, as for the belief of a holder.
+    // Allow for clock drift, as lease validity does.
     let early = cx.clock.valid_until(sent, linger).since(cx.clock.now());
-    ensure!(early.is_zero(), "a name that was to be blocked for {linger:?} was free {early:?} too early");
+    ensure!(early.is_zero(), "a linger of {linger:?} ended {early:?} early");
     cx.release_held(store, &next).await?;
     cx.expect_free(store, name).await
 }
@@ -47,7 +47,7 @@ async fn blocks_a_released_name_for_its_time_and_frees_it_afterwards(cx: Context
     cx.expect_granted(&a, &claim).await?;
     let sent = cx.clock.now();
     let found = a.release(&claim, cx.ttl).await?;
-    ensure!(found == ReleaseOutcome::Held, "the release of a holder that lingers found {found:?}");
+    ensure!(found == ReleaseOutcome::Held, "a release with a linger returned {found:?}");
     expect_free_after(&cx, &b, &job, sent, cx.ttl).await
 }
 
@@ -57,7 +57,7 @@ async fn may_be_longer_than_the_lease(cx: Context) -> CaseResult {
     cx.expect_granted(&a, &claim).await?;
     let sent = cx.clock.now();
     let found = a.release(&claim, cx.ttl * 2).await?;
-    cx.while_valid(&claim, check!(found == ReleaseOutcome::Held, "the release of a holder found {found:?}"))?;
+    cx.while_valid(&claim, check!(found == ReleaseOutcome::Held, "the holder's release returned {found:?}"))?;
     expect_free_after(&cx, &b, &job, sent, cx.ttl * 2).await
 }
 
@@ -67,11 +67,11 @@ async fn is_shown_as_vacant(cx: Context) -> CaseResult {
     cx.expect_granted(&a, &claim).await?;
     a.release(&claim, cx.prompt_timeout()).await?;
     let shown = b.inspect(&job, Space::Locks).await?;
-    ensure!(shown.len() == 1 && shown[0].vacant, "a name that is only blocked is shown as {shown:?}");
-    ensure!(shown[0].holder != Some(claim.holder()), "a holder that has gone is shown: {shown:?}");
+    ensure!(shown.len() == 1 && shown[0].vacant, "a lingering name is shown as {shown:?}");
+    ensure!(shown[0].holder != Some(claim.holder()), "a former holder is still shown: {shown:?}");
     if let Some(remaining) = shown[0].remaining {
         let is_right = !remaining.is_zero() && remaining <= cx.prompt_timeout() + Duration::from_secs(1);
-        ensure!(is_right, "of {:?} there remain {remaining:?}", cx.prompt_timeout());
+        ensure!(is_right, "the linger is {:?}, but {remaining:?} remain", cx.prompt_timeout());
     }
     let by = cx.expect_held(&b, &cx.claim(&job)).await?.by;
     ensure!(by.vacant, "a refusal names a holder where there is none: {by:?}");
@@ -86,16 +86,16 @@ async fn is_ended_by_nobody(cx: Context) -> CaseResult {
     for who in [&claim, &cx.claim(&job)] {
         for handle in [&a, &b] {
             let found = handle.release(who, Duration::ZERO).await?;
-            ensure!(found == ReleaseOutcome::NotHeld, "a release of what nobody holds found {found:?}");
+            ensure!(found == ReleaseOutcome::NotHeld, "releasing a vacant lock returned {found:?}");
         }
         if matches!(cx.guarantees.expiry, Some(lock_core::Expiry::Ttl(_))) {
             let (_, answer) = cx.renew(&a, who).await?;
-            ensure!(answer == RenewalOutcome::NotHeld, "a renewal of what nobody holds was answered with {answer:?}");
+            ensure!(answer == RenewalOutcome::NotHeld, "renewing a vacant lock returned {answer:?}");
         }
         cx.expect_held(&b, &cx.claim(&job)).await?;
     }
     let shown = b.inspect(&job, Space::Locks).await?;
-    ensure!(shown.len() == 1 && shown[0].vacant, "a name that is only blocked is shown as {shown:?}");
+    ensure!(shown.len() == 1 && shown[0].vacant, "a lingering name is shown as {shown:?}");
     Ok(())
 }
 
@@ -109,7 +109,7 @@ async fn of_what_is_not_held_blocks_nothing(cx: Context) -> CaseResult {
     cx.expect_held(&a, &waiter).await?;
     for claim in [&stranger, &waiter] {
         let found = a.release(claim, linger).await?;
-        ensure!(found == ReleaseOutcome::NotHeld, "a release of what another holds found {found:?}");
+        ensure!(found == ReleaseOutcome::NotHeld, "a release by a non-holder returned {found:?}");
     }
     cx.expect_holder(&a, &holder).await?;
     cx.release_held(&b, &holder).await?;

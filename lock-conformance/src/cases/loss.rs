@@ -61,10 +61,10 @@ async fn expect_loss_on_time_with(cx: Context, faulty: Arc<Faulty>, step: Distur
     let limit = guard.ttl() * 2 + cx.expiry_timeout();
     let next = cx.claim(&job);
     cx.acquire_within(&b, &next, limit).await?;
-    ensure!(!guard.is_valid(), "granted to another while the guard is believed in");
+    ensure!(!guard.is_valid(), "granted to another holder while the guard is valid");
     ensure!(guard.remaining().is_zero(), "a lost guard has {:?} left", guard.remaining());
-    let why = tokio::time::timeout(cx.expiry_timeout(), lost).await.map_err(|_| "nobody was told of the loss")??;
-    ensure!(matches!(why, LossReason::Expired | LossReason::SessionEnded), "it was lost otherwise: {why}");
+    let why = tokio::time::timeout(cx.expiry_timeout(), lost).await.map_err(|_| "the loss was not reported")??;
+    ensure!(matches!(why, LossReason::Expired | LossReason::SessionEnded), "unexpected loss reason: {why}");
     if faulty.calls(Call::Renew) == 0 {
         return Err(Missed::Late("the lease was never renewed".into()).into());
     }
@@ -84,13 +84,13 @@ async fn is_final_when_the_store_answers_later(cx: Context) -> CaseResult {
     faulty.heal();
     let until = cx.clock.now().after(guard.ttl() * 2);
     while cx.clock.now() < until {
-        ensure!(!guard.is_valid() && guard.remaining().is_zero(), "a lost guard is believed in again");
+        ensure!(!guard.is_valid() && guard.remaining().is_zero(), "a lost guard became valid again");
         tokio::time::sleep(cx.ttl / 10).await;
     }
     let error = guard.renew().await.err().ok_or("a lost guard was renewed")?;
-    ensure!(error.kind() == ErrorKind::Lost, "the renewal of a lost guard failed otherwise: {error:?}");
-    let error = guard.release().await.err().ok_or("the release of a lost guard says that it was held until now")?;
-    ensure!(error.kind() == ErrorKind::Lost, "the release of a lost guard failed otherwise: {error:?}");
+    ensure!(error.kind() == ErrorKind::Lost, "expected Lost from renewing a lost guard, got {error:?}");
+    let error = guard.release().await.err().ok_or("releasing a lost guard succeeded")?;
+    ensure!(error.kind() == ErrorKind::Lost, "expected Lost from releasing a lost guard, got {error:?}");
     cx.expect_free_soon(&store, &name("job")).await
 }
 
@@ -100,8 +100,8 @@ async fn stops_work_that_needs_the_lock(cx: Context) -> CaseResult {
     let guard = cx.locks_on(faulty).lock("job").ttl(cx.ttl).acquire().await?;
     let limit = guard.ttl() + cx.expiry_timeout();
     let work = guard.while_held(std::future::pending::<()>());
-    let ended = tokio::time::timeout(limit, work).await.map_err(|_| "work went on after the loss")?;
-    ensure!(ended.is_err(), "work that came to no end says that it did");
+    let ended = tokio::time::timeout(limit, work).await.map_err(|_| "work continued after the loss")?;
+    ensure!(ended.is_err(), "unfinished work was reported as complete");
     let after = guard.while_held(async {}).await;
     ensure!(after.is_err(), "work was done under a lost guard");
     Ok(())
@@ -116,7 +116,7 @@ async fn is_averted_when_the_store_answers_again_in_time(cx: Context) -> CaseRes
         expect_valid(&guard.validity(), "a guard with two failed renewals")?;
         tokio::time::sleep(cx.ttl / 10).await;
     }
-    ensure!(faulty.calls(Call::Renew) > 2, "it was renewed {} times", faulty.calls(Call::Renew));
+    ensure!(faulty.calls(Call::Renew) > 2, "the lease was renewed only {} times", faulty.calls(Call::Renew));
     guard.release().await?;
     Ok(())
 }
@@ -129,13 +129,13 @@ async fn comes_with_the_next_renewal_after_a_break(cx: Context) -> CaseResult {
         let seen = store.inspect(&job, Space::Locks).await?.pop();
         let seen = while_renewed(&guard.validity(), seen.ok_or_else(|| "a held lock is shown as free".into()))?;
         let broken = store.break_lock(&job, &seen, how).await?;
-        while_renewed(&guard.validity(), check!(broken.is_some(), "the holder that was seen was not evicted"))?;
+        while_renewed(&guard.validity(), check!(broken.is_some(), "the observed holder was not evicted"))?;
         // Renewals are answered, so it is not lost by time.
         let lost = tokio::time::timeout(guard.ttl() * 2 + Duration::from_secs(5), guard.lost()).await;
-        let why = lost.map_err(|_| format!("after {how:?} the guard is still believed in"))?;
+        let why = lost.map_err(|_| format!("the guard is still valid after {how:?}"))?;
         while_renewed(
             &guard.validity(),
-            check!(why == LossReason::NotHeld, "after {how:?} it was lost otherwise: {why}"),
+            check!(why == LossReason::NotHeld, "expected NotHeld after {how:?}, got: {why}"),
         )?;
         expect_valid(&other.validity(), format_args!("after {how:?} of one lock, another"))?;
         other.release().await?;
@@ -143,26 +143,26 @@ async fn comes_with_the_next_renewal_after_a_break(cx: Context) -> CaseResult {
     Ok(())
 }
 
-/// The renewal that reports the loss must not extend the belief first, not even for a moment: a
-/// hang in between would keep the extended belief.
+/// The renewal that reports the loss must not extend the validity first, even briefly. A hang in between would leave it
+/// extended.
 async fn after_a_break_comes_before_a_longer_belief(cx: Context) -> CaseResult {
     let (locks, store, job) = (cx.locks().await?, cx.open().await?, name("job"));
     let guard = locks.lock("job").ttl(cx.long_ttl()).acquire().await?;
     tokio::time::sleep(cx.ttl / 2).await;
     let seen = store.inspect(&job, Space::Locks).await?.pop().ok_or("a held lock is shown as free")?;
-    store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the holder that was seen was not evicted")?;
+    store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the observed holder was not evicted")?;
     let mut longest = guard.remaining();
     let mut renewal = std::pin::pin!(guard.renew());
     loop {
         tokio::select! {
             renewed = &mut renewal => {
-                ensure!(renewed.is_err(), "the renewal of a broken lock says that it is held");
+                ensure!(renewed.is_err(), "renewing a broken lock succeeded");
                 return Ok(());
             }
             () = tokio::time::sleep(Duration::from_millis(1)) => {}
         }
         let remaining = guard.remaining();
-        ensure!(remaining <= longest, "a broken guard was believed in for {longest:?}, and then for {remaining:?}");
+        ensure!(remaining <= longest, "the validity of a broken guard grew from {longest:?} to {remaining:?}");
         longest = remaining;
     }
 }
@@ -182,7 +182,7 @@ async fn comes_to_every_copy_of_a_validity(cx: Context) -> CaseResult {
     for loss in losses {
         ensure!(
             tokio::time::timeout(cx.prompt_timeout(), loss).await?? == LossReason::Released,
-            "a copy was told otherwise"
+            "a copy reported a reason other than Released"
         );
     }
     Ok(())
@@ -197,8 +197,8 @@ async fn comes_to_all_guards_when_the_sessions_end(cx: Context) -> CaseResult {
     cx.deployment().end_sessions().await?;
     for guard in &guards {
         let lost = tokio::time::timeout(cx.prompt_timeout(), guard.lost()).await;
-        let why = lost.map_err(|_| "a guard is believed in whose session has ended")?;
-        ensure!(why == LossReason::SessionEnded, "it was lost otherwise: {why}");
+        let why = lost.map_err(|_| "a guard is still valid after its session ended")?;
+        ensure!(why == LossReason::SessionEnded, "unexpected loss reason: {why}");
     }
     cx.expect_free_soon(&store, guards[0].name()).await?;
     locks.lock("job/0").wait(cx.prompt_timeout()).acquire().await?.release().await?;

@@ -1,4 +1,4 @@
-//! P8 for shares: a writer that waits is not starved by readers that come after it.
+//! P8 for shares: later readers do not starve a waiting writer.
 
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ cases! { "marks";
     [Requirement::Offers(Offer::Read), Requirement::Queue] { a_queue_serves_readers_and_writers_in_order }
 }
 
-/// Number of readers that may come after a writer that waits. In theory none does; on a machine
-/// that stalls a mark can end before the writer has asked again.
+/// How many readers may overtake a waiting writer. Ideally none does, but on a stalled machine the writer's mark can
+/// expire before it retries.
 const MAX_LATE_READERS: usize = 20;
 
 type Writer = JoinHandle<lock_core::Result<LockGuard>>;
@@ -38,7 +38,7 @@ type Writer = JoinHandle<lock_core::Result<LockGuard>>;
 async fn start_writer(locks: &Locks, ttl: Duration, limit: Duration) -> Result<Writer, Failure> {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     let on_wait = move |_: &HeldBy| {
-        // Only the first is awaited.
+        // Only the first notification is awaited.
         let _ = sender.send(());
     };
     let writer = tokio::spawn(locks.rw_lock("job").ttl(ttl).wait(limit).on_wait(on_wait).write());
@@ -50,7 +50,7 @@ async fn a_waiting_writer_gets_in_although_readers_overlap_for_ever(cx: Context)
     let (a, b) = (cx.locks().await?, cx.locks().await?);
     let readers = a.rw_lock("job");
     let mut reader = Some(readers.read().await?);
-    // A store without a queue is asked again within the TTL.
+    // Without a queue, the writer polls within its TTL.
     let writer = start_writer(&b, cx.ttl, cx.long_ttl() * 4).await?;
     let mut late = 0;
     while !writer.is_finished() {
@@ -58,7 +58,7 @@ async fn a_waiting_writer_gets_in_although_readers_overlap_for_ever(cx: Context)
             // A reader leaves only when the next one is there.
             Some(next) => {
                 late += 1;
-                ensure!(late <= MAX_LATE_READERS, "{late} readers came after a writer that still waits");
+                ensure!(late <= MAX_LATE_READERS, "{late} readers overtook a waiting writer");
                 if let Some(before) = reader.replace(next) {
                     before.release().await?;
                 }
@@ -80,7 +80,7 @@ async fn a_waiting_writer_gets_in_although_readers_overlap_for_ever(cx: Context)
 async fn expect_reader_soon(cx: &Context, locks: &Locks) -> CaseResult {
     let until = cx.clock.now().after(cx.prompt_timeout());
     while locks.rw_lock("job").try_read().await?.is_none() {
-        ensure!(cx.clock.now() < until, "a writer that is gone keeps readers out");
+        ensure!(cx.clock.now() < until, "a departed writer still blocks readers");
         tokio::time::sleep(cx.ttl / 40).await;
     }
     Ok(())
@@ -104,8 +104,11 @@ async fn a_waiting_writer_keeps_new_readers_out_also_when_nobody_holds(cx: Conte
         cx.release_held(&b, &writer).await?;
         return cx.expect_free(&a, &job).await;
     }
-    // The writer should have asked again by then.
-    ensure!(took >= retry_after, "a reader came after a writer that asks again in {retry_after:?}, at {took:?}");
+    // That is acceptable only if the writer's retry was overdue.
+    ensure!(
+        took >= retry_after,
+        "a reader overtook a writer after {took:?}, within its retry interval of {retry_after:?}"
+    );
     Err(Missed::Expired(format!("two requests took {took:.0?}, and the writer was to ask again in {retry_after:?}"))
         .into())
 }
@@ -116,7 +119,12 @@ async fn a_reader_that_asks_again_is_served_beside_a_waiting_writer(cx: Context)
     let first = cx.expect_granted(&a, &reader).await?;
     cx.expect_held(&b, &writer).await?;
     let again = cx.expect_granted(&a, &reader).await?;
-    ensure!(again.lease.token == first.lease.token, "{:?} became {:?}", first.lease.token, again.lease.token);
+    ensure!(
+        again.lease.token == first.lease.token,
+        "a retry changed the token from {:?} to {:?}",
+        first.lease.token,
+        again.lease.token
+    );
     b.release(&writer, Duration::ZERO).await?;
     cx.release_held(&a, &reader).await?;
     cx.expect_free(&b, &job).await
@@ -126,13 +134,13 @@ async fn a_try_leaves_none(cx: Context) -> CaseResult {
     let (a, b) = (cx.locks().await?, cx.locks().await?);
     let reader = a.rw_lock("job").read().await?;
     for _ in 0..2 {
-        ensure!(b.rw_lock("job").try_write().await?.is_none(), "a writer was let in beside a reader");
-        ensure!(b.lock("job").try_acquire().await?.is_none(), "a lock was granted beside a reader");
-        let next = a.rw_lock("job").try_read().await?.ok_or("a try keeps readers out")?;
+        ensure!(b.rw_lock("job").try_write().await?.is_none(), "a writer was granted while a reader held the lock");
+        ensure!(b.lock("job").try_acquire().await?.is_none(), "a lock was granted while a reader held it");
+        let next = a.rw_lock("job").try_read().await?.ok_or("a failed try blocks readers")?;
         next.release().await?;
     }
     reader.release().await?;
-    ensure!(a.rw_lock("job").try_read().await?.is_some(), "a try keeps readers out when nobody holds");
+    ensure!(a.rw_lock("job").try_read().await?.is_some(), "a failed try blocks readers of a free lock");
     Ok(())
 }
 
@@ -140,7 +148,7 @@ async fn end_when_the_writer_gives_up(cx: Context) -> CaseResult {
     let (a, b) = (cx.locks().await?, cx.locks().await?);
     let reader = a.rw_lock("job").read().await?;
     let writer = start_writer(&b, cx.long_ttl(), cx.ttl / 4).await?;
-    ensure!(writer.await?.is_err(), "a writer was let in beside a reader");
+    ensure!(writer.await?.is_err(), "a writer was granted while a reader held the lock");
     expect_reader_soon(&cx, &a).await?;
     reader.release().await?;
     Ok(())
@@ -160,7 +168,7 @@ async fn end_when_the_locks_of_the_writer_close(cx: Context) -> CaseResult {
     let reader = a.rw_lock("job").read().await?;
     let writer = start_writer(&b, cx.long_ttl(), cx.long_ttl() * 4).await?;
     b.close().await;
-    ensure!(writer.await?.is_err(), "a writer was let in after its locks were closed");
+    ensure!(writer.await?.is_err(), "a writer was granted after its locks were closed");
     expect_reader_soon(&cx, &a).await?;
     reader.release().await?;
     Ok(())
@@ -206,14 +214,14 @@ async fn a_release_lets_every_waiting_reader_in(cx: Context) -> CaseResult {
         CaseResult::Ok(())
     };
     let served = tokio::time::timeout(cx.prompt_timeout(), served).await;
-    served.map_err(|_| "four readers that waited for a writer did not hold together soon after it")?
+    served.map_err(|_| "four waiting readers were not all admitted soon after the writer left")?
 }
 
 async fn a_queue_serves_readers_and_writers_in_order(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let [first, second, third, fourth] = [(); 4].map(|()| cx.queueing_claim_of(&job, Share::Read));
     let writer = cx.queueing_claim_of(&job, Share::Write);
-    // Those before the writer hold together.
+    // The readers ahead of the writer hold the lock together.
     cx.expect_granted(&a, &first).await?;
     cx.expect_granted(&b, &second).await?;
     let order = cx.queue_order();

@@ -122,7 +122,7 @@ async fn are_listed_page_by_page(cx: Context) -> CaseResult {
         let mut names: Vec<LockName> = Vec::new();
         loop {
             let page = store.list(Space::Locks, names.last(), size).await?;
-            ensure!(page.len() <= size, "a page of {size} has {} locks", page.len());
+            ensure!(page.len() <= size, "a page with limit {size} has {} locks", page.len());
             if page.is_empty() {
                 break;
             }
@@ -133,9 +133,9 @@ async fn are_listed_page_by_page(cx: Context) -> CaseResult {
     }
     let after = store.list(Space::Locks, Some(&name("job/b")), 100).await?;
     let expected = held.keys().filter(|held| held.as_str() > "job/b");
-    ensure!(after.iter().map(|(name, _)| name).eq(expected), "after a name that is not held comes {after:?}");
+    ensure!(after.iter().map(|(name, _)| name).eq(expected), "listing after an unheld name returned {after:?}");
     let none = store.list(Space::Locks, None, 0).await?;
-    ensure!(none.is_empty(), "a page of none has {} locks", none.len());
+    ensure!(none.is_empty(), "a page with limit 0 has {} locks", none.len());
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The limit rule for permits: a name never has more holders than the smallest number among them.
+//! The limit rule for permits: a name never has more holders than the smallest limit among them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -64,7 +64,7 @@ async fn a_lowered_number_waits_and_a_raised_one_lets_in(cx: Context) -> CaseRes
         cx.release_held(&a, claim).await?;
     }
     cx.expect_granted(&b, &lowered).await?;
-    // Two hold. A raised number takes effect when those with the lower one have left.
+    // There are two holders. A higher limit takes effect once those with the lower limit have left.
     let raised = cx.claim_of(&job, permit_of(4));
     cx.expect_held(&b, &raised).await?;
     cx.release_held(&b, &lowered).await?;
@@ -79,9 +79,14 @@ async fn that_are_asked_for_again_are_counted_once(cx: Context) -> CaseResult {
     let (one, other) = (cx.claim_of(&job, permit_of(2)), cx.claim_of(&job, permit_of(2)));
     let first = cx.expect_granted(&a, &one).await?;
     let again = cx.expect_granted(&a, &one).await?;
-    ensure!(again.lease.token == first.lease.token, "{:?} became {:?}", first.lease.token, again.lease.token);
+    ensure!(
+        again.lease.token == first.lease.token,
+        "a retry changed the token from {:?} to {:?}",
+        first.lease.token,
+        again.lease.token
+    );
     cx.expect_granted(&b, &other).await?;
-    // Also while all are taken.
+    // A retry also succeeds while all permits are taken.
     cx.expect_granted(&a, &one).await?;
     cx.expect_held(&b, &cx.claim_of(&job, permit_of(2))).await?;
     cx.release_held(&a, &one).await?;
@@ -115,8 +120,8 @@ async fn of_many_that_ask_at_once_no_more_than_the_permits_are_granted(cx: Conte
         let job = name(&format!("job/{round}"));
         let claims = (0..12).map(|_| cx.claim_of(&job, permit_of(3))).collect();
         let granted = cx.request_at_once(&handles, claims).await?.len();
-        ensure!(granted <= 3, "of 12 that asked at once for one of 3 permits {granted} were granted");
-        // Some may have been refused since they came at once; what they left is free.
+        ensure!(granted <= 3, "{granted} of 12 concurrent requests for 3 permits were granted");
+        // Concurrent requests may all be refused, but the remaining permits must be free.
         for _ in granted..3 {
             cx.acquire_within(&handles[0], &cx.claim_of(&job, permit_of(3)), cx.prompt_timeout()).await?;
         }
@@ -136,7 +141,7 @@ async fn no_more_tasks_than_permits_are_inside_at_once(cx: Context) -> CaseResul
                 for _ in 0..3 {
                     let permit = semaphore.acquire().await?;
                     let others = inside.fetch_add(1, Ordering::SeqCst);
-                    ensure!(others < 2, "{others} others were inside with one of 2 permits");
+                    ensure!(others < 2, "{others} other tasks held one of 2 permits");
                     tokio::task::yield_now().await;
                     inside.fetch_sub(1, Ordering::SeqCst);
                     permit.release().await?;
@@ -158,7 +163,7 @@ async fn that_end_let_others_in(cx: Context) -> CaseResult {
     cx.expect_granted(&a, &long).await?;
     let next = cx.claim_of(&job, permit_of(2));
     cx.acquire_within(&b, &next, granted.lease.ttl + cx.expiry_timeout()).await?;
-    ensure!(cx.clock.now() >= granted.valid_until, "granted to a third while both of two permits are believed in");
+    ensure!(cx.clock.now() >= granted.valid_until, "a third permit was granted while both others were valid");
     cx.expect_holders(&b, &[&long, &next]).await?;
     cx.expect_held(&b, &cx.claim_of(&job, permit_of(2))).await?;
     Ok(())

@@ -1,4 +1,4 @@
-//! Published values: what a holder shows to everybody, for as long as it holds.
+//! Published values: data that a holder shows to everyone while it holds the lock.
 
 use std::sync::Arc;
 
@@ -34,14 +34,14 @@ async fn expect_value(store: &Arc<dyn LockStore>, name: &LockName, value: Option
     ensure!(shown.len() == 1, "\"{name}\" has one holder, and is shown with {shown:?}");
     let found = shown[0].value.as_deref();
     let text = |value: Option<&[u8]>| value.map(|value| value.escape_ascii().to_string());
-    ensure!(found == value, "the holder shows {:?}, and the store {:?}", text(value), text(found));
+    ensure!(found == value, "expected the value {:?}, got {:?}", text(value), text(found));
     Ok(())
 }
 
 async fn shows_the_value_with_the_grant(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let claim = cx.claim(&job).with_value(&b"10.0.0.7:8080"[..]);
-    // Also after it has asked again.
+    // The value also survives a repeated request.
     for _ in 0..2 {
         cx.expect_granted(&a, &claim).await?;
         for handle in [&a, &b] {
@@ -57,10 +57,10 @@ async fn lets_the_holder_alone_change_the_value(cx: Context) -> CaseResult {
     ensure!(!publisher(&a)?.publish(&stranger, b"nobody").await?, "a value was published for a free name");
     cx.expect_free(&b, &job).await?;
     cx.expect_granted(&a, &holder).await?;
-    ensure!(!publisher(&b)?.publish(&stranger, b"stranger").await?, "a stranger is told that it published");
+    ensure!(!publisher(&b)?.publish(&stranger, b"stranger").await?, "a non-holder's publish succeeded");
     expect_value(&b, &job, Some(b"first")).await?;
     for value in [&b"second"[..], b"second", b"third"] {
-        ensure!(publisher(&a)?.publish(&holder, value).await?, "the holder is told that it does not hold");
+        ensure!(publisher(&a)?.publish(&holder, value).await?, "the holder's publish was refused");
         expect_value(&b, &job, Some(value)).await?;
     }
     cx.release_held(&a, &holder).await
@@ -75,7 +75,7 @@ async fn ends_the_value_with_the_lease(cx: Context) -> CaseResult {
     let now = cx.claim(&job);
     cx.expect_granted(&b, &now).await?;
     expect_value(&a, &job, None).await?;
-    ensure!(!publisher(&a)?.publish(&earlier, b"late").await?, "a former holder is told that it published");
+    ensure!(!publisher(&a)?.publish(&earlier, b"late").await?, "a former holder's publish succeeded");
     expect_value(&a, &job, None).await?;
     cx.release_held(&b, &now).await
 }
@@ -111,7 +111,7 @@ async fn misses_no_change_that_came_after_what_was_seen(cx: Context) -> CaseResu
     let expect_hint = async |change: &str, seen: &[lock_core::HeldBy]| -> CaseResult {
         let hint = publisher(&b)?.changed(&job, seen);
         let hint = tokio::time::timeout(cx.prompt_timeout(), hint).await;
-        Ok(hint.map_err(|_| format!("there was no hint that {change} after it was seen"))??)
+        Ok(hint.map_err(|_| format!("no change notification after {change}"))??)
     };
     let seen = b.inspect(&job, Space::Locks).await?;
     cx.expect_granted(&a, &one).await?;

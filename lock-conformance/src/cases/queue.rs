@@ -1,4 +1,4 @@
-//! A store's queue orders locks, readers and permits, and gets past waiters that are gone.
+//! A store's queue orders locks, readers and permits, and skips dead waiters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,7 @@ async fn shows_its_waiters_in_order(cx: Context) -> CaseResult {
     let shown: Vec<_> = waiters.iter().map(|by| (by.holder, by.ahead)).collect();
     order.check(check!(
         shown == [(Some(second.holder()), Some(1)), (Some(third.holder()), Some(2))],
-        "it shows {waiters:?}"
+        "unexpected waiters: {waiters:?}"
     ))?;
     cx.expect_holders(&b, &[&holder]).await?;
     let listed = b.list(Space::Locks, None, 10).await?;
@@ -184,7 +184,7 @@ async fn a_downgrade_lets_no_reader_past_a_writer(cx: Context) -> CaseResult {
     let writer = tokio::spawn(b.rw_lock("job").on_wait(on_wait).write());
     waits.recv().await;
     let reader = holder.downgrade().await?;
-    order.check(check!(a.rw_lock("job").try_read().await?.is_none(), "a reader came past a waiting writer"))?;
+    order.check(check!(a.rw_lock("job").try_read().await?.is_none(), "a reader overtook a waiting writer"))?;
     reader.release().await?;
     writer.await??.release().await?;
     Ok(())
@@ -242,7 +242,7 @@ async fn a_live_waiter_keeps_its_place_beyond_the_entry_ttl(cx: Context) -> Case
     holder.release().await?;
     if a.lock("job").try_acquire().await?.is_some() {
         let age = cx.clock.now().since(start);
-        ensure!(age >= Contention::ENTRY_TTL, "a newcomer came past a waiter whose entry was {age:.0?} old");
+        ensure!(age >= Contention::ENTRY_TTL, "a newcomer overtook a waiter whose entry was {age:.0?} old");
         return Err(Missed::Late(format!("a waiter's entry was not extended for {age:.0?}")).into());
     }
     waiter.await??.release().await?;

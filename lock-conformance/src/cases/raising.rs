@@ -1,4 +1,4 @@
-//! The duties of a quorum member: tokens that can be raised, and honest retention.
+//! What a quorum needs from its members: token raising, and accurate retention.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ cases! { "raising";
 }
 
 async fn raise(store: &Arc<dyn LockStore>, claim: &Claim, number: u64) -> Result<RaiseOutcome, Failure> {
-    let raiser = store.token_raiser().ok_or("one handle raises tokens, and another does not")?;
+    let raiser = store.token_raiser().ok_or("only some handles have a token raiser")?;
     Ok(raiser.raise(claim, number).await?)
 }
 
@@ -40,7 +40,11 @@ async fn a_store_whose_records_survive_a_crash_and_a_power_loss_remembers_everyt
     let lease = cx.expect_granted(&store, &cx.claim(&name("job"))).await?.lease;
     // A store that survives only one of the two cannot know which one ended it.
     let survives = cx.guarantees.records_survive.contains(Faults::of(&[Fault::Crash, Fault::PowerLoss]));
-    ensure!(!survives || lease.retention == Retention::Complete, "it says that it remembers {:?}", lease.retention);
+    ensure!(
+        !survives || lease.retention == Retention::Complete,
+        "expected complete retention, got {:?}",
+        lease.retention
+    );
     Ok(())
 }
 
@@ -52,9 +56,9 @@ async fn gives_the_lease_the_token_and_later_leases_greater_ones(cx: Context) ->
         raise(&b, &claim, number).await? == RaiseOutcome::Raised,
         "a lease that is held was not raised to {number}"
     );
-    ensure!(shown_token(&cx, &a, &claim).await? == number, "it was raised to {number}, and is shown otherwise");
+    ensure!(shown_token(&cx, &a, &claim).await? == number, "the shown token differs from the raised {number}");
     let again = cx.expect_granted(&a, &claim).await?.token()?.number();
-    ensure!(again == number, "raised to {number}, the same holder is given {again}");
+    ensure!(again == number, "after a raise to {number}, a repeated request got token {again}");
     cx.release_held(&a, &claim).await?;
     let later = cx.expect_granted(&b, &cx.claim(&job)).await?.token()?.number();
     ensure!(later > number, "a later lease has {later}, after one was raised to {number}");
@@ -68,8 +72,8 @@ async fn to_the_same_token_again_changes_nothing(cx: Context) -> CaseResult {
     let other = cx.claim(&name("other"));
     cx.expect_granted(&store, &other).await?;
     for number in [number, number, number + 7, number + 7] {
-        ensure!(raise(&store, &claim, number).await? == RaiseOutcome::Raised, "it was not raised to {number}");
-        ensure!(shown_token(&cx, &store, &claim).await? == number, "it was raised to {number}, and is shown otherwise");
+        ensure!(raise(&store, &claim, number).await? == RaiseOutcome::Raised, "the raise to {number} was refused");
+        ensure!(shown_token(&cx, &store, &claim).await? == number, "the shown token differs from the raised {number}");
     }
     Ok(())
 }
@@ -84,7 +88,7 @@ async fn below_the_counter_lowers_nothing(cx: Context) -> CaseResult {
         before = cx.expect_granted(&store, &next).await?.token()?.number();
         cx.release_held(&store, &next).await?;
     }
-    ensure!(raise(&store, &claim, number).await? == RaiseOutcome::Raised, "it was not raised to the token that it has");
+    ensure!(raise(&store, &claim, number).await? == RaiseOutcome::Raised, "a raise to the current token was refused");
     let later = cx.expect_granted(&store, &cx.claim(&other)).await?.token()?.number();
     ensure!(later > before, "after a raise to {number}, another name is given {later} after {before}");
     Ok(())
@@ -105,25 +109,28 @@ async fn by_a_stranger_is_refused_and_changes_nothing(cx: Context) -> CaseResult
     let number = cx.expect_granted(&a, &holder).await?.token()?.number();
     for stranger in [cx.claim(&job), cx.claim(&name("free"))] {
         let answer = raise(&b, &stranger, number + 100).await?;
-        ensure!(answer == RaiseOutcome::Refused, "a stranger's raise was acknowledged");
+        ensure!(answer == RaiseOutcome::Refused, "a non-holder's raise was acknowledged");
     }
-    ensure!(shown_token(&cx, &a, &holder).await? == number, "a stranger's raise changed the token of the holder");
+    ensure!(shown_token(&cx, &a, &holder).await? == number, "a non-holder's raise changed the holder's token");
     cx.expect_free(&a, &name("free")).await?;
     cx.release_held(&a, &holder).await
 }
 
 async fn of_a_lease_that_was_given_back_or_broken_is_refused(cx: Context) -> CaseResult {
     let (store, job) = (cx.open().await?, name("job"));
-    let given_back = cx.claim(&job);
-    let number = cx.expect_granted(&store, &given_back).await?.token()?.number();
-    cx.release_held(&store, &given_back).await?;
-    ensure!(raise(&store, &given_back, number + 50).await? == RaiseOutcome::Refused, "what was given back was raised");
+    let released_claim = cx.claim(&job);
+    let number = cx.expect_granted(&store, &released_claim).await?.token()?.number();
+    cx.release_held(&store, &released_claim).await?;
+    ensure!(raise(&store, &released_claim, number + 50).await? == RaiseOutcome::Refused, "a released lease was raised");
     for how in [BreakMode::Now, BreakMode::Revoke] {
         let broken = cx.claim(&job);
         let number = cx.expect_granted(&store, &broken).await?.token()?.number();
         let seen = cx.expect_holder(&store, &broken).await?;
-        store.break_lock(&job, &seen, how).await?.ok_or("the holder that was seen was not evicted")?;
-        ensure!(raise(&store, &broken, number + 50).await? == RaiseOutcome::Refused, "after {how:?} it was raised");
+        store.break_lock(&job, &seen, how).await?.ok_or("the observed holder was not evicted")?;
+        ensure!(
+            raise(&store, &broken, number + 50).await? == RaiseOutcome::Refused,
+            "the lease was raised after {how:?}"
+        );
     }
     Ok(())
 }
@@ -131,10 +138,10 @@ async fn of_a_lease_that_was_given_back_or_broken_is_refused(cx: Context) -> Cas
 async fn beyond_what_a_token_can_follow_is_no_success(cx: Context) -> CaseResult {
     let (store, claim) = (cx.open().await?, cx.claim(&name("job")));
     let number = cx.expect_granted(&store, &claim).await?.token()?.number();
-    let raiser = store.token_raiser().ok_or("one handle raises tokens, and another does not")?;
+    let raiser = store.token_raiser().ok_or("only some handles have a token raiser")?;
     match raiser.raise(&claim, u64::MAX).await {
-        Ok(answer) => ensure!(answer == RaiseOutcome::Refused, "the greatest number was acknowledged"),
-        Err(error) => ensure!(error.kind() == ErrorKind::Protocol, "it failed otherwise: {error:?}"),
+        Ok(answer) => ensure!(answer == RaiseOutcome::Refused, "a raise to u64::MAX was acknowledged"),
+        Err(error) => ensure!(error.kind() == ErrorKind::Protocol, "expected Protocol, got {error:?}"),
     }
     ensure!(shown_token(&cx, &store, &claim).await? == number, "a raise that failed changed the token");
     cx.release_held(&store, &claim).await?;
@@ -151,7 +158,7 @@ async fn moves_no_end_of_a_lease(cx: Context) -> CaseResult {
     while !b.inspect(&job, Space::Locks).await?.is_empty() {
         raised += 1;
         raise(&a, &claim, number + raised).await?;
-        ensure!(cx.clock.now() < until, "raises kept the lease");
+        ensure!(cx.clock.now() < until, "raises extended the lease");
         tokio::time::sleep(cx.ttl / 10).await;
     }
     ensure!(

@@ -1,4 +1,4 @@
-//! P3 and P6: a release frees the lock of its own holder, completely.
+//! P3 and P6: a release frees the caller's lock completely, and no other.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ async fn of_a_lock_that_is_not_held_succeeds(cx: Context) -> CaseResult {
     let (store, job) = (cx.open().await?, name("never held"));
     for claim in [cx.claim(&job), cx.queueing_claim(&job)] {
         let found = store.release(&claim, Duration::ZERO).await?;
-        ensure!(found == ReleaseOutcome::NotHeld, "the release of a lock that nobody held found {found:?}");
+        ensure!(found == ReleaseOutcome::NotHeld, "releasing a free lock returned {found:?}");
     }
     cx.expect_free(&store, &job).await
 }
@@ -54,7 +54,7 @@ async fn twice_finds_nothing_the_second_time(cx: Context) -> CaseResult {
     cx.expect_granted(&store, &claim).await?;
     cx.release_held(&store, &claim).await?;
     let found = store.release(&claim, Duration::ZERO).await?;
-    ensure!(found == ReleaseOutcome::NotHeld, "the second release found {found:?}");
+    ensure!(found == ReleaseOutcome::NotHeld, "the second release returned {found:?}");
     cx.expect_free(&store, &job).await
 }
 
@@ -64,7 +64,7 @@ async fn by_a_stranger_changes_nothing(cx: Context) -> CaseResult {
     cx.expect_granted(&a, &holder).await?;
     for (handle, stranger) in [(&a, cx.claim(&job)), (&b, cx.claim(&job)), (&b, cx.queueing_claim(&job))] {
         let found = handle.release(&stranger, Duration::ZERO).await?;
-        ensure!(found == ReleaseOutcome::NotHeld, "a stranger's release found {found:?}");
+        ensure!(found == ReleaseOutcome::NotHeld, "a non-holder's release returned {found:?}");
         cx.expect_holder(&b, &holder).await?;
         cx.expect_held(&b, &cx.claim(&job)).await?;
     }
@@ -88,7 +88,7 @@ async fn stale_release(cx: Context, same: bool) -> CaseResult {
     let holder = if same { &a } else { &b };
     cx.expect_granted(holder, &now).await?;
     let found = a.release(&earlier, Duration::ZERO).await?;
-    ensure!(found == ReleaseOutcome::NotHeld, "a stale release found {found:?}");
+    ensure!(found == ReleaseOutcome::NotHeld, "a stale release returned {found:?}");
     // A store that retries releases by itself would do so within this time.
     tokio::time::sleep(cx.ttl / 2).await;
     cx.expect_holder(&b, &now).await?;
@@ -116,7 +116,7 @@ async fn of_a_guard_says_that_it_was_held(cx: Context) -> CaseResult {
     let guard = locks.lock("job").acquire().await?;
     let validity = guard.validity();
     guard.release().await?;
-    ensure!(!validity.is_valid(), "a released guard is still believed in");
+    ensure!(!validity.is_valid(), "a released guard is still valid");
     cx.expect_free(&store, &name("job")).await
 }
 
@@ -125,10 +125,10 @@ async fn of_a_broken_guard_says_that_it_was_lost(cx: Context) -> CaseResult {
     let guard = locks.lock("job").acquire().await?;
     let seen = store.inspect(&name("job"), Space::Locks).await?.pop().ok_or("a held lock is shown as free")?;
     let broken = store.break_lock(&name("job"), &seen, lock_core::BreakMode::Now).await?;
-    ensure!(broken.is_some(), "the holder that was seen was not evicted");
+    ensure!(broken.is_some(), "the observed holder was not evicted");
     match guard.release().await {
-        Err(error) => ensure!(error.kind() == ErrorKind::Lost, "it failed otherwise: {error:?}"),
-        Ok(()) => return Err("the release of a broken lock says that it was held until now".into()),
+        Err(error) => ensure!(error.kind() == ErrorKind::Lost, "expected Lost, got {error:?}"),
+        Ok(()) => return Err("releasing a broken lock succeeded".into()),
     }
     Ok(())
 }
@@ -152,7 +152,7 @@ async fn that_fails_goes_on_in_the_background(cx: Context) -> CaseResult {
         let faulty = Faulty::new(cx.open().await?);
         let guard = cx.locks_on(faulty.clone()).lock("job").acquire().await?;
         faulty.script(Call::Release, [step, step]);
-        ensure!(guard.release().await.is_err(), "a release that failed says that it succeeded");
+        ensure!(guard.release().await.is_err(), "a failed release reported success");
         cx.expect_free_soon(&store, &name("job")).await?;
     }
     Ok(())
@@ -164,7 +164,7 @@ async fn by_a_waiter_gives_up_its_place(cx: Context) -> CaseResult {
     cx.expect_granted(&a, &holder).await?;
     cx.expect_held(&b, &waiter).await?;
     let found = b.release(&waiter, Duration::ZERO).await?;
-    ensure!(found == ReleaseOutcome::NotHeld, "a waiter gave up its place, and the store says {found:?}");
+    ensure!(found == ReleaseOutcome::NotHeld, "a waiter's release returned {found:?}");
     cx.release_held(&a, &holder).await?;
     cx.expect_free(&a, &job).await
 }
@@ -189,7 +189,7 @@ async fn after_the_end_of_the_lease_finds_nothing(cx: Context) -> CaseResult {
     let now = cx.claim(&job);
     cx.acquire_within(&b, &now, cx.expiry_timeout()).await?;
     let found = a.release(&earlier, Duration::ZERO).await?;
-    ensure!(found == ReleaseOutcome::NotHeld, "a release after the end of the lease found {found:?}");
+    ensure!(found == ReleaseOutcome::NotHeld, "a release after expiry returned {found:?}");
     cx.expect_holder(&a, &now).await?;
     cx.release_held(&b, &now).await
 }

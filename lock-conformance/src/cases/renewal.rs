@@ -42,7 +42,7 @@ cases! { "renewal";
 /// Checks that the renewal of this claim is answered with "not held".
 async fn expect_refused(cx: &Context, store: &Arc<dyn LockStore>, claim: &Claim) -> CaseResult {
     let (_, answer) = cx.renew(store, claim).await?;
-    ensure!(answer == RenewalOutcome::NotHeld, "the renewal of a lease that is not held was answered with {answer:?}");
+    ensure!(answer == RenewalOutcome::NotHeld, "renewing an unheld lease returned {answer:?}");
     Ok(())
 }
 
@@ -60,7 +60,7 @@ async fn extends_the_lease_for_as_long_as_it_says(cx: Context) -> CaseResult {
     let next = cx.claim(&job);
     cx.acquire_within(&b, &next, cx.clock.until(valid_until) + cx.expiry_timeout()).await?;
     let early = valid_until.since(cx.clock.now());
-    ensure!(early.is_zero(), "granted to another {early:?} before the belief of its holder ended");
+    ensure!(early.is_zero(), "granted to another holder {early:?} before the lease stopped being valid");
     Ok(())
 }
 
@@ -70,7 +70,7 @@ async fn of_an_ended_lease_is_refused(cx: Context) -> CaseResult {
     cx.expect_granted(&a, &claim).await?;
     let until = cx.clock.now().after(cx.expiry_timeout());
     while !a.inspect(&job, Space::Locks).await?.is_empty() {
-        ensure!(cx.clock.now() < until, "the lease does not end");
+        ensure!(cx.clock.now() < until, "the lease did not expire");
         tokio::time::sleep(cx.ttl / 20).await;
     }
     expect_refused(&cx, &a, &claim).await?;
@@ -100,7 +100,7 @@ async fn of_a_broken_lease_is_refused(cx: Context) -> CaseResult {
     let claim = cx.claim(&job);
     cx.expect_granted(&store, &claim).await?;
     let seen = cx.expect_holder(&store, &claim).await?;
-    store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the holder that was seen was not evicted")?;
+    store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the observed holder was not evicted")?;
     expect_refused(&cx, &store, &claim).await?;
     cx.expect_free(&store, &job).await
 }
@@ -110,7 +110,7 @@ async fn of_a_revoked_lease_is_refused(cx: Context) -> CaseResult {
     let claim = cx.claim(&job);
     cx.expect_granted(&store, &claim).await?;
     let seen = cx.expect_holder(&store, &claim).await?;
-    store.break_lock(&job, &seen, BreakMode::Revoke).await?.ok_or("the holder that was seen was not evicted")?;
+    store.break_lock(&job, &seen, BreakMode::Revoke).await?.ok_or("the observed holder was not evicted")?;
     expect_refused(&cx, &store, &claim).await?;
     cx.expect_held(&store, &claim).await?;
     Ok(())
@@ -124,7 +124,7 @@ async fn by_a_stranger_is_refused(cx: Context) -> CaseResult {
         expect_refused(&cx, handle, &cx.claim(&job)).await?;
     }
     let (_, answer) = cx.renew(&a, &holder).await?;
-    ensure!(answer != RenewalOutcome::NotHeld, "after a stranger's renewal the holder's was refused");
+    ensure!(answer != RenewalOutcome::NotHeld, "the holder's renewal was refused after a non-holder's");
     cx.expect_holder(&b, &holder).await?;
     cx.release_held(&a, &holder).await
 }
@@ -138,11 +138,11 @@ async fn of_a_lease_that_another_has_now_is_refused(cx: Context) -> CaseResult {
     let granted = cx.expect_granted(&b, &now).await?;
     expect_refused(&cx, &a, &earlier).await?;
     cx.expect_holder(&b, &now).await?;
-    // It does not extend the lease of the other holder either: that ends by its own TTL.
+    // The stale renewals must not extend the other holder's lease either.
     let until = granted.sent.after(granted.lease.ttl).after(cx.expiry_timeout());
     while !b.inspect(&job, Space::Locks).await?.is_empty() {
         expect_refused(&cx, &a, &earlier).await?;
-        ensure!(cx.clock.now() < until, "a stranger's renewals kept the lease");
+        ensure!(cx.clock.now() < until, "a non-holder's renewals extended the lease");
         tokio::time::sleep(cx.ttl / 10).await;
     }
     Ok(())
@@ -208,9 +208,9 @@ async fn of_a_broken_guard_says_that_it_is_lost_and_does_not_take_it_back(cx: Co
     let (locks, store, job) = (cx.locks().await?, cx.open().await?, name("job"));
     let guard = locks.lock("job").acquire().await?;
     let seen = store.inspect(&job, Space::Locks).await?.pop().ok_or("a held lock is shown as free")?;
-    store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the holder that was seen was not evicted")?;
-    let error = guard.renew().await.err().ok_or("the renewal of a broken lock says that it is held")?;
-    ensure!(error.kind() == ErrorKind::Lost, "it failed otherwise: {error:?}");
+    store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the observed holder was not evicted")?;
+    let error = guard.renew().await.err().ok_or("renewing a broken lock succeeded")?;
+    ensure!(error.kind() == ErrorKind::Lost, "expected Lost, got {error:?}");
     cx.expect_free(&store, &job).await
 }
 
@@ -265,7 +265,7 @@ async fn keeps_the_guards_of_two_users_of_one_handle(cx: Context) -> CaseResult 
     let two = b.lock("two").ttl(cx.ttl).acquire().await?;
     tokio::time::sleep(one.ttl() * 2).await;
     expect_valid(&one.validity(), "the first")?;
-    // Its end must not stop the renewals of the other.
+    // Dropping the first must not stop the renewals of the second.
     one.release().await?;
     drop(a);
     tokio::time::sleep(two.ttl() * 2).await;
@@ -313,7 +313,11 @@ async fn of_a_session_keeps_what_other_sessions_have(cx: Context) -> CaseResult 
             let by = store.inspect(guard.name(), Space::Locks).await?.pop().and_then(|by| by.holder);
             while_renewed(
                 &guard.validity(),
-                check!(by == Some(guard.holder()), "{} is held, and is shown otherwise", guard.name()),
+                check!(
+                    by == Some(guard.holder()),
+                    "{} is held, but the store shows another holder or none",
+                    guard.name()
+                ),
             )?;
         }
         tokio::time::sleep(cx.ttl / 10).await;

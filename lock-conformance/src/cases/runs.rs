@@ -26,7 +26,7 @@ cases! { "runs";
 }
 
 fn runs(store: &Arc<dyn LockStore>) -> Result<&dyn RunStore, Failure> {
-    Ok(store.run_store().ok_or("one handle keeps run records, and another does not")?)
+    Ok(store.run_store().ok_or("only some handles have a run store")?)
 }
 
 async fn expect_text(store: &Arc<dyn LockStore>, name: &LockName, text: Option<&str>) -> CaseResult {
@@ -46,7 +46,7 @@ async fn write(
     Ok(runs(store)?.replace_runs(name, holder, before.as_ref(), text).await?)
 }
 
-/// Writes a text under a lease of its own.
+/// Acquires the lock, writes a text and releases.
 async fn create(cx: &Context, store: &Arc<dyn LockStore>, name: &LockName, text: &str) -> CaseResult {
     let claim = cx.claim(name);
     cx.expect_granted(store, &claim).await?;
@@ -77,7 +77,7 @@ async fn writes_only_for_the_holder(cx: Context) -> CaseResult {
     cx.expect_granted(&a, &holder).await?;
     for (before, text) in [(None, "first"), (Some("first"), "second")] {
         for other in [&former, &stranger] {
-            ensure!(!write(&b, &job, Some(other), Some("other")).await?, "a claim wrote beside the holder");
+            ensure!(!write(&b, &job, Some(other), Some("other")).await?, "a non-holder wrote while the lock was held");
         }
         expect_text(&a, &job, before).await?;
         ensure!(write(&a, &job, Some(&holder), Some(text)).await?, "the holder could not write");
@@ -101,7 +101,7 @@ async fn refuses_a_stale_text(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     create(&cx, &a, &job, "text").await?;
     let (stale, holder) = (runs(&a)?.read_runs(&job).await?, cx.claim(&job));
-    // A collation must not take these for the same.
+    // A collation must not treat these as equal.
     for text in ["TEXT", "text "] {
         ensure!(write(&b, &job, None, Some(text)).await?, "a write without a lease was refused");
         cx.expect_granted(&a, &holder).await?;
@@ -142,7 +142,7 @@ async fn lets_one_of_several_writers_win(cx: Context) -> CaseResult {
             runs(&a)?.replace_runs(&job, None, before.as_ref(), Some(&texts[0])),
             runs(&b)?.replace_runs(&job, None, before.as_ref(), Some(&texts[1])),
         )?;
-        ensure!(by_a != by_b, "both writers were answered {by_a}");
+        ensure!(by_a != by_b, "both writers got the result {by_a}");
         expect_text(&a, &job, Some(&texts[usize::from(by_b)])).await?;
     }
     Ok(())
@@ -179,7 +179,7 @@ async fn lets_one_of_several_hosts_run_a_period(cx: Context) -> CaseResult {
             );
         }
         let ran = hosts.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        ensure!(ran.iter().flatten().count() == 1, "the hosts ran {period} so: {ran:?}");
+        ensure!(ran.iter().flatten().count() == 1, "expected one run for {period}, got {ran:?}");
     }
     let shown: Vec<_> = c.runs("job").await?.into_iter().map(|run| (run.period, run.outcome)).collect();
     let expected = ["tuesday", "monday"].map(|period| (period.to_owned(), RunOutcome::Succeeded));

@@ -1,4 +1,4 @@
-//! P4 for shares: of two leases that exclude each other, the later one has the greater token.
+//! P4 for shares: of two conflicting leases, the later one has the greater token.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -28,8 +28,7 @@ cases! { "share_tokens";
     [Requirement::Tokens, Requirement::Offers(Offer::Upgrade)] { of_an_upgrade_are_greater_than_every_earlier_one }
 }
 
-/// Acquires `share` for as many new claims, once the name is free for them; returns their tokens.
-/// Each must be greater than all those `before`.
+/// Acquires each claim once the name is available, and returns the tokens. Each must exceed all tokens in `before`.
 async fn expect_greater(
     cx: &Context,
     store: &Arc<dyn LockStore>,
@@ -46,8 +45,8 @@ async fn expect_greater(
     Ok(tokens)
 }
 
-/// Acquires these shares, each for several claims if it can be shared, one kind after the other;
-/// every kind excludes the one before it.
+/// Acquires each kind of share in turn, with several claims if it can be shared. Each kind conflicts with the previous
+/// one.
 async fn expect_rising(cx: &Context, store: &Arc<dyn LockStore>, name: &LockName, kinds: &[Share]) -> CaseResult {
     let mut before = Vec::new();
     for share in kinds {
@@ -77,7 +76,7 @@ async fn of_a_reader_stay_the_same_when_it_asks_again(cx: Context) -> CaseResult
     cx.expect_granted(&b, &other).await?;
     for _ in 0..2 {
         let again = cx.expect_granted(&a, &one).await?.token()?;
-        ensure!(again == first, "the same reader had {first}, and has {again}");
+        ensure!(again == first, "a retry changed the reader's token from {first} to {again}");
     }
     Ok(())
 }
@@ -116,7 +115,7 @@ async fn stay_the_same_at_a_downgrade(cx: Context) -> CaseResult {
     let reader = writer.downgrade().await?;
     let after = reader.token_if_any().cloned().ok_or("a reader has no token")?;
     ensure!(after == before, "a writer with {before} became a reader with {after}");
-    ensure!(after.is_shared() && !before.is_shared(), "the tokens do not say who shares: {before:?}, {after:?}");
+    ensure!(after.is_shared() && !before.is_shared(), "the tokens have the wrong shared flags: {before:?}, {after:?}");
     reader.release().await?;
     expect_greater(&cx, &store, &[cx.claim_of(&job, Share::Write)], &[after]).await?;
     Ok(())
@@ -131,11 +130,11 @@ async fn of_an_upgrade_are_greater_than_every_earlier_one(cx: Context) -> CaseRe
         before.push(cx.expect_granted(&store, &other).await?.token()?);
         cx.release_held(&store, &other).await?;
     }
-    let writer = reader.try_upgrade().await?.map_err(|_| "the only reader did not become the writer")?;
+    let writer = reader.try_upgrade().await?.map_err(|_| "the only reader could not upgrade")?;
     let token = writer.token_if_any().cloned().ok_or("a writer has no token")?;
     let earlier = before.iter().find(|earlier| token.partial_cmp(earlier) != Some(Ordering::Greater));
     ensure!(earlier.is_none(), "an upgrade gave {token}, after a reader with {earlier:?}");
-    ensure!(!token.is_shared(), "the token of a writer says that it is shared");
+    ensure!(!token.is_shared(), "a writer's token is marked as shared");
     writer.release().await?;
     expect_greater(&cx, &store, &[cx.claim_of(&job, Share::Read)], &[token]).await?;
     Ok(())

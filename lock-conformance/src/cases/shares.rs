@@ -1,4 +1,4 @@
-//! The limit rule for readers: they hold a name together, and never beside a writer.
+//! The limit rule for readers: they share a name with each other, but never with a writer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -55,7 +55,7 @@ async fn a_reader_and_a_plain_lock_exclude_each_other(cx: Context) -> CaseResult
     expect_exclusion(cx, Share::Lock).await
 }
 
-/// Checks that a reader excludes this share, and the other way round.
+/// Checks that a reader and this share exclude each other.
 async fn expect_exclusion(cx: Context, exclusive: Share) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     for (first, second) in [(Share::Read, exclusive), (exclusive, Share::Read)] {
@@ -77,7 +77,7 @@ async fn a_refusal_names_the_share_in_the_way(cx: Context) -> CaseResult {
         cx.expect_granted(&a, &holder).await?;
         let by = cx.expect_held(&b, &cx.claim_of(&job, Share::Write)).await?.by;
         let is_right = by.share.is_exclusive() == share.is_exclusive();
-        ensure!(is_right, "held for {share}, and a refusal says for {}: {by:?}", by.share);
+        ensure!(is_right, "the lock is held for {share}, but the refusal reports {}: {by:?}", by.share);
         cx.release_held(&a, &holder).await?;
     }
     Ok(())
@@ -89,7 +89,12 @@ async fn a_reader_that_asks_again_has_the_same_lease_and_is_counted_once(cx: Con
     let first = cx.expect_granted(&a, &one).await?;
     cx.expect_granted(&b, &other).await?;
     let again = cx.expect_granted(&a, &one).await?;
-    ensure!(again.lease.token == first.lease.token, "{:?} became {:?}", first.lease.token, again.lease.token);
+    ensure!(
+        again.lease.token == first.lease.token,
+        "a retry changed the token from {:?} to {:?}",
+        first.lease.token,
+        again.lease.token
+    );
     cx.expect_holders(&b, &[&one, &other]).await?;
     cx.release_held(&b, &other).await?;
     cx.release_held(&a, &one).await?;
@@ -113,7 +118,7 @@ async fn a_stranger_releases_no_reader(cx: Context) -> CaseResult {
     let readers = cx.expect_all_granted(&a, &job, &[Share::Read; 2]).await?;
     for share in [Share::Read, Share::Write] {
         let found = b.release(&cx.claim_of(&job, share), Duration::ZERO).await?;
-        ensure!(found == ReleaseOutcome::NotHeld, "a stranger's release found {found:?}");
+        ensure!(found == ReleaseOutcome::NotHeld, "a non-holder's release returned {found:?}");
     }
     cx.expect_holders(&b, &[&readers[0], &readers[1]]).await?;
     cx.expect_held(&b, &cx.claim_of(&job, Share::Write)).await?;
@@ -124,11 +129,11 @@ async fn breaking_evicts_the_one_reader_that_was_seen(cx: Context) -> CaseResult
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let readers = cx.expect_all_granted(&a, &job, &[Share::Read; 3]).await?;
     let seen = cx.expect_holders(&b, &[&readers[0], &readers[1], &readers[2]]).await?;
-    let broken = b.break_lock(&job, &seen[1], BreakMode::Now).await?.ok_or("the reader that was seen stayed")?;
+    let broken = b.break_lock(&job, &seen[1], BreakMode::Now).await?.ok_or("the observed reader was not evicted")?;
     ensure!(broken.evicted.holder == Some(readers[1].holder()), "another was evicted: {broken:?}");
     cx.expect_holders(&a, &[&readers[0], &readers[2]]).await?;
     let found = a.release(&readers[1], Duration::ZERO).await?;
-    ensure!(found == ReleaseOutcome::NotHeld, "the release of an evicted reader found {found:?}");
+    ensure!(found == ReleaseOutcome::NotHeld, "an evicted reader's release returned {found:?}");
     ensure!(b.break_lock(&job, &seen[1], BreakMode::Now).await?.is_none(), "the same reader was evicted twice");
     cx.expect_held(&b, &cx.claim_of(&job, Share::Write)).await?;
     cx.release_held(&a, &readers[0]).await?;
@@ -178,7 +183,7 @@ async fn of_many_that_ask_at_once_none_exclude_each_other(cx: Context) -> CaseRe
         let granted = cx.request_at_once(&handles, claims).await?;
         let shares: Vec<Share> = granted.iter().map(lock_core::Claim::share).collect();
         let is_lawful = shares.len() < 2 || shares.iter().all(|share| *share == Share::Read);
-        ensure!(is_lawful, "of 12 that asked at once these were granted: {shares:?}");
+        ensure!(is_lawful, "conflicting shares were granted to 12 concurrent requests: {shares:?}");
     }
     Ok(())
 }
@@ -199,7 +204,7 @@ async fn readers_and_writers_of_many_tasks_never_meet(cx: Context) -> CaseResult
                         let others = inside.fetch_add(WRITER, Ordering::SeqCst);
                         ensure!(
                             others == 0,
-                            "a writer met {} writers and {} readers",
+                            "a writer overlapped with {} writers and {} readers",
                             others / WRITER,
                             others % WRITER
                         );
@@ -209,7 +214,7 @@ async fn readers_and_writers_of_many_tasks_never_meet(cx: Context) -> CaseResult
                     } else {
                         let reader = lock.read().await?;
                         let others = inside.fetch_add(1, Ordering::SeqCst);
-                        ensure!(others < WRITER, "a reader met a writer");
+                        ensure!(others < WRITER, "a reader overlapped with a writer");
                         tokio::task::yield_now().await;
                         inside.fetch_sub(1, Ordering::SeqCst);
                         reader.release().await?;
@@ -235,7 +240,7 @@ async fn the_end_of_one_reader_ends_no_other(cx: Context) -> CaseResult {
         ensure!(cx.clock.now() < limit, "a reader whose lease ended is still shown");
         tokio::time::sleep(cx.ttl / 20).await;
     }
-    ensure!(cx.clock.now() >= granted.valid_until, "a reader that still believes is no longer shown");
+    ensure!(cx.clock.now() >= granted.valid_until, "a reader with a valid lease is no longer shown");
     cx.expect_holders(&b, &[&long]).await?;
     cx.expect_held(&b, &cx.claim_of(&job, Share::Write)).await?;
     cx.release_held(&a, &long).await?;
@@ -249,7 +254,7 @@ async fn a_renewal_of_one_reader_renews_no_other(cx: Context) -> CaseResult {
     let granted = cx.expect_granted(&a, &other).await?;
     let limit = granted.sent.after(granted.lease.ttl).after(cx.expiry_timeout());
     while b.inspect(&job, Space::Locks).await?.len() > 1 {
-        ensure!(cx.clock.now() < limit, "the renewals of one reader keep another");
+        ensure!(cx.clock.now() < limit, "renewing one reader extended another");
         let (_, answer) = cx.renew(&a, &renewed).await?;
         cx.while_valid(&renewed, check!(answer != RenewalOutcome::NotHeld, "the renewal of a reader was refused"))?;
         tokio::time::sleep(cx.ttl / 10).await;
@@ -264,7 +269,7 @@ async fn a_stranger_renews_no_reader(cx: Context) -> CaseResult {
     cx.expect_granted(&a, &reader).await?;
     for share in [Share::Read, Share::Write] {
         let (_, answer) = cx.renew(&b, &cx.claim_of(&job, share)).await?;
-        ensure!(answer == RenewalOutcome::NotHeld, "a stranger's renewal was answered with {answer:?}");
+        ensure!(answer == RenewalOutcome::NotHeld, "a non-holder's renewal returned {answer:?}");
     }
     cx.expect_holders(&b, &[&reader]).await?;
     cx.release_held(&a, &reader).await
@@ -279,7 +284,7 @@ async fn readers_survive_a_crash(cx: Context) -> CaseResult {
     cx.deployment().inflict(Fault::Crash).await?;
     let store = cx.open().await?;
     let refused = cx.expect_held(&store, &cx.claim_of(&job, Share::Write)).await;
-    // The leases may have ended if the fault took longer than they.
+    // The leases may have expired during the fault.
     if cx.clock.now() < valid_until {
         refused?;
         cx.expect_holders(&store, &[&one, &other]).await?;

@@ -54,11 +54,11 @@ async fn the_realm_is_the_same_on_every_handle(cx: Context) -> CaseResult {
     let realm = first.realm();
     for _ in 0..2 {
         let other = cx.open().await?.realm();
-        ensure!(realm == other, "one handle is of {realm}, another of {other}");
+        ensure!(realm == other, "two handles have different realms: {realm} and {other}");
     }
     drop(first);
     let later = cx.open().await?.realm();
-    ensure!(realm == later, "it was {realm}, and became {later} when it was opened again");
+    ensure!(realm == later, "reopening changed the realm from {realm} to {later}");
     Ok(())
 }
 
@@ -68,14 +68,14 @@ async fn a_new_realm_is_another(cx: Context) -> CaseResult {
     match store.new_realm().await {
         Ok(new) => {
             ensure!(new != old, "the new realm is the old one: {old}");
-            ensure!(store.realm() == new, "a handle that began {new} is of {}", store.realm());
+            ensure!(store.realm() == new, "the handle that started realm {new} reports {}", store.realm());
             let later = cx.open().await?.realm();
-            ensure!(later == new, "a handle that was opened after {new} began is of {later}");
+            ensure!(later == new, "a handle opened after realm {new} started reports {later}");
         }
         // Where the server decides the realm, it cannot be replaced.
         Err(error) => {
-            ensure!(error.kind() == ErrorKind::InvalidConfig, "beginning a realm failed: {error:?}");
-            ensure!(store.realm() == old, "beginning a realm was refused, and changed it to {}", store.realm());
+            ensure!(error.kind() == ErrorKind::InvalidConfig, "new_realm failed: {error:?}");
+            ensure!(store.realm() == old, "a refused new_realm changed the realm to {}", store.realm());
         }
     }
     Ok(())
@@ -125,7 +125,7 @@ async fn rise_from_holder_to_waiter(cx: Context) -> CaseResult {
     let first = a.lock("job").acquire().await?;
     let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
     let on_wait = move |_: &lock_core::HeldBy| {
-        // Only the first is awaited.
+        // Only the first notification is awaited.
         let _ = sender.send(());
     };
     let waiter = tokio::spawn(b.lock("job").wait(cx.prompt_timeout()).on_wait(on_wait).acquire());
@@ -146,7 +146,7 @@ async fn rise_across_breaks(cx: Context) -> CaseResult {
         let claim = cx.claim(&job);
         expect_greater(&mut last, cx.expect_granted(&store, &claim).await?.token()?)?;
         let seen = cx.expect_holder(&store, &claim).await?;
-        store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the holder that was seen was not evicted")?;
+        store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the observed holder was not evicted")?;
     }
     acquire_next(&cx, &store, &job, &mut last).await
 }

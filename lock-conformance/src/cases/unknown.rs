@@ -51,7 +51,7 @@ async fn the_same_holder_asks_again_late_and_stays_on_its_session(cx: Context) -
     let (a, job) = (cx.open().await?, name("job"));
     let claim = cx.short_claim(&job);
     let granted = cx.expect_granted(&a, &claim).await?;
-    let session = granted.lease.session.ok_or("a lease that is renewed is on no session")?;
+    let session = granted.lease.session.ok_or("a renewable lease has no session")?;
     // After this, a new claim may get another session.
     until(|| async { session.remaining() < session.ttl() / 2 }).await;
     let moved_to = cx.while_valid(&claim, cx.expect_granted(&a, &claim).await)?.lease.session;
@@ -59,7 +59,7 @@ async fn the_same_holder_asks_again_late_and_stays_on_its_session(cx: Context) -
     if !stays && !session.is_valid() {
         return Err(Missed::Expired("the session had expired before the second request was answered".into()).into());
     }
-    check!(stays, "its holder relies on {session:?}, and the lease was moved to {moved_to:?}")
+    check!(stays, "the holder relies on {session:?}, but the lease moved to {moved_to:?}")
 }
 
 async fn a_waiter_asks_again_and_keeps_its_place(cx: Context) -> CaseResult {
@@ -72,7 +72,7 @@ async fn a_waiter_asks_again_and_keeps_its_place(cx: Context) -> CaseResult {
     cx.release_held(&a, &holder).await?;
     cx.acquire_within(&b, &waiter, cx.prompt_timeout()).await?;
     cx.release_held(&b, &waiter).await?;
-    // One entry in the queue is left, not four.
+    // The four requests must have created only one queue entry.
     cx.expect_free(&a, &job).await
 }
 
@@ -90,7 +90,7 @@ async fn repeat_request(cx: Context, step: Disturbance) -> CaseResult {
     let locks = locks_with_short_timeout(&cx, &faulty);
     let guard = locks.lock("job").wait(cx.prompt_timeout()).acquire().await?;
     let by = b.inspect(&job, Space::Locks).await?.pop().ok_or("a held lock is shown as free")?;
-    ensure!(by.holder == Some(guard.holder()), "it holds the lock, and the store shows {by:?}");
+    ensure!(by.holder == Some(guard.holder()), "the guard holds the lock, but the store shows {by:?}");
     guard.release().await?;
     cx.expect_free_soon(&b, &job).await
 }
@@ -103,7 +103,7 @@ async fn the_token_after_a_lost_reply_is_that_of_the_lease(cx: Context) -> CaseR
     until(|| async { b.inspect(&job, Space::Locks).await.is_ok_and(|by| by.into_iter().next().is_some()) }).await;
     let first = b.inspect(&job, Space::Locks).await?.pop().and_then(|by| by.token);
     let guard = acquire.await??;
-    ensure!(guard.token_if_any().cloned() == first, "given {first:?}, then {:?}", guard.token_if_any());
+    ensure!(guard.token_if_any().cloned() == first, "the token changed from {first:?} to {:?}", guard.token_if_any());
     guard.release().await?;
     Ok(())
 }
@@ -115,7 +115,7 @@ async fn a_lost_reply_of_a_try_is_given_back_soon(cx: Context) -> CaseResult {
         let locks = locks_with_short_timeout(&cx, &faulty);
         let tried = locks.lock("job").try_acquire().await;
         let error = tried.err().ok_or("a try without a reply succeeded")?;
-        ensure!(error.may_have_taken_effect(), "the outcome is unknown, and the error says otherwise: {error:?}");
+        ensure!(error.may_have_taken_effect(), "the error does not report an unknown outcome: {error:?}");
         cx.expect_free_soon(&b, &job).await?;
     }
     Ok(())
@@ -150,12 +150,12 @@ async fn a_request_that_is_applied_after_its_acquire_ended_is_gone_soon(cx: Cont
     faulty.script(Call::Request, [Disturbance::ApplyLate(late)]);
     let locks = locks_with_short_timeout(&cx, &faulty);
     let ended = cx.clock.now().after(late + cx.long_ttl() * 2);
-    ensure!(locks.lock("job").try_acquire().await.is_err(), "a try that was cut off succeeded");
+    ensure!(locks.lock("job").try_acquire().await.is_err(), "an interrupted try succeeded");
     faulty.late_calls_end().await;
     let next = cx.claim(&job);
     // The withdrawal is retried, with a backoff of at most a quarter of the TTL.
     cx.acquire_within(&b, &next, cx.prompt_timeout()).await?;
-    ensure!(cx.clock.now() < ended, "it took longer than one TTL");
+    ensure!(cx.clock.now() < ended, "the orphaned lease outlived its TTL");
     tokio::time::sleep(cx.ttl).await;
     cx.expect_holder(&b, &next).await?;
     cx.release_held(&b, &next).await
@@ -164,10 +164,10 @@ async fn a_request_that_is_applied_after_its_acquire_ended_is_gone_soon(cx: Cont
 async fn a_request_that_is_applied_beside_other_locks_is_gone_within_one_ttl(cx: Context) -> CaseResult {
     let (faulty, b, job) = (Faulty::new(cx.open().await?), cx.open().await?, name("job"));
     let locks = locks_with_short_timeout(&cx, &faulty);
-    // The renewals of this lock would keep a forgotten lease of a shared session for ever.
+    // Renewing this lock would keep an orphaned lease on the shared session alive forever.
     let other = locks.lock("other").ttl(cx.ttl).acquire().await?;
     faulty.script(Call::Request, [Disturbance::ApplyLate(cx.ttl * 3 / 2)]);
-    ensure!(locks.lock("job").ttl(cx.ttl).try_acquire().await.is_err(), "a try that was cut off succeeded");
+    ensure!(locks.lock("job").ttl(cx.ttl).try_acquire().await.is_err(), "an interrupted try succeeded");
     faulty.late_calls_end().await;
     let next = cx.claim(&job);
     cx.acquire_within(&b, &next, other.ttl() + cx.expiry_timeout()).await?;

@@ -1,4 +1,4 @@
-//! A refusal names the waiter that is in the way, and an operator can evict a waiter.
+//! A refusal names the blocking waiter, and an operator can evict a waiter.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ cases! { "waiters";
 /// The store need not know which waiter it is, but must not name another.
 fn expect_waiter(by: &HeldBy, waiter: &Claim) -> CaseResult {
     let is_waiter = by.waiting && !by.vacant && by.holder.is_none_or(|holder| holder == waiter.holder());
-    check!(is_waiter, "the waiter {} is in the way, but the refusal says {by:?}", waiter.holder())
+    check!(is_waiter, "the waiter {} is ahead, but the refusal says {by:?}", waiter.holder())
 }
 
 /// Waits until "job" has this many waiters, and returns the first.
@@ -103,7 +103,7 @@ async fn expect_refusal_names_waiter(cx: &Context, shared: Share, exclusive: Sha
     cx.expect_granted(&a, &holder).await?;
     let order = cx.queue_order();
     let by = cx.expect_held(&b, &waiter).await?.by;
-    ensure!(!by.waiting, "a holder is in the way, but the refusal says {by:?}");
+    ensure!(!by.waiting, "the lock is held, but the refusal says {by:?}");
     for late in [cx.claim_of(&job, shared), cx.queueing_claim_of(&job, shared)] {
         let by = order.check(cx.expect_held(&a, &late).await)?.by;
         expect_waiter(&by, &waiter)?;

@@ -42,7 +42,7 @@ type Waiter = JoinHandle<lock_core::Result<LockGuard>>;
 async fn start_waiter(cx: &Context, locks: &Locks, limit: Option<Duration>) -> Result<Waiter, Failure> {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     let on_wait = move |_: &HeldBy| {
-        // Only the first is awaited.
+        // Only the first notification is awaited.
         let _ = sender.send(());
     };
     let limit = limit.unwrap_or(cx.long_ttl() * 4);
@@ -135,9 +135,9 @@ async fn beyond_its_limit_says_who_holds(cx: Context) -> CaseResult {
     for limit in [Duration::ZERO, cx.ttl / 2] {
         let ended = b.lock("job").wait(limit).acquire().await;
         let error = ended.err().ok_or("a held lock was granted to a waiter")?;
-        ensure!(error.kind() == ErrorKind::Contended, "it failed otherwise: {error:?}");
+        ensure!(error.kind() == ErrorKind::Contended, "expected Contended, got {error:?}");
         let by = error.held_by().and_then(|by| by.holder);
-        ensure!(by == Some(holder.holder()), "{} holds it, and the error says {by:?}", holder.holder());
+        ensure!(by == Some(holder.holder()), "the holder is {}, but the error names {by:?}", holder.holder());
     }
     holder.release().await?;
     Ok(())
@@ -207,10 +207,7 @@ async fn expect_served_in_order(cx: &Context, holder: &Locks, handles: &[&Locks]
     while let Some(i) = grants.recv().await {
         served.push(i);
     }
-    order.check(check!(
-        served.is_sorted(),
-        "waiters that came one after the other were served in the order {served:?}"
-    ))?;
+    order.check(check!(served.is_sorted(), "waiters were served out of order: {served:?}"))?;
     Ok(())
 }
 
@@ -222,7 +219,8 @@ async fn goes_on_when_the_one_ahead_gives_up(cx: Context) -> CaseResult {
     let mut same = start_waiter(&cx, &b, None).await?;
     ahead.abort();
     holder.release().await?;
-    // A store that polls may need a whole interval for each, so the later one's time starts with the earlier one's release.
+    // A polling store may need a whole interval for each waiter, so the second one's time starts when the first one
+    // releases.
     let (first, later) = tokio::select! {
         served = expect_served(&cx, &mut behind) => (served, same),
         served = expect_served(&cx, &mut same) => (served, behind),
@@ -240,11 +238,11 @@ async fn ends_when_its_locks_close_and_leaves_no_place(cx: Context) -> CaseResul
     closes.close().await;
     for ended in ahead {
         let ended = expect_served(&cx, ended).await;
-        let error = ended.err().ok_or("it was served after its locks were closed")?;
-        ensure!(error.to_string().contains("closed"), "it ended otherwise: {error}");
+        let error = ended.err().ok_or("a waiter was served after its locks were closed")?;
+        ensure!(error.to_string().contains("closed"), "expected a closed error, got: {error}");
     }
     holder.release().await?;
-    // The entries of closed locks are not in the way, even while their process lives on.
+    // The entries of closed locks block nobody, even while their process is alive.
     expect_served(&cx, waiter).await?.release().await?;
     Ok(())
 }
@@ -255,15 +253,19 @@ async fn shows_how_many_are_ahead(cx: Context) -> CaseResult {
     cx.expect_granted(&a, &holder).await?;
     let order = cx.queue_order();
     let waiting = cx.expect_held(&a, &second).await?;
-    ensure!(waiting.by.ahead.is_none_or(|ahead| ahead == 1), "first in the queue, and {:?} ahead", waiting.by.ahead);
+    ensure!(waiting.by.ahead.is_none_or(|ahead| ahead == 1), "the first waiter has {:?} ahead", waiting.by.ahead);
     let waiting = cx.expect_held(&b, &third).await?;
     order.check(check!(
         waiting.by.ahead.is_none_or(|ahead| ahead == 2),
-        "second in the queue, and {:?} ahead",
+        "the second waiter has {:?} ahead",
         waiting.by.ahead
     ))?;
     let again = cx.expect_held(&b, &third).await?;
-    order.check(check!(again.by.ahead == waiting.by.ahead, "asking again moved it to {:?}", again.by.ahead))?;
+    order.check(check!(
+        again.by.ahead == waiting.by.ahead,
+        "a retry moved the waiter to position {:?}",
+        again.by.ahead
+    ))?;
     b.release(&third, Duration::ZERO).await?;
     a.release(&second, Duration::ZERO).await?;
     cx.release_held(&a, &holder).await?;
@@ -293,7 +295,7 @@ async fn passes_a_dead_holder_at_the_end_of_its_lease(cx: Context) -> CaseResult
     let limit = granted.lease.ttl + cx.expiry_timeout();
     let guard = locks.lock("job").wait(limit).acquire().await?;
     let early = granted.valid_until.since(cx.clock.now());
-    ensure!(early.is_zero(), "granted to the waiter {early:?} before the belief of the holder ended");
+    ensure!(early.is_zero(), "granted to the waiter {early:?} before the holder's lease stopped being valid");
     guard.release().await?;
     Ok(())
 }
@@ -308,7 +310,7 @@ async fn passes_a_dead_waiter(cx: Context) -> CaseResult {
     let lock = locks.lock("job").ttl(cx.ttl * 2).wait(cx.prompt_timeout());
     let (sender, mut receiver) = mpsc::unbounded_channel();
     let on_wait = move |_: &HeldBy| {
-        // Only the first is awaited.
+        // Only the first notification is awaited.
         let _ = sender.send(());
     };
     let waiter = tokio::spawn(lock.on_wait(on_wait).acquire());

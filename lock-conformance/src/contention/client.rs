@@ -1,4 +1,4 @@
-//! [`Client`]: takes, uses, converts and gives back locks at random.
+//! [`Client`]: acquires, uses, converts and releases locks at random.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -10,31 +10,30 @@ use lock_core::{ErrorKind, Locks, Offer, Offers, Result, Share};
 use super::{Held, Observation, Witness};
 use crate::history::ObservedLease;
 
-/// A client that takes, uses, converts and gives back locks of all kinds at random, gives up at any
-/// moment, and acts on outdated views.
+/// A client that acquires, uses, converts and releases locks of all kinds at random. It cancels calls at any moment and
+/// acts on stale state.
 #[derive(Debug)]
 pub struct Client {
-    /// Hears of its leases.
+    /// Records its leases.
     pub witness: Arc<dyn Witness>,
     /// The locks of its store.
     pub locks: Locks,
-    /// Its choices.
+    /// The source of its random choices.
     pub random: Random,
-    /// The names that it asks for.
+    /// The names that it requests.
     pub names: &'static [&'static str],
-    /// The shares that it asks for.
+    /// The shares that it requests.
     pub shares: &'static [Share],
-    /// The measure of its pauses and time limits: the longest validity that it limits itself to.
+    /// The time scale of its pauses and timeouts, and its maximum hold time when it sets one.
     pub pace: Duration,
 }
 
 impl Client {
-    /// Takes this number of locks, one after the other.
+    /// Attempts this number of acquisitions in sequence.
     ///
     /// # Panics
     ///
-    /// If a call fails with a kind of error that neither a contender nor a fault between the client
-    /// and its store explains.
+    /// If a call fails with an error that neither contention nor a network fault explains.
     pub async fn run(&mut self, rounds: u64) {
         for _ in 0..rounds {
             tokio::time::sleep(self.random.duration_below(self.pace / 2)).await;
@@ -74,7 +73,7 @@ impl Client {
         }
     }
 
-    /// Acquires by one of two ways, or by the second until a moment at which it is dropped.
+    /// Randomly tries once, waits, or waits and cancels at a random moment.
     async fn acquire_by<T>(
         &mut self,
         trying: impl Future<Output = Result<Option<T>>>,
@@ -99,7 +98,7 @@ impl Client {
         }
     }
 
-    /// Begins the record of a lease: that of a new holder, or that which a conversion gave.
+    /// Starts the record of a new or converted lease.
     fn begin(&self, held: &Held, share: Share, invoked: Duration, conversions: u32) -> Observation {
         self.witness.note_share(held, share);
         let (token, returned) = (held.token(), self.witness.time());
@@ -112,7 +111,7 @@ impl Client {
         seen
     }
 
-    /// Notes how long the lease lasts at least, and how long its holder believes in it.
+    /// Records lower bounds for the lease's expiry and validity.
     fn observe(&self, held: &Held, seen: &mut Observation) {
         let (now, remaining) = (self.witness.time(), held.remaining());
         if held.is_valid() {
@@ -143,10 +142,10 @@ impl Client {
             }
         }
         self.observe(&held, &mut seen);
-        self.give_back(held, seen).await;
+        self.release_randomly(held, seen).await;
     }
 
-    async fn give_back(&mut self, held: Held, mut seen: Observation) {
+    async fn release_randomly(&mut self, held: Held, mut seen: Observation) {
         let how = self.random.below(4);
         if how == 3 {
             // It releases when it learns of the loss.
@@ -169,7 +168,7 @@ impl Client {
         }
     }
 
-    /// True if its store can make a writer a reader, and the other way round.
+    /// Returns true if the store supports both downgrades and upgrades.
     fn converts(&self) -> bool {
         let needed = Offers::of(&[Offer::Downgrade, Offer::Upgrade]);
         self.shares.contains(&Share::Read) && self.locks.guarantees().offers.contains(needed)

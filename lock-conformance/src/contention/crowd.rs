@@ -11,23 +11,23 @@ use tokio::task::JoinSet;
 
 use super::{Client, Held, Observation, Observations, Witness};
 
-/// Many clients in one process, which ask for few names, so that many meet on each.
+/// Many clients in one process that contend for a few names.
 #[derive(Clone, Copy, Debug)]
 pub struct Crowd {
     /// Number of clients.
     pub clients: usize,
     /// The shares that they ask for.
     pub shares: &'static [Share],
-    /// The TTL of their leases, and the time limit of their calls.
+    /// The TTL of their leases, and their call timeout.
     pub ttl: Duration,
-    /// The measure of their pauses and time limits.
+    /// The time scale of their pauses and timeouts.
     pub pace: Duration,
 }
 
 const NAMES: &[&str] = &["a", "b"];
 
 impl Crowd {
-    /// Runs the clients over these stores of the same data, each over the next one, until `is_over`.
+    /// Runs the clients until `is_over`, assigning them round-robin to these handles on the same data.
     /// Returns what they observed.
     ///
     /// # Panics
@@ -57,7 +57,7 @@ impl Crowd {
     }
 }
 
-/// Keeps what the clients observe.
+/// Collects the clients' observations.
 #[derive(Debug)]
 struct Journal {
     start: Instant,

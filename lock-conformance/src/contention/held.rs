@@ -7,11 +7,11 @@ use lock_core::{FencingToken, LockGuard, Permit, ReadGuard, Result, Validity};
 /// The guard of any share. It derefs to its [`Validity`].
 #[derive(Debug)]
 pub enum Held {
-    /// Of a lock, or of a writer.
+    /// A lock or write guard.
     Lock(LockGuard),
-    /// Of a reader.
+    /// A read guard.
     Read(ReadGuard),
-    /// Of one of several permits.
+    /// A semaphore permit.
     Permit(Permit),
 }
 
@@ -27,14 +27,14 @@ impl Held {
             Held::Read(guard) => guard.token_if_any(),
             Held::Permit(guard) => guard.token_if_any(),
         };
-        token.expect("a store whose histories are checked gives tokens").clone()
+        token.expect("history checks need a store with fencing tokens").clone()
     }
 
     /// Renews it now.
     ///
     /// # Errors
     ///
-    /// As those of the guard.
+    /// Returns the guard's renewal error.
     pub async fn renew(&self) -> Result<()> {
         match self {
             Held::Lock(guard) => guard.renew().await,
@@ -43,11 +43,11 @@ impl Held {
         }
     }
 
-    /// Gives it back.
+    /// Releases it.
     ///
     /// # Errors
     ///
-    /// As those of the guard.
+    /// Returns the guard's release error.
     pub async fn release(self) -> Result<()> {
         match self {
             Held::Lock(guard) => guard.release().await,

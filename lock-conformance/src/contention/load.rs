@@ -1,4 +1,4 @@
-//! [`Load`]: a crowd at work in the background.
+//! [`Load`]: background load.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 use super::{Crowd, Observations};
 
-/// A [`Crowd`] at work in the background, while a test disturbs its store.
+/// A [`Crowd`] that runs in the background while a test injects faults.
 #[derive(Debug)]
 pub struct Load {
     leases: Arc<AtomicUsize>,
@@ -21,7 +21,7 @@ pub struct Load {
 const MAX_PAUSE: Duration = Duration::from_secs(180);
 
 impl Load {
-    /// Starts the clients over these stores of the same data.
+    /// Starts the clients on these handles, which share the same data.
     pub fn start(crowd: Crowd, stores: Vec<Arc<dyn LockStore>>) -> Load {
         let (leases, over) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
         let (counted, is_over) = (leases.clone(), over.clone());
@@ -33,7 +33,7 @@ impl Load {
         Load { leases, over, observed }
     }
 
-    /// Waits for this time, and until the clients have had this number of further leases.
+    /// Waits for `time` to pass and for the clients to acquire this many more leases.
     ///
     /// # Panics
     ///

@@ -1,6 +1,5 @@
-//! [`Client`]: a client that takes, converts and gives back locks of all kinds at random. A
-//! [`Witness`] hears of its leases, and [`Observations`] make a [`History`] of what many witnesses
-//! heard. A [`Crowd`] is many clients in one process.
+//! Random contention. A [`Client`] acquires, converts and releases locks of all kinds, and reports its leases to a
+//! [`Witness`]. [`Observations`] combines the reports into a [`History`]. A [`Crowd`] is many clients in one process.
 
 mod client;
 mod crowd;
@@ -27,7 +26,7 @@ use crate::sharing::permit_of;
 #[cfg(doc)]
 use crate::history::History;
 
-/// Shares of all kinds. Those that can be held together are more frequent, so that they meet.
+/// Shares of all kinds. Compatible shares are more frequent, so that they overlap.
 pub const ALL_SHARES: &[Share] =
     &[Share::Lock, Share::Write, Share::Read, Share::Read, Share::Read, permit_of(2), permit_of(3), permit_of(3)];
 
@@ -40,26 +39,25 @@ pub struct Observation {
     pub realm: Realm,
     /// The holder, which stays the same when the lease is converted.
     pub holder: Holder,
-    /// The number of conversions of this holder before.
+    /// How often this holder converted before this lease.
     pub conversions: u32,
     /// The lease.
     pub lease: ObservedLease,
 }
 
-/// Hears of the leases of a [`Client`], and uses what they protect.
+/// Records the leases of a [`Client`], and accesses the protected resource.
 #[async_trait]
 pub trait Witness: Debug + Send + Sync {
-    /// The time of the history, which all clients of a name must share.
+    /// The current time, on a clock that all clients of a name must share.
     fn time(&self) -> Duration;
 
-    /// Notes what is known of a lease. A later observation of the same lease replaces the earlier
-    /// one. The beginning of a release is told before it is sent, so that a witness who is killed
-    /// with its client has not claimed too much.
+    /// Records what is known of a lease, replacing any earlier observation of it. A release is recorded before it is
+    /// sent, so the record stays correct if the witness is killed with its client.
     fn note(&self, observation: &Observation);
 
     /// Notes that the holder of this guard has at most `share` from now on.
     fn note_share(&self, _guard: &Validity, _share: Share) {}
 
-    /// Uses what the lock protects.
+    /// Accesses the protected resource.
     async fn access(&self, held: &Held, share: Share, random: &mut Random);
 }

@@ -1,4 +1,4 @@
-//! [`Observations`]: what the witnesses of many clients heard.
+//! [`Observations`]: the combined observations of many clients.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use lock_core::{Holder, LockName, Realm, Space};
 use super::Observation;
 use crate::history::{History, Violation};
 
-/// What one history is about: a name in its space, and the realm whose tokens have an order.
+/// The scope of one history: a name, its space, and the realm within which tokens are ordered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Subject {
     /// The realm.

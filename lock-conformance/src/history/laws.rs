@@ -1,11 +1,10 @@
-//! The laws of a history. Leases come sorted by their tokens.
+//! The invariants of a history. The leases are sorted by token.
 
 use std::time::Duration;
 
 use super::{Access, ObservedLease, Violation};
 
-/// The lease that was granted first among those with greater tokens: of all, and of those that
-/// exclude every other.
+/// Among the leases with greater tokens, the earliest granted one and the earliest granted exclusive one.
 #[derive(Default)]
 struct First<'a> {
     of_all: Option<&'a ObservedLease>,
@@ -13,7 +12,7 @@ struct First<'a> {
 }
 
 impl<'a> First<'a> {
-    /// The first one that this lease excludes.
+    /// The earliest one that conflicts with this lease.
     fn rival_of(&self, lease: &ObservedLease) -> Option<&'a ObservedLease> {
         if lease.share.is_exclusive() { self.of_all } else { self.exclusive }
     }
@@ -28,7 +27,7 @@ impl<'a> First<'a> {
     }
 }
 
-/// Checks that leases that exclude each other have different tokens, which rise in real time.
+/// Checks that conflicting leases have distinct tokens, which rise in real time.
 pub(super) fn check_order(leases: &[&ObservedLease]) -> Result<(), Violation> {
     let is_repeated = |pair: &&[&ObservedLease]| pair[0].token == pair[1].token && !may_be_equal(pair[0], pair[1]);
     if let Some(pair) = leases.windows(2).find(is_repeated) {
@@ -44,8 +43,8 @@ pub(super) fn check_order(leases: &[&ObservedLease]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// True if these two leases, in the order of the pass, may have the same token: those of sharers, or
-/// those of a writer and of the reader that it became.
+/// Returns true if these two leases, in sort order, may have the same token: either both are shared, or the second is a
+/// downgrade of the first.
 fn may_be_equal(one: &ObservedLease, other: &ObservedLease) -> bool {
     match one.share.is_exclusive() {
         true => other.was_downgraded,
@@ -53,8 +52,8 @@ fn may_be_equal(one: &ObservedLease, other: &ObservedLease) -> bool {
     }
 }
 
-/// Checks that no two leases overlap that exclude each other. The pass is exact: it grants each lease
-/// as early as possible. If that is too late for its reply, no order of events explains the history.
+/// Checks that conflicting leases never overlap. The check is exact: it grants each lease as early as possible. If that
+/// is too late for its reply, no order of events explains the history.
 pub(super) fn check_leases(leases: &[&ObservedLease]) -> Result<(), Violation> {
     // The last end so far, and the token of its lease.
     let (mut of_all, mut of_exclusive) = ((Duration::ZERO, 0), (Duration::ZERO, 0));
@@ -73,18 +72,18 @@ pub(super) fn check_leases(leases: &[&ObservedLease]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Checks that at no moment more holders believe than the smallest limit among them. An empty belief
+/// Checks that the number of valid leases never exceeds the smallest limit among them. A lease that was never valid
 /// overlaps with none.
-pub(super) fn check_beliefs(leases: &[&ObservedLease]) -> Result<(), Violation> {
-    let mut beliefs: Vec<_> = leases.iter().filter(|lease| lease.returned < lease.believed_until).collect();
-    beliefs.sort_by_key(|lease| lease.returned);
-    let mut believing: Vec<&ObservedLease> = Vec::new();
-    for lease in beliefs {
-        believing.retain(|earlier| earlier.believed_until > lease.returned);
-        believing.push(lease);
-        let limit = believing.iter().map(|lease| lease.share.limit()).fold(u32::MAX, u32::min);
-        if believing.len() > limit as usize {
-            return Err(Violation::TwoBelievers(believing[0].token, lease.token));
+pub(super) fn check_validity(leases: &[&ObservedLease]) -> Result<(), Violation> {
+    let mut ever_valid: Vec<_> = leases.iter().filter(|lease| lease.returned < lease.believed_until).collect();
+    ever_valid.sort_by_key(|lease| lease.returned);
+    let mut valid_now: Vec<&ObservedLease> = Vec::new();
+    for lease in ever_valid {
+        valid_now.retain(|earlier| earlier.believed_until > lease.returned);
+        valid_now.push(lease);
+        let limit = valid_now.iter().map(|lease| lease.share.limit()).fold(u32::MAX, u32::min);
+        if valid_now.len() > limit as usize {
+            return Err(Violation::TwoBelievers(valid_now[0].token, lease.token));
         }
     }
     Ok(())
@@ -103,7 +102,7 @@ pub(super) fn check_confirmations(leases: &[&ObservedLease]) -> Result<(), Viola
     Ok(())
 }
 
-/// Checks that the tokens of accesses that exclude each other never fell.
+/// Checks that the tokens of conflicting accesses never decreased.
 pub(super) fn check_fence(admitted: &[Access]) -> Result<(), Violation> {
     let (mut of_all, mut of_exclusive) = (0, 0);
     for Access { token, share } in admitted {

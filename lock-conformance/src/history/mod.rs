@@ -1,10 +1,9 @@
-//! [`History`]: the record of one lock, and the checker of its laws.
+//! [`History`]: the record of one lock, and the checker of its invariants.
 //!
-//! Fencing tokens fix the order of the leases that exclude each other, so one pass over them decides
-//! exactly; nothing is searched. Leases that can be held together may come in any order, and have
-//! equal tokens. All times are of one clock, counted from any moment. Limit: an acquire whose reply
-//! never came is not part of a history, since it is unknown whether it was granted. Nothing here is
-//! async: a history is plain data.
+//! Fencing tokens fix the order of conflicting leases, so a single pass decides exactly, without a search. Compatible
+//! leases may come in any order and have equal tokens. All times come from one clock with an arbitrary origin. An
+//! acquire that got no reply is not part of a history, because its outcome is unknown. A history is plain data, and
+//! nothing here is async.
 
 mod laws;
 #[cfg(test)]
@@ -34,54 +33,52 @@ pub struct Access {
     pub share: Share,
 }
 
-/// A lease, as its holder observed it. A conversion ends one and begins another, which is invoked
-/// when the first is released.
+/// A lease as its holder observed it. A conversion ends one lease and begins another, which is invoked when the first
+/// is released.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ObservedLease {
     /// Its fencing token.
     pub token: u64,
-    /// The part of the name that it has.
+    /// Its share.
     pub share: Share,
-    /// It was a writer's, and became that of a reader: it has the token of the writer.
+    /// Whether this read lease came from a downgrade, and so has the writer's token.
     pub was_downgraded: bool,
     /// When the acquire began.
     pub invoked: Duration,
     /// When the acquire ended.
     pub returned: Duration,
-    /// The earliest moment at which the store may have ended it by time: the sending of the last
-    /// confirmed request or renewal, plus the TTL.
+    /// The earliest time at which the store may have expired it: when the last confirmed request or renewal was sent,
+    /// plus the TTL.
     pub expires: Duration,
     /// When its release, or its break by an operator, began.
     pub released: Option<Duration>,
-    /// The end of the holder's belief in it: the earliest of release, deadline and loss.
+    /// When it stopped being valid: the earliest of release, deadline and loss.
     pub believed_until: Duration,
-    /// When the confirmed calls of its holder began: renewals, and the release, that the store
-    /// answered with "held".
+    /// The start times of the renewals and the release that the store answered with "held".
     pub confirmed: Vec<Duration>,
 }
 
-/// A violated law.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Violation {
-    /// Two leases that exclude each other have this token.
+    /// Two conflicting leases have this token.
     TokenRepeats(u64),
-    /// The first lease was granted before the second was requested, which it excludes, and has the
-    /// greater token.
+    /// The first lease was granted before the conflicting second one was requested, but has the greater token.
     TokenFell(u64, u64),
-    /// The lease with the second token was granted while that with the first cannot have ended.
+    /// The second lease was granted before the first could have ended.
     TwoLeases(u64, u64),
-    /// The holders of these tokens believed in their leases at the same moment, and they, or they and
-    /// those between them, were more than the smallest limit among them.
+    /// These leases were valid at the same time and, together with any between them, exceeded the smallest limit among
+    /// them.
     TwoBelievers(u64, u64),
     /// A renewal or release of the first succeeded after the second was granted.
     StrangerSucceeded(u64, u64),
-    /// The fence admitted the second token after the first, which is greater and excludes it.
+    /// The fence admitted the second token after the first, which is greater and conflicts with it.
     FencePassed(u64, u64),
 }
 
 impl History {
-    /// Checks all laws.
+    /// Checks all invariants.
     ///
     /// # Errors
     ///
@@ -91,20 +88,20 @@ impl History {
         leases.sort_by_key(|lease| (lease.token, !lease.share.is_exclusive(), !lease.was_downgraded));
         laws::check_order(&leases)?;
         laws::check_leases(&leases)?;
-        laws::check_beliefs(&leases)?;
+        laws::check_validity(&leases)?;
         laws::check_confirmations(&leases)?;
         laws::check_fence(&self.admitted)
     }
 
-    /// The greatest number of holders that believed at the same moment.
+    /// The greatest number of leases that were valid at the same time.
     pub fn most_believers(&self) -> usize {
-        let believe = |then| self.leases.iter().filter(|lease| lease.is_believed_at(then)).count();
-        self.leases.iter().map(|lease| believe(lease.returned)).max().unwrap_or_default()
+        let count_valid = |then| self.leases.iter().filter(|lease| lease.is_valid_at(then)).count();
+        self.leases.iter().map(|lease| count_valid(lease.returned)).max().unwrap_or_default()
     }
 }
 
 impl ObservedLease {
-    fn is_believed_at(&self, then: Duration) -> bool {
+    fn is_valid_at(&self, then: Duration) -> bool {
         self.returned <= then && then < self.believed_until
     }
 
@@ -118,9 +115,11 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Violation::TokenRepeats(token) => write!(f, "two leases have token {token}"),
-            Violation::TokenFell(a, b) => write!(f, "{b} was asked for after {a} was granted"),
+            Violation::TokenFell(a, b) => write!(f, "{b} was requested after {a} was granted"),
             Violation::TwoLeases(a, b) => write!(f, "{b} was granted while {a} cannot have ended"),
-            Violation::TwoBelievers(a, b) => write!(f, "the holders of {a} and {b} believed at the same moment"),
+            Violation::TwoBelievers(a, b) => {
+                write!(f, "the leases with tokens {a} and {b} were valid at the same time")
+            }
             Violation::StrangerSucceeded(a, b) => write!(f, "{a} was confirmed after {b} was granted"),
             Violation::FencePassed(a, b) => write!(f, "the fence admitted {b} after {a}"),
         }

@@ -1,4 +1,4 @@
-//! Planted faults, which the laws must find, and lawful histories.
+//! Histories with planted violations, and valid histories.
 
 use proptest::prelude::*;
 
@@ -19,43 +19,43 @@ fn verdict(leases: impl Into<Vec<ObservedLease>>) -> Result<(), Violation> {
 }
 
 #[test]
-fn leases_one_after_the_other_are_lawful_in_any_order_of_recording() {
+fn sequential_leases_pass_in_any_order() {
     assert_eq!(verdict([lease(2, 10, 12, 20), lease(1, 0, 2, 10), lease(7, 5, 21, 30)]), Ok(()));
 }
 
 #[test]
-fn a_release_frees_before_the_ttl() {
+fn release_frees_before_the_ttl() {
     let released = ObservedLease { released: Some(at(5)), believed_until: at(5), ..lease(1, 0, 2, 100) };
     assert_eq!(verdict([released, lease(2, 3, 6, 50)]), Ok(()));
 }
 
 #[test]
-fn a_grant_before_the_end_of_the_lease_in_the_way_is_found() {
-    let unbelieved = ObservedLease { believed_until: at(2), ..lease(1, 0, 2, 10) };
-    assert_eq!(verdict([unbelieved, lease(2, 3, 9, 20)]), Err(Violation::TwoLeases(1, 2)));
+fn early_grant_is_detected() {
+    let invalidated = ObservedLease { believed_until: at(2), ..lease(1, 0, 2, 10) };
+    assert_eq!(verdict([invalidated, lease(2, 3, 9, 20)]), Err(Violation::TwoLeases(1, 2)));
 }
 
 #[test]
-fn a_lease_that_was_granted_late_blocks_only_from_its_grant() {
-    // The second has ended before the third asks, though the first lasts as long as it may.
+fn late_grant_blocks_only_from_its_grant() {
+    // The second ends before the third is requested, even if the first lasts as long as it can.
     assert_eq!(verdict([lease(1, 0, 2, 10), lease(2, 1, 11, 11), lease(3, 12, 13, 20)]), Ok(()));
 }
 
 #[test]
-fn a_repeated_token_and_a_fallen_token_are_found() {
+fn repeated_and_falling_tokens_are_detected() {
     assert_eq!(verdict([lease(1, 0, 1, 2), lease(1, 5, 6, 7)]), Err(Violation::TokenRepeats(1)));
     assert_eq!(verdict([lease(1, 0, 6, 2), lease(1, 5, 6, 7)]), Err(Violation::TokenRepeats(1)));
     assert_eq!(verdict([lease(2, 0, 1, 2), lease(1, 5, 6, 7)]), Err(Violation::TokenFell(2, 1)));
 }
 
 #[test]
-fn two_believers_are_found_where_the_leases_themselves_are_lawful() {
-    let believes_too_long = ObservedLease { believed_until: at(15), ..lease(1, 0, 2, 10) };
-    assert_eq!(verdict([believes_too_long, lease(2, 3, 12, 20)]), Err(Violation::TwoBelievers(1, 2)));
+fn overlapping_validity_is_detected() {
+    let valid_too_long = ObservedLease { believed_until: at(15), ..lease(1, 0, 2, 10) };
+    assert_eq!(verdict([valid_too_long, lease(2, 3, 12, 20)]), Err(Violation::TwoBelievers(1, 2)));
 }
 
 #[test]
-fn a_renewal_that_succeeds_after_the_next_grant_is_found() {
+fn renewal_after_the_next_grant_is_detected() {
     let renewed = ObservedLease { confirmed: vec![at(5), at(13)], ..lease(1, 0, 2, 10) };
     assert_eq!(verdict([renewed, lease(2, 3, 12, 20)]), Err(Violation::StrangerSucceeded(1, 2)));
     let in_time = ObservedLease { confirmed: vec![at(5), at(11)], ..lease(1, 0, 2, 10) };
@@ -63,7 +63,7 @@ fn a_renewal_that_succeeds_after_the_next_grant_is_found() {
 }
 
 #[test]
-fn a_fence_that_admits_an_old_token_is_found() {
+fn fence_admitting_a_stale_token_is_detected() {
     let admitted = |accesses: &[(u64, Share)]| {
         let admitted = accesses.iter().map(|(token, share)| Access { token: *token, share: *share }).collect();
         History { admitted, ..History::default() }.check()
@@ -85,25 +85,25 @@ fn permit_of(permits: u32) -> Share {
 }
 
 #[test]
-fn readers_that_overlap_are_lawful_in_any_order_and_with_equal_tokens() {
+fn overlapping_readers_pass_with_any_tokens() {
     let readers = [lease(2, 0, 2, 20), lease(1, 5, 6, 20), lease(2, 7, 8, 20)].map(|lease| share(Share::Read, lease));
     assert_eq!(verdict(readers), Ok(()));
 }
 
 #[test]
-fn more_believers_than_the_smallest_limit_are_found() {
-    let believers = |shares: [Share; 3]| {
+fn exceeding_the_smallest_limit_is_detected() {
+    let check_shares = |shares: [Share; 3]| {
         let leases = [lease(1, 0, 1, 9), lease(2, 2, 3, 20), lease(3, 4, 5, 20)];
         verdict(shares.into_iter().zip(leases).map(|(of, lease)| share(of, lease)).collect::<Vec<_>>())
     };
-    assert_eq!(believers([permit_of(3); 3]), Ok(()));
-    assert_eq!(believers([permit_of(2); 3]), Err(Violation::TwoBelievers(1, 3)));
-    assert_eq!(believers([permit_of(2), permit_of(3), permit_of(3)]), Err(Violation::TwoBelievers(1, 3)));
-    assert_eq!(believers([permit_of(3), permit_of(3), permit_of(2)]), Err(Violation::TwoBelievers(1, 3)));
+    assert_eq!(check_shares([permit_of(3); 3]), Ok(()));
+    assert_eq!(check_shares([permit_of(2); 3]), Err(Violation::TwoBelievers(1, 3)));
+    assert_eq!(check_shares([permit_of(2), permit_of(3), permit_of(3)]), Err(Violation::TwoBelievers(1, 3)));
+    assert_eq!(check_shares([permit_of(3), permit_of(3), permit_of(2)]), Err(Violation::TwoBelievers(1, 3)));
 }
 
 #[test]
-fn a_reader_and_a_writer_that_overlap_are_found_whichever_came_first() {
+fn reader_writer_overlap_is_detected() {
     for shares in [[Share::Read, Share::Write], [Share::Write, Share::Read]] {
         let [first, second] = shares;
         let found = verdict([share(first, lease(1, 0, 2, 10)), share(second, lease(2, 3, 9, 20))]);
@@ -112,7 +112,7 @@ fn a_reader_and_a_writer_that_overlap_are_found_whichever_came_first() {
 }
 
 #[test]
-fn a_token_that_a_reader_and_a_writer_share_is_found_unless_the_one_became_the_other() {
+fn reader_has_a_writer_token_only_after_downgrade() {
     let (writer, reader) = (share(Share::Write, lease(1, 0, 1, 2)), share(Share::Read, lease(1, 2, 3, 9)));
     assert_eq!(verdict([writer.clone(), reader.clone()]), Err(Violation::TokenRepeats(1)));
     let downgraded = ObservedLease { was_downgraded: true, ..reader.clone() };
@@ -121,7 +121,7 @@ fn a_token_that_a_reader_and_a_writer_share_is_found_unless_the_one_became_the_o
 }
 
 #[test]
-fn a_token_that_falls_between_a_reader_and_a_writer_is_found() {
+fn falling_token_across_shares_is_detected() {
     for shares in [[Share::Read, Share::Write], [Share::Write, Share::Read]] {
         let [first, second] = shares;
         let found = verdict([share(first, lease(2, 0, 1, 2)), share(second, lease(1, 5, 6, 7))]);
@@ -130,16 +130,15 @@ fn a_token_that_falls_between_a_reader_and_a_writer_is_found() {
 }
 
 #[test]
-fn a_reader_that_is_confirmed_after_the_next_writer_is_found_and_after_a_reader_is_not() {
+fn late_reader_confirmation_conflicts_only_with_writers() {
     let confirmed = share(Share::Read, ObservedLease { confirmed: vec![at(13)], ..lease(1, 0, 2, 10) });
     let next = |of: Share| verdict([confirmed.clone(), share(of, lease(2, 3, 12, 20))]);
     assert_eq!(next(Share::Write), Err(Violation::StrangerSucceeded(1, 2)));
     assert_eq!(next(Share::Read), Ok(()));
 }
 
-/// True if some choice of grant moments explains the leases; tries them one by one. An exclusive
-/// lease is granted after the ends of all before it, and one that is shared after those of the
-/// exclusive ones.
+/// Searches by brute force for grant times that explain the leases. An exclusive lease is granted after all earlier
+/// leases have ended, and a shared one after all earlier exclusive ones.
 fn explained(leases: &[ObservedLease], free_from: u64, free_for_sharers: u64) -> bool {
     let Some((lease, rest)) = leases.split_first() else { return true };
     let (invoked, returned) = (lease.invoked.as_millis() as u64, lease.returned.as_millis() as u64);
@@ -161,14 +160,14 @@ proptest! {
     })]
 
     #[test]
-    fn the_pass_agrees_with_trying_every_moment(
+    fn single_pass_agrees_with_brute_force(
         drawn in prop::collection::vec(
             (0..12_u64, 0..6_u64, 0..8_u64, prop::option::of(0..8_u64), any::<bool>()), 0..5,
         ),
     ) {
         let drawn = drawn.iter().zip(1..);
         let leases: Vec<ObservedLease> = drawn.map(|((invoked, took, lasts, released, reads), token)| ObservedLease {
-            // Beliefs are checked separately.
+            // Validity is checked separately.
             believed_until: Duration::ZERO,
             released: released.map(|after| at(invoked + after)),
             share: if *reads { Share::Read } else { Share::Lock },

@@ -20,7 +20,7 @@ use self::session_flaw::SESSION_FLAWS;
 const PAGE: &str = include_str!("../../../docs/internals/conformance.md");
 
 #[test]
-fn the_page_lists_every_group() {
+fn page_lists_every_group() {
     let (_, table) = PAGE.split_once("| group | promises | checks |").expect("a table of groups");
     let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
     let listed: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
@@ -30,15 +30,15 @@ fn the_page_lists_every_group() {
 }
 
 #[test]
-fn every_flaw_is_found_by_a_case_that_exists() {
+fn every_flaw_names_an_existing_case() {
     let finders = FLAWS.iter().map(|(.., case)| case).chain(SESSION_FLAWS.iter().map(|(.., case)| case));
     for finder in finders {
-        assert!(Suite::case_names().any(|case| case == *finder), "{finder} is no case");
+        assert!(Suite::case_names().any(|case| case == *finder), "there is no case named {finder}");
     }
 }
 
 #[test]
-fn every_known_bug_has_a_test_that_exists() {
+fn every_known_bug_names_an_existing_test() {
     let mut sources = Vec::new();
     collect_sources(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/..")), &mut sources);
     for (repository, number, bug, test) in KNOWN_BUGS {
@@ -49,7 +49,7 @@ fn every_known_bug_has_a_test_that_exists() {
 
 /// The text of all Rust files of the crates.
 fn collect_sources(folder: &Path, sources: &mut Vec<String>) {
-    for entry in std::fs::read_dir(folder).expect("a folder").flatten() {
+    for entry in std::fs::read_dir(folder).expect("a directory").flatten() {
         let (path, name) = (entry.path(), entry.file_name());
         if path.is_dir() && name != "target" && !name.to_string_lossy().starts_with('.') {
             collect_sources(&path, sources);

@@ -49,7 +49,7 @@ impl Converter for Mutant {
 }
 
 impl Mutant {
-    /// The number of the token under which the store itself has this claim's lease; 0 if it has none.
+    /// The token number of this claim's lease in the inner store, or 0 if it has none.
     pub(super) async fn inner_token(&self, shadow: &Claim) -> Result<u64> {
         let holders = self.inner.inspect(shadow.name(), shadow.share().space()).await?;
         let own = holders.into_iter().find(|by| by.holder == Some(shadow.holder()));

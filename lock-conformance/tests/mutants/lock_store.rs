@@ -1,4 +1,4 @@
-//! The locks of a [`Mutant`].
+//! The `LockStore` implementation of a [`Mutant`].
 
 use std::time::Duration;
 

@@ -9,9 +9,9 @@
 //! | `factory.rs` | its deployment |
 //! | `sessions.rs`, `session_mutants.rs` | a store with sessions and one flaw |
 //! | `under_load.rs` | a store that is only broken while the machine is loaded |
-//! | `trial.rs` | one mutant before the suite |
+//! | `trial.rs` | runs the suite against one mutant |
 
-#![allow(clippy::unwrap_used, reason = "a test says by its panic what went wrong")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod converter;
 mod factory;

@@ -20,7 +20,7 @@ pub(crate) struct Mutant {
     pub(super) inner: MemoryStore,
     pub(super) flaw: Flaw,
     pub(super) state: Arc<State>,
-    /// A realm of this handle alone.
+    /// A realm that is unique to this handle.
     pub(super) handle: Realm,
 }
 
@@ -28,19 +28,19 @@ pub(crate) struct Mutant {
 pub(super) struct State {
     /// The claims behind the shadows, by the shadows' holders.
     pub(super) claims: Mutex<HashMap<Holder, Claim>>,
-    /// The tokens of a mutant that makes its own.
+    /// Token counters, for flaws that generate tokens.
     pub(super) tokens: Mutex<HashMap<LockName, u64>>,
     /// The granted holders, with the TTL and the token of the answer.
     pub(super) granted: Mutex<HashMap<Holder, (Duration, Option<FencingToken>)>>,
-    /// The waiters of a mutant that has its own queue.
+    /// Waiters, for flaws that keep a separate queue.
     pub(super) waiting: Mutex<HashMap<LockName, Vec<Holder>>>,
     /// The last published value of each name, for a mutant that keeps it.
     pub(super) values: Mutex<HashMap<LockName, Vec<u8>>>,
     /// The holders that have requested a lock.
     pub(super) requested: Mutex<HashSet<Holder>>,
-    /// The records of a mutant that has its own, for each handle.
+    /// Per-handle quorum records, for flaws that do not share them.
     pub(super) records: Mutex<HashMap<Realm, String>>,
-    /// Number of calls, for flaws of every n-th one.
+    /// A call counter, for flaws that affect every n-th call.
     pub(super) count: AtomicU64,
 }
 
@@ -178,7 +178,7 @@ impl Mutant {
     }
 }
 
-/// True if the lease of this claim has another share than the claim knows.
+/// Returns true if the lease's share differs from the claim's.
 pub(super) fn is_converted(claim: &Claim, by: &HeldBy) -> bool {
     claim.share().is_exclusive() != by.share.is_exclusive()
 }

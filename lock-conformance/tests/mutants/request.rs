@@ -12,7 +12,7 @@ use super::flaw::Flaw;
 use super::mutant::{Mutant, locked};
 
 impl Mutant {
-    /// The answer of a flaw that answers by itself; `None` for all others.
+    /// The answer of a flaw that bypasses the inner store, or `None` for other flaws.
     pub(super) async fn flawed_attempt(&self, claim: &Claim, is_repeated: bool) -> Result<Option<Attempt>> {
         Ok(match self.flaw {
             Flaw::RetryBlocksItself if locked(&self.state.granted).contains_key(&claim.holder()) => {

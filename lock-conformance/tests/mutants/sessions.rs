@@ -18,8 +18,7 @@ use super::session_flaw::SessionFlaw;
 /// Latency of an answer.
 const LATENCY: Duration = Duration::from_millis(30);
 
-/// A store in memory whose sessions carry the leases: the open sessions of one process, and the
-/// server that all share.
+/// An in-memory store with session-based leases. Each handle has its own sessions, and all share the server.
 #[derive(Clone, Debug)]
 pub(crate) struct Sessions {
     flaw: SessionFlaw,
@@ -184,8 +183,8 @@ impl Sessions {
         }
     }
 
-    /// Deletes the records of the session that belong to none of its claims: by default its claims
-    /// of now, which are read while the server is locked, so that nothing is granted in between.
+    /// Deletes the session's records that belong to none of its claims. By default the claims are read while the server
+    /// is locked, so that nothing is granted in between.
     fn delete_orphans(&self, session: &Session, claims: Option<Vec<Claim>>) {
         let mut server = self.server();
         let claims = claims.unwrap_or_else(|| session.claims());

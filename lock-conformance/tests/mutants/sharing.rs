@@ -8,7 +8,7 @@ use lock_core::{Attempt, Claim, Contention, Converter, LockName, LockStore, Resu
 use super::flaw::Flaw;
 use super::mutant::{Mutant, locked};
 
-/// Time after which a claim that this mutant refuses asks again.
+/// The retry interval in this mutant's refusals.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Mutant {
@@ -17,7 +17,7 @@ impl Mutant {
         match (self.flaw, share) {
             (Flaw::ReadersExcludeEachOther, Share::Read) => Share::Lock,
             (Flaw::GrantsOnePermitTooMany, Share::Permit(permits)) => Share::Permit(permits.saturating_add(1)),
-            // These count by themselves.
+            // These flaws count the holders themselves.
             (Flaw::CountsOnlyItsOwnLimit | Flaw::CountsBeforeItGrants, Share::Permit(_)) => {
                 Share::Permit(NonZeroU32::MAX)
             }
@@ -26,8 +26,7 @@ impl Mutant {
         }
     }
 
-    /// The answer of a flaw that breaks the limit rule or the marks by itself; `None` if the inner
-    /// store shall answer.
+    /// The answer of a flaw that breaks the limit rule or the marks, or `None` to let the inner store answer.
     pub(super) async fn flawed_share(&self, claim: &Claim, is_repeated: bool) -> Result<Option<Attempt>> {
         let (shadow, share) = (self.shadow(claim), claim.share());
         let is_granted = locked(&self.state.granted).contains_key(&claim.holder());
@@ -63,7 +62,7 @@ impl Mutant {
         Ok(None)
     }
 
-    /// Counts the holders by itself, in a step of its own before that of the inner store.
+    /// Counts the holders in a separate step, before calling the inner store.
     async fn count(&self, claim: &Claim) -> Result<Option<Attempt>> {
         let holders = self.inner.inspect(self.shadow(claim).name(), claim.share().space()).await?;
         let holders: Vec<_> = holders.into_iter().map(|by| self.outer_view(by)).collect();

@@ -19,7 +19,7 @@ impl Mutant {
         }
     }
 
-    /// The outcome of a flaw that decides it by itself; `None` for all others.
+    /// The outcome of a flaw that bypasses the inner store, or `None` for other flaws.
     async fn flawed_raise(&self, claim: &Claim, number: u64) -> Result<Option<RaiseOutcome>> {
         let shadow = self.shadow(claim);
         let holder = self.holder_of(shadow).await?;

@@ -1,4 +1,4 @@
-//! [`Trial`]: one mutant before the suite.
+//! [`Trial`]: runs the suite against one mutant.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -3,12 +3,12 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `world.rs` | the record of who held which share when, and its checks; no async |
-//! | `resource.rs` | a counter behind the fence of the product, behind weaker ones, and without one |
+//! | `world.rs` | the record of who held which share when, and its checks; synchronous |
+//! | `resource.rs` | a counter behind the real fence, behind weaker ones, and unfenced |
 //! | `stores.rs` | the stores, behind faulty links |
 //! | `schedule.rs` | one schedule |
 
-#![allow(clippy::unwrap_used, reason = "a test says by its panic what went wrong")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod resource;
 mod schedule;
@@ -48,7 +48,7 @@ fn seeds() -> Vec<u64> {
     (0..count).map(|_| random.next_u64()).collect()
 }
 
-/// Runs random schedules, and returns the harm that was done behind the weaker fences.
+/// Runs random schedules, and returns the anomalies seen behind the weaker fences.
 fn check_schedules(stores: fn(u64) -> Stores) -> Harms {
     let (seeds, mut harms) = (seeds(), Harms::default());
     for &seed in &seeds {
@@ -57,23 +57,22 @@ fn check_schedules(stores: fn(u64) -> Stores) -> Harms {
     }
     let cases = seeds.len();
     println!("no violation in {cases} schedules; {} conflicts without a fence", harms.no_fence.conflicts);
-    // Checks the harness itself: pauses that never do harm would prove nothing.
+    // Checks the harness itself: pauses that never cause a conflict would prove nothing.
     assert!(harms.no_fence.conflicts > 0 || cases == 1, "without a fence there was no conflict");
     harms
 }
 
-/// Runs random schedules over all forms of the store in memory, whose clients share the name. They
-/// must show why a fence has two marks.
+/// Runs random schedules whose clients share the name, and checks that a fence needs both of its marks.
 fn check_shared_schedules(stores: fn(u64) -> Stores) {
     let harms = check_schedules(stores);
     println!("with one mark: {:?}; with that of exclusive tokens: {:?}", harms.one_mark, harms.exclusive_mark);
     if std::env::var("LEASEHOLD_SEED").is_err() {
         assert!(harms.one_mark.refusals > 0, "a fence with one mark refused no live holder");
-        assert!(harms.exclusive_mark.conflicts > 0, "a fence without the mark of all tokens admitted nobody too late");
+        assert!(harms.exclusive_mark.conflicts > 0, "a fence with only the exclusive mark had no conflict");
     }
 }
 
-/// One of the forms of the store in memory.
+/// Chooses a memory store configuration by the seed.
 fn any_form(seed: u64) -> Stores {
     let store = if seed & 1 == 0 { MemoryStore::new() } else { MemoryStore::with_sessions(Clock::system()) };
     Stores::one(if seed & 2 == 0 { store } else { store.without_queue() })
@@ -84,50 +83,50 @@ const fn permit_of(permits: u32) -> Share {
 }
 
 #[test]
-fn leases_with_a_ttl_of_their_own_stay_lawful() {
+fn per_lease_ttls_keep_the_invariants() {
     check_schedules(|_| Stores::one(MemoryStore::new()));
 }
 
 #[test]
-fn leases_on_sessions_stay_lawful() {
+fn sessions_keep_the_invariants() {
     check_schedules(|_| Stores::one(MemoryStore::with_sessions(Clock::system())));
 }
 
 #[test]
-fn leases_of_a_quorum_stay_lawful() {
+fn quorum_keeps_the_invariants() {
     check_schedules(|_| Stores::quorum(3));
 }
 
 #[test]
-fn leases_of_a_quorum_whose_members_forget_stay_lawful() {
+fn quorum_of_three_with_data_loss_keeps_the_invariants() {
     check_schedules(|_| Stores::quorum(3).forgetful());
 }
 
 #[test]
-fn leases_of_five_members_that_forget_stay_lawful() {
+fn quorum_of_five_with_data_loss_keeps_the_invariants() {
     check_schedules(|_| Stores::quorum(5).forgetful());
 }
 
 const READERS_AND_WRITERS: &[Share] = &[Share::Read, Share::Write, Share::Read, Share::Write, Share::Lock];
 
 #[test]
-fn leases_of_readers_and_writers_stay_lawful() {
+fn readers_and_writers_keep_the_invariants() {
     check_shared_schedules(|seed| any_form(seed).shared_by(READERS_AND_WRITERS));
 }
 
 #[test]
-fn leases_of_readers_and_writers_over_a_quorum_stay_lawful() {
+fn quorum_readers_and_writers_keep_the_invariants() {
     check_schedules(|_| Stores::quorum(3).shared_by(READERS_AND_WRITERS));
 }
 
 #[test]
-fn leases_of_permits_stay_lawful() {
+fn permits_keep_the_invariants() {
     const SHARES: &[Share] = &[permit_of(3), permit_of(1), permit_of(2), permit_of(1)];
     check_shared_schedules(|seed| any_form(seed).shared_by(SHARES));
 }
 
 #[test]
-fn a_seed_repeats_its_schedule_exactly() {
+fn seed_reproduces_its_schedule() {
     let kinds: [fn(u64) -> Stores; 3] = [
         |seed| any_form(seed).shared_by(READERS_AND_WRITERS),
         |_| Stores::quorum(3).shared_by(READERS_AND_WRITERS),
@@ -145,7 +144,7 @@ fn a_seed_repeats_its_schedule_exactly() {
 }
 
 #[test]
-fn schedules_that_once_failed_stay_lawful() {
+fn regression_seeds_keep_the_invariants() {
     let sessions = |_| Stores::one(MemoryStore::with_sessions(Clock::system()));
     // A lease was moved to another session than the one that its holder relied on.
     for seed in [1_500_203_307_265_195_755, 15_468_278_663_270_634_671] {

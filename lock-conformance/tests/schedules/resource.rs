@@ -2,8 +2,8 @@
 
 use lock_core::{Fence, FencingToken, LockName, Realm};
 
-/// The same counter behind several fences. An exclusive holder adds one to what it has read; one that
-/// shares reads twice, and must see no change.
+/// The same counter behind several fences. An exclusive holder reads and increments it. A shared holder reads it twice,
+/// and must see no change.
 pub(crate) struct Resource([Counter; 4]);
 
 /// A counter behind a fence.
@@ -15,26 +15,26 @@ struct Counter {
 
 /// The marks of a fence.
 enum Marks {
-    /// That of the product, with one mark for exclusive tokens and one for all.
+    /// The real fence, with one mark for exclusive tokens and one for all tokens.
     Two(Fence),
     /// The highest token of all.
     OfAll(Option<FencingToken>),
     /// The highest exclusive token.
     OfExclusive(Option<FencingToken>),
-    /// It admits everybody.
+    /// No fence.
     None,
 }
 
-/// The harm that was done behind one fence.
+/// The anomalies seen behind one fence.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Harm {
-    /// Number of updates that were lost, and of reads that saw a change.
+    /// The number of lost updates and non-repeatable reads.
     pub(crate) conflicts: u64,
     /// Number of refusals of holders whose lease was valid.
     pub(crate) refusals: u64,
 }
 
-/// The harm of one schedule, or of many.
+/// The anomalies of one or more schedules.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Harms {
     pub(crate) two_marks: Harm,
@@ -57,8 +57,8 @@ impl Resource {
         self.0.each_mut().map(|counter| counter.admit(token, is_valid).then_some(counter.value))
     }
 
-    /// Ends an access that began with what was `seen`: adds one, or reads again. Returns true if the
-    /// fence of the product admitted it.
+    /// Completes an access that read `seen`, by incrementing or reading again. Returns true if the real fence admitted
+    /// it.
     pub(crate) fn finish(&mut self, token: &FencingToken, is_valid: bool, seen: Seen) -> bool {
         let mut admitted = [false; 4];
         for ((counter, seen), admitted) in self.0.iter_mut().zip(seen).zip(&mut admitted) {
@@ -79,7 +79,7 @@ impl Resource {
 impl Counter {
     fn admit(&mut self, token: &FencingToken, is_valid: bool) -> bool {
         let is_admitted = self.fence.admit(token);
-        // Tokens of two realms have no order, and a fence stays with its own.
+        // Tokens of different realms are unordered, and a fence admits only one realm.
         let is_foreign = self.fence.realm().is_some_and(|realm| realm != *token.realm());
         self.harm.refusals += u64::from(is_valid && !is_admitted && !is_foreign);
         is_admitted

@@ -14,7 +14,7 @@ use crate::{CALL_TIMEOUT, MAX_DELAY, TTL};
 const CLIENTS: u64 = 4;
 /// Number of acquires of one client.
 const ROUNDS: u64 = 6;
-/// Limit of a schedule, in its own time: most take a minute.
+/// The time limit of a schedule, in simulated time. Most take a minute.
 const MAX_DURATION: Duration = Duration::from_secs(3_600);
 
 /// Runs and checks one schedule in paused time. Everything random comes from `seed`.
@@ -22,7 +22,7 @@ pub(crate) fn run_schedule(stores: fn(u64) -> Stores, seed: u64) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let run = async { tokio::time::timeout(MAX_DURATION, schedule(stores(seed), seed)).await };
     let ended = Random::new(!seed).supply(|| runtime.block_on(run));
-    ended.unwrap_or_else(|_| panic!("the schedule of the seed {seed} does not end"))
+    ended.unwrap_or_else(|_| panic!("the schedule with seed {seed} did not finish"))
 }
 
 async fn schedule(stores: Stores, seed: u64) -> Outcome {
@@ -34,7 +34,7 @@ async fn schedule(stores: Stores, seed: u64) -> Outcome {
     for _ in 0..CLIENTS {
         let (store, faulty) = stores.open_faulty(&mut random).await;
         let locks = Locks::builder_of(store).ttl(TTL).call_timeout(CALL_TIMEOUT).build();
-        // Another lock is held for the whole time, so that a shared session goes on.
+        // Hold another lock throughout, to keep a shared session alive.
         held.push(locks.lock(format!("other/{}", links.len())).acquire().await.ok());
         links.push((faulty, locks.clone()));
         let (world, random) = (world.clone(), Random::new(random.next_u64()));
@@ -45,7 +45,7 @@ async fn schedule(stores: Stores, seed: u64) -> Outcome {
         let world = world.clone();
         async move {
             loop {
-                world.assert_lawful();
+                world.assert_within_limit();
                 tokio::time::sleep(TTL / 97).await;
             }
         }

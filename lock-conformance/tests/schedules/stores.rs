@@ -45,7 +45,7 @@ impl Stores {
         }
     }
 
-    /// Opens the store of one client over faulty links of its own; returns the links too.
+    /// Opens one client's store over dedicated faulty links, and returns the links too.
     pub(crate) async fn open_faulty(&self, random: &mut Random) -> (Arc<dyn LockStore>, Vec<Arc<Faulty>>) {
         let link = |store: &MemoryStore| {
             let mix = Mix::new(random.below(60), MAX_DELAY);
@@ -60,8 +60,7 @@ impl Stores {
         Stores::open(self.members.iter().map(|store| Arc::new(store.clone()) as Arc<dyn LockStore>).collect()).await
     }
 
-    /// Opens the store. A quorum is opened repeatedly: so many calls fail that too few members may
-    /// answer.
+    /// Opens the store. Opening a quorum is retried, because the faults may leave too few members responding.
     async fn open(mut stores: Vec<Arc<dyn LockStore>>) -> Arc<dyn LockStore> {
         if stores.len() == 1 {
             return stores.remove(0);

@@ -22,7 +22,7 @@ pub(crate) struct World {
     start: Moment,
     validities: Mutex<HashMap<Holder, (Share, Validity)>>,
     observations: Mutex<Observations>,
-    /// The accesses that the fence of the product admitted, by the realm of their tokens.
+    /// The accesses that the real fence admitted, by realm.
     admitted: Mutex<HashMap<Realm, Vec<Access>>>,
     resource: Mutex<Resource>,
     trace: Mutex<Vec<Observation>>,
@@ -30,7 +30,7 @@ pub(crate) struct World {
 
 /// The result of a schedule.
 pub(crate) struct Outcome {
-    /// The harm that was done behind the weaker fences.
+    /// The anomalies seen behind the weaker fences.
     pub(crate) harms: Harms,
     /// Everything that the clients observed, in order.
     pub(crate) trace: Vec<Observation>,
@@ -45,8 +45,8 @@ impl World {
         World { clock, start, validities, observations, admitted, resource, trace }
     }
 
-    /// Checks that now no more guards are valid than the smallest limit among them.
-    pub(crate) fn assert_lawful(&self) {
+    /// Checks that the number of valid guards does not exceed the smallest limit among them.
+    pub(crate) fn assert_within_limit(&self) {
         let validities = self.validities.lock().unwrap();
         let valid: Vec<_> = validities.values().filter(|(_, validity)| validity.is_valid()).collect();
         let limit = valid.iter().map(|(share, _)| share.limit()).min().unwrap_or_default();
@@ -61,7 +61,7 @@ impl World {
             history.check().unwrap();
         }
         let harms = self.resource.lock().unwrap().harms();
-        assert_eq!(harms.two_marks, Harm::default(), "behind the fence there was harm");
+        assert_eq!(harms.two_marks, Harm::default(), "the real fence allowed an anomaly");
         Outcome { harms, trace: self.trace.lock().unwrap().clone() }
     }
 }
@@ -73,14 +73,14 @@ impl Witness for World {
     }
 
     fn note(&self, observation: &Observation) {
-        self.assert_lawful();
+        self.assert_within_limit();
         self.trace.lock().unwrap().push(observation.clone());
         self.observations.lock().unwrap().note(observation.clone());
     }
 
     fn note_share(&self, guard: &Validity, share: Share) {
         self.validities.lock().unwrap().insert(guard.holder(), (share, guard.validity()));
-        self.assert_lawful();
+        self.assert_within_limit();
     }
 
     /// Checks the guard, reads, sometimes pauses for long, and writes or reads again.
@@ -92,7 +92,7 @@ impl Witness for World {
         let seen = self.resource.lock().unwrap().read(&token, held.is_valid());
         let paused = random.one_in(3);
         tokio::time::sleep(random.duration_below(if paused { 3 * TTL } else { TTL / 20 })).await;
-        // A paused process does not notice its pause, and goes on.
+        // A paused process does not notice its pause, and continues.
         if !paused && !held.is_valid() {
             return;
         }
