@@ -1,4 +1,4 @@
-//! [`Model`]: the actions, and the next state of each.
+//! [`Model`]: actions and state transitions of the token model.
 
 use stateright::Property;
 
@@ -8,23 +8,21 @@ use crate::state::{Attempt, InFlight, MAJORITY, MAX_HOLDERS, MEMBERS, Member, Ph
 /// The model and its bounds.
 #[derive(Clone, Debug)]
 pub struct Model {
-    /// The rule by which tokens are made.
+    /// The rule for choosing tokens.
     pub rule: Rule,
     /// Number of clients.
     pub clients: usize,
-    /// Number of acquires of each client, each by a fresh holder; clients times attempts are 4 at
-    /// most.
+    /// The number of acquires per client, each by a new holder. `clients * attempts` must not exceed 4.
     pub attempts: usize,
-    /// Number of arrivals of each request of the first client; requests of the others arrive once.
+    /// How often each request of the first client is delivered. Other requests are delivered once.
     pub copies: u8,
-    /// Whether the first client, when it was given a token, may ask again once, as after a reply
-    /// that was lost.
+    /// Whether the first client may retry once after it got a token, as after a lost reply.
     pub asks_again: bool,
     /// Number of times that a member loses its data.
     pub losses: u8,
     /// Number of times that another name raises a counter.
     pub bumps: u8,
-    /// The greatest counter of the search.
+    /// The upper bound on counters in the search.
     pub greatest: u8,
 }
 
@@ -49,7 +47,7 @@ impl Model {
         self.clients * self.attempts
     }
 
-    /// The permutations of holders that make no difference.
+    /// The permutations of holders under which states are equivalent.
     fn symmetries(&self) -> &'static [[u8; MAX_HOLDERS]] {
         match (self.clients, self.attempts, self.copies) {
             (2, 1, 1) if !self.asks_again => &[[0, 1, 2, 3], [1, 0, 2, 3]],
@@ -67,7 +65,7 @@ impl Model {
             if phase == Phase::Asking {
                 actions.push(Action::Request { holder, member, answered: true });
             }
-            // Unanswered at a member that this holder has anyway, it does nothing.
+            // An unanswered request has no effect if the holder already has this member's lock.
             if !has_it {
                 actions.push(Action::Request { holder, member, answered: false });
             }
@@ -232,7 +230,7 @@ impl stateright::Model for Model {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("tokens are unique and rise", |_: &Model, state: &State| !state.broken),
-            Property::sometimes("two believe that they hold", |_: &Model, state: &State| state.holding() >= 2),
+            Property::sometimes("two clients hold the lock at once", |_: &Model, state: &State| state.holding() >= 2),
         ]
     }
 

@@ -1,6 +1,6 @@
-//! [`Rule`]: how tokens are made.
+//! [`Rule`]: how tokens are chosen.
 
-/// How tokens are made: the rule that holds, and others that look right.
+/// How tokens are chosen: the correct rule, and plausible but incorrect ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// Every grant that changes the holder increments the member's counter. The token is the
@@ -8,23 +8,22 @@ pub enum Rule {
     /// count that is not greater, raises it to the token and acknowledges. The token is given out
     /// after a majority acknowledged.
     Sound,
-    /// The greatest count of a granting majority is given out at once.
+    /// The greatest count of a granting majority is issued immediately.
     NoSecondPhase,
-    /// A member raises its counter without a look at who has the lock.
+    /// A member raises its counter without checking the holder.
     AnyHolderIsRaised,
-    /// A member whose count is greater than the token acknowledges too: it is above the token,
-    /// after all.
+    /// A member also acknowledges if its count is greater than the token.
     GreaterCountsAcknowledge,
-    /// The lease gets the token, and the counter stays: the lease is what is asked for, after all.
+    /// Only the lease's token is raised, and not the counter.
     LeaseIsRaisedAlone,
     /// The counter is kept with the lease, and ends with it.
     CounterEndsWithTheLease,
-    /// One acknowledgement is enough: a majority has granted, after all.
+    /// A single acknowledgement is enough.
     OneAcknowledges,
 }
 
 impl Rule {
-    /// The rules that look right and are not.
+    /// The incorrect rules.
     pub const WRONG: [Rule; 6] = [
         Rule::NoSecondPhase,
         Rule::AnyHolderIsRaised,

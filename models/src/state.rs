@@ -4,7 +4,7 @@ use crate::Rule;
 
 pub(crate) const MEMBERS: usize = 3;
 pub(crate) const MAJORITY: usize = 2;
-/// The most attempts to acquire, each by a holder of its own, that a model can have.
+/// The maximum number of acquire attempts in a model. Each has a different holder.
 pub(crate) const MAX_HOLDERS: usize = 4;
 
 /// A state of the model. Equal members are interchangeable, so they are kept in order.
@@ -12,9 +12,9 @@ pub(crate) const MAX_HOLDERS: usize = 4;
 pub struct State {
     pub(crate) members: [Member; MEMBERS],
     pub(crate) attempts: [Attempt; MAX_HOLDERS],
-    /// The tokens that were given out, a bit each.
+    /// The bit set of issued tokens.
     pub(crate) given: u32,
-    /// A token was given out that must not have been.
+    /// Whether a duplicate or non-increasing token was issued.
     pub(crate) broken: bool,
     /// How many members may still lose their data.
     pub(crate) losses: u8,
@@ -22,13 +22,13 @@ pub struct State {
     pub(crate) bumps: u8,
 }
 
-/// One member: who has the lock there, and its counter.
+/// One member's current holder and counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Member {
     pub(crate) holder: Option<u8>,
     /// The token of the lease.
     pub(crate) count: u8,
-    /// What the next grant goes beyond; other names may share it.
+    /// The next grant exceeds this value. Other names may share it.
     pub(crate) counter: u8,
     pub(crate) links: [InFlight; MAX_HOLDERS],
 }
@@ -50,7 +50,7 @@ pub(crate) struct InFlight {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Attempt {
     pub(crate) phase: Phase,
-    /// The greatest token that had been given out when it began.
+    /// The greatest token issued before this attempt began.
     pub(crate) floor: u8,
     /// The token that it chose.
     pub(crate) token: u8,
@@ -70,8 +70,7 @@ pub(crate) enum Phase {
 }
 
 impl Member {
-    /// What the member answers to a request: the count of its lease, if this holder has it or it
-    /// was free.
+    /// Handles a request. Returns the lease's count if the lock was free or belongs to this holder.
     pub(crate) fn request(&mut self, holder: usize) -> Option<u8> {
         match self.holder {
             Some(other) if usize::from(other) != holder => return None,
@@ -115,7 +114,7 @@ impl Member {
         }
     }
 
-    /// Its data are gone, and what was under way to it still is.
+    /// Erases its data. Messages in flight are unaffected.
     pub(crate) fn lose(&mut self) {
         (self.holder, self.count, self.counter) = (None, 0, 0);
     }
@@ -126,7 +125,7 @@ impl State {
         self.given.checked_ilog2().unwrap_or(0) as u8
     }
 
-    /// Gives the token that was chosen to this holder.
+    /// Issues the chosen token to this holder.
     pub(crate) fn grant(&mut self, holder: usize) {
         let attempt = &mut self.attempts[holder];
         let bit = 1 << attempt.token;
@@ -139,7 +138,7 @@ impl State {
         attempt.phase = Phase::Holding;
     }
 
-    /// Forgets messages that can do nothing any more, and puts the members in order.
+    /// Drops messages that can no longer have an effect, and sorts the members.
     pub(crate) fn drop_dead_messages(&mut self, rule: Rule) {
         for member in &mut self.members {
             for (holder, link) in member.links.iter_mut().enumerate() {
@@ -159,8 +158,7 @@ impl State {
         self.members.sort_unstable();
     }
 
-    /// This state, or another that differs from it by the names of its holders alone: the same one
-    /// for all of those.
+    /// The canonical representative of all states that differ only in the numbering of holders.
     pub(crate) fn canonical(self, orders: &[[u8; MAX_HOLDERS]]) -> State {
         let renamed = |order: &[u8; MAX_HOLDERS]| {
             let mut renamed = self.clone();

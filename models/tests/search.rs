@@ -1,5 +1,4 @@
-//! Searches the model in full: what stops a search is a counterexample, or that there is nothing
-//! more to see.
+//! Checks the token model exhaustively. A search ends at a counterexample or when all states are visited.
 
 use std::time::Instant;
 
@@ -7,11 +6,10 @@ use quorum_model::{Model, Rule};
 use stateright::{Checker, HasDiscoveries, Model as _};
 
 const TOKENS: &str = "tokens are unique and rise";
-const TWO: &str = "two believe that they hold";
+const TWO: &str = "two clients hold the lock at once";
 
-/// Two clients; each request of the first can arrive twice, and at any time. No counter can pass
-/// the bound, since no more grants than nine can happen, and each goes one beyond the greatest
-/// counter at most.
+/// Two clients. Each request of the first can arrive twice, at any time. No counter can exceed the bound: there are at
+/// most nine grants, and each exceeds the greatest counter by at most one.
 const TWO_CLIENTS: Model = Model {
     rule: Rule::Sound,
     clients: 2,
@@ -23,11 +21,11 @@ const TWO_CLIENTS: Model = Model {
     greatest: 9,
 };
 
-/// Three clients whose requests arrive once. This bound hides a quarter of the states, which take
-/// another half a minute; without it nothing else is found in them.
+/// Three clients whose requests arrive once. The bound excludes a quarter of the states, which take another half a
+/// minute and contain no further discoveries.
 const THREE_CLIENTS: Model = Model { clients: 3, copies: 1, greatest: 4, ..TWO_CLIENTS };
 
-/// What a search found of the two properties; it ends at the first token that is wrong.
+/// Returns whether each property had a discovery. The search stops at the first incorrect token.
 fn search(what: &str, model: Model) -> (bool, bool) {
     let started = Instant::now();
     let wrong = HasDiscoveries::AllOf([TOKENS].into());
@@ -43,15 +41,15 @@ fn search(what: &str, model: Model) -> (bool, bool) {
     (found.contains_key(TOKENS), found.contains_key(TWO))
 }
 
-/// The rule holds, although two believe that they hold: a search that cannot see that sees nothing.
+/// Asserts that the rule holds. The search must reach two concurrent holders, or it would prove nothing.
 fn holds(what: &str, model: Model) {
     let (wrong, two) = search(what, model);
     assert!(!wrong, "{what}: two tokens are equal, or one did not rise");
-    assert!(two, "{what}: no two believed that they held, so that this search cannot fail");
+    assert!(two, "{what}: no state has two concurrent holders, so the search proves nothing");
 }
 
 #[test]
-fn tokens_of_two_clients_rise_although_requests_are_repeated_and_late() {
+fn tokens_rise_with_duplicate_and_late_requests() {
     holds("two clients", TWO_CLIENTS);
 }
 
@@ -61,7 +59,7 @@ fn tokens_of_three_clients_rise() {
 }
 
 #[test]
-fn tokens_rise_when_a_holder_asks_again() {
+fn tokens_rise_when_a_holder_retries() {
     holds("asking again", Model { copies: 1, asks_again: true, ..TWO_CLIENTS });
 }
 
@@ -71,17 +69,17 @@ fn tokens_rise_when_other_names_share_the_counters() {
 }
 
 #[test]
-fn rules_that_look_right_are_found_wrong() {
+fn incorrect_rules_are_refuted() {
     for rule in Rule::WRONG {
         // This one needs a request that arrives twice; three clients alone do not show it.
         let model = if rule == Rule::GreaterCountsAcknowledge { TWO_CLIENTS } else { THREE_CLIENTS };
         let (wrong, _) = search(&format!("{rule:?}"), Model { rule, ..model });
-        assert!(wrong, "{rule:?} was not found wrong");
+        assert!(wrong, "no counterexample for {rule:?}");
     }
 }
 
 #[test]
-fn one_member_that_loses_its_data_makes_tokens_equal() {
+fn data_loss_on_one_member_duplicates_tokens() {
     let (wrong, _) = search("a loss", Model { copies: 1, losses: 1, ..TWO_CLIENTS });
-    assert!(wrong, "a member lost its counter, and the tokens rose all the same");
+    assert!(wrong, "no counterexample although a member lost its counter");
 }

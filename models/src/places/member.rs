@@ -1,9 +1,9 @@
-//! [`Member`], with what it keeps: [`Roll`] and [`Decision`].
+//! [`Member`] and its stored state: [`Roll`] and [`Acceptor`].
 
-/// A set of data, a bit each.
+/// A bit set of data identities. A member gets a new identity when it loses its data.
 pub(crate) type Data = u16;
 
-/// Who has a place.
+/// The membership: which data identities have a seat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Roll {
     pub(crate) generation: u8,
@@ -12,25 +12,25 @@ pub(crate) struct Roll {
     pub(crate) places: Data,
 }
 
-/// A member's part in a decision.
+/// A member's Paxos acceptor state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Acceptor {
-    /// By round and client.
+    /// The highest promised proposal, as `(round, client)`.
     pub(crate) promised: (u8, u8),
     pub(crate) accepted: Option<((u8, u8), Roll)>,
 }
 
-/// One member, with what it keeps.
+/// One member and its stored state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Member {
-    /// The bit of its data; another one when it has lost them.
+    /// The bit of its data identity, which changes when it loses its data.
     pub(crate) data: Data,
     pub(crate) roll: Option<Roll>,
     pub(crate) forming: Acceptor,
     pub(crate) joining: Acceptor,
 }
 
-/// What is to be decided.
+/// The subject of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Goal {
     Form(u8),
@@ -42,7 +42,7 @@ impl Roll {
         (self.generation, self.places.count_ones())
     }
 
-    /// With as many of these as there are places.
+    /// Adds as many of the joining members as there are free seats.
     pub(crate) fn joined_by(mut self, joining: Data, of: u32) -> Roll {
         for bit in (0..Data::BITS).map(|at| 1 << at).filter(|bit| joining & bit != 0) {
             if self.places & bit == 0 && self.places.count_ones() < of {

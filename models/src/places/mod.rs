@@ -1,11 +1,10 @@
-//! The model of who has a place in a quorum, to be searched in full.
+//! An exhaustively checked model of quorum membership.
 //!
-//! Clients form a quorum and let members join it, as proposers of Paxos; the members are the
-//! acceptors. Each sees only a part of the members, messages are lost and late, clients stop
-//! anywhere, members miss the forming, and lose all their data. The search asks for a realm in
-//! which more data ever had a place than there are places: then two majorities may not share a
-//! member that remembers. And it asks for two realms that were opened although nobody lost
-//! anything.
+//! Clients form a quorum and admit members as Paxos proposers, and the members are the acceptors. Each client sees only
+//! some members. Messages are lost or delayed, clients stop at any point, and members miss the formation or lose all
+//! their data. The checker looks for a realm that seated more data identities than it has seats, because two majorities
+//! might then share no member that kept its data. It also looks for two realms that were opened although no data was
+//! lost.
 
 mod member;
 mod model;

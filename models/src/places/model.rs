@@ -1,4 +1,4 @@
-//! [`Model`]: the actions, and the next state of each.
+//! [`Model`]: actions and state transitions of the membership model.
 
 use stateright::Property;
 
@@ -12,7 +12,7 @@ const MAX_CLIENTS: usize = 3;
 /// The model and its bounds.
 #[derive(Clone, Debug)]
 pub struct Model {
-    /// The rule that decides who has a place.
+    /// The rule for assigning seats.
     pub rule: Rule,
     /// Number of members.
     pub members: usize,
@@ -24,8 +24,7 @@ pub struct Model {
     pub tries: &'static [u8],
     /// Number of times that a member loses its data.
     pub losses: u8,
-    /// Whether members promise to keep what they know, so that who lost its data is left to an
-    /// operator.
+    /// Whether members promise durability, so that only an operator can readmit one that lost its data.
     pub lasting: bool,
 }
 
@@ -37,23 +36,23 @@ pub struct State {
     losses: u8,
     next_data: u8,
     next_realm: u8,
-    /// For each realm, the data that have a place in some published roll.
+    /// For each realm, the data identities that have a seat in any published roll.
     places: [Data; 8],
-    /// The realms that were opened, a bit each.
+    /// The bit set of opened realms.
     opened: u8,
-    /// A member has joined that missed the forming.
+    /// Whether a member has joined after missing the formation.
     joined: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Client {
     tries: u8,
-    /// The goal of its try; `None` between two tries.
+    /// The goal of the current attempt, or `None` between attempts.
     next: Option<Goal>,
     proposal: (u8, u8),
-    /// The data of the members that it saw; 0 of those that it did not.
+    /// The data identity of each member that it saw, and 0 for the others.
     seen: [Data; MAX_MEMBERS],
-    /// The members that have promised, a bit each.
+    /// The bit set of members that have promised.
     promised: u8,
     /// The latest roll that one of them had accepted.
     latest: Option<((u8, u8), Roll)>,
@@ -66,8 +65,7 @@ struct Client {
 /// A step of the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// A client looks at these members, a bit each, opens the quorum if it can, and begins to
-    /// decide what it must.
+    /// A client reads the members in this bit set, opens the quorum if it can, and starts any necessary proposal.
     Look {
         client: usize,
         at: u8,
@@ -79,8 +77,7 @@ pub enum Action {
     Propose {
         client: usize,
     },
-    /// Whether its answer arrives makes no difference: what is decided is, also if its client does
-    /// not hear of it.
+    /// Whether the reply arrives does not matter: a decision holds even if the client never learns of it.
     Accept {
         client: usize,
         member: usize,
@@ -89,8 +86,7 @@ pub enum Action {
         client: usize,
         member: usize,
     },
-    /// A client stops wherever it is, and can try again. One that never does is as one that goes on
-    /// much later.
+    /// A client stops at any point and may retry. Never retrying is equivalent to retrying much later.
     Stop {
         client: usize,
     },
@@ -124,8 +120,7 @@ impl Model {
         }
     }
 
-    /// What the members that are seen make of their quorum: the roll by which it stands, and what
-    /// must be decided.
+    /// Evaluates the visible members. Returns the roll that has a majority among them, and the proposal that is needed.
     fn evaluate(&self, seen: &[Member]) -> (Option<Roll>, Option<Goal>) {
         let data = seen.iter().fold(0, |data, member| data | member.data);
         let form = |generation| (seen.len() as u32 >= self.majority()).then_some(Goal::Form(generation));
@@ -330,11 +325,11 @@ impl stateright::Model for Model {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("no realm has more places than members", |model: &Model, state: &State| {
+            Property::always("no realm has more seats than members", |model: &Model, state: &State| {
                 state.places.iter().all(|places| places.count_ones() <= model.places())
             }),
-            // Members that promise nothing form a quorum anew where the old one does not stand.
-            Property::always("one realm is opened while nobody loses anything", |model: &Model, state: &State| {
+            // Members without durability form a new quorum when the old one has no majority.
+            Property::always("only one realm is opened unless data is lost", |model: &Model, state: &State| {
                 !model.lasting || state.losses < model.losses || state.opened.count_ones() <= 1
             }),
             Property::sometimes("a member joins", |_: &Model, state: &State| state.joined),

@@ -1,31 +1,30 @@
-//! [`Rule`]: how it is decided who has a place.
+//! [`Rule`]: how seats are assigned.
 
-/// How it is decided who has a place: the rule that holds, and others that look right.
+/// How seats are assigned: the correct rule, and plausible but incorrect ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// A majority of all members decides who forms the quorum, and a majority of those who formed
-    /// it who joins: in two phases, of which the first finds what may have been decided already. A
-    /// place is data's, and is never given again.
+    /// A majority of all members decides who founds the quorum, and a majority of the founders decides who joins. Each
+    /// decision has two phases, and the first finds any earlier decision. A seat belongs to a data identity and is
+    /// never reassigned.
     Sound,
-    /// Whoever is there decides who joins, newcomers among them: they are a majority, after all.
+    /// Any majority decides who joins, even if it includes newcomers.
     NewcomersDecide,
-    /// One of those who formed it lets another join: it was there, after all.
+    /// A single founder can admit a member.
     OneDecides,
-    /// Who joins is written to a majority of those who formed it, without asking what they have
-    /// accepted.
+    /// A join is written to a majority of the founders without the first phase.
     JoinsUnasked,
-    /// Who lost its data gets the place that it had: it is the same member, after all.
+    /// A member that lost its data gets its old seat back.
     PlacesAreGivenAgain,
-    /// The quorum is formed by writing to a majority, without asking what they have accepted.
+    /// The formation is written to a majority without the first phase.
     FormsUnasked,
-    /// What was accepted is passed over: it may not have been decided, after all.
+    /// An accepted formation is ignored, since it may not have been decided.
     FormsAnew,
 }
 
 impl Rule {
-    /// The rules of joining that look right and are not.
+    /// The incorrect rules for joining.
     pub const WRONG_OF_JOINING: [Rule; 4] =
         [Rule::NewcomersDecide, Rule::OneDecides, Rule::JoinsUnasked, Rule::PlacesAreGivenAgain];
-    /// The rules of forming that look right and are not.
+    /// The incorrect rules for formation.
     pub const WRONG_OF_FORMING: [Rule; 2] = [Rule::FormsUnasked, Rule::FormsAnew];
 }
