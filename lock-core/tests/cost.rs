@@ -1,5 +1,4 @@
-//! The cost of a lock that nobody contends for. These are counts and no times, so that they are the
-//! same on a busy machine.
+//! The cost of an uncontended lock. The tests use counts instead of times, so that load does not affect them.
 
 use std::process::Command;
 
@@ -27,7 +26,7 @@ impl Cycles {
         let _ = tracing::subscriber::set_global_default(tracing::subscriber::NoSubscriber::default());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let cycles = Cycles { runtime, lock: Locks::new(MemoryStore::new()).lock("a") };
-        // What the first lock of a process starts is no part of the cost.
+        // Exclude one-time initialization from the cost.
         cycles.run(100);
         cycles
     }
@@ -42,7 +41,7 @@ impl Cycles {
 }
 
 #[test]
-fn an_uncontended_lock_needs_four_allocations() {
+fn uncontended_lock_needs_four_allocations() {
     const COUNT: u64 = 1_000;
     let cycles = Cycles::new();
     let allocations = allocation_counter::measure(|| cycles.run(COUNT)).count_total / COUNT;
@@ -54,12 +53,12 @@ fn an_uncontended_lock_needs_four_allocations() {
 
 #[test]
 #[ignore = "full tier"]
-fn an_uncontended_lock_needs_few_instructions() {
+fn uncontended_lock_needs_few_instructions() {
     if let Ok(count) = std::env::var(CYCLES_VARIABLE) {
         return Cycles::new().run(count.parse().unwrap());
     }
     const COUNT: u64 = 3_000;
-    // What starts beside the cycles adds to some runs, and takes nothing from any.
+    // Background startup can only add instructions, so take the minimum.
     let least = |cycles| (0..3).map(|_| instructions_of(cycles)).min().expect("three runs");
     let instructions = (least(2 * COUNT) - least(COUNT)) / COUNT;
     println!("{instructions} instructions");
@@ -70,13 +69,12 @@ fn an_uncontended_lock_needs_few_instructions() {
     );
 }
 
-/// Instructions of a process that runs this many cycles. The difference of two such processes is
-/// that of their cycles alone.
+/// Counts the instructions of a process that runs this many cycles. Subtracting two counts leaves only the cycles.
 fn instructions_of(cycles: u64) -> u64 {
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
         .arg(std::env::current_exe().expect("this program has a path"))
-        .args(["--include-ignored", "--exact", "an_uncontended_lock_needs_few_instructions", "--test-threads=1"])
+        .args(["--include-ignored", "--exact", "uncontended_lock_needs_few_instructions", "--test-threads=1"])
         .env(CYCLES_VARIABLE, cycles.to_string())
         .output()
         .expect("valgrind counts instructions; ./test.sh --install installs it");

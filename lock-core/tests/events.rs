@@ -1,7 +1,7 @@
-//! Events and spans of leases. It is a program of its own, since tracing caches for the whole
-//! process which events have no listener.
+//! Tracing events and spans. This is a separate test binary because `tracing` caches disabled events for the whole
+//! process.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -28,7 +28,7 @@ impl Write for Log {
     }
 }
 
-/// What is logged at this level and above while something happens, in paused time.
+/// Runs `what` in paused time, and returns the log at this level and above.
 fn logged(level: Level, what: impl Future<Output = ()>) -> String {
     let log = Log::default();
     let writer = log.clone();
@@ -44,7 +44,7 @@ fn logged(level: Level, what: impl Future<Output = ()>) -> String {
 }
 
 #[test]
-fn an_outage_is_told_in_a_few_lines_however_many_locks_it_concerns() {
+fn outage_logs_few_lines_for_many_locks() {
     const LOCKS: usize = 1000;
     let log = logged(Level::INFO, async {
         let store = Faulty::new(Arc::new(MemoryStore::new()));
@@ -74,7 +74,7 @@ fn an_outage_is_told_in_a_few_lines_however_many_locks_it_concerns() {
 }
 
 #[test]
-fn a_renewal_that_meets_a_release_is_no_failure() {
+fn renewal_racing_a_release_logs_no_warning() {
     for disturbance in [Disturbance::Delay(SECOND), Disturbance::Hang] {
         let log = logged(Level::WARN, async {
             let store = Faulty::new(Arc::new(MemoryStore::new()));
@@ -92,7 +92,7 @@ fn a_renewal_that_meets_a_release_is_no_failure() {
 }
 
 /// One lease that has a waiter, is renewed, broken and lost, and one that is released.
-async fn a_day_of_a_lock() {
+async fn lease_lifecycle() {
     let locks = Locks::new(MemoryStore::new());
     let guard = locks.lock("report").ttl(9 * SECOND).acquire().await.unwrap();
     assert!(locks.lock("report").wait(Duration::ZERO).acquire().await.is_err());
@@ -107,8 +107,8 @@ async fn a_day_of_a_lock() {
 }
 
 #[test]
-fn every_step_of_a_lease_is_an_event_with_its_name() {
-    let log = logged(Level::TRACE, a_day_of_a_lock());
+fn every_lease_event_names_the_lock() {
+    let log = logged(Level::TRACE, lease_lifecycle());
     for event in [
         "acquired name=report",
         "waiting name=report",
@@ -120,12 +120,12 @@ fn every_step_of_a_lease_is_an_event_with_its_name() {
     ] {
         assert!(log.contains(event), "no event {event:?} in\n{log}");
     }
-    assert_eq!(log.matches("lost name=report").count(), 1, "a loss is told once\n{log}");
+    assert_eq!(log.matches("lost name=report").count(), 1, "a loss is logged once\n{log}");
 }
 
 #[test]
-fn spans_say_which_lock_it_was_and_how_it_ended_as_the_page_says() {
-    let log = logged(Level::TRACE, a_day_of_a_lock());
+fn spans_have_the_documented_attributes() {
+    let log = logged(Level::TRACE, lease_lifecycle());
     let spans: Vec<_> = log.lines().filter(|line| line.contains(": close")).collect();
     for [span, attribute] in [
         ["acquire{", "leasehold.store=\"memory\" leasehold.lock.name=report leasehold.lock.class=\"nightly\""],
@@ -152,7 +152,7 @@ fn spans_say_which_lock_it_was_and_how_it_ended_as_the_page_says() {
 
 #[cfg(feature = "test-util")]
 #[test]
-fn a_store_that_can_stretch_a_hold_is_warned_of_once() {
+fn stretched_hold_is_warned_about_once() {
     use lock_core::{Guarantees, LeaseLimits, Offers};
 
     for (limits, warnings) in [(LeaseLimits::NONE, 0), (LeaseLimits::NONE.stretches_hold(), 1)] {

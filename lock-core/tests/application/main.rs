@@ -1,6 +1,6 @@
 //! The API as an ordinary tokio application uses it: spawned, nested, cancelled and shut down.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 #![cfg(feature = "test-util")]
 
 mod call_forms;

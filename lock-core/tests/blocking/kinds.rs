@@ -1,4 +1,4 @@
-//! Every kind of lock that async code has.
+//! The blocking form of every primitive.
 
 use std::thread;
 
@@ -7,7 +7,7 @@ use lock_core::{ErrorKind, Space};
 use crate::{TTL, locks};
 
 #[test]
-fn readers_share_and_a_writer_is_alone() {
+fn readers_share_and_writers_exclude() {
     let locks = locks();
     let accounts = locks.rw_lock("accounts").ttl(60 * TTL);
     let (one, other) = (accounts.read().unwrap(), accounts.try_read().unwrap().unwrap());
@@ -23,7 +23,7 @@ fn readers_share_and_a_writer_is_alone() {
 }
 
 #[test]
-fn permits_are_counted_and_several_names_are_held_together() {
+fn semaphores_and_lock_sets_work() {
     let locks = locks();
     let render = locks.semaphore("render", 2);
     let permits = [render.acquire().unwrap(), render.acquire().unwrap()];
@@ -42,7 +42,7 @@ fn permits_are_counted_and_several_names_are_held_together() {
 }
 
 #[test]
-fn a_leader_that_lost_does_its_work_again_and_all_of_it_is_seen() {
+fn observed_leader_reruns_its_work_after_a_loss() {
     let locks = locks();
     let election = locks.election("scheduler").ttl(TTL);
     let mut leaders = election.observe().unwrap();

@@ -1,6 +1,6 @@
-//! The locks for threads: programs without a runtime, and callers that are inside one.
+//! The blocking API, used without a runtime and from inside one.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod kinds;
 mod runtimes;
@@ -11,9 +11,9 @@ use std::time::Duration;
 use lock_core::blocking::Locks;
 use lock_core::{MemoryStore, Space};
 
-/// Long enough for a busy machine, short enough to hold for several of them.
+/// Long enough for a busy machine, and short enough to wait for several TTLs.
 const TTL: Duration = Duration::from_secs(3);
-/// Limit of a wait that is expected to end before.
+/// The limit for waits that should succeed.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn locks() -> Locks {

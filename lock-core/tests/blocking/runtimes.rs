@@ -12,7 +12,7 @@ fn current_thread() -> Runtime {
 }
 
 #[test]
-fn a_runtime_of_one_thread_is_not_blocked_and_the_refusal_says_what_to_write() {
+fn single_thread_runtime_is_refused_with_a_remedy() {
     let locks = locks();
     let guard = locks.lock("a").acquire().unwrap();
     current_thread().block_on(async {
@@ -22,13 +22,13 @@ fn a_runtime_of_one_thread_is_not_blocked_and_the_refusal_says_what_to_write() {
             assert_eq!(error.kind(), ErrorKind::InvalidConfig);
             assert!(error.to_string().contains("spawn_blocking"), "{error}");
         }
-        // The guard was given back all the same.
+        // The guard was released despite the error.
         locks.to_async().lock("a").wait(WAIT_TIMEOUT).acquire().await.unwrap().release().await.unwrap();
     });
 }
 
 #[test]
-fn a_blocking_task_of_any_runtime_waits_for_a_lock_that_the_runtime_has() {
+fn blocking_task_waits_for_an_async_holder() {
     for runtime in [current_thread(), Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()] {
         let locks = locks();
         runtime.block_on(async {
@@ -45,7 +45,7 @@ fn a_blocking_task_of_any_runtime_waits_for_a_lock_that_the_runtime_has() {
 }
 
 #[test]
-fn a_task_that_waits_on_the_only_worker_leaves_it_to_the_task_that_has_the_lock() {
+fn blocking_wait_does_not_starve_the_only_worker() {
     let locks = locks();
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (waits, is_waiting) = mpsc::channel();

@@ -1,4 +1,4 @@
-//! Threads that hold, wait, give up and give back.
+//! Threads that hold, wait for, cancel and release locks.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -10,7 +10,7 @@ use lock_core::{BreakMode, ErrorKind, LossReason};
 use crate::{TTL, WAIT_TIMEOUT, locks, until_waiting};
 
 #[test]
-fn a_thread_that_computes_for_ten_ttls_keeps_its_lock() {
+fn busy_thread_keeps_its_lock_for_ten_ttls() {
     let locks = locks();
     let guard = locks.lock("a").ttl(TTL).acquire().unwrap();
     let computed = guard.while_held(|_| {
@@ -27,7 +27,7 @@ fn a_thread_that_computes_for_ten_ttls_keeps_its_lock() {
 }
 
 #[test]
-fn a_dropped_guard_is_given_back_to_the_thread_that_waits() {
+fn dropped_guard_passes_the_lock_to_a_waiter() {
     let locks = locks();
     let guard = locks.lock("a").acquire().unwrap();
     thread::scope(|scope| {
@@ -41,7 +41,7 @@ fn a_dropped_guard_is_given_back_to_the_thread_that_waits() {
 }
 
 #[test]
-fn a_cancelled_wait_leaves_its_place_to_the_next() {
+fn cancelled_wait_leaves_the_queue() {
     let (locks, stop) = (locks(), Cancellation::new());
     let guard = locks.lock("a").acquire().unwrap();
     thread::scope(|scope| {
@@ -53,7 +53,7 @@ fn a_cancelled_wait_leaves_its_place_to_the_next() {
         stop.cancel();
         let (waited, tried) = cancelled.join().unwrap();
         assert_eq!(waited.unwrap_err().kind(), ErrorKind::Cancelled);
-        assert_eq!(tried.unwrap_err().kind(), ErrorKind::Cancelled, "once cancelled, it stays so");
+        assert_eq!(tried.unwrap_err().kind(), ErrorKind::Cancelled, "cancellation is permanent");
         until_waiting(&locks, "a", 1);
         guard.release().unwrap();
         next.join().unwrap().unwrap().release().unwrap();
@@ -61,7 +61,7 @@ fn a_cancelled_wait_leaves_its_place_to_the_next() {
 }
 
 #[test]
-fn a_wait_ends_at_its_limit_and_when_another_thread_closes() {
+fn wait_ends_at_its_limit_or_on_close() {
     let locks = locks();
     let guard = locks.lock("a").acquire().unwrap();
     let late = locks.lock("a").wait(Duration::from_millis(10)).acquire().unwrap_err();
@@ -81,7 +81,7 @@ fn thousands_of_threads_take_turns() {
     let (locks, inside, turns) = (locks(), AtomicBool::new(false), AtomicUsize::new(0));
     let turn = || {
         let guard = locks.lock("a").acquire().unwrap();
-        assert!(!inside.swap(true, Ordering::SeqCst), "two are inside");
+        assert!(!inside.swap(true, Ordering::SeqCst), "two threads are in the critical section");
         turns.fetch_add(1, Ordering::SeqCst);
         inside.store(false, Ordering::SeqCst);
         guard.release().unwrap();
@@ -95,7 +95,7 @@ fn thousands_of_threads_take_turns() {
 }
 
 #[test]
-fn work_asks_the_validity_and_hears_of_a_loss_while_it_sleeps() {
+fn sleep_blocking_is_interrupted_by_a_loss() {
     let locks = locks();
     let guard = locks.lock("a").ttl(TTL).acquire().unwrap();
     let worked: Result<Result<(), LossReason>, LossReason> = guard.while_held(|lease| {
@@ -105,12 +105,12 @@ fn work_asks_the_validity_and_hears_of_a_loss_while_it_sleeps() {
         lease.sleep_blocking(WAIT_TIMEOUT)
     });
     assert_eq!(worked, Err(LossReason::NotHeld));
-    assert_eq!(guard.while_held(|_| panic!("it is not begun")), Err(LossReason::NotHeld));
+    assert_eq!(guard.while_held(|_| panic!("the work started after the loss")), Err(LossReason::NotHeld));
     assert_eq!(guard.release().unwrap_err().kind(), ErrorKind::Lost);
 }
 
 #[test]
-fn a_dropped_guard_has_released_its_lock_and_written_its_minimum_hold() {
+fn drop_releases_synchronously_with_the_minimum_hold() {
     use lock_core::testing::{Call, Disturbance, TestStore};
 
     let store = TestStore::new();

@@ -1,4 +1,4 @@
-//! P5 and P6: unknown is an outcome, and a dropped acquisition leaves nothing behind.
+//! P5 and P6: unknown outcomes are resolved, and a cancelled acquire leaves nothing behind.
 
 use crate::watched::{SECOND, Watched};
 use lock_conformance::faults::{Call, Disturbance};
@@ -10,7 +10,7 @@ fn name(text: &str) -> LockName {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_reply_is_asked_for_again_and_gives_the_same_token() {
+async fn retry_after_a_lost_reply_gets_the_same_token() {
     let store = Watched::new(MemoryStore::new());
     store.script(Call::Request, [Disturbance::FailApplied]);
     let guard = store.locks().lock("a").acquire().await.unwrap();
@@ -18,7 +18,7 @@ async fn a_lost_reply_is_asked_for_again_and_gives_the_same_token() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_hangs_is_cut_off_and_asked_again() {
+async fn hung_request_times_out_and_is_retried() {
     let store = Watched::new(MemoryStore::new());
     store.script(Call::Request, [Disturbance::LoseReply]);
     let start = Instant::now();
@@ -28,7 +28,7 @@ async fn a_call_that_hangs_is_cut_off_and_asked_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_acquire_dropped_with_its_request_under_way_is_finished_and_withdrawn() {
+async fn cancelled_acquire_withdraws_its_pending_request() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     store.script(Call::Request, [Disturbance::Delay(SECOND)]);
@@ -41,14 +41,14 @@ async fn an_acquire_dropped_with_its_request_under_way_is_finished_and_withdrawn
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_ghost_that_is_applied_after_its_withdrawal_is_withdrawn_too() {
+async fn request_applied_after_withdrawal_is_withdrawn_again() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     // The connection breaks; the server applies the request ten seconds later.
     store.script(Call::Request, [Disturbance::ApplyLate(10 * SECOND)]);
     assert!(locks.lock("a").ttl(30 * SECOND).try_acquire().await.is_err());
     sleep(9 * SECOND).await;
-    assert!(store.calls(Call::Release) > 0, "the first withdrawal comes before it, and finds nothing");
+    assert!(store.calls(Call::Release) > 0, "no withdrawal was sent before the late request");
     sleep(9 * SECOND).await;
     assert_eq!(store.memory.inspect(&name("a"), Space::Locks).await.unwrap(), []);
     locks.close().await;
@@ -59,7 +59,7 @@ async fn a_ghost_that_is_applied_after_its_withdrawal_is_withdrawn_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_that_is_dropped_leaves_the_queue() {
+async fn dropped_waiter_leaves_the_queue() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guard = locks.lock("a").acquire().await.unwrap();
@@ -70,7 +70,7 @@ async fn a_waiter_that_is_dropped_leaves_the_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_try_whose_effect_is_unknown_is_withdrawn() {
+async fn try_with_unknown_outcome_is_withdrawn() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     store.script(Call::Request, [Disturbance::FailApplied]);
@@ -81,7 +81,7 @@ async fn a_failed_try_whose_effect_is_unknown_is_withdrawn() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_guard_is_given_back_and_close_waits_for_it() {
+async fn close_waits_for_the_release_of_a_dropped_guard() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     store.script(Call::Release, [Disturbance::Delay(SECOND)]);
@@ -92,7 +92,7 @@ async fn a_dropped_guard_is_given_back_and_close_waits_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_that_is_dropped_goes_on_in_the_background() {
+async fn cancelled_release_continues_in_the_background() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guard = locks.lock("a").acquire().await.unwrap();
@@ -100,11 +100,11 @@ async fn a_release_that_is_dropped_goes_on_in_the_background() {
     assert!(timeout(SECOND / 2, guard.release()).await.is_err());
     locks.close().await;
     assert_eq!(store.memory.inspect(&name("a"), Space::Locks).await.unwrap(), []);
-    assert_eq!(store.calls(Call::Release), 1, "the one that was under way was finished");
+    assert_eq!(store.calls(Call::Release), 1, "the release in flight is not repeated");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_without_an_answer_says_unknown_and_is_tried_again() {
+async fn failed_release_is_reported_and_retried() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guard = locks.lock("a").acquire().await.unwrap();
@@ -115,7 +115,7 @@ async fn a_release_without_an_answer_says_unknown_and_is_tried_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_is_away_is_an_error_after_one_ttl_or_at_the_limit() {
+async fn outage_fails_acquire_after_one_ttl_or_the_wait_limit() {
     let store = Watched::new(MemoryStore::new());
     store.always(Call::Request, Disturbance::Fail);
     for (lock, least) in [
@@ -129,7 +129,7 @@ async fn a_store_that_is_away_is_an_error_after_one_ttl_or_at_the_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_limit_that_ends_says_who_holds_the_lock() {
+async fn wait_limit_error_names_the_holder() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.builder().holder_info("nightly").build();
     let guard = locks.lock("a").acquire().await.unwrap();
@@ -139,7 +139,7 @@ async fn a_limit_that_ends_says_who_holds_the_lock() {
 }
 
 #[test]
-fn a_guard_whose_runtime_has_gone_is_renewed_by_the_next_one() {
+fn guard_is_renewed_after_its_runtime_is_dropped() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
@@ -152,7 +152,7 @@ fn a_guard_whose_runtime_has_gone_is_renewed_by_the_next_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_waits_for_what_only_guards_against_a_late_request() {
+async fn close_does_not_wait_for_precautionary_releases() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     store.script(Call::Request, [Disturbance::FailApplied]);
@@ -162,7 +162,7 @@ async fn nobody_waits_for_what_only_guards_against_a_late_request() {
     locks.close().await;
     assert!(start.elapsed() < SECOND, "{:?}", start.elapsed());
     sleep(300 * SECOND).await;
-    assert!(store.calls(Call::Release) > 1, "it goes on in the background");
+    assert!(store.calls(Call::Release) > 1, "releases continue in the background");
     sleep(400 * SECOND).await;
     let releases = store.calls(Call::Release);
     sleep(600 * SECOND).await;
@@ -170,7 +170,7 @@ async fn nobody_waits_for_what_only_guards_against_a_late_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_was_cut_off_more_than_one_ttl_ago_is_over() {
+async fn precautionary_releases_stop_after_one_ttl() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     store.script(Call::Request, [Disturbance::FailApplied]);
@@ -183,7 +183,7 @@ async fn a_request_that_was_cut_off_more_than_one_ttl_ago_is_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_ends_those_that_wait_and_takes_them_out_of_the_line() {
+async fn close_fails_waiters_and_dequeues_them() {
     for store in [Watched::new(MemoryStore::new()), Watched::polled(MemoryStore::new())] {
         let (holds, waits) = (store.locks(), store.locks());
         let guard = holds.lock("a").acquire().await.unwrap();
@@ -191,7 +191,7 @@ async fn closing_ends_those_that_wait_and_takes_them_out_of_the_line() {
         sleep(SECOND).await;
         waits.close().await;
         guard.release().await.unwrap();
-        assert!(holds.lock("a").try_acquire().await.unwrap().is_some(), "nobody is left in the line");
+        assert!(holds.lock("a").try_acquire().await.unwrap().is_some(), "the queue is empty");
         for waiter in waiters {
             assert_eq!(waiter.await.unwrap().unwrap_err().kind(), ErrorKind::Closed);
         }
@@ -199,7 +199,7 @@ async fn closing_ends_those_that_wait_and_takes_them_out_of_the_line() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_granted_while_the_locks_close_is_given_back() {
+async fn grant_during_close_is_released() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     store.script(Call::Request, [Disturbance::DelayBoth(SECOND)]);
@@ -211,7 +211,7 @@ async fn what_is_granted_while_the_locks_close_is_given_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_withdraws_those_that_nobody_polls() {
+async fn close_withdraws_unpolled_waiters() {
     let store = Watched::new(MemoryStore::new());
     let (holds, waits) = (store.locks(), store.locks());
     let guard = holds.lock("a").acquire().await.unwrap();
@@ -219,12 +219,12 @@ async fn closing_withdraws_those_that_nobody_polls() {
     assert!(timeout(SECOND, &mut waiter).await.is_err());
     waits.close().await;
     guard.release().await.unwrap();
-    assert!(holds.lock("a").try_acquire().await.unwrap().is_some(), "nobody is left in the line");
+    assert!(holds.lock("a").try_acquire().await.unwrap().is_some(), "the queue is empty");
     assert_eq!(waiter.await.unwrap_err().kind(), ErrorKind::Closed);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_that_is_cut_off_by_a_panic_goes_on() {
+async fn release_interrupted_by_a_panic_continues() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guard = locks.lock("a").acquire().await.unwrap();
@@ -233,7 +233,7 @@ async fn a_release_that_is_cut_off_by_a_panic_goes_on() {
         let mut release = Box::pin(guard.release());
         assert!(timeout(SECOND / 2, &mut release).await.is_err());
         let _release = release;
-        panic!("while a release is under way");
+        panic!("panic during a release");
     });
     assert!(panics.await.unwrap_err().is_panic());
     locks.close().await;

@@ -1,7 +1,6 @@
-//! The users' interface of the core, in paused time, over a store that a test can slow down, stop
-//! and count.
+//! The core's public API, in paused time, on a store that can inject faults and count calls.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod cancellation;
 mod obstacles;

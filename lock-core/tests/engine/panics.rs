@@ -1,4 +1,4 @@
-//! A panic of the store fails one call. It costs no held lock, and leaves none behind.
+//! A panic in the store fails only that call. No held lock is lost or leaked.
 
 use lock_core::*;
 use tokio::time::{Instant, sleep};
@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 use crate::watched::{SECOND, Watched};
 
 /// Closes, and expects that "a" has neither a holder nor a waiter, long before a TTL has passed.
-async fn expect_given_back(store: &Watched, locks: &Locks) {
+async fn expect_released(store: &Watched, locks: &Locks) {
     let (name, start) = (LockName::new("a").unwrap(), Instant::now());
     locks.close().await;
     assert!(store.has_panicked());
@@ -16,17 +16,17 @@ async fn expect_given_back(store: &Watched, locks: &Locks) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_grant_after_which_the_store_panics_is_given_back() {
+async fn grant_is_released_after_a_store_panic() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     store.panic_once("request");
     let error = locks.lock("a").acquire().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Protocol);
-    expect_given_back(&store, &locks).await;
+    expect_released(&store, &locks).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_whose_store_panics_is_served_all_the_same() {
+async fn waiter_is_served_after_a_store_panic() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let holder = store.locks().lock("a").acquire().await.unwrap();
@@ -35,11 +35,11 @@ async fn a_waiter_whose_store_panics_is_served_all_the_same() {
     sleep(SECOND).await;
     holder.release().await.unwrap();
     drop(waiter.await.unwrap().unwrap());
-    expect_given_back(&store, &locks).await;
+    expect_released(&store, &locks).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_at_which_the_store_panics_is_retried() {
+async fn renewal_is_retried_after_a_store_panic() {
     let store = Watched::new(MemoryStore::new());
     let guard = store.locks().lock("a").ttl(10 * SECOND).acquire().await.unwrap();
     store.panic_once("renew");
@@ -49,20 +49,20 @@ async fn a_renewal_at_which_the_store_panics_is_retried() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_at_which_the_store_panics_is_retried() {
+async fn release_is_retried_after_a_store_panic() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guard = locks.lock("a").acquire().await.unwrap();
     store.panic_once("release");
     assert!(guard.release().await.unwrap_err().may_have_taken_effect());
-    expect_given_back(&store, &locks).await;
+    expect_released(&store, &locks).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_guard_is_given_back_although_the_store_panics() {
+async fn dropped_guard_is_released_after_a_store_panic() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     store.panic_once("release");
     drop(locks.lock("a").acquire().await.unwrap());
-    expect_given_back(&store, &locks).await;
+    expect_released(&store, &locks).await;
 }

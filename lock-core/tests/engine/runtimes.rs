@@ -1,4 +1,4 @@
-//! Leases belong to no runtime: the one that acquired may be idle, have ended, or not exist at all.
+//! Leases do not depend on a runtime. The acquiring runtime may be idle, shut down or absent.
 
 use std::future::Future;
 use std::pin::pin;
@@ -14,7 +14,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::watched::SECOND;
 
-/// Long enough for a busy machine, short enough to hold for several of them.
+/// Long enough for a busy machine, and short enough to wait for several TTLs.
 const TTL: Duration = Duration::from_secs(3);
 
 fn runtime() -> Runtime {
@@ -49,15 +49,15 @@ async fn is_free(locks: &Locks, name: &str) -> bool {
     false
 }
 
-/// Whichever runtime acquired first, a guard of another one is renewed, given back when it is
-/// dropped, and waited for. `keep` decides on the first runtime while that guard is held: an acquire
-/// after its end could restart the renewals, and hide that they had ended with it.
-fn lives_beside(keep: impl FnOnce(Runtime) -> Option<Runtime>) {
+/// Checks that a guard on a second runtime is renewed, released on drop, and awaited by `close`. `keep` retains or
+/// drops the first runtime while that guard is held, because a later acquire could restart the renewals and hide that
+/// they had stopped.
+fn check_second_runtime(keep: impl FnOnce(Runtime) -> Option<Runtime>) {
     let locks = Locks::new(MemoryStore::new());
     let (first, living) = (runtime(), runtime());
     drop(first.block_on(locks.lock("first").acquire()).unwrap());
     let guard = living.block_on(locks.lock("held").ttl(TTL).acquire()).unwrap();
-    let _stands_still = keep(first);
+    let _idle = keep(first);
     living.block_on(async {
         tokio::time::sleep(4 * TTL).await;
         assert!(guard.is_valid());
@@ -69,17 +69,17 @@ fn lives_beside(keep: impl FnOnce(Runtime) -> Option<Runtime>) {
 }
 
 #[test]
-fn a_lease_is_kept_although_the_runtime_that_acquired_first_stands_still() {
-    lives_beside(Some);
+fn lease_survives_an_idle_first_runtime() {
+    check_second_runtime(Some);
 }
 
 #[test]
-fn a_lease_is_kept_although_the_runtime_that_acquired_first_has_ended() {
-    lives_beside(|_ended| None);
+fn lease_survives_shutdown_of_the_first_runtime() {
+    check_second_runtime(|_ended| None);
 }
 
 #[test]
-fn a_guard_of_a_runtime_that_is_driven_now_and_then_is_renewed() {
+fn guard_is_renewed_while_its_runtime_is_idle() {
     let locks = Locks::new(MemoryStore::new());
     let runtime = runtime();
     let guard = runtime.block_on(locks.lock("a").ttl(TTL).acquire()).unwrap();
@@ -90,7 +90,7 @@ fn a_guard_of_a_runtime_that_is_driven_now_and_then_is_renewed() {
 }
 
 #[test]
-fn a_guard_of_a_runtime_that_has_ended_is_renewed_and_given_back() {
+fn guard_is_renewed_and_released_after_runtime_shutdown() {
     let locks = Locks::new(MemoryStore::new());
     let guard = runtime().block_on(locks.lock("a").ttl(TTL).acquire()).unwrap();
     std::thread::sleep(4 * TTL);
@@ -100,7 +100,7 @@ fn a_guard_of_a_runtime_that_has_ended_is_renewed_and_given_back() {
 }
 
 #[test]
-fn a_release_whose_reply_comes_after_its_runtime_has_ended_is_not_repeated() {
+fn release_is_not_repeated_after_runtime_shutdown() {
     let store = Faulty::new(Arc::new(MemoryStore::new()));
     store.script(Call::Release, [Disturbance::DelayReply(SECOND / 2)]);
     let locks = Locks::builder_of(store.clone()).build();
@@ -134,7 +134,7 @@ fn everything_works_without_a_runtime() {
 }
 
 #[test]
-fn a_runtime_without_timers_is_as_good_as_none() {
+fn runtime_without_timers_works() {
     let runtime = Builder::new_current_thread().build().unwrap();
     let locks = Locks::new(MemoryStore::new());
     runtime.block_on(async {
@@ -148,7 +148,7 @@ fn a_runtime_without_timers_is_as_good_as_none() {
 }
 
 #[test]
-fn a_loop_over_a_store_that_answers_at_once_lets_others_run() {
+fn acquire_loop_yields_to_other_tasks() {
     runtime().block_on(async {
         let locks = Locks::new(MemoryStore::new());
         let ran = Arc::new(AtomicBool::new(false));

@@ -23,7 +23,7 @@ async fn hold(locks: &Locks, count: usize) -> Vec<LockGuard> {
 }
 
 #[test]
-fn ten_thousand_renewed_guards_are_one_task_and_under_one_kibibyte_each() {
+fn many_guards_need_one_task_and_under_1_kib_each() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     let locks = Locks::new(MemoryStore::new());
     let mut guards = Vec::new();
@@ -37,7 +37,7 @@ fn ten_thousand_renewed_guards_are_one_task_and_under_one_kibibyte_each() {
 }
 
 #[test]
-fn a_thousand_cycles_leave_nothing_behind() {
+fn lock_cycles_leak_no_memory() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     let locks = Locks::new(MemoryStore::new());
     let cycles = |count: usize| {
@@ -65,7 +65,7 @@ async fn ten_thousand_leases_are_renewed_with_few_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_without_an_answer_is_asked_again_in_smaller_ones() {
+async fn unanswered_batch_is_retried_in_smaller_batches() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guards = hold(&locks, 480).await;
@@ -79,13 +79,13 @@ async fn a_batch_without_an_answer_is_asked_again_in_smaller_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_was_away_is_asked_in_full_batches_when_it_is_back() {
+async fn full_batches_resume_after_an_outage() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guards = hold_many(&locks).await;
     store.always(Call::Renew, Disturbance::Fail);
     sleep(25 * SECOND).await;
-    assert!(store.calls(Call::Renew) > 5 * 20, "it was asked all the time");
+    assert!(store.calls(Call::Renew) > 5 * 20, "renewals are retried during the outage");
     store.always(Call::Renew, Disturbance::Pass);
     let before = store.calls(Call::Renew);
     sleep(2 * SECOND).await;
@@ -95,7 +95,7 @@ async fn a_store_that_was_away_is_asked_in_full_batches_when_it_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_thousand_guards_that_are_dropped_at_once_are_given_back_a_few_at_a_time() {
+async fn mass_drop_releases_with_bounded_concurrency() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guards = hold_many(&locks).await;
@@ -108,7 +108,7 @@ async fn ten_thousand_guards_that_are_dropped_at_once_are_given_back_a_few_at_a_
     assert_eq!(store.memory.list(Space::Locks, None, MANY).await.unwrap(), []);
 }
 
-/// Releases all at once; the outcomes, in the order of the guards.
+/// Releases all guards concurrently, and returns the results in their order.
 async fn release_at_once(guards: Vec<LockGuard>) -> Vec<Result<()>> {
     let mut releases = tokio::task::JoinSet::new();
     for (number, guard) in guards.into_iter().enumerate() {
@@ -120,18 +120,22 @@ async fn release_at_once(guards: Vec<LockGuard>) -> Vec<Result<()>> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_has_the_time_that_the_store_needs_for_those_before_it() {
+async fn release_timeout_allows_for_earlier_releases() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guards = hold_many(&locks).await;
     *store.seen.release_time.lock().unwrap() = Duration::from_millis(2);
     let outcomes = release_at_once(guards).await;
     let failed = outcomes.iter().filter(|outcome| outcome.is_err()).count();
-    assert_eq!((failed, store.calls(Call::Release)), (0, MANY), "all of it takes four times as long as one call may");
+    assert_eq!(
+        (failed, store.calls(Call::Release)),
+        (0, MANY),
+        "no release times out, although the total is four call timeouts"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn releases_end_soon_after_the_store_has_stopped_and_are_finished_when_it_is_back() {
+async fn releases_fail_fast_in_an_outage_and_finish_later() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guards = hold_many(&locks).await;
@@ -150,7 +154,7 @@ async fn releases_end_soon_after_the_store_has_stopped_and_are_finished_when_it_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_whose_reply_is_lost_does_not_wait_for_those_after_it() {
+async fn release_timeout_ignores_later_releases() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let lost = locks.lock("lost").acquire().await.unwrap();

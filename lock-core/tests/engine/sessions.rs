@@ -1,4 +1,4 @@
-//! Leases that a shared session carries.
+//! Leases on a shared session.
 
 use crate::watched::{SECOND, Watched};
 use lock_conformance::faults::{Call, Disturbance};
@@ -11,7 +11,7 @@ fn sessions() -> (MemoryStore, Watched) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_leases_on_one_session_are_one_renewal() {
+async fn leases_on_one_session_share_a_renewal() {
     let (_, store) = sessions();
     let locks = store.locks();
     let mut guards = Vec::new();
@@ -25,7 +25,7 @@ async fn many_leases_on_one_session_are_one_renewal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_end_of_a_session_is_told_to_every_guard_at_once() {
+async fn session_end_reaches_every_guard_immediately() {
     let (memory, store) = sessions();
     let locks = store.locks();
     let a = locks.lock("a").acquire().await.unwrap();
@@ -39,7 +39,7 @@ async fn the_end_of_a_session_is_told_to_every_guard_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_whose_session_has_ended_takes_a_new_place_and_is_not_granted_on_the_old_one() {
+async fn waiter_requeues_on_a_new_session() {
     let (memory, store) = sessions();
     let holder = Locks::new(memory.clone()).lock("a").fixed().ttl(60 * SECOND).acquire().await.unwrap();
     let waiter = tokio::spawn(store.locks().lock("a").ttl(9 * SECOND).acquire());
@@ -50,11 +50,11 @@ async fn a_waiter_whose_session_has_ended_takes_a_new_place_and_is_not_granted_o
     let guard = waiter.await.unwrap().unwrap();
     assert!(guard.is_valid());
     sleep(60 * SECOND).await;
-    assert!(guard.is_valid(), "it is carried by a session that is renewed");
+    assert!(guard.is_valid(), "the lease is on a renewed session");
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_broken_lock_on_a_session_is_noticed_in_one_round_and_the_others_stay() {
+async fn break_affects_only_one_lease_of_a_session() {
     let (memory, store) = sessions();
     let locks = store.locks();
     let a = locks.lock("a").ttl(9 * SECOND).acquire().await.unwrap();
@@ -67,7 +67,7 @@ async fn one_broken_lock_on_a_session_is_noticed_in_one_round_and_the_others_sta
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nobody_claims_any_more_is_deleted_from_the_session_in_the_next_round() {
+async fn orphan_is_deleted_at_the_next_session_renewal() {
     let (memory, store) = sessions();
     let _other = store.locks().lock("b").ttl(9 * SECOND).acquire().await.unwrap();
     // A claim that reached the store, but whose owner does not know it.
@@ -79,7 +79,7 @@ async fn what_nobody_claims_any_more_is_deleted_from_the_session_in_the_next_rou
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_was_idle_is_renewed_again_when_it_carries_a_lease() {
+async fn idle_session_is_renewed_again_when_reused() {
     let (_, store) = sessions();
     let locks = store.locks();
     locks.lock("a").ttl(9 * SECOND).acquire().await.unwrap().release().await.unwrap();
@@ -90,16 +90,16 @@ async fn a_session_that_was_idle_is_renewed_again_when_it_carries_a_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_session_is_left_to_expire() {
+async fn idle_session_expires() {
     let (_, store) = sessions();
     let locks = store.locks();
     locks.lock("a").ttl(9 * SECOND).acquire().await.unwrap().release().await.unwrap();
     sleep(60 * SECOND).await;
-    assert!(store.calls(Call::Renew) <= 1, "{} renewals of nothing", store.calls(Call::Renew));
+    assert!(store.calls(Call::Renew) <= 1, "{} renewals of an idle session", store.calls(Call::Renew));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_place_in_the_queue_is_kept_alive_by_its_session() {
+async fn session_keeps_a_queue_entry_alive() {
     let (memory, store) = sessions();
     let holder = Locks::new(memory).lock("a").acquire().await.unwrap();
     let mut waiter = Box::pin(store.locks().lock("a").ttl(9 * SECOND).acquire());
@@ -111,7 +111,7 @@ async fn a_place_in_the_queue_is_kept_alive_by_its_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claim_that_stays_unclear_becomes_an_orphan_and_costs_no_other_lease() {
+async fn unresolved_claim_is_deleted_without_harming_others() {
     let (memory, store) = sessions();
     let locks = store.builder().call_timeout(SECOND).build();
     let guard = locks.lock("b").ttl(9 * SECOND).acquire().await.unwrap();
@@ -121,13 +121,13 @@ async fn a_claim_that_stays_unclear_becomes_an_orphan_and_costs_no_other_lease()
     sleep(20 * SECOND).await;
     assert!(
         memory.inspect(&LockName::new("a").unwrap(), Space::Locks).await.unwrap().is_empty(),
-        "the next renewals have deleted it"
+        "the renewals should have deleted the orphan"
     );
     assert!(guard.is_valid(), "{:?}", guard.check());
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_engines_renew_the_sessions_that_they_share_by_the_store() {
+async fn two_engines_renew_a_shared_session() {
     let (memory, _) = sessions();
     let (a, b) = (Locks::new(memory.clone()), Locks::new(memory));
     let one = a.lock("one").ttl(3 * SECOND).acquire().await.unwrap();
@@ -135,11 +135,11 @@ async fn two_engines_renew_the_sessions_that_they_share_by_the_store() {
     sleep(10 * SECOND).await;
     one.release().await.unwrap();
     sleep(10 * SECOND).await;
-    assert!(two.is_valid(), "the other engine goes on");
+    assert!(two.is_valid(), "the other engine keeps renewing");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_late_request_brings_is_an_orphan_although_a_copy_of_the_validity_lives_on() {
+async fn late_grant_is_deleted_despite_a_live_validity() {
     let (memory, store) = sessions();
     let locks = store.locks();
     let other = locks.lock("other").ttl(3 * SECOND).acquire().await.unwrap();
@@ -150,7 +150,7 @@ async fn what_a_late_request_brings_is_an_orphan_although_a_copy_of_the_validity
     sleep(10 * SECOND).await;
     assert!(
         memory.inspect(validity.name(), Space::Locks).await.unwrap().is_empty(),
-        "it is gone with the next renewals"
+        "the renewals should have deleted the orphan"
     );
     assert!(other.is_valid());
 }
@@ -171,7 +171,7 @@ impl std::task::Wake for Noted {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loss_is_told_before_the_session_is_believed_in_for_longer() {
+async fn loss_is_reported_before_the_session_is_extended() {
     let (memory, store) = sessions();
     let locks = store.locks();
     let other = locks.lock("other").ttl(9 * SECOND).acquire().await.unwrap();
@@ -189,5 +189,5 @@ async fn a_loss_is_told_before_the_session_is_believed_in_for_longer() {
     }
     assert_eq!(broken.check(), Err(LossReason::NotHeld), "there was a renewal");
     let remaining = noted.remaining.lock().unwrap().unwrap();
-    assert!(remaining < 7 * SECOND, "the other lease had {remaining:?} left, when this one was told of its loss");
+    assert!(remaining < 7 * SECOND, "the other lease had {remaining:?} left when the loss was reported");
 }

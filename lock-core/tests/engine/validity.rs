@@ -1,4 +1,4 @@
-//! P1 and P2: validity is true, and loss is on time.
+//! P1 and P2: validity is accurate, and losses are reported on time.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ fn watched() -> Watched {
 }
 
 #[tokio::test(start_paused = true)]
-async fn validity_counts_from_the_sending_of_the_request() {
+async fn validity_counts_from_sending_the_request() {
     let store = watched();
     store.script(Call::Request, [Disturbance::DelayReply(3 * SECOND)]);
     let guard = store.locks().lock("a").ttl(10 * SECOND).acquire().await.unwrap();
@@ -20,7 +20,7 @@ async fn validity_counts_from_the_sending_of_the_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_grant_that_arrives_after_its_validity_is_given_back_and_asked_for_anew() {
+async fn expired_grant_is_released_and_requested_again() {
     let store = watched();
     store.script(Call::Request, [Disturbance::DelayReply(2 * SECOND)]);
     let guard = store.locks().lock("a").ttl(SECOND).acquire().await.unwrap();
@@ -30,7 +30,7 @@ async fn a_grant_that_arrives_after_its_validity_is_given_back_and_asked_for_ane
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_try_whose_grant_arrives_after_its_validity_is_an_error_and_leaves_nothing() {
+async fn try_with_an_expired_grant_fails_and_releases() {
     let store = watched();
     store.script(Call::Request, [Disturbance::DelayReply(2 * SECOND)]);
     let locks = store.locks();
@@ -41,7 +41,7 @@ async fn a_try_whose_grant_arrives_after_its_validity_is_an_error_and_leaves_not
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_is_renewed_at_a_third_of_its_ttl() {
+async fn lease_is_renewed_at_a_third_of_its_ttl() {
     let store = watched();
     let guard = store.locks().lock("a").ttl(9 * SECOND).acquire().await.unwrap();
     sleep(90 * SECOND).await;
@@ -50,7 +50,7 @@ async fn a_lease_is_renewed_at_a_third_of_its_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_guard_is_lost_at_its_deadline_although_renewal_hangs() {
+async fn guard_expires_on_time_while_renewal_hangs() {
     let store = watched();
     let start = Instant::now();
     let guard = store.locks().lock("a").ttl(10 * SECOND).acquire().await.unwrap();
@@ -59,11 +59,11 @@ async fn a_guard_is_lost_at_its_deadline_although_renewal_hangs() {
     assert_eq!(start.elapsed().as_millis(), 10_000 - 102);
     store.heal();
     sleep(20 * SECOND).await;
-    assert_eq!(guard.check(), Err(LossReason::Expired), "lost is lost");
+    assert_eq!(guard.check(), Err(LossReason::Expired), "a loss is final");
 }
 
 #[tokio::test(start_paused = true)]
-async fn why_the_last_renewal_failed_is_known_until_one_is_confirmed() {
+async fn renewal_failure_is_kept_until_a_renewal_succeeds() {
     let store = watched();
     let guard = store.locks().lock("a").ttl(9 * SECOND).acquire().await.unwrap();
     assert!(guard.renewal_failure().is_none());
@@ -81,7 +81,7 @@ async fn why_the_last_renewal_failed_is_known_until_one_is_confirmed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_that_hangs_is_asked_again_and_the_lease_lives_on() {
+async fn hung_renewal_is_retried() {
     let store = watched();
     let guard = store.locks().lock("a").ttl(9 * SECOND).acquire().await.unwrap();
     store.script(Call::Renew, [Disturbance::Hang]);
@@ -90,7 +90,7 @@ async fn a_renewal_that_hangs_is_asked_again_and_the_lease_lives_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn renewals_that_fail_are_tried_again_until_the_store_is_back() {
+async fn failed_renewals_are_retried() {
     let store = watched();
     let guard = store.locks().lock("a").ttl(9 * SECOND).acquire().await.unwrap();
     store.script(Call::Renew, [Disturbance::Fail; 3]);
@@ -99,7 +99,7 @@ async fn renewals_that_fail_are_tried_again_until_the_store_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_comes_after_the_deadline_revives_nothing() {
+async fn late_renewal_reply_does_not_revive_the_lease() {
     let store = watched();
     let guard = store.locks().lock("a").ttl(9 * SECOND).acquire().await.unwrap();
     store.always(Call::Renew, Disturbance::DelayReply(7 * SECOND));
@@ -108,7 +108,7 @@ async fn an_answer_that_comes_after_the_deadline_revives_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_was_suspended_past_the_ttl_wakes_without_the_lease() {
+async fn suspend_beyond_the_ttl_loses_the_lease() {
     let (clock, machine) = Clock::for_tests();
     let store = MemoryStore::with_clock(clock.clone());
     let guard = Locks::builder(store).clock(clock).build().lock("a").ttl(10 * SECOND).acquire().await.unwrap();
@@ -120,7 +120,7 @@ async fn a_machine_that_was_suspended_past_the_ttl_wakes_without_the_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fixed_lease_is_never_renewed_and_is_given_back_at_its_end() {
+async fn fixed_lease_is_not_renewed_and_is_released_at_expiry() {
     let store = watched();
     let locks = store.locks();
     let guard = locks.lock("a").ttl(10 * SECOND).fixed().acquire().await.unwrap();
@@ -128,11 +128,11 @@ async fn a_fixed_lease_is_never_renewed_and_is_given_back_at_its_end() {
     assert_eq!(store.calls(Call::Renew), 0);
     let other = locks.lock("a").acquire().await.unwrap();
     assert!(other.is_valid());
-    assert!(store.calls(Call::Release) > 0, "it was given back before the store would have ended it");
+    assert!(store.calls(Call::Release) > 0, "the lease is released before the store expires it");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broken_lock_is_noticed_at_the_next_renewal() {
+async fn break_is_noticed_at_the_next_renewal() {
     let store = watched();
     let locks = store.locks();
     let guard = locks.lock("a").ttl(9 * SECOND).acquire().await.unwrap();
@@ -146,7 +146,7 @@ async fn a_broken_lock_is_noticed_at_the_next_renewal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_is_dropped_where_it_stands_when_the_lease_is_lost() {
+async fn loss_cancels_the_work() {
     let store = watched();
     let guard = store.locks().lock("a").ttl(9 * SECOND).acquire().await.unwrap();
     store.always(Call::Renew, Disturbance::Hang);
@@ -163,7 +163,7 @@ async fn work_is_dropped_where_it_stands_when_the_lease_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_that_ends_after_the_loss_is_reported_as_lost() {
+async fn work_finishing_after_a_loss_is_reported_as_lost() {
     let guard = watched().locks().lock("a").ttl(SECOND).fixed().acquire().await.unwrap();
     // One step that blocks past the deadline, as a pause of the process does.
     let ended = guard.while_held(advance(2 * SECOND)).await;
@@ -171,13 +171,13 @@ async fn work_that_ends_after_the_loss_is_reported_as_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_that_ends_in_time_gives_its_output() {
+async fn work_finishing_in_time_returns_its_output() {
     let guard = watched().locks().lock("a").acquire().await.unwrap();
     assert_eq!(guard.while_held(async { 42 }).await, Ok(42));
 }
 
 #[tokio::test(start_paused = true)]
-async fn helpers_see_the_release_of_the_guard_before_the_store_does() {
+async fn validity_ends_before_the_release_reaches_the_store() {
     let store = watched();
     let guard = store.locks().lock("a").acquire().await.unwrap();
     let helper = guard.validity();
@@ -189,7 +189,7 @@ async fn helpers_see_the_release_of_the_guard_before_the_store_does() {
 }
 
 #[tokio::test]
-async fn a_loop_of_renewals_of_a_lost_lease_leaves_time_to_others() {
+async fn renew_loop_on_a_lost_lease_yields() {
     let store = watched();
     store.always(Call::Renew, Disturbance::Fail);
     let guard = store.locks().lock("a").ttl(SECOND / 20).acquire().await.unwrap();
@@ -199,7 +199,7 @@ async fn a_loop_of_renewals_of_a_lost_lease_leaves_time_to_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_by_hand_extends_the_lease_or_says_why_not() {
+async fn manual_renewal_extends_or_reports_the_error() {
     let store = watched();
     let locks = store.locks();
     let guard = locks.lock("a").ttl(9 * SECOND).fixed().acquire().await.unwrap();
@@ -208,14 +208,14 @@ async fn a_renewal_by_hand_extends_the_lease_or_says_why_not() {
     assert!(guard.remaining() > 8 * SECOND);
     store.script(Call::Renew, [Disturbance::Fail]);
     assert_eq!(guard.renew().await.unwrap_err().kind(), ErrorKind::Unavailable);
-    assert!(guard.is_valid(), "unknown neither extends nor ends");
+    assert!(guard.is_valid(), "a failed renewal does not end the lease");
     let seen = locks.inspect("a").await.unwrap().pop().unwrap();
     locks.break_lock("a", &seen, BreakMode::Now).await.unwrap();
     assert_eq!(guard.renew().await.unwrap_err().kind(), ErrorKind::Lost);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_is_told_to_who_asked_before_it_came() {
+async fn renewed_sees_a_renewal_before_its_first_poll() {
     let store = watched();
     let guard = store.locks().lock("a").ttl(9 * SECOND).acquire().await.unwrap();
     let renewed = guard.renewed();
@@ -230,7 +230,7 @@ async fn a_renewal_is_told_to_who_asked_before_it_came() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_ttl_that_leaves_nothing_to_believe_in_is_refused_with_what_is_accepted() {
+async fn invalid_ttl_is_refused_with_the_valid_range() {
     let locks = watched().locks();
     for ttl in [Duration::ZERO, Duration::from_millis(9), Duration::from_secs(31 * 86_400)] {
         let error = locks.lock("a").ttl(ttl).acquire().await.unwrap_err();
@@ -240,7 +240,7 @@ async fn a_ttl_that_leaves_nothing_to_believe_in_is_refused_with_what_is_accepte
 }
 
 #[tokio::test(start_paused = true)]
-async fn settings_that_leave_nothing_to_believe_in_are_refused_before_anything_is_asked() {
+async fn invalid_settings_are_refused_before_any_request() {
     let store = watched();
     let margin = store.builder().clock(Clock::system().with_margin(SECOND)).build();
     let no_time = store.builder().call_timeout(Duration::ZERO).build();
@@ -253,7 +253,7 @@ async fn settings_that_leave_nothing_to_believe_in_are_refused_before_anything_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_does_not_wait_is_not_told_of_a_limit() {
+async fn zero_wait_error_mentions_no_limit() {
     let locks = watched().locks();
     let _guard = locks.lock("a").acquire().await.unwrap();
     let error = locks.lock("a").wait(Duration::ZERO).acquire().await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Waiting: in order, with one remote waiter per name and process, and no hint trusted blindly.
+//! Waiting: FIFO order, one remote waiter per name and process, and no reliance on notifications.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -9,7 +9,7 @@ use lock_core::*;
 use tokio::time::{Instant, sleep};
 
 #[tokio::test(start_paused = true)]
-async fn sixteen_waiters_of_one_process_are_one_remote_waiter_and_are_served_in_order() {
+async fn local_waiters_share_one_remote_wait_in_order() {
     let store = Watched::polled(MemoryStore::new());
     let locks = store.locks();
     let first = locks.lock("a").acquire().await.unwrap();
@@ -34,7 +34,7 @@ async fn sixteen_waiters_of_one_process_are_one_remote_waiter_and_are_served_in_
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_begins_to_wait_after_another_was_seen_to_wait_is_behind_it() {
+async fn waiter_started_from_on_wait_queues_behind() {
     let store = Watched::polled(MemoryStore::new());
     let locks = store.locks();
     let holder = locks.lock("a").acquire().await.unwrap();
@@ -60,7 +60,7 @@ async fn who_begins_to_wait_after_another_was_seen_to_wait_is_behind_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn handing_over_within_a_process_takes_two_calls() {
+async fn local_handover_takes_two_calls() {
     let store = Watched::polled(MemoryStore::new());
     let locks = store.locks();
     let first = locks.lock("a").acquire().await.unwrap();
@@ -81,7 +81,7 @@ async fn handing_over_within_a_process_takes_two_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_that_gives_up_lets_the_next_one_on() {
+async fn timed_out_waiter_unblocks_the_next() {
     for store in [Watched::polled(MemoryStore::new()), Watched::new(MemoryStore::new())] {
         let locks = store.locks();
         let holder = locks.lock("a").acquire().await.unwrap();
@@ -95,7 +95,7 @@ async fn a_waiter_that_gives_up_lets_the_next_one_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_passes_a_holder_that_died_when_its_lease_has_ended() {
+async fn waiter_acquires_when_a_dead_holder_expires() {
     for store in [Watched::polled(MemoryStore::new()), Watched::new(MemoryStore::new())] {
         // A claim that is not renewed: its process has died.
         let dead = Claim::new(LockName::new("a").unwrap(), 10 * SECOND);
@@ -108,7 +108,7 @@ async fn a_waiter_passes_a_holder_that_died_when_its_lease_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_is_told_who_is_ahead() {
+async fn on_wait_reports_the_holder() {
     for store in [Watched::polled(MemoryStore::new()), Watched::new(MemoryStore::new())] {
         let locks = store.locks();
         let holder = locks.lock("a").acquire().await.unwrap();
@@ -121,7 +121,7 @@ async fn a_waiter_is_told_who_is_ahead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_try_takes_no_place_in_the_queue() {
+async fn try_does_not_join_the_queue() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guard = locks.lock("a").acquire().await.unwrap();
@@ -178,7 +178,7 @@ async fn long_leased_entries_are_bounded_and_refreshed_rarely() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_access_fails_a_newcomer_at_once_and_a_waiter_after_one_ttl() {
+async fn denial_fails_newcomers_at_once_and_waiters_after_a_ttl() {
     for (denied_for, is_served) in [(20 * SECOND, true), (60 * SECOND, false)] {
         let store = Watched::new(MemoryStore::new());
         let lock = store.locks().lock("a").ttl(30 * SECOND);

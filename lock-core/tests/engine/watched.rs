@@ -1,4 +1,4 @@
-//! A store around the memory store that a test can slow down, stop and count.
+//! A memory store wrapper that injects faults and counts calls.
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! The cost of being measured.
+//! The overhead of metrics.
 
 use lock_core::{Locks, MemoryStore};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -15,14 +15,14 @@ fn allocations() -> u64 {
             }
         });
     };
-    // What the first lock of a process and of a class makes is made once.
+    // Exclude one-time initialization for the process and the class.
     cycles(100);
     allocation_counter::measure(|| cycles(COUNT)).count_total / COUNT
 }
 
 #[test]
-fn a_lock_that_is_measured_makes_no_allocation_more() {
+fn metrics_add_no_allocations() {
     let recorder = PrometheusBuilder::new().build_recorder();
     assert_eq!(metrics::with_local_recorder(&recorder, allocations), allocations());
-    assert!(recorder.handle().render().contains("class=\"cost\""), "it was not measured");
+    assert!(recorder.handle().render().contains("class=\"cost\""), "no metrics were recorded");
 }

@@ -1,4 +1,4 @@
-//! What is counted and measured, and under which labels.
+//! Metric values and labels.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::SECOND;
 use crate::scraped::scraping;
 
 #[test]
-fn locks_are_told_apart_by_their_class_and_never_by_their_name() {
+fn labels_have_the_class_but_never_the_name() {
     scraping(async |scraped| {
         let locks = Locks::new(MemoryStore::new());
         let _invoice = locks.lock("invoice/42").class("invoice").acquire().await.unwrap();
@@ -29,7 +29,7 @@ fn locks_are_told_apart_by_their_class_and_never_by_their_name() {
 }
 
 #[test]
-fn times_are_those_of_the_leases() {
+fn histograms_record_lease_times() {
     scraping(async |scraped| {
         let locks = Locks::builder(MemoryStore::new()).margin(SECOND).ttl(10 * SECOND).build();
         let guard = locks.lock("report").fixed().acquire().await.unwrap();
@@ -49,7 +49,7 @@ fn times_are_those_of_the_leases() {
 }
 
 #[test]
-fn a_loss_is_counted_by_its_reason_and_a_limit_is_none() {
+fn losses_are_counted_by_reason_except_hold_limits() {
     scraping(async |scraped| {
         let memory = MemoryStore::with_sessions(Clock::system());
         let store = Faulty::new(Arc::new(memory.clone()));
@@ -72,7 +72,7 @@ fn a_loss_is_counted_by_its_reason_and_a_limit_is_none() {
         let guard = locks.lock("report").at_most(SECOND).acquire().await.unwrap();
         guard.lost().await;
         drop(guard);
-        assert_eq!(lost("expired"), 0.0, "a limit of the caller's own is no loss");
+        assert_eq!(lost("expired"), 0.0, "reaching at_most is not a loss");
 
         let guard = locks.lock("report").acquire().await.unwrap();
         store.always(Call::Renew, Disturbance::Hang);
@@ -83,7 +83,7 @@ fn a_loss_is_counted_by_its_reason_and_a_limit_is_none() {
 }
 
 #[test]
-fn an_outage_is_one_and_its_calls_are_counted_by_their_outcome() {
+fn outage_counts_once_and_calls_count_by_outcome() {
     scraping(async |scraped| {
         let store = Faulty::new(Arc::new(MemoryStore::new()));
         let locks = Locks::builder_of(store.clone()).build();
@@ -104,7 +104,7 @@ fn an_outage_is_one_and_its_calls_are_counted_by_their_outcome() {
 }
 
 #[test]
-fn deprecated_counters_count_what_they_always_did() {
+fn deprecated_counters_are_unchanged() {
     scraping(async |scraped| {
         let store = Faulty::new(Arc::new(MemoryStore::new()));
         let lock = Locks::builder_of(store.clone()).build().lock("report");
@@ -125,10 +125,13 @@ fn deprecated_counters_count_what_they_always_did() {
 }
 
 #[test]
-fn a_late_holder_at_a_fence_is_counted() {
+fn fence_refusals_are_counted() {
     scraping(async |scraped| {
         let (fence, name, realm) = (Fence::in_memory(), LockName::new("invoice").unwrap(), Realm::fresh("test"));
-        assert!(scraped.text().contains("leasehold_fence_refusals_total 0"), "an increase needs a beginning");
+        assert!(
+            scraped.text().contains("leasehold_fence_refusals_total 0"),
+            "the counter must start at 0 for increase() to work"
+        );
         let token = |number| FencingToken::new(realm.clone(), number);
         drop(fence.enter(&name, &token(8)).await.unwrap());
         fence.enter(&name, &token(7)).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! The gauge of held leases, whichever way a lease ends.
+//! The gauge of held leases, for each cause of a lease's end.
 
 use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::*;
@@ -7,56 +7,56 @@ use tokio::time::sleep;
 use crate::SECOND;
 use crate::scraped::scraping;
 
-/// A store in memory whose sessions carry the leases that are renewed, and which can fail.
-struct Scene {
+/// A memory store with sessions and fault injection.
+struct Fixture {
     memory: MemoryStore,
     store: std::sync::Arc<Faulty>,
     locks: Locks,
 }
 
-impl Scene {
-    fn new() -> Scene {
+impl Fixture {
+    fn new() -> Fixture {
         let memory = MemoryStore::with_sessions(Clock::system());
         let store = Faulty::new(std::sync::Arc::new(memory.clone()));
         let locks = Locks::builder_of(store.clone()).ttl(9 * SECOND).build();
-        Scene { memory, store, locks }
+        Fixture { memory, store, locks }
     }
 }
 
-/// Lets one lease end, and looks at the gauge: while it is held, as soon as it has ended, and when
-/// what `end` returned has gone too.
-fn ends_once<K>(lock: impl FnOnce(Lock) -> Lock, end: impl AsyncFnOnce(&Scene, LockGuard) -> K) {
+/// Ends one lease, and checks the gauge three times: while it is held, right after it ends, and after the result of
+/// `end` is dropped.
+fn ends_once<K>(lock: impl FnOnce(Lock) -> Lock, end: impl AsyncFnOnce(&Fixture, LockGuard) -> K) {
     scraping(async |scraped| {
-        let scene = Scene::new();
+        let fixture = Fixture::new();
         let held = || scraped.total("leasehold_leases_held");
-        let guard = lock(scene.locks.lock("report")).acquire().await.unwrap();
+        let guard = lock(fixture.locks.lock("report")).acquire().await.unwrap();
         assert_eq!(held(), 1.0);
-        let kept = end(&scene, guard).await;
-        assert_eq!(held(), 0.0, "it has ended");
+        let kept = end(&fixture, guard).await;
+        assert_eq!(held(), 0.0, "the lease has ended");
         drop(kept);
-        scene.store.heal();
-        scene.locks.close().await;
-        assert_eq!((held(), scraped.total("leasehold_hold_seconds_count")), (0.0, 1.0), "it was counted twice");
+        fixture.store.heal();
+        fixture.locks.close().await;
+        assert_eq!((held(), scraped.total("leasehold_hold_seconds_count")), (0.0, 1.0), "the end is counted once");
     });
 }
 
 #[test]
-fn a_lease_is_held_until_it_is_released() {
+fn gauge_falls_on_release() {
     ends_once(|lock| lock, async |_, guard| guard.release().await.unwrap());
 }
 
 #[test]
-fn a_lease_is_held_until_its_guard_is_dropped() {
+fn gauge_falls_on_drop() {
     ends_once(|lock| lock, async |_, guard| drop(guard));
 }
 
 #[test]
-fn a_lease_is_held_until_an_operator_breaks_it() {
+fn gauge_falls_on_break() {
     ends_once(
         |lock| lock,
-        async |scene, guard| {
-            let seen = scene.locks.inspect("report").await.unwrap().pop().unwrap();
-            scene.locks.break_lock("report", &seen, BreakMode::Now).await.unwrap().unwrap();
+        async |fixture, guard| {
+            let seen = fixture.locks.inspect("report").await.unwrap().pop().unwrap();
+            fixture.locks.break_lock("report", &seen, BreakMode::Now).await.unwrap().unwrap();
             assert_eq!(guard.lost().await, LossReason::NotHeld);
             guard
         },
@@ -64,11 +64,11 @@ fn a_lease_is_held_until_an_operator_breaks_it() {
 }
 
 #[test]
-fn a_lease_is_held_until_its_session_ends() {
+fn gauge_falls_on_session_end() {
     ends_once(
         |lock| lock,
-        async |scene, guard| {
-            scene.memory.end_sessions();
+        async |fixture, guard| {
+            fixture.memory.end_sessions();
             guard.lost().await;
             guard
         },
@@ -76,11 +76,11 @@ fn a_lease_is_held_until_its_session_ends() {
 }
 
 #[test]
-fn a_lease_is_held_until_its_validity_ends() {
+fn gauge_falls_on_expiry() {
     ends_once(
         |lock| lock,
-        async |scene, guard| {
-            scene.store.always(Call::Renew, Disturbance::Hang);
+        async |fixture, guard| {
+            fixture.store.always(Call::Renew, Disturbance::Hang);
             assert_eq!(guard.lost().await, LossReason::Expired);
             guard
         },
@@ -88,7 +88,7 @@ fn a_lease_is_held_until_its_validity_ends() {
 }
 
 #[test]
-fn a_lease_is_held_until_its_limit() {
+fn gauge_falls_at_the_hold_limit() {
     ends_once(
         |lock| lock.at_most(SECOND),
         async |_, guard| {
@@ -99,7 +99,7 @@ fn a_lease_is_held_until_its_limit() {
 }
 
 #[test]
-fn a_lease_whose_guard_was_forgotten_is_held_until_its_ttl_ends() {
+fn gauge_falls_when_a_leaked_guard_expires() {
     ends_once(Lock::fixed, async |_, guard| {
         std::mem::forget(guard);
         sleep(10 * SECOND).await;
@@ -107,11 +107,11 @@ fn a_lease_whose_guard_was_forgotten_is_held_until_its_ttl_ends() {
 }
 
 #[test]
-fn a_lease_is_held_after_its_locks_were_closed() {
+fn gauge_falls_on_release_after_close() {
     ends_once(
         |lock| lock,
-        async |scene, guard| {
-            scene.locks.close().await;
+        async |fixture, guard| {
+            fixture.locks.close().await;
             assert!(guard.is_valid());
             guard.release().await.unwrap();
         },
@@ -119,7 +119,7 @@ fn a_lease_is_held_after_its_locks_were_closed() {
 }
 
 #[test]
-fn a_lease_that_is_converted_is_held_as_before() {
+fn conversion_leaves_the_gauge_unchanged() {
     scraping(async |scraped| {
         let locks = Locks::new(MemoryStore::new());
         let writer = locks.rw_lock("accounts").write().await.unwrap();
@@ -131,7 +131,7 @@ fn a_lease_that_is_converted_is_held_as_before() {
 }
 
 #[test]
-fn a_recorder_that_comes_late_counts_from_then_on() {
+fn late_recorder_counts_only_new_leases() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     let locks = Locks::new(MemoryStore::new());
     let early = runtime.block_on(locks.lock("early").acquire()).unwrap();

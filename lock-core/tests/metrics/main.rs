@@ -1,6 +1,6 @@
 //! Metrics of leases, as Prometheus reads them.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod cost;
 mod counts;

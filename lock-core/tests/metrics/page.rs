@@ -1,4 +1,4 @@
-//! The page about metrics, the dashboard and the alert rules name what there is.
+//! The metrics page, the dashboard and the alert rules match the emitted metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use lock_core::{Fence, Locks, MemoryStore};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 
-/// What is said of a metric: its kind, unit and labels.
+/// A metric's kind, unit and labels.
 type Description = (&'static str, String, BTreeSet<String>);
 
 /// Notes which metrics are described and registered.
@@ -103,7 +103,7 @@ fn quoted(cell: &str) -> impl Iterator<Item = String> {
 }
 
 #[test]
-fn the_page_has_every_metric_with_its_unit_and_labels() {
+fn page_lists_every_metric_with_unit_and_labels() {
     let page = read("reference/metrics.md");
     let rows = page.lines().filter(|line| line.starts_with("| `leasehold_"));
     let on_page: BTreeMap<_, _> = rows
@@ -119,7 +119,7 @@ fn the_page_has_every_metric_with_its_unit_and_labels() {
 }
 
 #[test]
-fn the_dashboard_and_the_alerts_use_metrics_that_there_are() {
+fn dashboard_and_alerts_use_existing_metrics() {
     let known = metrics_of_the_code();
     for path in ["dashboards/grafana.json", "dashboards/alerts.yml", "dashboards/alerts.test.yml"] {
         let text = read(path);
@@ -131,7 +131,7 @@ fn the_dashboard_and_the_alerts_use_metrics_that_there_are() {
             let kind = known.get(of_histogram.unwrap_or(word)).map(|(kind, ..)| *kind);
             assert!(
                 kind.is_some_and(|kind| (kind == "histogram") == of_histogram.is_some()),
-                "{path} uses {word}, which there is not"
+                "{path} uses the unknown metric {word}"
             );
         }
     }
@@ -139,18 +139,18 @@ fn the_dashboard_and_the_alerts_use_metrics_that_there_are() {
 
 #[test]
 #[ignore = "full tier"]
-fn the_alerts_fire_when_they_should() {
+fn alert_rules_pass_their_tests() {
     promtool("check", &docs().join("dashboards/alerts.yml"));
     promtool("test", &docs().join("dashboards/alerts.test.yml"));
 }
 
 #[test]
 #[ignore = "full tier"]
-fn prometheus_understands_every_query_of_the_dashboard() {
+fn dashboard_queries_are_valid() {
     let dashboard: serde_json::Value = serde_json::from_str(&read("dashboards/grafana.json")).unwrap();
     let targets = dashboard["panels"].as_array().unwrap().iter().flat_map(|panel| panel["targets"].as_array().unwrap());
     let queries = targets.map(|target| target["expr"].as_str().unwrap());
-    // What Grafana puts in for its variables.
+    // Substitute Grafana's variables.
     let queries = queries.map(|query| query.replace("$__rate_interval", "1m").replace("$__range", "1h"));
     let rules: Vec<_> = queries.map(|query| serde_json::json!({ "record": "panel", "expr": query })).collect();
     assert!(rules.len() > 20, "{rules:?}");
@@ -161,7 +161,7 @@ fn prometheus_understands_every_query_of_the_dashboard() {
     promtool("check", file.path());
 }
 
-/// Lets Prometheus's own tool check or test a file with rules.
+/// Checks or tests a rules file with `promtool`.
 fn promtool(verb: &str, file: &Path) {
     let output = Command::new("promtool").args([verb, "rules"]).arg(file).output();
     let output = output.expect("promtool reads the rules; ./test.sh --install installs it");

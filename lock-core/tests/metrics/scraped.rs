@@ -19,13 +19,13 @@ impl Scraped {
         self.sum(name, "")
     }
 
-    /// All of it.
+    /// The full exposition text.
     pub(crate) fn text(&self) -> String {
         self.0.render()
     }
 }
 
-/// Runs `what` in paused time, with a recorder of its own.
+/// Runs `what` in paused time, with a dedicated recorder.
 pub(crate) fn scraping<F: Future>(what: impl FnOnce(Scraped) -> F) -> F::Output {
     let recorder = PrometheusBuilder::new().build_recorder();
     let scraped = Scraped(recorder.handle());

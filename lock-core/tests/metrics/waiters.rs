@@ -10,7 +10,7 @@ use crate::SECOND;
 use crate::scraped::scraping;
 
 #[test]
-fn a_waiter_is_counted_until_it_is_granted_gives_up_or_is_dropped() {
+fn waiter_is_counted_until_its_wait_ends() {
     scraping(async |scraped| {
         let waiters = || scraped.total("leasehold_waiters");
         for store in [MemoryStore::new(), MemoryStore::new().without_queue()] {
@@ -40,7 +40,7 @@ fn a_waiter_is_counted_until_it_is_granted_gives_up_or_is_dropped() {
 }
 
 #[test]
-fn who_waits_for_the_store_is_a_waiter_too() {
+fn acquire_during_an_outage_counts_as_a_waiter() {
     scraping(async |scraped| {
         let store = Faulty::new(Arc::new(MemoryStore::new()));
         let locks = Locks::builder_of(store.clone()).build();

@@ -7,7 +7,7 @@ fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_whole_quorum_has_findings_of_its_own_and_of_each_member() {
+async fn healthy_quorum_reports_itself_and_each_member() {
     let fixture = Fixture::of(3).await;
     let findings = fixture.locks().diagnose().await.unwrap();
     assert!(findings.iter().all(|finding| finding.severity == Severity::Info), "{findings:?}");
@@ -21,7 +21,7 @@ async fn a_whole_quorum_has_findings_of_its_own_and_of_each_member() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_even_number_of_members_is_a_warning() {
+async fn even_member_count_is_a_warning() {
     for (members, severity) in [(3, Severity::Info), (4, Severity::Warning), (5, Severity::Info)] {
         let findings = Fixture::of(members).await.locks().diagnose().await.unwrap();
         assert_eq!(with_code(&findings, "majority")[0].severity, severity, "{members}");
@@ -29,7 +29,7 @@ async fn an_even_number_of_members_is_a_warning() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_fail_or_hang_are_findings_and_no_error_of_the_whole() {
+async fn unreachable_members_are_findings() {
     for step in [Disturbance::Fail, Disturbance::Hang] {
         for (down, severity) in [(1, Severity::Warning), (2, Severity::Error), (3, Severity::Error)] {
             let fixture = Fixture::of(3).await;
@@ -46,7 +46,7 @@ async fn members_that_fail_or_hang_are_findings_and_no_error_of_the_whole() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fault_of_a_member_is_found_with_its_name() {
+async fn member_finding_names_the_member() {
     let fixture = Fixture::of(3).await;
     fixture.memory[1].forget();
     let findings = fixture.quorum.diagnose().await.unwrap();
@@ -57,7 +57,7 @@ async fn a_fault_of_a_member_is_found_with_its_name() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_member_is_not_said_to_vote_until_it_does() {
+async fn restarted_member_is_reported_until_it_can_vote() {
     let fixture = Fixture::of(3).await;
     fixture.memory[1].forget();
     // Opening registers the member's new data.

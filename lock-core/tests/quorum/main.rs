@@ -1,6 +1,6 @@
-//! A quorum whose members fail, hang, split their votes, forget and come back.
+//! A quorum whose members fail, hang, split their votes, lose data and return.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod diagnosis;
 mod opening;
@@ -19,7 +19,7 @@ use lock_core::*;
 use crate::promising::Promising;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Time-out of one call to one member.
+/// The timeout of one call to one member.
 const LIMIT: Duration = Duration::from_millis(100);
 
 /// A quorum in paused time, with its members and their faults.
@@ -100,7 +100,7 @@ async fn refusal(members: Vec<Arc<dyn LockStore>>) -> Error {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_minority_that_fails_or_hangs_is_not_missed() {
+async fn minority_failure_is_tolerated() {
     for (members, down) in [(3, 1), (4, 1), (5, 2)] {
         for step in [Disturbance::Fail, Disturbance::FailApplied, Disturbance::LoseReply, Disturbance::Hang] {
             let fixture = Fixture::of(members).await;
@@ -123,7 +123,7 @@ async fn a_minority_that_fails_or_hangs_is_not_missed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_majority_nothing_is_granted_and_all_is_given_back() {
+async fn request_without_a_majority_fails_and_releases() {
     for (members, down) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 3)] {
         for step in [Disturbance::Fail, Disturbance::FailApplied, Disturbance::LoseReply, Disturbance::Hang] {
             let fixture = Fixture::of(members).await;
@@ -138,7 +138,7 @@ async fn without_a_majority_nothing_is_granted_and_all_is_given_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_slow_last_member_is_not_waited_for() {
+async fn slowest_member_is_not_awaited() {
     let fixture = Fixture::of(3).await;
     fixture.always([2], ALL, Disturbance::DelayBoth(LIMIT / 3));
     let started = tokio::time::Instant::now();
@@ -146,14 +146,14 @@ async fn the_slow_last_member_is_not_waited_for() {
     granted(&*fixture.quorum, &claim).await;
     assert_eq!(fixture.quorum.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     assert_eq!(started.elapsed(), Duration::ZERO);
-    // The slow member was asked as well, and its grant was given back.
+    // The slow member also got the request, and its grant was released.
     tokio::time::sleep(4 * LIMIT).await;
     assert_eq!(fixture.held_at(&job()).await, 0);
     assert_eq!((fixture.faulty[2].calls(Call::Request), fixture.faulty[2].calls(Call::Release)), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_member_that_a_ballot_did_not_wait_for_has_its_vote_in_the_next() {
+async fn slow_member_votes_in_the_next_ballot() {
     let fixture = Fixture::of(5).await;
     let (first, next, other) = (claim(), claim(), fixture.other().await);
     granted(&*other, &first).await;
@@ -165,7 +165,7 @@ async fn a_slow_member_that_a_ballot_did_not_wait_for_has_its_vote_in_the_next()
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_members_are_asked_at_once() {
+async fn members_are_called_concurrently() {
     let fixture = Fixture::of(5).await;
     fixture.always(0..5, &[Call::Request], Disturbance::Delay(LIMIT / 2));
     let started = tokio::time::Instant::now();
@@ -174,7 +174,7 @@ async fn all_members_are_asked_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_minority_win_is_given_back_and_does_not_vote_against_its_own_retry() {
+async fn minority_win_is_released_and_does_not_block_a_retry() {
     let fixture = Fixture::of(3).await;
     let (ours, theirs) = (claim(), claim());
     // Another holder has two members, so that we win the third.
@@ -183,7 +183,7 @@ async fn a_minority_win_is_given_back_and_does_not_vote_against_its_own_retry() 
     }
     let Attempt::Held(held) = fixture.quorum.request(&ours).await.unwrap() else { panic!("a minority was enough") };
     assert_eq!(held.by.holder, Some(theirs.holder()));
-    assert!(held.retry_after <= SECOND, "it would look again after {:?}", held.retry_after);
+    assert!(held.retry_after <= SECOND, "the retry interval is {:?}", held.retry_after);
     // Two refusals decided, perhaps before the third member had answered.
     tokio::time::sleep(LIMIT).await;
     assert!(fixture.memory[2].inspect(&job(), Space::Locks).await.unwrap().is_empty(), "the minority win was kept");
@@ -195,7 +195,7 @@ async fn a_minority_win_is_given_back_and_does_not_vote_against_its_own_retry() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn votes_that_are_split_are_all_given_back_and_asked_for_again() {
+async fn split_votes_are_released() {
     let fixture = Fixture::of(4).await;
     let theirs = claim();
     for store in &fixture.memory[..2] {
@@ -207,12 +207,12 @@ async fn votes_that_are_split_are_all_given_back_and_asked_for_again() {
     assert_eq!(fixture.held_at(&job()).await, 2);
     assert!(
         fixture.quorum.inspect(&job(), Space::Locks).await.unwrap().is_empty(),
-        "half of the members is shown as a holder"
+        "a holder with half of the votes is shown"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiters_look_again_after_random_times() {
+async fn retry_intervals_are_jittered() {
     let fixture = Fixture::of(3).await;
     granted(&*fixture.quorum, &claim()).await;
     let mut times = Vec::new();
@@ -222,11 +222,11 @@ async fn waiters_look_again_after_random_times() {
     }
     times.sort_unstable();
     times.dedup();
-    assert!(times.len() > 5, "of twenty, these times differ: {times:?}");
+    assert!(times.len() > 5, "too few distinct intervals among twenty: {times:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_lease_lasts_as_long_as_the_shortest_of_its_majority() {
+async fn validity_includes_the_second_phase() {
     let fixture = Fixture::of(3).await;
     let claim = claim();
     let lease = granted(&*fixture.quorum, &claim).await;
@@ -239,7 +239,7 @@ async fn the_lease_lasts_as_long_as_the_shortest_of_its_majority() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_counts_only_by_a_majority() {
+async fn renewal_needs_a_majority() {
     for (down, lost) in [(1, false), (2, true)] {
         let fixture = Fixture::of(3).await;
         let guard = fixture.locks().lock("job").acquire().await.unwrap();
@@ -250,7 +250,7 @@ async fn a_renewal_counts_only_by_a_majority() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_that_a_majority_no_longer_has_is_lost_at_once() {
+async fn lease_is_lost_when_a_majority_loses_it() {
     let fixture = Fixture::of(3).await;
     let guard = fixture.locks().lock("job").acquire().await.unwrap();
     fixture.memory[0].forget();
@@ -260,20 +260,20 @@ async fn a_lease_that_a_majority_no_longer_has_is_lost_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_was_restarted_has_no_vote_for_the_longest_ttl() {
+async fn restarted_member_cannot_vote_for_the_longest_ttl() {
     let fixture = Fixture::of(3).await;
     let holder = claim();
     granted(&*fixture.quorum, &holder).await;
     tokio::time::sleep(LIMIT).await;
-    // One of the two that decided is restarted and forgets; the third never granted.
+    // One of the two granting members restarts and loses its data. The third never granted.
     fixture.memory[2].release(&holder, Duration::ZERO).await.unwrap();
     fixture.memory[1].forget();
     let other = fixture.other().await;
-    assert!(matches!(other.request(&claim()).await.unwrap(), Attempt::Held(_)), "a member that forgot had a vote");
+    assert!(matches!(other.request(&claim()).await.unwrap(), Attempt::Held(_)), "a member voted after losing its data");
     tokio::time::sleep(LIMIT).await;
-    assert_eq!(fixture.held_at(&job()).await, 1, "what the voteless member granted was not given back");
+    assert_eq!(fixture.held_at(&job()).await, 1, "the non-voting member's grant was not released");
     fixture.quorum.release(&holder, Duration::ZERO).await.unwrap();
-    // The members that remember everything are a majority.
+    // The members that kept their data are a majority.
     granted(&*other, &claim()).await;
     // With another member down the restarted one is needed, and it has to wait.
     let fixture = Fixture::of(3).await;
@@ -286,7 +286,7 @@ async fn a_member_that_was_restarted_has_no_vote_for_the_longest_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_ttl_beyond_the_longest_is_refused() {
+async fn ttl_above_the_longest_is_refused() {
     let fixture = Fixture::of(3).await;
     let long = Claim::new(job(), Quorum::DEFAULT_LONGEST_TTL + SECOND);
     assert_eq!(fixture.quorum.request(&long).await.unwrap_err().kind(), ErrorKind::InvalidConfig);

@@ -1,9 +1,9 @@
-//! What members a quorum takes, and what it promises.
+//! Which members a quorum accepts, and its guarantees.
 
 use crate::*;
 
 #[tokio::test]
-async fn members_must_be_different_and_have_leases_of_their_own() {
+async fn members_must_be_distinct_with_individual_ttls() {
     let memory = || Arc::new(MemoryStore::new()) as Arc<dyn LockStore>;
     let (one, two) = (memory(), memory());
     for (members, says) in [
@@ -18,7 +18,7 @@ async fn members_must_be_different_and_have_leases_of_their_own() {
 }
 
 #[tokio::test]
-async fn the_realm_is_that_of_the_members_in_any_order() {
+async fn realm_ignores_member_order() {
     let stores: Vec<_> = (0..3).map(|_| MemoryStore::new()).collect();
     let quorum = |order: [usize; 3]| {
         let members = order.map(|at| Arc::new(stores[at].clone()) as Arc<dyn LockStore>);
@@ -28,11 +28,11 @@ async fn the_realm_is_that_of_the_members_in_any_order() {
     assert_eq!(quorum([2, 0, 1]).await.realm(), realm);
     assert!(realm.as_str().starts_with("quorum:"), "{realm}");
     stores[1].forget();
-    assert_ne!(quorum([0, 1, 2]).await.realm(), realm, "a member lost its data, and the realm stays");
+    assert_ne!(quorum([0, 1, 2]).await.realm(), realm, "the realm is unchanged although a member lost its data");
 }
 
 #[tokio::test]
-async fn a_quorum_promises_what_every_member_does_and_the_loss_of_a_minority() {
+async fn guarantees_are_the_intersection_plus_minority_loss() {
     let crash = Faults::from(Fault::Crash);
     let durable = crash | Fault::PowerLoss.into();
     let limits = LeaseLimits::NONE.longest_ttl(Quorum::DEFAULT_LONGEST_TTL);
@@ -52,7 +52,7 @@ async fn a_quorum_promises_what_every_member_does_and_the_loss_of_a_minority() {
         of(&[strong, strong, weak]).await,
         ttl(ClockKind::Wall).records_survive(crash | minority).tokens_survive(crash | minority)
     );
-    // Of two members none can be lost.
+    // A quorum of two cannot lose a member.
     assert_eq!(of(&[strong; 2]).await, ttl(ClockKind::BootTime).records_survive(durable).tokens_survive(durable));
     // This member raises no tokens.
     let silent = ttl(ClockKind::Wall).tokens_survive(durable);
@@ -64,7 +64,7 @@ async fn a_quorum_promises_what_every_member_does_and_the_loss_of_a_minority() {
 }
 
 #[tokio::test]
-async fn a_url_opens_a_member_for_each_host() {
+async fn url_opens_a_member_for_each_host() {
     let kind = StoreKind { schemes: &["quorum"], ..Driver::kind(&QuorumDriver::redlock()) };
     let registry = Registry::new().with(Members).with(QuorumDriver::new(kind, "member")).with(QuorumDriver::redlock());
     let url = "quorum://me:hunter2@a,b:7,c/7?key=1&longest_ttl=20s&member_timeout=1s";

@@ -1,5 +1,4 @@
-//! Places in a quorum: members that are down when it is opened or formed, that lose their data,
-//! that come back.
+//! Quorum membership: members that are down during opening or formation, lose their data, or return.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -10,9 +9,9 @@ use lock_conformance::faults::Mix;
 
 use super::*;
 
-/// A member that promises to keep its tokens, and may be down.
+/// A member that promises durable tokens, and may be down.
 #[derive(Clone)]
-struct Lasting {
+struct DurableMember {
     memory: MemoryStore,
     is_up: Arc<AtomicBool>,
     /// True if opening it while it is down hangs.
@@ -29,17 +28,17 @@ fn durable() -> Guarantees {
         .waiting(WaitStyle::Queued)
 }
 
-impl Lasting {
-    fn new(clock: &Clock) -> Lasting {
+impl DurableMember {
+    fn new(clock: &Clock) -> DurableMember {
         let (is_up, hangs) = (Arc::new(AtomicBool::new(true)), Arc::default());
-        Lasting { memory: MemoryStore::with_clock(clock.clone()), is_up, hangs, promised: durable() }
+        DurableMember { memory: MemoryStore::with_clock(clock.clone()), is_up, hangs, promised: durable() }
     }
 
     fn store(&self) -> Promising {
         Promising::new(self.memory.clone(), self.promised)
     }
 
-    /// The member, over a link of the caller's own. It can be opened only while it is up.
+    /// The member, behind a dedicated link. It can be opened only while it is up.
     fn linked(&self, at: usize) -> (Member, Arc<Faulty>) {
         let (of, link) = (self.clone(), Faulty::new(Arc::new(self.store())));
         let opened = link.clone();
@@ -60,18 +59,18 @@ impl Lasting {
 }
 
 /// The members of one test, in paused time.
-struct Place {
+struct Cluster {
     clock: Clock,
-    members: Vec<Lasting>,
+    members: Vec<DurableMember>,
 }
 
-impl Place {
-    fn of(members: usize) -> Place {
+impl Cluster {
+    fn of(members: usize) -> Cluster {
         let (clock, _) = Clock::for_tests();
-        Place { members: (0..members).map(|_| Lasting::new(&clock)).collect(), clock }
+        Cluster { members: (0..members).map(|_| DurableMember::new(&clock)).collect(), clock }
     }
 
-    /// Makes these members up, and all others down.
+    /// Brings these members up, and all others down.
     fn up(&self, up: &[usize]) {
         for (at, member) in self.members.iter().enumerate() {
             member.is_up.store(up.contains(&at), Ordering::SeqCst);
@@ -98,7 +97,7 @@ async fn next_token(quorum: &Quorum) -> Result<FencingToken> {
 
 async fn next_token_of(quorum: &Quorum, claim: &Claim) -> Result<FencingToken> {
     let attempt = quorum.request(claim).await?;
-    let Attempt::Granted(lease) = attempt else { panic!("nobody holds it: {attempt:?}") };
+    let Attempt::Granted(lease) = attempt else { panic!("the lock should be free: {attempt:?}") };
     quorum.release(claim, Duration::ZERO).await?;
     tokio::time::sleep(2 * LIMIT).await;
     Ok(lease.token.unwrap())
@@ -109,12 +108,12 @@ fn subsets(of: usize) -> impl Iterator<Item = Vec<usize>> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quorum_that_was_formed_is_opened_by_any_majority_in_the_same_realm_and_by_no_fewer() {
-    let place = Place::of(5);
-    let mut last = next_token(&place.open().await.unwrap()).await.unwrap();
+async fn any_majority_opens_a_formed_quorum_in_the_same_realm() {
+    let cluster = Cluster::of(5);
+    let mut last = next_token(&cluster.open().await.unwrap()).await.unwrap();
     for up in subsets(5) {
-        place.up(&up);
-        match place.open().await {
+        cluster.up(&up);
+        match cluster.open().await {
             Ok(quorum) => {
                 assert!(up.len() >= 3, "opened by {up:?}");
                 let token = next_token(&quorum).await.unwrap();
@@ -135,37 +134,40 @@ async fn a_quorum_that_was_formed_is_opened_by_any_majority_in_the_same_realm_an
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quorum_is_formed_by_any_majority_and_who_missed_it_joins_at_the_next_opening() {
+async fn absent_founder_joins_at_the_next_opening() {
     for missing in subsets(5).filter(|missing| (1..=2).contains(&missing.len())) {
-        let place = Place::of(5);
+        let cluster = Cluster::of(5);
         let present: Vec<_> = (0..5).filter(|at| !missing.contains(at)).collect();
-        place.up(&present);
-        let formed = next_token(&place.open().await.unwrap()).await.unwrap();
+        cluster.up(&present);
+        let formed = next_token(&cluster.open().await.unwrap()).await.unwrap();
         // One of the founders may be lost permanently by now.
         let back: Vec<_> = present[1..].iter().chain(&missing).copied().collect();
-        place.up(&back);
-        let joined = next_token(&place.open().await.unwrap()).await.unwrap();
-        assert!(joined > formed, "{joined} after {formed}, when {missing:?} had missed the forming");
-        // Now they are members like all others.
+        cluster.up(&back);
+        let joined = next_token(&cluster.open().await.unwrap()).await.unwrap();
+        assert!(joined > formed, "{joined} after {formed}, when {missing:?} missed the formation");
+        // They are now full members.
         let few: Vec<_> = missing.iter().chain(&present).take(3).copied().collect();
-        place.up(&few);
-        let later = next_token(&place.open().await.unwrap()).await.unwrap();
+        cluster.up(&few);
+        let later = next_token(&cluster.open().await.unwrap()).await.unwrap();
         assert!(later > joined, "{later} after {joined}, by {few:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_was_away_joins_a_quorum_that_is_open_by_itself() {
-    let place = Place::of(5);
-    place.up(&[0, 1, 2]);
-    let (quorum, links) = place.open_linked().await.unwrap();
+async fn returning_member_joins_an_open_quorum() {
+    let cluster = Cluster::of(5);
+    cluster.up(&[0, 1, 2]);
+    let (quorum, links) = cluster.open_linked().await.unwrap();
     let first = next_token(&quorum).await.unwrap();
-    place.up(&[0, 1, 2, 3, 4]);
-    let locks = place.locks(quorum);
+    cluster.up(&[0, 1, 2, 3, 4]);
+    let locks = cluster.locks(quorum);
     let guard = locks.lock("other").acquire().await.unwrap();
     // The quorum is used, at least by renewals, so the members are retried within half a minute.
     tokio::time::sleep(40 * SECOND).await;
-    assert!(links[3].calls(Call::Renew) > 0 && links[4].calls(Call::Renew) > 0, "they were not asked");
+    assert!(
+        links[3].calls(Call::Renew) > 0 && links[4].calls(Call::Renew) > 0,
+        "the returning members got no renewals"
+    );
     guard.check().unwrap();
     for link in &links[..2] {
         ALL.iter().for_each(|op| link.always(*op, Disturbance::Fail));
@@ -175,9 +177,9 @@ async fn a_member_that_was_away_joins_a_quorum_that_is_open_by_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_forms_a_quorum_at_the_same_time_by_other_members_forms_the_same() {
+async fn concurrent_formations_agree_on_the_realm() {
     for seed in 0..60 {
-        let place = Place::of(5);
+        let cluster = Cluster::of(5);
         let mut random = Random::new(seed);
         let mut opening = tokio::task::JoinSet::new();
         for client in 0..3 {
@@ -187,7 +189,7 @@ async fn who_forms_a_quorum_at_the_same_time_by_other_members_forms_the_same() {
             const AWAY_FOR: usize = 8;
             let mix = Mix::new(20, SECOND / 2);
             let away = [random.below(5) as usize, random.below(5) as usize];
-            let members = place.members.iter().enumerate().map(|(at, of)| {
+            let members = cluster.members.iter().enumerate().map(|(at, of)| {
                 let link = Faulty::random(Arc::new(of.store()), random.next_u64(), mix);
                 let is_away = away.contains(&at);
                 let tries = AtomicUsize::new(0);
@@ -207,7 +209,7 @@ async fn who_forms_a_quorum_at_the_same_time_by_other_members_forms_the_same() {
                         return token;
                     }
                 }
-                unreachable!("it goes on until it has one")
+                unreachable!("the loop ends only with a token")
             });
         }
         let tokens = opening.join_all().await;
@@ -216,15 +218,15 @@ async fn who_forms_a_quorum_at_the_same_time_by_other_members_forms_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_lost_its_data_has_no_vote_until_a_new_realm_is_begun() {
-    let place = Place::of(3);
-    let before = next_token(&place.open().await.unwrap()).await.unwrap();
-    place.members[2].memory.forget();
+async fn member_with_lost_data_cannot_vote_until_a_new_realm() {
+    let cluster = Cluster::of(3);
+    let before = next_token(&cluster.open().await.unwrap()).await.unwrap();
+    cluster.members[2].memory.forget();
     let long = Quorum::DEFAULT_LONGEST_TTL + SECOND;
     tokio::time::sleep(long).await;
-    // With one member that remembers it is no majority, however long ago that was.
-    place.up(&[0, 2]);
-    let quorum = place.open().await.unwrap();
+    // It cannot form a majority with one intact member, however much time passes.
+    cluster.up(&[0, 2]);
+    let quorum = cluster.open().await.unwrap();
     for _ in 0..3 {
         let error = next_token(&quorum).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -232,43 +234,43 @@ async fn a_member_that_lost_its_data_has_no_vote_until_a_new_realm_is_begun() {
         assert!(text.contains("member 3 (m3) does not have the data") && text.contains("member 2 (m2)"), "{text}");
         tokio::time::sleep(long).await;
     }
-    // With the two that remember, it is.
-    place.up(&[0, 1, 2]);
-    let quorum = place.open().await.unwrap();
+    // The two intact members are a majority.
+    cluster.up(&[0, 1, 2]);
+    let quorum = cluster.open().await.unwrap();
     let between = next_token(&quorum).await.unwrap();
     assert!(between > before);
     // Running processes learn the new realm.
-    let running = place.open().await.unwrap();
+    let running = cluster.open().await.unwrap();
     let realm = quorum.new_realm().await.unwrap();
     assert!(realm != *before.realm() && quorum.realm() == realm);
     let wanted = tokio::time::Instant::now() + 5 * SECOND;
     while next_token(&running).await.is_ok_and(|token| *token.realm() != realm) || running.realm() != realm {
-        assert!(tokio::time::Instant::now() < wanted, "it is still of {}", running.realm());
+        assert!(tokio::time::Instant::now() < wanted, "the realm is still {}", running.realm());
         tokio::time::sleep(LIMIT).await;
     }
-    place.up(&[1, 2]);
-    let after = next_token(&place.open().await.unwrap()).await.unwrap();
+    cluster.up(&[1, 2]);
+    let after = next_token(&cluster.open().await.unwrap()).await.unwrap();
     assert_eq!((after.realm(), after.partial_cmp(&between)), (&realm, None));
 }
 
 /// A minority of the members comes, goes and loses its data; processes open the quorum at any
 /// moment and continue to use it.
 #[tokio::test(start_paused = true)]
-async fn tokens_of_one_realm_rise_whoever_is_away_and_whatever_a_minority_forgets() {
+async fn tokens_rise_despite_outages_and_minority_data_loss() {
     for seed in 0..20 {
-        let place = Place::of(5);
+        let cluster = Cluster::of(5);
         let mut random = Random::new(seed);
         let (mut open, mut last) = (Vec::new(), HashMap::<Realm, u64>::new());
         let mut forgot = Vec::new();
         for step in 0..16 {
             let up: Vec<_> = (0..5).filter(|_| random.below(10) < 7).collect();
-            place.up(&up);
+            cluster.up(&up);
             if random.below(8) == 0 && forgot.len() < 2 {
                 let at = random.below(5) as usize;
-                place.members[at].memory.forget();
+                cluster.members[at].memory.forget();
                 forgot.push(at);
             }
-            if let Ok(opened) = place.open_linked().await {
+            if let Ok(opened) = cluster.open_linked().await {
                 open.push(opened);
             }
             for (quorum, links) in &open {
@@ -284,7 +286,7 @@ async fn tokens_of_one_realm_rise_whoever_is_away_and_whatever_a_minority_forget
                     *last = token.number();
                 }
             }
-            // A lease that could not be given back ends.
+            // Let unreleased leases expire.
             tokio::time::sleep(11 * SECOND).await;
         }
         assert!(last.values().sum::<u64>() > 5, "seed {seed}: hardly anything was granted");
@@ -292,17 +294,17 @@ async fn tokens_of_one_realm_rise_whoever_is_away_and_whatever_a_minority_forget
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_do_not_answer_are_waited_for_no_longer_than_they_may_be() {
-    let place = Place::of(5);
-    place.members.iter().for_each(|member| member.hangs.store(true, Ordering::SeqCst));
+async fn opening_bounds_the_wait_for_hung_members() {
+    let cluster = Cluster::of(5);
+    cluster.members.iter().for_each(|member| member.hangs.store(true, Ordering::SeqCst));
     let started = tokio::time::Instant::now();
-    place.open().await.unwrap();
-    assert_eq!(started.elapsed(), Duration::ZERO, "all were there");
-    place.up(&[1, 2, 4]);
-    place.open().await.unwrap();
+    cluster.open().await.unwrap();
+    assert_eq!(started.elapsed(), Duration::ZERO, "opening is immediate when all members are up");
+    cluster.up(&[1, 2, 4]);
+    cluster.open().await.unwrap();
     assert!(started.elapsed() < SECOND, "a formed quorum was opened in {:?}", started.elapsed());
-    place.up(&[1, 2]);
-    let error = place.open().await.unwrap_err();
+    cluster.up(&[1, 2]);
+    let error = cluster.open().await.unwrap_err();
     assert!(started.elapsed() < 5 * SECOND, "refused after {:?}", started.elapsed());
     assert_eq!(error.kind(), ErrorKind::TimedOut);
     let text = error.to_string();
@@ -310,24 +312,24 @@ async fn members_that_do_not_answer_are_waited_for_no_longer_than_they_may_be() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_promises_less_has_no_vote_where_the_others_were_relied_on() {
-    let mut place = Place::of(3);
-    place.open().await.unwrap();
-    place.members[2].promised = durable().tokens_survive(Faults::NONE);
-    place.up(&[0, 1]);
-    let (quorum, links) = place.open_linked().await.unwrap();
-    place.up(&[0, 1, 2]);
+async fn weaker_member_cannot_vote_in_an_open_quorum() {
+    let mut cluster = Cluster::of(3);
+    cluster.open().await.unwrap();
+    cluster.members[2].promised = durable().tokens_survive(Faults::NONE);
+    cluster.up(&[0, 1]);
+    let (quorum, links) = cluster.open_linked().await.unwrap();
+    cluster.up(&[0, 1, 2]);
     for _ in 0..20 {
         next_token(&quorum).await.unwrap();
         tokio::time::sleep(5 * SECOND).await;
     }
     assert_eq!(links[2].calls(Call::Request), 0);
-    assert_eq!(quorum.guarantees(), place.open_without(2).await.guarantees());
+    assert_eq!(quorum.guarantees(), cluster.open_without(2).await.guarantees());
     // Opening the quorum with that member gives weaker guarantees.
-    assert!(!place.open().await.unwrap().guarantees().tokens_survive.unwrap().contains(Fault::Crash.into()));
+    assert!(!cluster.open().await.unwrap().guarantees().tokens_survive.unwrap().contains(Fault::Crash.into()));
 }
 
-impl Place {
+impl Cluster {
     async fn open_without(&self, without: usize) -> Quorum {
         self.members[without].is_up.store(false, Ordering::SeqCst);
         let opened = self.open().await;
@@ -337,12 +339,12 @@ impl Place {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quorum_of_another_number_of_members_is_refused_until_a_new_realm_is_begun() {
-    let mut place = Place::of(3);
-    let before = place.open().await.unwrap().realm();
-    let clock = place.clock.clone();
-    place.members.extend((0..2).map(|_| Lasting::new(&clock)));
-    let quorum = place.open().await.unwrap();
+async fn changed_member_count_needs_a_new_realm() {
+    let mut cluster = Cluster::of(3);
+    let before = cluster.open().await.unwrap().realm();
+    let clock = cluster.clock.clone();
+    cluster.members.extend((0..2).map(|_| DurableMember::new(&clock)));
+    let quorum = cluster.open().await.unwrap();
     let error = next_token(&quorum).await.unwrap_err();
     assert!(error.to_string().contains("formed with 3 members but is being opened with 5"), "{error}");
     assert_ne!(quorum.new_realm().await.unwrap(), before);
@@ -350,7 +352,7 @@ async fn a_quorum_of_another_number_of_members_is_refused_until_a_new_realm_is_b
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_keep_no_roll_must_all_be_there_and_their_realm_is_made_of_theirs() {
+async fn members_without_a_record_must_all_be_reachable() {
     let (clock, _) = Clock::for_tests();
     let stores: Vec<_> = (0..3).map(|_| MemoryStore::with_clock(clock.clone())).collect();
     let is_down = Arc::new(Mutex::new(None::<usize>));

@@ -1,4 +1,4 @@
-//! A store in memory that promises something else, or keeps no record.
+//! A memory store with different guarantees, or without a quorum record.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ impl Promising {
         Promising { memory, guarantees, keeps_record: true }
     }
 
-    /// With the guarantees that it has; it raises tokens, and keeps no record for a quorum.
+    /// Keeps the store's guarantees and raises tokens, but has no quorum record.
     pub(crate) fn without_record(memory: MemoryStore) -> Promising {
         let guarantees = memory.guarantees();
         Promising { memory, guarantees, keeps_record: false }

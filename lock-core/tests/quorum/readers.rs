@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use crate::{ALL, Fixture, SECOND, granted, job};
 
 #[tokio::test(start_paused = true)]
-async fn readers_hold_together_and_exclude_a_writer_although_a_minority_is_down() {
+async fn readers_exclude_a_writer_with_a_minority_down() {
     let fixture = Fixture::of(3).await;
     let offers = fixture.quorum.guarantees().offers;
     assert_eq!(offers, Offers::of(&[Offer::Read, Offer::Linger]));
@@ -29,7 +29,7 @@ async fn readers_hold_together_and_exclude_a_writer_although_a_minority_is_down(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_writer_gets_in_although_readers_overlap_for_ever() {
+async fn overlapping_readers_do_not_starve_a_writer() {
     let stores: Vec<_> = (0..3).map(|_| MemoryStore::new().without_queue()).collect();
     let open = || async {
         let members = stores.iter().map(|store| std::sync::Arc::new(store.clone()) as std::sync::Arc<dyn LockStore>);
@@ -51,13 +51,13 @@ async fn a_writer_gets_in_although_readers_overlap_for_ever() {
         .collect();
     sleep(3 * SECOND).await;
     let writing = here.rw_lock("accounts").ttl(5 * SECOND).write();
-    let writer = timeout(10 * SECOND, writing).await.expect("it gets in").unwrap();
+    let writer = timeout(10 * SECOND, writing).await.expect("the waiter acquires the lock").unwrap();
     writer.release().await.unwrap();
     readers.iter().for_each(|reader| reader.abort());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_writer_pauses_between_requests_although_a_member_grants_each_of_them() {
+async fn writer_backs_off_despite_a_minority_grant() {
     let fixture = Fixture::of(3).await;
     let reader = Claim::new(job(), 10 * SECOND).with_share(Share::Read);
     for store in &fixture.memory[..2] {
@@ -69,11 +69,11 @@ async fn a_writer_pauses_between_requests_although_a_member_grants_each_of_them(
     assert_eq!(refusal.kind(), ErrorKind::Contended);
     let asked = fixture.faulty[2].calls(Call::Request);
     // The shortest pause is 10 ms.
-    assert!((20..=200).contains(&asked), "it asked {asked} times in 2 s");
+    assert!((20..=200).contains(&asked), "{asked} requests in 2 s");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_that_is_held_at_least_so_long_stays_blocked_and_then_is_free() {
+async fn minimum_hold_blocks_the_name_until_it_ends() {
     let fixture = Fixture::of(3).await;
     let (here, there) = (fixture.locks(), Locks::new(MemoryStore::new()));
     assert!(there.guarantees().offers.contains(Offer::Linger.into()));
@@ -87,7 +87,7 @@ async fn a_name_that_is_held_at_least_so_long_stays_blocked_and_then_is_free() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn permits_are_refused_before_anything_is_asked() {
+async fn permits_are_refused_before_any_request() {
     let fixture = Fixture::of(3).await;
     let refusal = fixture.locks().semaphore("job", 2).acquire().await.unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::TooWeak);

@@ -1,12 +1,12 @@
-//! Members that did not have a part in a held lease, and get one at its renewals.
+//! Renewals extend a held lease to members that did not grant it.
 
 use crate::*;
 
-/// Longer than the time until a renewal was made.
+/// Long enough for one renewal.
 const RENEWED: Duration = Duration::from_secs(8);
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_outlives_any_member_if_those_that_were_down_have_come_back() {
+async fn lease_spreads_to_recovered_members() {
     for (members, down) in [(3, 1), (5, 2)] {
         let fixture = Fixture::of(members).await;
         fixture.always(0..down, ALL, Disturbance::Fail);
@@ -23,7 +23,7 @@ async fn a_lease_outlives_any_member_if_those_that_were_down_have_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_outlives_a_restart_of_every_member_that_forgets() {
+async fn lease_survives_rolling_data_loss() {
     let fixture = Fixture::of(3).await;
     let guard = fixture.locks().lock("job").acquire().await.unwrap();
     for store in &fixture.memory {
@@ -36,32 +36,32 @@ async fn a_lease_outlives_a_restart_of_every_member_that_forgets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_may_have_forgotten_another_holder_keeps_no_lease_alive() {
+async fn restarted_member_does_not_count_for_renewal() {
     let fixture = Fixture::of(3).await;
     let guard = fixture.locks().lock("job").acquire().await.unwrap();
     fixture.memory[0].forget();
     tokio::time::sleep(RENEWED).await;
-    assert_eq!(fixture.held_at(&job()).await, 3, "it was asked");
+    assert_eq!(fixture.held_at(&job()).await, 3, "the restarted member got a request");
     fixture.memory[1].forget();
-    assert!(guard.renew().await.is_err(), "it has no vote yet");
+    assert!(guard.renew().await.is_err(), "the restarted member cannot vote yet");
     tokio::time::sleep(10 * SECOND).await;
     assert_eq!(guard.check(), Err(LossReason::Expired));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_waits_for_a_vote_that_is_about_to_count() {
+async fn lease_waits_for_a_member_to_regain_its_vote() {
     let fixture = Fixture::of(3).await;
     let guard = fixture.locks().lock("job").acquire().await.unwrap();
     fixture.memory[0].forget();
     tokio::time::sleep(Quorum::DEFAULT_LONGEST_TTL - SECOND).await;
     fixture.memory[1].forget();
-    assert!(guard.renew().await.is_err(), "it has no vote yet");
+    assert!(guard.renew().await.is_err(), "the restarted member cannot vote yet");
     tokio::time::sleep(30 * SECOND).await;
     guard.check().unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_another_holder_has_is_asked_until_it_is_free() {
+async fn member_held_by_another_is_retried_until_free() {
     let fixture = Fixture::of(3).await;
     let theirs = claim();
     granted(&fixture.memory[2], &theirs).await;
@@ -74,7 +74,7 @@ async fn a_member_that_another_holder_has_is_asked_until_it_is_free() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_leaves_nothing_at_a_member_that_is_just_asked_again() {
+async fn release_cleans_up_a_rejoining_member() {
     for delay in [LIMIT / 3, 2 * LIMIT] {
         let fixture = Fixture::of(3).await;
         fixture.always([2], &[Call::Request], Disturbance::Fail);
@@ -84,15 +84,15 @@ async fn a_release_leaves_nothing_at_a_member_that_is_just_asked_again() {
         guard.renew().await.unwrap();
         tokio::time::sleep(SECOND).await;
         guard.renew().await.unwrap();
-        assert!(fixture.faulty[2].calls(Call::Request) > asked, "it is not asked again");
+        assert!(fixture.faulty[2].calls(Call::Request) > asked, "the member got no new request");
         guard.release().await.unwrap();
         tokio::time::sleep(10 * LIMIT).await;
-        assert_eq!(fixture.held_at(&job()).await, 0, "asked {delay:?} before");
+        assert_eq!(fixture.held_at(&job()).await, 0, "request delay: {delay:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broken_lock_is_not_asked_for_again() {
+async fn broken_lock_is_not_requested_again() {
     let fixture = Fixture::of(5).await;
     fixture.always([4], &[Call::Request], Disturbance::Fail);
     let guard = fixture.locks().lock("job").acquire().await.unwrap();
@@ -106,11 +106,11 @@ async fn a_broken_lock_is_not_asked_for_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_that_is_being_broken_is_not_taken_back() {
+async fn partly_broken_lock_is_not_retaken() {
     let fixture = Fixture::of(3).await;
     let guard = fixture.locks().lock("job").acquire().await.unwrap();
     tokio::time::sleep(LIMIT).await;
-    // Between two members the holder renews, by the majority that still has it.
+    // Between the two breaks, the holder renews with the remaining majority.
     for member in [2, 1] {
         guard.renew().await.unwrap();
         tokio::time::sleep(LIMIT).await;
@@ -123,7 +123,7 @@ async fn a_lock_that_is_being_broken_is_not_taken_back() {
 }
 
 #[test]
-fn a_member_is_asked_again_although_the_runtime_that_asked_it_stands_still() {
+fn member_is_retried_while_the_first_runtime_is_idle() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let memory: Vec<_> = (0..3).map(|_| MemoryStore::new()).collect();
     let faulty: Vec<_> = memory.iter().map(|store| Faulty::new(Arc::new(store.clone()))).collect();
@@ -141,7 +141,7 @@ fn a_member_is_asked_again_although_the_runtime_that_asked_it_stands_still() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_whose_grant_was_not_answered_keeps_the_lease_alive_all_the_same() {
+async fn member_with_a_lost_grant_reply_counts_for_renewal() {
     for (members, silent) in [(3, 1), (5, 2)] {
         let fixture = Fixture::of(members).await;
         fixture.always(0..silent, &[Call::Request], Disturbance::LoseReply);
@@ -155,7 +155,7 @@ async fn a_member_whose_grant_was_not_answered_keeps_the_lease_alive_all_the_sam
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_is_silent_is_not_asked_for_every_lease_again_and_again() {
+async fn hung_member_gets_no_repeated_requests() {
     let fixture = Fixture::of(3).await;
     let guard = fixture.locks().lock("job").acquire().await.unwrap();
     fixture.always([2], ALL, Disturbance::Hang);

@@ -1,11 +1,11 @@
-//! The tokens of a quorum, and the claims that late requests and releases spend.
+//! Quorum tokens, and claims that are retired because of late requests and releases.
 
 use futures_util::FutureExt;
 
 use crate::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_token_is_the_greatest_of_the_majority_and_a_majority_has_it() {
+async fn token_is_the_majority_maximum_and_is_written_back() {
     let fixture = Fixture::of(3).await;
     for _ in 0..7 {
         let other = Claim::new(LockName::new("other").unwrap(), SECOND);
@@ -40,7 +40,7 @@ async fn tokens_rise_whichever_members_decide() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_token_is_given_out_that_a_majority_did_not_acknowledge() {
+async fn token_needs_acknowledgement_by_a_majority() {
     for step in [Disturbance::Fail, Disturbance::Hang, Disturbance::LoseReply] {
         let fixture = Fixture::of(3).await;
         fixture.always(0..2, &[Call::Raise], step);
@@ -50,7 +50,7 @@ async fn no_token_is_given_out_that_a_majority_did_not_acknowledge() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn asking_again_gives_the_same_token_as_long_as_nobody_came_between() {
+async fn retry_keeps_the_token_unless_another_holder_intervened() {
     let fixture = Fixture::of(3).await;
     let ours = claim();
     fixture.always([2], ALL, Disturbance::Hang);
@@ -67,7 +67,7 @@ async fn asking_again_gives_the_same_token_as_long_as_nobody_came_between() {
         assert_eq!(number(&granted(&*fixture.quorum, &ours).await), first);
         tokio::time::sleep(LIMIT).await;
     }
-    // Two members lose the lease early and grant the lock to another holder, which gives it back.
+    // Two members lose the lease early and grant the lock to another holder, which releases it.
     let (other, theirs) = (fixture.other().await, claim());
     for store in &fixture.memory {
         store.release(&ours, Duration::ZERO).await.unwrap();
@@ -79,7 +79,7 @@ async fn asking_again_gives_the_same_token_as_long_as_nobody_came_between() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn asking_again_waits_for_the_majority_that_acknowledged_the_token() {
+async fn retry_waits_for_the_acknowledging_majority() {
     let fixture = Fixture::of(3).await;
     let (ours, other) = (claim(), Claim::new(LockName::new("other").unwrap(), SECOND));
     // The counter of the third member is ahead, and it has no part in the first decision.
@@ -99,7 +99,7 @@ async fn asking_again_waits_for_the_majority_that_acknowledged_the_token() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_member_gets_a_request_before_its_caller_can_make_another_call() {
+async fn first_poll_sends_the_request_to_every_member() {
     let fixture = Fixture::of(3).await;
     fixture.always(0..3, &[Call::Request], Disturbance::Hang);
     // A single poll: no other task has run since.
@@ -110,7 +110,7 @@ async fn every_member_gets_a_request_before_its_caller_can_make_another_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_that_a_bare_majority_granted_is_released_while_one_of_them_is_away() {
+async fn bare_majority_lease_is_released_with_a_member_down() {
     let fixture = Fixture::of(3).await;
     fixture.always([2], &[Call::Request], Disturbance::Fail);
     let guard = fixture.locks().lock("job").acquire().await.unwrap();
@@ -121,7 +121,7 @@ async fn a_lease_that_a_bare_majority_granted_is_released_while_one_of_them_is_a
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_is_in_doubt_if_one_member_lost_the_lease_and_another_is_away() {
+async fn release_without_a_confirming_majority_is_in_doubt() {
     let fixture = Fixture::of(3).await;
     let guard = fixture.locks().lock("job").acquire().await.unwrap();
     tokio::time::sleep(LIMIT).await;
@@ -133,7 +133,7 @@ async fn a_release_is_in_doubt_if_one_member_lost_the_lease_and_another_is_away(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_that_may_still_be_applied_spends_the_claim() {
+async fn pending_release_retires_the_claim() {
     let fixture = Fixture::of(3).await;
     let theirs = claim();
     granted(&fixture.memory[0], &theirs).await;
@@ -147,8 +147,7 @@ async fn a_release_that_may_still_be_applied_spends_the_claim() {
     fixture.memory[0].release(&theirs, Duration::ZERO).await.unwrap();
     fixture.memory[1].release(&theirs, Duration::ZERO).await.unwrap();
     granted(&*fixture.quorum, &ours).await;
-    // The member of that release has no vote for this claim: without another member, the claim
-    // holds nothing.
+    // The member with the pending release cannot vote for this claim, so losing another member leaves no majority.
     fixture.memory[0].forget();
     let batch = RenewalBatch::new(&fixture.clock, [ours.clone()]);
     _ = fixture.quorum.renew(&batch).await;
@@ -156,7 +155,7 @@ async fn a_release_that_may_still_be_applied_spends_the_claim() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_whose_claim_was_spent_asks_as_another_holder() {
+async fn waiter_with_a_retired_claim_uses_a_new_holder() {
     let fixture = Fixture::of(3).await;
     let theirs = claim();
     granted(&fixture.memory[0], &theirs).await;
@@ -177,7 +176,7 @@ async fn a_waiter_whose_claim_was_spent_asks_as_another_holder() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_that_comes_a_second_time_takes_no_later_vote() {
+async fn duplicate_release_removes_no_later_vote() {
     let fixture = Fixture::of(3).await;
     let theirs = claim();
     granted(&fixture.memory[0], &theirs).await;
@@ -195,7 +194,7 @@ async fn a_release_that_comes_a_second_time_takes_no_later_vote() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_that_a_break_gives_refuses_the_evicted_holder() {
+async fn break_token_exceeds_the_evicted_token() {
     let fixture = Fixture::of(3).await;
     let other = claim();
     for _ in 0..9 {
@@ -216,7 +215,7 @@ async fn a_token_that_a_break_gives_refuses_the_evicted_holder() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_ballot_whose_releases_are_answered_keeps_its_holder() {
+async fn lost_ballot_with_confirmed_releases_keeps_its_holder() {
     let fixture = Fixture::of(3).await;
     let (ours, theirs) = (claim(), claim());
     for store in &fixture.memory[..2] {
@@ -229,7 +228,7 @@ async fn a_lost_ballot_whose_releases_are_answered_keeps_its_holder() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_with_an_unanswered_release_has_no_vote_for_a_later_claim_of_that_holder() {
+async fn member_with_a_pending_release_cannot_vote_for_the_holder() {
     for late in [Disturbance::Delay(LIMIT / 2), Disturbance::ApplyLate(5 * SECOND)] {
         let fixture = Fixture::of(3).await;
         let old = claim();

@@ -16,7 +16,7 @@ fn faulty_pair() -> (Arc<Faulty>, Locks, Locks) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_set_that_was_not_acquired_blocks_none_of_its_names() {
+async fn failed_set_blocks_none_of_its_names() {
     for (here, there) in pairs() {
         let _b = there.lock("b").acquire().await.unwrap();
         let all = || here.all(["a", "b"]).each(|lock| lock.hold_at_least(3600 * SECOND));
@@ -29,7 +29,7 @@ async fn a_set_that_was_not_acquired_blocks_none_of_its_names() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_times_of_a_set_count_from_when_all_names_are_held() {
+async fn set_times_count_from_the_last_grant() {
     for (here, there) in pairs() {
         let _b = there.lock("b").at_most(12 * SECOND).acquire().await.unwrap();
         let all = here.all(["a", "b"]).each(|lock| lock.at_most(5 * SECOND).hold_at_least(4 * SECOND));
@@ -41,7 +41,7 @@ async fn the_times_of_a_set_count_from_when_all_names_are_held() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_of_a_set_that_was_lost_during_the_wait_is_acquired_again() {
+async fn set_reacquires_a_name_lost_during_the_wait() {
     for is_taken_meanwhile in [false, true] {
         for (here, there) in pairs() {
             let _b = there.lock("b").at_most(12 * SECOND).acquire().await.unwrap();
@@ -68,7 +68,7 @@ async fn any_of_retries_like_a_plain_lock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_minimum_hold_may_outlast_the_maximum_hold() {
+async fn minimum_hold_may_outlast_the_maximum_hold() {
     for (here, there) in pairs() {
         let guard = here.lock("a").hold_at_least(3600 * SECOND).at_most(60 * SECOND).acquire().await.unwrap();
         guard.lost().await;
@@ -80,7 +80,7 @@ async fn a_minimum_hold_may_outlast_the_maximum_hold() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_with_a_minimum_hold_outlasts_a_short_outage() {
+async fn release_with_a_minimum_hold_survives_a_short_outage() {
     for failure in [Disturbance::Fail, Disturbance::FailApplied, Disturbance::Hang] {
         let (faults, here, there) = faulty_pair();
         let guard = here.lock("a").hold_at_least(3600 * SECOND).acquire().await.unwrap();
@@ -91,7 +91,7 @@ async fn a_release_with_a_minimum_hold_outlasts_a_short_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_waiters_of_a_process_learn_of_an_outage_after_one_ttl() {
+async fn all_local_waiters_fail_after_one_ttl_of_outage() {
     let (faults, here, there) = faulty_pair();
     let held = there.lock("a").acquire().await.unwrap();
     let lock = here.lock("a").ttl(10 * SECOND);
@@ -129,7 +129,7 @@ async fn lead_resigns_although_the_work_keeps_its_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_wait_limit_of_lead_covers_an_outage() {
+async fn wait_limit_of_lead_covers_an_outage() {
     let (faults, here, _) = faulty_pair();
     faults.always(Call::Request, Disturbance::Fail);
     let election = here.election("a").wait(5 * SECOND);
@@ -138,7 +138,7 @@ async fn the_wait_limit_of_lead_covers_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_is_no_leader_and_closing_ends_an_observation() {
+async fn reader_is_not_a_leader_and_close_ends_observation() {
     for (here, there) in pairs() {
         let _reader = there.rw_lock("a").read().await.unwrap();
         assert_eq!(here.election("a").leader().await.unwrap(), None);

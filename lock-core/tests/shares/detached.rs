@@ -17,7 +17,7 @@ async fn is_held(locks: &Locks) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_detached_lease_lasts_until_its_ttl_or_its_release() {
+async fn detached_lease_lasts_until_its_ttl_or_release() {
     for (here, there) in pairs() {
         let holder = detach(&here).await;
         let stranger = there.release_holder("a", Holder::from_u128(1)).await.unwrap_err();
@@ -36,7 +36,7 @@ async fn a_detached_lease_lasts_until_its_ttl_or_its_release() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_extension_keeps_the_token_and_neither_shortens_nor_revives_a_lease() {
+async fn extension_keeps_the_token_and_never_shortens_or_revives() {
     let members = (0..3).map(|_| Arc::new(MemoryStore::new()) as Arc<dyn LockStore>);
     let quorum = Locks::new(Quorum::open(members).await.unwrap());
     assert!(!quorum.guarantees().run_records);
@@ -56,7 +56,7 @@ async fn an_extension_keeps_the_token_and_neither_shortens_nor_revives_a_lease()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_release_by_holder_leaves_the_next_lease_of_that_holder() {
+async fn late_release_by_holder_spares_the_next_lease() {
     let store = TestStore::new();
     let locks = store.builder().build();
     let holder = detach(&locks).await;
@@ -68,7 +68,7 @@ async fn a_late_release_by_holder_leaves_the_next_lease_of_that_holder() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_kept_without_a_guard_is_refused() {
+async fn detach_refuses_leases_that_need_a_guard() {
     let locks = Locks::new(MemoryStore::new());
     let lock = || locks.lock("a");
     for lock in [lock(), lock().fixed().at_most(SECOND), lock().fixed().hold_at_least(SECOND)] {
@@ -86,7 +86,7 @@ async fn what_cannot_be_kept_without_a_guard_is_refused() {
 
 #[cfg(feature = "blocking")]
 #[test]
-fn a_thread_detaches_extends_and_releases() {
+fn blocking_api_detaches_extends_and_releases() {
     let locks = TestStore::new().locks().blocking();
     let holder = locks.lock("a").ttl(600 * SECOND).fixed().acquire().unwrap().detach().unwrap();
     locks.extend_holder("a", holder, 3600 * SECOND).unwrap();

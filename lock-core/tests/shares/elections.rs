@@ -1,4 +1,4 @@
-//! Elections: one leader, what it shows, and who takes over.
+//! Elections: leadership, published values and takeover.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ fn shown(by: Option<&HeldBy>) -> Option<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn everybody_sees_who_leads_and_what_it_shows() {
+async fn observers_see_the_leader_and_its_value() {
     for (here, there) in pairs() {
         let mut seen = there.election("scheduler").observe().await.unwrap();
         assert_eq!(shown(seen.borrow_and_update().as_ref()), None);
@@ -38,7 +38,7 @@ async fn everybody_sees_who_leads_and_what_it_shows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_as_the_leader_begins_again_after_a_loss_and_ends_once() {
+async fn lead_restarts_the_work_after_a_loss() {
     for (here, there) in pairs() {
         let runs = Arc::new(AtomicUsize::new(0));
         let (election, count) = (here.election("a").ttl(SECOND), runs.clone());
@@ -67,7 +67,7 @@ async fn work_as_the_leader_begins_again_after_a_loss_and_ends_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_oversized_value_is_refused_and_the_leader_stays() {
+async fn oversized_value_is_refused_and_the_leader_stays() {
     let (election, oversized) = (Locks::new(MemoryStore::new()).election("scheduler"), vec![0; (16 << 20) + 1]);
     assert!(election.try_campaign(&oversized).await.unwrap_err().to_string().contains("limit of 16 MiB"));
     let leader = election.campaign("one").await.unwrap();

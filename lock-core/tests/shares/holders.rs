@@ -1,4 +1,4 @@
-//! A lease is its holder and its token: an earlier lease of a holder never affects a later one.
+//! A lease is identified by its holder and token, so a holder's earlier lease never affects a later one.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ async fn assert_exclusive(guard: &LockGuard, other: &Lock) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_release_of_a_dropped_guard_does_not_end_the_next_lease() {
+async fn release_of_a_dropped_guard_spares_the_next_lease() {
     let (delay, late) = (Disturbance::Delay(SECOND), Disturbance::ApplyLate(5 * SECOND));
     for release in [Disturbance::Pass, delay, late, Disturbance::ApplyTwice(5 * SECOND), Disturbance::Fail] {
         for (faults, own, other) in contenders() {
@@ -39,7 +39,7 @@ async fn the_release_of_a_dropped_guard_does_not_end_the_next_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_withdrawal_of_a_cancelled_acquire_does_not_end_its_retry() {
+async fn withdrawal_of_a_cancelled_acquire_spares_its_retry() {
     for release in [Disturbance::Pass, Disturbance::ApplyLate(5 * SECOND)] {
         for (faults, own, other) in contenders() {
             faults.script(Call::Request, [Disturbance::DelayReply(2 * SECOND)]);
@@ -51,7 +51,7 @@ async fn the_withdrawal_of_a_cancelled_acquire_does_not_end_its_retry() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_repeated_release_after_an_unknown_outcome_does_not_end_a_retry() {
+async fn release_after_an_unknown_outcome_spares_the_retry() {
     for (faults, own, other) in contenders() {
         faults.script(Call::Request, [Disturbance::FailApplied]);
         own.try_acquire().await.unwrap_err();
@@ -82,7 +82,7 @@ async fn resuming_a_lease_ends_its_earlier_guard() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_holder_that_has_downgraded_does_not_resume_as_a_writer() {
+async fn downgraded_holder_does_not_resume_as_a_writer() {
     for (here, there) in pairs().into_iter().take(2) {
         let reader = here.rw_lock("a").write().await.unwrap().downgrade().await.unwrap();
         let _other = here.rw_lock("a").read().await.unwrap();
@@ -91,7 +91,7 @@ async fn a_holder_that_has_downgraded_does_not_resume_as_a_writer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sequencer_is_confirmed_only_for_its_own_token_and_share() {
+async fn sequencer_check_matches_token_and_share() {
     let locks = lock_core::testing::TestStore::new().locks();
     let writer = locks.rw_lock("a").write().await.unwrap();
     let exclusive = writer.sequencer();
@@ -107,7 +107,7 @@ async fn a_sequencer_is_confirmed_only_for_its_own_token_and_share() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_guard_is_lost_as_soon_as_the_store_says_so() {
+async fn guard_is_lost_as_soon_as_the_store_reports_it() {
     for (here, there) in pairs() {
         let evict = async |name| {
             let seen = there.inspect(name).await.unwrap().remove(0);

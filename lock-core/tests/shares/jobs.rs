@@ -30,7 +30,7 @@ async fn outcomes<G: Guard>(locks: &Locks<G>) -> Vec<(u32, RunOutcome)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_period_runs_once_however_its_run_ends() {
+async fn period_runs_once_however_its_run_ends() {
     for (a, b) in pairs() {
         let job = |locks: &Locks, id| locks.lock("job").once_for(id);
         assert_eq!(job(&a, "ok").run(async |run| Ok::<_, ()>(run.period().len())).await.unwrap(), Some(Ok(2)));
@@ -59,7 +59,7 @@ async fn a_period_runs_once_however_its_run_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_stops_waiting_once_its_period_is_started() {
+async fn waiter_stops_once_its_period_is_started() {
     let (a, b) = pairs().remove(0);
     let earlier = started(&a.lock("job").once_for("monday")).await;
     let [first, second] = [&a, &b].map(|locks| {
@@ -74,7 +74,7 @@ async fn a_waiter_stops_waiting_once_its_period_is_started() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_with_a_wrong_clock_blocks_no_other_period() {
+async fn wrong_host_clock_blocks_no_other_period() {
     let (a, b) = pairs().remove(0);
     assert!(runs(&a.lock("job").once_for("2999-01-01")).await);
     assert!(runs(&b.lock("job").once_per(Period::MONTH)).await);
@@ -85,7 +85,7 @@ async fn a_host_with_a_wrong_clock_blocks_no_other_period() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cancelling_restores_the_attempt_before() {
+async fn cancelling_restores_the_previous_attempt() {
     let (a, b) = pairs().remove(0);
     let job = a.lock("job").hold_at_least(100 * SECOND).once_for("monday").retry();
     started(&job).await.cancel().await.unwrap();
@@ -97,7 +97,7 @@ async fn cancelling_restores_the_attempt_before() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_reply_neither_skips_nor_repeats_the_run() {
+async fn lost_reply_neither_skips_nor_repeats_the_run() {
     for lost in [Disturbance::FailApplied, Disturbance::LoseReply, Disturbance::ApplyLate(SECOND), Disturbance::Fail] {
         let store = TestStore::new();
         store.script(Call::ReplaceRuns, [lost; 3]);
@@ -108,7 +108,7 @@ async fn a_lost_reply_neither_skips_nor_repeats_the_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_outcome_counts_unless_another_attempt_has_begun() {
+async fn late_outcome_counts_unless_another_attempt_began() {
     let store = TestStore::new();
     let job = |id| store.locks().lock("job").once_for(id).retry();
     let run = started(&job("monday")).await;
@@ -161,7 +161,7 @@ async fn no_period_runs_twice_under_random_faults() {
 }
 
 #[tokio::test]
-async fn pruning_keeps_running_jobs_and_periods_that_have_not_ended() {
+async fn pruning_keeps_running_jobs_and_current_periods() {
     let (a, b) = pairs().remove(0);
     assert!(runs(&a.lock("old").once_for("monday")).await);
     assert!(runs(&a.lock("current").once_per("100y".parse().unwrap())).await);
@@ -174,7 +174,7 @@ async fn pruning_keeps_running_jobs_and_periods_that_have_not_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_without_records_and_a_bad_id_are_refused() {
+async fn unsupported_store_and_invalid_id_are_refused() {
     let locks = TestStore::like(Guarantees::NONE).builder().build();
     let refused = locks.lock("job").once_per(Period::DAY).start().await.unwrap_err();
     assert!(refused.kind() == ErrorKind::TooWeak && refused.to_string().contains("run records"), "{refused}");
@@ -186,7 +186,7 @@ async fn a_store_without_records_and_a_bad_id_are_refused() {
 
 #[test]
 #[cfg(feature = "blocking")]
-fn a_blocking_job_is_retried_until_it_succeeds() {
+fn blocking_job_is_retried_until_it_succeeds() {
     let locks = Locks::new(MemoryStore::new()).blocking();
     let job = locks.lock("job").once_for("monday").retry();
     let work = |run: &Run| if run.attempt() == 1 { Err(()) } else { Ok(()) };

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 use crate::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
-async fn a_fixed_lease_that_is_kept_until_its_end_keeps_its_minimum_hold() {
+async fn expired_fixed_lease_keeps_its_minimum_hold() {
     for delay in [0, 5] {
         let store = TestStore::new();
         store.script(Call::Renew, [Disturbance::Fail]);
@@ -23,7 +23,7 @@ async fn a_fixed_lease_that_is_kept_until_its_end_keeps_its_minimum_hold() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_earlier_value_does_not_stay_published() {
+async fn late_publish_is_overwritten() {
     for late in [Disturbance::ApplyLate(100 * SECOND), Disturbance::ApplyTwice(100 * SECOND)] {
         let store = TestStore::new();
         let election = store.locks().election("a");
@@ -38,7 +38,7 @@ async fn an_earlier_value_does_not_stay_published() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_upgrade_does_not_leave_a_writer() {
+async fn refused_upgrade_leaves_no_writer() {
     for late in [Disturbance::ApplyLate(100 * SECOND), Disturbance::ApplyTwice(100 * SECOND)] {
         let store = TestStore::new();
         let (here, there) = (store.locks().rw_lock("a"), store.locks().rw_lock("a"));
@@ -57,7 +57,7 @@ async fn a_refused_upgrade_does_not_leave_a_writer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_try_waits_for_the_release_of_a_dropped_guard() {
+async fn try_waits_for_the_release_of_a_dropped_guard() {
     for (here, _) in pairs() {
         drop(here.lock("a").acquire().await.unwrap());
         drop(here.lock("a").try_acquire().await.unwrap().expect("its guard was dropped"));

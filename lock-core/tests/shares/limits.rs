@@ -1,4 +1,4 @@
-//! What a store cannot keep is refused, and a refusal names its cause.
+//! Options that a store cannot honour are refused, with the cause.
 
 use std::time::Duration;
 
@@ -76,7 +76,7 @@ impl LockStore for Limited {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_that_would_be_cut_short_is_refused_whether_or_not_the_store_declares_its_limit() {
+async fn truncated_lease_is_refused_even_without_a_declared_limit() {
     for limits in [LeaseLimits::NONE.longest_ttl(LONGEST_TTL), LeaseLimits::NONE] {
         let locks = limited(limits, []);
         let lock = || locks.lock("a");
@@ -92,7 +92,7 @@ async fn a_lease_that_would_be_cut_short_is_refused_whether_or_not_the_store_dec
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_minimum_hold_above_the_limit_is_refused() {
+async fn minimum_hold_above_the_limit_is_refused() {
     let locks = limited(LeaseLimits::NONE.longest_hold(3600 * SECOND), []);
     let refusal = locks.lock("a").hold_at_least(3601 * SECOND).acquire().await.unwrap_err();
     assert!(refusal.to_string().contains("use 1h or less"), "{refusal}");
@@ -100,7 +100,7 @@ async fn a_minimum_hold_above_the_limit_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_delay_follows_a_lease_that_reached_its_limit() {
+async fn lock_delay_follows_a_lease_that_reached_its_limit() {
     for (here, there) in crate::pairs() {
         let lock = here.lock("a").ttl(10 * SECOND).lock_delay(15 * SECOND);
         for lock in [lock.clone().at_most(2 * SECOND), lock.fixed()] {
@@ -114,7 +114,7 @@ async fn a_lock_delay_follows_a_lease_that_reached_its_limit() {
 }
 
 #[test]
-fn a_refusal_for_correctness_gives_the_cause_and_the_remedy() {
+fn correctness_refusal_gives_the_cause_and_remedy() {
     let facts = [
         Fact::unknown("replica", "this user cannot see replicas", "grant PROCESS").protects(Fault::FailOver),
         Fact::refuted("eviction", "keys are evicted", "turn eviction off").protects_records(Faults::ALL),
@@ -125,7 +125,7 @@ fn a_refusal_for_correctness_gives_the_cause_and_the_remedy() {
 }
 
 #[test]
-fn each_lease_requirement_refuses_only_the_stores_that_cannot_keep_it() {
+fn each_lease_requirement_refuses_only_unsuitable_stores() {
     let limits = LeaseLimits::NONE.shortest_ttl(8 * SECOND).longest_ttl(40 * SECOND).longest_hold(60 * SECOND);
     let store = Guarantees::of_consensus(3).offers(Offers::ALL).limits(limits.stretches_hold().ends_with_process());
     let unlimited = MemoryStore::new().guarantees();

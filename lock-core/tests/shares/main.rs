@@ -1,7 +1,6 @@
-//! What is held together, for a while at least or at most, or by a leader: in paused time, over the
-//! store in memory with and without a queue.
+//! Shared locks, hold times, elections and jobs, in paused time, on the memory store with and without a queue.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod combinations;
 #[cfg(feature = "test-util")]
@@ -30,8 +29,7 @@ use lock_core::{Locks, MemoryStore};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The locks of two processes at one store, for a store with a queue, for one without, and for one
-/// whose sessions carry the leases.
+/// The handles of two processes on each kind of memory store: queued, polled and session-based.
 fn pairs() -> Vec<(Locks, Locks)> {
     let clock = lock_core::Clock::system;
     let stores = [MemoryStore::new(), MemoryStore::new().without_queue(), MemoryStore::with_sessions(clock())];

@@ -1,4 +1,4 @@
-//! Several names at once, and one of several.
+//! Lock sets: all of several names, or any one of them.
 
 use lock_core::*;
 use tokio::time::{sleep, timeout};
@@ -10,16 +10,20 @@ async fn all_names_are_held_or_none() {
     for (here, there) in pairs() {
         let one = there.lock("c").acquire().await.unwrap();
         assert!(here.all(["a", "c", "b"]).try_acquire().await.unwrap().is_none());
-        assert_eq!(there.list(None, 10).await.unwrap().len(), 1, "what it got is free when it says so");
+        assert_eq!(
+            there.list(None, 10).await.unwrap().len(),
+            1,
+            "partial grants are released before try_acquire returns"
+        );
         here.all(["a", "c", "b"]).each(|lock| lock.wait(SECOND)).acquire().await.unwrap_err();
         here.close().await;
-        assert!(there.lock("a").try_acquire().await.unwrap().is_some(), "it was given back");
+        assert!(there.lock("a").try_acquire().await.unwrap().is_some(), "the partial grant was released");
         drop(one);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_that_want_the_same_names_in_other_orders_never_block_each_other_for_ever() {
+async fn sets_in_different_orders_do_not_deadlock() {
     for (here, there) in pairs() {
         let orders = [["a", "b", "c"], ["c", "b", "a"], ["b", "c", "a"], ["a", "a", "c"]];
         let workers: Vec<_> = orders
@@ -43,7 +47,7 @@ async fn callers_that_want_the_same_names_in_other_orders_never_block_each_other
 }
 
 #[tokio::test(start_paused = true)]
-async fn several_leases_are_lost_with_the_first() {
+async fn multi_guard_is_lost_with_its_first_lease() {
     let (old, new) = (MemoryStore::new(), MemoryStore::new());
     let (old, new) = (Locks::new(old), Locks::new(new));
     let both = MultiGuard::join([old.lock("job").acquire().await.unwrap(), new.lock("job").acquire().await.unwrap()]);
@@ -54,7 +58,7 @@ async fn several_leases_are_lost_with_the_first() {
     assert_eq!(reason, LossReason::NotHeld);
     assert!(both.guards()[0].is_valid() && both.remaining().is_zero());
     both.release().await.unwrap_err();
-    assert!(old.inspect("job").await.unwrap().is_empty(), "the other is given back all the same");
+    assert!(old.inspect("job").await.unwrap().is_empty(), "the other lease is still released");
 
     let permits = [old.semaphore("jobs", 2), new.semaphore("jobs", 2)].map(|jobs| async move { jobs.acquire().await });
     let [one, other] = permits;
@@ -64,7 +68,7 @@ async fn several_leases_are_lost_with_the_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_of_several_names_is_enough() {
+async fn any_of_acquires_one_free_name() {
     for (here, there) in pairs() {
         let (machines, others) = (here.any_of(["gpu-0", "gpu-1"]), there.any_of(["gpu-0", "gpu-1"]));
         let (one, other) = (machines.acquire().await.unwrap(), others.acquire().await.unwrap());
@@ -77,13 +81,13 @@ async fn one_of_several_names_is_enough() {
         let next = timeout(60 * SECOND, next).await.expect("one is free").unwrap().unwrap();
         assert_eq!(*next.name(), free);
         here.close().await;
-        assert_eq!(there.list(None, 10).await.unwrap().len(), 2, "nothing is held beside the two");
+        assert_eq!(there.list(None, 10).await.unwrap().len(), 2, "exactly two names are held");
         drop((one, next));
     }
 }
 
 #[tokio::test]
-async fn no_names_are_refused() {
+async fn empty_set_is_refused() {
     let (locks, _) = pairs().remove(0);
     assert_eq!(locks.all([""; 0]).acquire().await.unwrap_err().kind(), ErrorKind::InvalidConfig);
     assert_eq!(locks.any_of([""; 0]).acquire().await.unwrap_err().kind(), ErrorKind::InvalidConfig);

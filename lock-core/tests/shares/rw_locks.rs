@@ -1,4 +1,4 @@
-//! Readers together, a writer alone, and the ways between the two.
+//! Read-write locks, with upgrades and downgrades.
 
 use lock_core::*;
 use tokio::time::{Instant, sleep, timeout};
@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
-async fn readers_hold_together_and_keep_a_writer_out_and_it_them() {
+async fn readers_share_and_exclude_writers() {
     for (here, there) in pairs() {
         let (one, other) = (here.rw_lock("a").read().await.unwrap(), there.rw_lock("a").read().await.unwrap());
         assert!(there.rw_lock("a").try_write().await.unwrap().is_none());
@@ -21,7 +21,7 @@ async fn readers_hold_together_and_keep_a_writer_out_and_it_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_reader_that_waits_gets_in_when_the_writer_leaves() {
+async fn all_waiting_readers_acquire_when_the_writer_leaves() {
     for (here, there) in pairs() {
         let writer = there.rw_lock("a").write().await.unwrap();
         let readers: Vec<_> = (0..20).map(|_| tokio::spawn(here.rw_lock("a").read())).collect();
@@ -29,14 +29,14 @@ async fn every_reader_that_waits_gets_in_when_the_writer_leaves() {
         writer.release().await.unwrap();
         let mut held = Vec::new();
         for reader in readers {
-            held.push(timeout(30 * SECOND, reader).await.expect("it gets in").unwrap().unwrap());
+            held.push(timeout(30 * SECOND, reader).await.expect("the waiter acquires the lock").unwrap().unwrap());
         }
         assert!(held.iter().all(|reader| reader.is_valid()));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_writer_gets_in_although_readers_overlap_for_ever() {
+async fn overlapping_readers_do_not_starve_a_writer() {
     for (here, there) in pairs() {
         let readers: Vec<_> = (0..5)
             .map(|number| {
@@ -61,7 +61,7 @@ async fn a_writer_gets_in_although_readers_overlap_for_ever() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_writer_that_gives_up_keeps_no_reader_out() {
+async fn timed_out_writer_blocks_no_reader() {
     for (here, there) in pairs() {
         let reader = here.rw_lock("a").read().await.unwrap();
         there.rw_lock("a").wait(SECOND).write().await.unwrap_err();
@@ -72,7 +72,7 @@ async fn a_writer_that_gives_up_keeps_no_reader_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_downgraded_writer_lets_readers_in_and_keeps_writers_out_that_waited_before() {
+async fn downgrade_admits_readers_but_not_waiting_writers() {
     for (here, there) in pairs() {
         let writer = here.rw_lock("a").write().await.unwrap();
         let next = tokio::spawn(there.rw_lock("a").write());
@@ -81,7 +81,7 @@ async fn a_downgraded_writer_lets_readers_in_and_keeps_writers_out_that_waited_b
         sleep(100 * SECOND).await;
         assert!(!next.is_finished() && reader.is_valid());
         reader.release().await.unwrap();
-        assert!(timeout(30 * SECOND, next).await.expect("it gets in").unwrap().is_ok());
+        assert!(timeout(30 * SECOND, next).await.expect("the waiter acquires the lock").unwrap().is_ok());
     }
     for (here, there) in pairs() {
         let reader = here.rw_lock("b").write().await.unwrap().downgrade().await.unwrap();
@@ -91,14 +91,14 @@ async fn a_downgraded_writer_lets_readers_in_and_keeps_writers_out_that_waited_b
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_becomes_the_writer_only_if_it_is_alone() {
+async fn only_a_sole_reader_can_upgrade() {
     for (here, there) in pairs() {
         let (one, other) = (here.rw_lock("a").read().await.unwrap(), there.rw_lock("a").read().await.unwrap());
         let one = one.try_upgrade().await.unwrap().expect_err("there are two");
         let other = other.try_upgrade().await.unwrap().expect_err("there are two");
         let before = other.token_if_any().unwrap().number();
         other.release().await.unwrap();
-        let writer = one.try_upgrade().await.unwrap().expect("it is alone");
+        let writer = one.try_upgrade().await.unwrap().expect("it is the only reader");
         assert!(writer.token_if_any().unwrap().number() > before);
         assert!(there.rw_lock("a").try_read().await.unwrap().is_none());
         sleep(100 * SECOND).await;
@@ -107,7 +107,7 @@ async fn a_reader_becomes_the_writer_only_if_it_is_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_downgrade_whose_reply_was_lost_is_asked_for_again() {
+async fn downgrade_is_retried_after_a_lost_reply() {
     use lock_conformance::faults::{Call, Disturbance, Faulty};
     let store = MemoryStore::new();
     let faulty = Faulty::new(std::sync::Arc::new(store.clone()));

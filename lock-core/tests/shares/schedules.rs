@@ -332,7 +332,7 @@ async fn period_is_missed_only_once_it_is_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_run_to_completion_keeps_the_lock_and_records_its_outcome_without_its_caller() {
+async fn run_to_completion_records_its_outcome_without_a_caller() {
     let store = store();
     let work = job(&store, "@daily").run_to_completion(|_| async {
         sleep(MINUTE).await;

@@ -52,7 +52,7 @@ async fn acquisitions_can_be_spawned_and_released_by_generic_code() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_can_change_captured_state_and_excludes_a_try() {
+async fn leader_can_mutate_captured_state_and_excludes_a_try() {
     let (here, there) = pairs().remove(0);
     let mut rivals = Vec::new();
     let work = async |_: &Leader| rivals.push(there.election("a").try_campaign("w").await.unwrap().is_some());
@@ -62,7 +62,7 @@ async fn a_leader_can_change_captured_state_and_excludes_a_try() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_test_store_refuses_what_the_imitated_store_would() {
+async fn test_store_refuses_what_the_imitated_store_would() {
     let limits = LeaseLimits::NONE.longest_ttl(40 * SECOND);
     let like = Guarantees::of_consensus(3).waiting(WaitStyle::Notified).limits(limits);
     let store = TestStore::like(like);
@@ -93,7 +93,7 @@ async fn clients_of_one_named_memory_store_exclude_each_other() {
 }
 
 #[test]
-fn a_cloned_error_takes_a_source_and_converts_to_an_io_error() {
+fn cloned_error_takes_a_source_and_converts_to_io_error() {
     let error = Error::refused(ErrorKind::TimedOut, "no answer");
     let error = std::io::Error::from(error.clone().with_source(error.kind().to_string()));
     assert_eq!((error.kind(), error.to_string()), (std::io::ErrorKind::TimedOut, "no answer".to_owned()));

@@ -1,4 +1,4 @@
-//! Permits: no more holders than the smallest number among them.
+//! Semaphores: a name has no more holders than the smallest limit among them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,12 +9,12 @@ use tokio::time::{Instant, sleep};
 use crate::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
-async fn there_are_as_many_holders_as_permits_and_no_more() {
+async fn holders_are_limited_to_the_permit_count() {
     for (here, there) in pairs() {
         let one = here.semaphore("a", 2).acquire().await.unwrap();
         let other = there.semaphore("a", 2).acquire().await.unwrap();
         assert!(here.semaphore("a", 2).try_acquire().await.unwrap().is_none());
-        assert!(here.lock("a").try_acquire().await.unwrap().is_some(), "a lock of this name is another name");
+        assert!(here.lock("a").try_acquire().await.unwrap().is_some(), "locks and semaphores have separate names");
         drop(one);
         here.close().await;
         assert!(there.semaphore("a", 2).try_acquire().await.unwrap().is_some());
@@ -23,12 +23,12 @@ async fn there_are_as_many_holders_as_permits_and_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_smallest_number_among_the_holders_counts() {
+async fn smallest_limit_among_the_holders_applies() {
     for (here, there) in pairs() {
         let of_three = here.semaphore("a", 3).acquire().await.unwrap();
-        assert!(there.semaphore("a", 1).try_acquire().await.unwrap().is_none(), "it accepts nobody beside itself");
+        assert!(there.semaphore("a", 1).try_acquire().await.unwrap().is_none(), "a limit of 1 admits no other holder");
         let of_two = there.semaphore("a", 2).acquire().await.unwrap();
-        assert!(here.semaphore("a", 3).try_acquire().await.unwrap().is_none(), "one of the holders accepts one other");
+        assert!(here.semaphore("a", 3).try_acquire().await.unwrap().is_none(), "one holder has a limit of 2");
         of_two.release().await.unwrap();
         let more = [here.semaphore("a", 3).acquire().await.unwrap(), there.semaphore("a", 3).acquire().await.unwrap()];
         assert!(here.semaphore("a", 3).try_acquire().await.unwrap().is_none());
@@ -37,7 +37,7 @@ async fn the_smallest_number_among_the_holders_counts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_workers_with_three_permits_take_hardly_longer_than_they_must() {
+async fn permits_are_handed_over_with_little_idle_time() {
     for (here, there) in pairs() {
         let (busy, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let started = Instant::now();
@@ -66,7 +66,7 @@ async fn ten_workers_with_three_permits_take_hardly_longer_than_they_must() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_permits_are_refused_in_plain_words() {
+async fn zero_permits_are_refused() {
     let (locks, _) = pairs().remove(0);
     let refusal = locks.semaphore("a", 0).acquire().await.unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::InvalidConfig);

@@ -1,4 +1,4 @@
-//! Held at least, at most, with a lock-delay, and as a known holder.
+//! Lock options: `hold_at_least`, `at_most`, `lock_delay` and `as_holder`.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
-async fn a_job_that_several_hosts_start_runs_once_in_its_period() {
+async fn minimum_hold_blocks_other_hosts_after_release() {
     for (here, there) in pairs() {
         let (job, same) = (here.lock("job").hold_at_least(100 * SECOND), there.lock("job").hold_at_least(100 * SECOND));
         job.try_acquire().await.unwrap().unwrap().release().await.unwrap();
@@ -25,7 +25,7 @@ async fn a_job_that_several_hosts_start_runs_once_in_its_period() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_that_failed_can_be_done_by_another_at_once() {
+async fn waived_hold_frees_the_lock_immediately() {
     for (here, there) in pairs() {
         let failed = here.lock("job").hold_at_least(100 * SECOND).acquire().await.unwrap();
         failed.waive_hold();
@@ -35,7 +35,7 @@ async fn a_job_that_failed_can_be_done_by_another_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_is_given_back_at_its_limit_although_it_is_renewed() {
+async fn renewed_lease_is_released_at_its_hold_limit() {
     for (here, there) in pairs() {
         let started = Instant::now();
         let guard = here.lock("a").ttl(10 * SECOND).at_most(60 * SECOND).acquire().await.unwrap();
@@ -51,7 +51,7 @@ async fn a_lease_is_given_back_at_its_limit_although_it_is_renewed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_delay_keeps_others_out_after_a_loss_and_not_after_a_release() {
+async fn lock_delay_applies_only_after_a_loss() {
     for (here, there) in pairs() {
         let job = here.lock("a").ttl(10 * SECOND).lock_delay(60 * SECOND);
         job.acquire().await.unwrap().release().await.unwrap();
@@ -60,12 +60,12 @@ async fn a_lock_delay_keeps_others_out_after_a_loss_and_not_after_a_release() {
         let guard = job.acquire().await.unwrap();
         assert!(guard.ttl() <= 10 * SECOND && guard.remaining() <= 10 * SECOND);
         sleep(100 * SECOND).await;
-        assert!(guard.is_valid(), "it is renewed by its TTL, and not by that of the store");
+        assert!(guard.is_valid(), "renewals follow the guard's TTL, and not the store's");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_delay_begins_when_the_holder_stops_believing() {
+async fn lock_delay_starts_when_validity_ends() {
     for store in [MemoryStore::new(), MemoryStore::with_sessions(Clock::system())] {
         let cut_off = Faulty::new(Arc::new(store.clone()));
         let (here, there) = (Locks::builder_of(cut_off.clone()).build(), Locks::new(store));
@@ -83,7 +83,7 @@ async fn a_lock_delay_begins_when_the_holder_stops_believing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_known_holder_gets_its_lease_again_and_a_session_store_refuses_it() {
+async fn as_holder_resumes_a_lease_except_on_sessions() {
     for (here, there) in pairs() {
         let guard = here.lock("a").acquire().await.unwrap();
         let again = there.lock("a").as_holder(guard.holder()).try_acquire().await;
@@ -97,7 +97,7 @@ async fn a_known_holder_gets_its_lease_again_and_a_session_store_refuses_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sequencer_says_if_its_lease_is_still_held() {
+async fn memory_store_has_tokens_but_is_too_weak_for_correctness() {
     let store = MemoryStore::new();
     let locks = Locks::new(store);
     let guard = locks.lock("a/b.c").acquire().await.unwrap();
@@ -107,7 +107,7 @@ async fn a_sequencer_says_if_its_lease_is_still_held() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn times_that_make_no_sense_are_refused() {
+async fn out_of_range_durations_are_refused() {
     let (locks, _) = pairs().remove(0);
     let day = 86_400 * SECOND;
     for lock in [
