@@ -8,8 +8,8 @@ use futures_util::future::{select, try_join};
 
 use super::Moving;
 use super::parts::{NEW, OLD};
+use crate::contract::has_news;
 use crate::contract::{BreakMode, Claim, Eviction, LockStore, Publisher};
-use crate::kit::has_news;
 use crate::types::{Effect, Error, ErrorKind, FencingToken, HeldBy, LockName, Result, Space};
 
 impl Moving {
