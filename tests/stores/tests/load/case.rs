@@ -107,7 +107,10 @@ impl Case {
 
     pub(crate) fn expect(&mut self, holds: bool, complaint: impl FnOnce() -> String) {
         if !holds {
-            self.complaints.push(complaint());
+            let complaint = complaint();
+            // The harness shows failures only after the last case, which can be many minutes later.
+            println!("\n  {complaint}");
+            self.complaints.push(complaint);
         }
     }
 

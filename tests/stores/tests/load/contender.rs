@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use leasehold::{Error, Lock};
+use leasehold::{Error, HeldBy, Lock};
 use lock_testkit::WAIT_TIMEOUT;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -31,11 +31,14 @@ async fn contend(lock: Lock, counter: PathBuf, grants: u64, waits: mpsc::Unbound
     let count = move || fs::metadata(&counter).unwrap().len();
     let mut answer = Answer::default();
     while count() < grants {
-        let refused = Arc::new(OnceLock::new());
+        let queued = Arc::new(OnceLock::new());
         let on_wait = {
-            let (refused, count, waits) = (refused.clone(), count.clone(), waits.clone());
-            move |_: &_| {
-                refused.get_or_init(&count);
+            let (queued, count, waits) = (queued.clone(), count.clone(), waits.clone());
+            move |by: &HeldBy| {
+                // A congested store can refuse a request without queueing it.
+                if by.ahead.is_some() {
+                    queued.get_or_init(&count);
+                }
                 // Only the first message is awaited.
                 let _ = waits.send(());
             }
@@ -46,7 +49,7 @@ async fn contend(lock: Lock, counter: PathBuf, grants: u64, waits: mpsc::Unbound
         file.write_all(b".").unwrap();
         answer.done += 1;
         answer.passed = answer.passed.max(granted - requested);
-        answer.passed_in_queue = answer.passed_in_queue.max(refused.get().map_or(0, |refused| granted - refused));
+        answer.passed_in_queue = answer.passed_in_queue.max(queued.get().map_or(0, |queued| granted - queued));
         tokio::time::sleep(HOLD).await;
         guard.release().await?;
     }

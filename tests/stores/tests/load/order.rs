@@ -81,7 +81,7 @@ pub(crate) struct Answer {
     pub(crate) starved: usize,
     /// The most grants to others between a request and its grant.
     pub(crate) passed: u64,
-    /// The same, counted from the store's first refusal.
+    /// The same, counted from when the store first reported a position in its queue.
     pub(crate) passed_in_queue: u64,
     /// Log lines.
     pub(crate) lines: usize,
