@@ -21,7 +21,7 @@ const SHORTEST_WINDOW: f64 = 0.4;
 const LONGEST_WINDOW: Duration = Duration::from_secs(40);
 /// Allows for the round that serves the remaining waiters after a turn.
 const LAST_ROUND: Duration = Duration::from_secs(30);
-/// Starting a whole fleet at once can exceed the clients' connect timeouts.
+/// Starting a whole fleet at once can exceed the clients' timeouts.
 const STARTED_AT_ONCE: usize = 4;
 
 /// Measures each size, and reports after each.
@@ -110,10 +110,12 @@ impl Fleet {
         if self.client.name != LEASEHOLD.name {
             return self.measure(field);
         }
-        for (member, worker) in self.workers.iter_mut().enumerate() {
-            worker.tell(&format!("hold 1 {}-{member}", self.name))?;
+        for (group, workers) in self.workers.chunks_mut(STARTED_AT_ONCE).enumerate() {
+            for (member, worker) in workers.iter_mut().enumerate() {
+                worker.tell(&format!("hold 1 {}-{group}-{member}", self.name))?;
+            }
+            workers.iter_mut().try_for_each(|worker| worker.answer("held", Duration::ZERO).map(drop))?;
         }
-        self.workers.iter_mut().try_for_each(|worker| worker.answer("held", Duration::ZERO).map(drop))?;
         let mut turn = self.measure(field)?;
         self.workers.iter_mut().try_for_each(|worker| worker.tell("release"))?;
         let mut lost = 0.0;
