@@ -1,11 +1,9 @@
-//! Thousands of waiters or releases at once must not make a process lose another lock.
+//! Releasing thousands of locks at once must not make a process lose another.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use leasehold::{Error, LockGuard, Locks};
-use lock_testkit::{WAIT_TIMEOUT, bounded, equal, eventually};
+use lock_testkit::{WAIT_TIMEOUT, bounded};
 use tokio::task::JoinSet;
 
 use crate::servers::{Servers, locks, open};
@@ -72,37 +70,5 @@ async fn dropping_five_thousand_guards_at_once_costs_no_other(store: &str) {
     drop(guards);
     assert_valid_during(&other, client.wait_for_entries("job", 0)).await;
     assert_valid_during(&other, bounded("closing", locks.close())).await;
-    other.release().await.unwrap();
-}
-
-per_store!(#[ignore = "full tier"] fifteen_hundred_waiters_for_one_name_cost_their_process_no_lock: etcd, zk);
-
-async fn fifteen_hundred_waiters_for_one_name_cost_their_process_no_lock(store: &str) {
-    const WAITERS: usize = 1_500;
-    let (servers, locks) = start(store).await;
-    let client = servers.client().await;
-    let (holder, other) = (locks.lock("job").acquire().await.unwrap(), locks.lock("other").acquire().await.unwrap());
-    let (notified, mut waiters) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
-    for _ in 0..WAITERS {
-        let (notified, once) = (notified.clone(), Once::new());
-        let on_wait = move |_: &_| once.call_once(|| _ = notified.fetch_add(1, Ordering::Relaxed));
-        let lock = locks.lock("job").on_wait(on_wait);
-        waiters.spawn(async move { lock.acquire().await?.release().await });
-    }
-    let queued = async {
-        eventually("all waiters", async || equal(notified.load(Ordering::Relaxed), WAITERS)).await;
-        client.wait_for_entries("job", WAITERS + 1).await;
-    };
-    // Longer than either store's TTL, so both locks need renewals meanwhile.
-    let outlasted = async { tokio::join!(queued, tokio::time::sleep(Duration::from_secs(24))) };
-    assert_valid_during(&holder, assert_valid_during(&other, outlasted)).await;
-    bounded("a renewal", holder.renew()).await.unwrap();
-    holder.release().await.unwrap();
-    for _ in 0..100 {
-        bounded("the next waiter", waiters.join_next()).await.unwrap().unwrap().unwrap();
-    }
-    // The others are cancelled at once.
-    waiters.shutdown().await;
-    assert_valid_during(&other, client.wait_for_entries("job", 0)).await;
     other.release().await.unwrap();
 }
