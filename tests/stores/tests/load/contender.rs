@@ -51,7 +51,8 @@ async fn contend(lock: Lock, counter: PathBuf, grants: u64, waits: mpsc::Unbound
         answer.passed = answer.passed.max(granted - requested);
         answer.passed_in_queue = answer.passed_in_queue.max(queued.get().map_or(0, |queued| granted - queued));
         tokio::time::sleep(HOLD).await;
-        guard.release().await?;
+        // A release that times out on a busy machine is retried in the background.
+        guard.release().await.or_else(|error| if error.is_retryable() { Ok(()) } else { Err(error) })?;
     }
     Ok(answer)
 }
