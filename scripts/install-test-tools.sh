@@ -49,6 +49,8 @@ needed_by_full=(
   go:golang-go
   curl:curl
   promtool:prometheus
+  chromium:chromium
+  chromedriver:chromium-driver
   systemd-analyze:systemd
   valgrind:valgrind
   mvn:maven

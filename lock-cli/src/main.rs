@@ -5,6 +5,7 @@
 //! | `cli/` | the command line |
 //! | `commands/` | one file for each command |
 //! | `supervise/` | running a command under a lease: supervisor and watchdog |
+//! | `serve/` | the HTTP server and page of `leasehold serve` |
 //! | `holding.rs`, `environment.rs` | what a command holds, and how it knows |
 //! | `store.rs` | the URL of the store, and lock names |
 //! | `waiting_line.rs`, `live_line.rs` | the line that shows the holder during a wait; lines that are kept up to date |
@@ -22,6 +23,8 @@ mod live_line;
 mod logs;
 mod output;
 mod secrets;
+#[cfg(feature = "serve")]
+mod serve;
 mod store;
 mod supervise;
 mod waiting_line;

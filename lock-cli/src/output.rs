@@ -85,6 +85,15 @@ pub(crate) fn held_by(holders: &[HeldBy]) -> String {
     }
 }
 
+/// A leader's value, else its host, else its ID.
+pub(crate) fn leader_value(by: &HeldBy) -> String {
+    let value = by.value.as_deref().map(|value| String::from_utf8_lossy(value).into_owned());
+    let host = || by.info.as_ref().map(|info| info.host.clone());
+    let identity = || by.holder.map(|holder| holder.to_string());
+    let shown = value.filter(|value| !value.is_empty()).or_else(host).or_else(identity);
+    shown.unwrap_or_else(|| "an unknown holder".to_owned())
+}
+
 /// Prints advice, only on a terminal: cron mails any other output, on every run.
 pub(crate) fn print_advice(message: &str) {
     if io::stderr().is_terminal() {
@@ -142,19 +151,23 @@ pub(crate) fn report(failure: &Failure) -> ExitCode {
 
 /// Writes a result, which may be JSON, to standard output without its secrets.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
-    let Some(mut json) = text.starts_with(['{', '[']).then(|| text.parse::<Value>().ok()).flatten() else {
-        return print_verbatim(&secrets::in_result(text));
-    };
+    let json = text.starts_with(['{', '[']).then(|| text.parse::<Value>().ok()).flatten();
+    print_verbatim(&json.map_or_else(|| secrets::in_result(text), json_text))
+}
+
+/// JSON without its secrets, and safe for a terminal.
+pub(crate) fn json_text(mut json: Value) -> String {
     secrets::in_json(&mut json);
+    let text = json.to_string();
     // serde_json escapes only the control characters below U+0020.
     let mut escaped = String::with_capacity(text.len());
-    for c in json.to_string().chars() {
+    for c in text.chars() {
         match steers_terminal(c) {
             true => escaped += &format!("\\u{:04x}", u32::from(c)),
             false => escaped.push(c),
         }
     }
-    print_verbatim(&escaped)
+    escaped
 }
 
 /// Writes text to standard output without redacting it; its colours only to a terminal that has them.

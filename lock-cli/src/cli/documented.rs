@@ -82,7 +82,8 @@ fn the_pages_have_commands_that_there_are() {
         let lines = in_text(&code(&fs::read_to_string(&page).unwrap()));
         // `[OPTIONS]` describes a line, and is none.
         for words in lines.iter().filter(|words| !words.iter().any(|word| word.starts_with('['))) {
-            if cfg!(feature = "torture") || words.get(1).is_none_or(|verb| verb != "torture") {
+            let optional = [("serve", cfg!(feature = "serve")), ("torture", cfg!(feature = "torture"))];
+            if optional.iter().all(|(name, is_built)| *is_built || words.get(1).is_none_or(|verb| verb != name)) {
                 refusals.extend(refusal(&page, words));
             }
             commands += 1;

@@ -9,6 +9,8 @@ mod hold;
 mod likely_mistakes;
 mod once;
 mod operators;
+#[cfg(feature = "serve")]
+mod serve;
 mod steps;
 mod store_args;
 mod time;
@@ -26,6 +28,8 @@ pub(crate) use self::generate::{Completions, Generate};
 pub(crate) use self::hold::{Elect, OnAbandoned, OnFailure, Run, Terms};
 pub(crate) use self::once::{Clear, Jobs, Once};
 pub(crate) use self::operators::{Break, Doctor, Init, Leader, List, Prune, Realm, Status, Stores, Wait};
+#[cfg(feature = "serve")]
+pub(crate) use self::serve::Serve;
 pub(crate) use self::steps::{Acquire, Extend, Release};
 use self::store_args::GLOBAL;
 pub(crate) use self::store_args::StoreArgs;
@@ -72,6 +76,9 @@ pub(crate) enum Command {
     List(List),
     /// List scheduled jobs, or check that they ran
     Jobs(Jobs),
+    /// Serve a read-only page of locks and jobs, with Prometheus metrics and JSON
+    #[cfg(feature = "serve")]
+    Serve(Serve),
     /// Wait until a lock is free, without acquiring it
     Wait(Wait),
     /// Acquire a lock for a fixed time and exit; release it later with `release`

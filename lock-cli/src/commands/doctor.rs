@@ -27,7 +27,7 @@ const RESERVED_NUMBER: &str = "7810756276994469740";
 const TEST_TTL: Duration = Duration::from_secs(15);
 
 /// What a store promises, and what was found, the worst first.
-struct Diagnosis {
+pub(super) struct Diagnosis {
     promises: Option<Guarantees>,
     /// What it lacks for correctness.
     shortfalls: Vec<String>,
@@ -66,15 +66,19 @@ impl Diagnosis {
     async fn make(store_args: &StoreArgs, ttl: Duration, is_read_only: bool) -> Result<Diagnosis, Failure> {
         let locks =
             if is_read_only { super::locks(store_args).await? } else { super::prepared_locks(store_args).await? };
+        Diagnosis::of(&locks, ttl, is_read_only).await
+    }
+
+    pub(super) async fn of(locks: &Locks, ttl: Duration, is_read_only: bool) -> Result<Diagnosis, Failure> {
         let mut findings: Vec<_> = locks.diagnose().await?.into_iter().map(|finding| finding.for_ttl(ttl)).collect();
         let name = match locks.inspect(RESERVED_NAME).await {
             Err(error) if error.kind() == ErrorKind::InvalidConfig => RESERVED_NUMBER,
             _ => RESERVED_NAME,
         };
         findings.push(limits(locks.guarantees().limits));
-        findings.push(round_trip(&locks, name, ttl).await?);
+        findings.push(round_trip(locks, name, ttl).await?);
         if !is_read_only && !locks.migrates_on_write() {
-            findings.push(test_lock(&locks, name).await);
+            findings.push(test_lock(locks, name).await);
         }
         findings.sort_by_key(|finding| Reverse(finding.severity));
         let promises = locks.guarantees();
@@ -114,7 +118,7 @@ impl Diagnosis {
         format!("{url}{moving}\n{purpose}\n\n{}", lines.collect::<Vec<_>>().join("\n"))
     }
 
-    fn json(&self, url: &StoreUrl, old_url: Option<&str>) -> Value {
+    pub(super) fn json(&self, url: &StoreUrl, old_url: Option<&str>) -> Value {
         let finding = |finding: &Finding| {
             json!({
                 "severity": finding.severity.to_string(),

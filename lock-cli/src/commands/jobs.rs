@@ -93,7 +93,7 @@ fn problem(name: &LockName, job: &JobStatus) -> Option<String> {
 }
 
 /// One schedule, with the fields that `docs/reference/command.md` lists.
-fn to_json(name: &LockName, job: &JobStatus) -> Value {
+pub(super) fn to_json(name: &LockName, job: &JobStatus) -> Value {
     json!({
         "name": name.as_str(),
         "schedule": job.schedule.as_ref().map(Schedule::to_string),

@@ -38,12 +38,7 @@ fn line(name: &LockName, by: Option<&HeldBy>, json: bool) -> String {
     if json {
         return output::json_of(name, by).to_string();
     }
-    let Some(by) = by else { return String::new() };
-    let value = by.value.as_deref().map(|value| String::from_utf8_lossy(value).into_owned());
-    let host = || by.info.as_ref().map(|info| info.host.clone());
-    let identity = || by.holder.map(|holder| holder.to_string());
-    let shown = value.filter(|value| !value.is_empty()).or_else(host).or_else(identity);
-    output::escape(&shown.unwrap_or_else(|| "an unknown holder".to_owned()))
+    by.map(|by| output::escape(&output::leader_value(by))).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -23,6 +23,8 @@ mod realm;
 mod run;
 mod run_job;
 mod runs;
+#[cfg(feature = "serve")]
+mod serve;
 mod status;
 mod steps;
 mod stores;
@@ -67,6 +69,8 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Status(args) => status::run(args, store).await?,
         Command::List(args) => list::run(args, store).await?,
         Command::Jobs(args) => return jobs::run(args, store).await,
+        #[cfg(feature = "serve")]
+        Command::Serve(args) => serve::run(args, store).await?,
         Command::Wait(args) => wait::run(args, store).await?,
         Command::Acquire(args) => steps::acquire(args, store).await?,
         Command::Extend(args) => steps::extend(args, store).await?,

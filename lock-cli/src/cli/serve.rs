@@ -1,0 +1,46 @@
+//! `leasehold serve`.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::time::duration;
+
+#[derive(Debug, Args)]
+pub(crate) struct Serve {
+    /// IP address and port to listen on; any but a loopback address needs --token-file or --no-auth
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9185", value_parser = address)]
+    pub(crate) listen: SocketAddr,
+    /// Require the token in this file, as a bearer token or as the password of any user name
+    #[arg(long, value_name = "FILE")]
+    pub(crate) token_file: Option<PathBuf>,
+    /// Show lock names, holders and values to everyone who can reach the address
+    #[arg(long, conflicts_with = "token_file")]
+    pub(crate) no_auth: bool,
+    /// Also answer requests for this host name, as behind a reverse proxy (repeatable)
+    #[arg(long, value_name = "NAME", value_parser = host_name)]
+    pub(crate) allow_host: Vec<String>,
+    /// Pause between scans of the store
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = interval)]
+    pub(crate) interval: Duration,
+    /// How long after its planned time a run may start before it counts as missed
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = duration)]
+    pub(crate) grace: Duration,
+}
+
+fn address(text: &str) -> Result<SocketAddr, &'static str> {
+    text.parse().map_err(|_| "expected an IP address and a port, such as 127.0.0.1:9185 or [::1]:9185")
+}
+
+fn host_name(text: &str) -> Result<String, &'static str> {
+    let is_name = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+    is_name.then(|| text.to_owned()).ok_or("expected a host name without a scheme or port, such as locks.example.com")
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    let interval = duration(text)?;
+    let is_in_range = (Duration::from_millis(100)..=Duration::from_secs(3600)).contains(&interval);
+    is_in_range.then_some(interval).ok_or_else(|| "the interval must be from 100ms to 1h".to_owned())
+}

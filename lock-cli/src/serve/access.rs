@@ -1,0 +1,117 @@
+//! [`Access`]: who may read the server's responses.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
+use hyper::http::uri::Authority;
+use leasehold::store::kit::read_text;
+use subtle::ConstantTimeEq as _;
+
+use crate::cli::Serve;
+use crate::failure::Failure;
+
+const MIN_TOKEN_BYTES: usize = 16;
+const MAX_TOKEN_FILE_BYTES: u64 = 4096;
+
+pub(crate) struct Access {
+    token: Option<String>,
+    is_loopback: bool,
+    hosts: Vec<String>,
+}
+
+impl Access {
+    /// Refuses a command line that would expose the store by accident.
+    pub(crate) fn new(args: &Serve) -> Result<Access, Failure> {
+        let token = args.token_file.as_deref().map(read_token).transpose()?;
+        let is_loopback = args.listen.ip().to_canonical().is_loopback();
+        if !is_loopback && token.is_none() && !args.no_auth {
+            return Err(Failure::usage(format!(
+                "--listen {} would show lock names, holders and values to other hosts; add --token-file FILE, or \
+                 --no-auth to allow that",
+                args.listen
+            )));
+        }
+        Ok(Access { token, is_loopback, hosts: args.allow_host.clone() })
+    }
+
+    /// Checks the `Host` header. Any website can point its own name at this server, and would then be allowed to read
+    /// the responses in a visitor's browser. It cannot do that with an IP address, and it does not have the token.
+    pub(super) fn allows_host(&self, headers: &HeaderMap) -> bool {
+        let authority = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+        let Some(host) = authority.as_ref().map(Authority::host) else { return false };
+        let is_listed = |name: &str| name.eq_ignore_ascii_case(host);
+        if is_listed("localhost") || self.hosts.iter().any(|name| is_listed(name)) {
+            return true;
+        }
+        match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+            Ok(address) => !self.is_loopback || address.to_canonical().is_loopback(),
+            Err(_) => !self.is_loopback && self.token.is_some(),
+        }
+    }
+
+    /// Checks the token, if one is required.
+    pub(super) fn is_authorized(&self, headers: &HeaderMap) -> bool {
+        self.token
+            .as_ref()
+            .is_none_or(|token| sent_token(headers).is_some_and(|sent| sent.ct_eq(token.as_bytes()).into()))
+    }
+}
+
+/// A bearer token, or the password of basic authentication, for which a browser can prompt.
+fn sent_token(headers: &HeaderMap) -> Option<Vec<u8>> {
+    let (scheme, credentials) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    match scheme.to_ascii_lowercase().as_str() {
+        "bearer" => Some(credentials.trim().into()),
+        "basic" => STANDARD.decode(credentials.trim()).ok()?.splitn(2, |byte| *byte == b':').nth(1).map(<[u8]>::to_vec),
+        _ => None,
+    }
+}
+
+fn read_token(file: &Path) -> Result<String, Failure> {
+    let refused = |why: String| Failure::config(format!("token file {}: {why}", file.display()));
+    let text = read_text(file, MAX_TOKEN_FILE_BYTES).map_err(|error| refused(error.to_string()))?;
+    let token = text.trim();
+    if token.len() < MIN_TOKEN_BYTES || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(refused(format!(
+            "expected at least {MIN_TOKEN_BYTES} ASCII characters without spaces; create it with `openssl rand -hex 32`"
+        )));
+    }
+    Ok(token.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn allowed(is_loopback: bool, token: Option<&str>) -> Vec<&'static str> {
+        let access = Access { token: token.map(str::to_owned), is_loopback, hosts: vec!["Proxy.example".to_owned()] };
+        let hosts = ["", "localhost:1", "[::1]:1", "proxy.example", "192.0.2.1:1", "localhost.example"];
+        let headers = |host: &str| HeaderMap::from_iter([(HOST, host.parse().unwrap())]);
+        hosts.into_iter().filter(|host| access.allows_host(&headers(host))).collect()
+    }
+
+    #[test]
+    fn unlisted_host_name_needs_a_public_address_and_a_token() {
+        let local = ["localhost:1", "[::1]:1", "proxy.example"];
+        assert_eq!(allowed(true, None), local);
+        assert_eq!(allowed(true, Some("token")), local);
+        assert_eq!(allowed(false, None), [&local[..], &["192.0.2.1:1"]].concat());
+        assert_eq!(allowed(false, Some("token")), [&local[..], &["192.0.2.1:1", "localhost.example"]].concat());
+    }
+
+    #[test]
+    fn no_auth_permits_a_public_address() {
+        let args = |no_auth| Serve {
+            listen: "0.0.0.0:9185".parse().unwrap(),
+            token_file: None,
+            no_auth,
+            allow_host: Vec::new(),
+            interval: Default::default(),
+            grace: Default::default(),
+        };
+        assert_eq!([false, true].map(|no_auth| Access::new(&args(no_auth)).is_ok()), [false, true]);
+    }
+}

@@ -1,0 +1,153 @@
+//! A scan in Prometheus's text format. `docs/reference/metrics.md` lists the metrics.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use leasehold::RunRecord;
+
+use super::monitor::State;
+use super::scan::{Job, Scan};
+
+/// Lock names are unbounded, so only a few long holds get a series.
+const MAX_NAMED_HOLDS: usize = 10;
+const MIN_NAMED_HOLD: Duration = Duration::from_secs(60);
+
+/// The samples of each metric by their labels, with its help text.
+#[derive(Default)]
+struct Metrics(BTreeMap<&'static str, (&'static str, BTreeMap<String, f64>)>);
+
+impl Metrics {
+    /// Adds a sample. A job's schedules share their labels, so the largest value is kept.
+    fn add(&mut self, name: &'static str, help: &'static str, labels: &[(&str, &str)], value: f64) {
+        let labels: Vec<_> = labels.iter().map(|(key, text)| format!("{key}=\"{}\"", escape(text))).collect();
+        let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
+        let (_, samples) = self.0.entry(name).or_insert_with(|| (help, BTreeMap::new()));
+        samples.entry(labels).and_modify(|kept| *kept = kept.max(value)).or_insert(value);
+    }
+
+    fn text(&self) -> String {
+        let mut text = String::new();
+        for (name, (help, samples)) in &self.0 {
+            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+            for (labels, value) in samples {
+                let _ = writeln!(text, "{name}{labels} {value}");
+            }
+        }
+        text
+    }
+
+    fn add_locks(&mut self, scan: &Scan) {
+        self.add("leasehold_store_held_locks", "Locks and semaphores that are held.", &[], scan.held() as f64);
+        self.add("leasehold_store_waiters", "Waiters in the queues that were read.", &[], scan.waiters() as f64);
+        self.add("leasehold_store_unread_queues", "Queues that were not read.", &[], scan.unread_queues() as f64);
+        let holds = scan.longest_holds();
+        let longest = holds.first().map_or(0.0, |(_, time)| time.as_secs_f64());
+        self.add("leasehold_store_longest_hold_seconds", "The longest current hold, except of leaders.", &[], longest);
+        for (name, time) in holds.into_iter().take(MAX_NAMED_HOLDS).filter(|(_, time)| *time >= MIN_NAMED_HOLD) {
+            let help = "The age of one of the longest holds.";
+            self.add("leasehold_lock_held_seconds", help, &[("name", name)], time.as_secs_f64());
+        }
+    }
+
+    /// Adds a job from all its schedules.
+    fn add_job(&mut self, schedules: &[&Job]) {
+        let name = ("name", schedules[0].name.shown.as_str());
+        for job in schedules {
+            let state = job.status.state.to_string();
+            self.add("leasehold_job_state", "The state of the last due run.", &[name, ("state", &state)], 1.0);
+            if let Some(run) = job.status.last_success() {
+                let help = "When the last successful run started.";
+                self.add("leasehold_job_last_success_timestamp_seconds", help, &[name], unix_seconds(run.started()));
+            }
+        }
+        let runs = || schedules.iter().flat_map(|job| &job.status.runs);
+        if let Some(run) = runs().max_by_key(|run| run.started()) {
+            let outcome = run.outcome.to_string();
+            self.add("leasehold_job_last_outcome", "The outcome of the last run.", &[name, ("outcome", &outcome)], 1.0);
+        }
+        let ended = runs().filter(|run| run.duration().is_some()).max_by_key(|run| run.started());
+        if let Some(duration) = ended.and_then(RunRecord::duration) {
+            let help = "The duration of the last run that ended.";
+            self.add("leasehold_job_last_duration_seconds", help, &[name], duration.as_secs_f64());
+        }
+    }
+}
+
+/// During an outage this leaves out the locks and jobs, so that no old value looks current.
+pub(super) fn text(state: &State) -> String {
+    let mut metrics = Metrics::default();
+    metrics.add("leasehold_store_up", "Whether the last scan succeeded.", &[], u8::from(state.scan().is_ok()).into());
+    metrics.add("leasehold_store_scans_total", "Scans, including failed ones.", &[], state.scans as f64);
+    if let Some(scan) = &state.last_scan {
+        let help = "When the last successful scan started.";
+        metrics.add("leasehold_store_last_scan_timestamp_seconds", help, &[], unix_seconds(scan.time));
+    }
+    if let Ok(scan) = state.scan() {
+        metrics.add_locks(scan);
+        let is_complete = u8::from(scan.job_notices.is_empty()).into();
+        metrics.add("leasehold_store_all_jobs_read", "Whether every job was read.", &[], is_complete);
+        let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for job in scan.jobs.iter().flatten() {
+            jobs.entry(&job.name.shown).or_default().push(job);
+        }
+        jobs.values().for_each(|schedules| metrics.add_job(schedules));
+    }
+    metrics.text()
+}
+
+fn escape(label: &str) -> String {
+    label.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
+}
+
+fn unix_seconds(time: SystemTime) -> f64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use leasehold::{HeldBy, LockName};
+
+    use super::super::scan::HeldName;
+    use super::*;
+
+    fn named_holds(holds: impl IntoIterator<Item = (String, u64, Option<Vec<u8>>)>) -> Vec<String> {
+        let holder = |(name, seconds, value): (String, u64, _)| {
+            let mut by = HeldBy::default();
+            (by.held_for, by.value) = (Some(Duration::from_secs(seconds)), value);
+            (LockName::new(name).unwrap(), by)
+        };
+        let mut metrics = Metrics::default();
+        metrics.add_locks(&Scan {
+            started: Instant::now(),
+            time: UNIX_EPOCH,
+            duration: Duration::ZERO,
+            locks: HeldName::group(holds.into_iter().map(holder).collect()),
+            queue_notice: None,
+            jobs: None,
+            job_notices: Vec::new(),
+            doctor: Err(String::new()),
+        });
+        metrics
+            .text()
+            .lines()
+            .filter_map(|line| line.strip_prefix("leasehold_lock_held_seconds"))
+            .map(Into::into)
+            .collect()
+    }
+
+    #[test]
+    fn only_the_longest_holds_are_named() {
+        let named = named_holds((100..200).map(|seconds| (format!("n{seconds}"), seconds, None)));
+        assert_eq!((named.len(), named[0].as_str()), (MAX_NAMED_HOLDS, r#"{name="n190"} 190"#));
+    }
+
+    #[test]
+    fn leaders_and_short_holds_are_not_named() {
+        let holds = [("leader", 900, Some(Vec::new())), ("short", 59, None), ("stuck", 60, None)];
+        assert_eq!(named_holds(holds.map(|(name, time, value)| (name.into(), time, value))), [r#"{name="stuck"} 60"#]);
+    }
+}
