@@ -4,7 +4,6 @@
 
 // Hidden items serve only this workspace's stores, but they were released. `scripts/check-semver.sh` sets
 // `semver_checks` to keep checking them, because cargo-semver-checks treats a hidden item as removed.
-#![allow(unexpected_cfgs, reason = "`semver_checks` is set by a script")]
 
 pub(crate) mod batcher;
 pub(crate) mod certificate_refusal;

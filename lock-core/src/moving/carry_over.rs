@@ -76,8 +76,11 @@ impl Moving {
 
     /// Returns the names whose records differ.
     async fn pass_over_runs(&self, pass: Pass) -> Result<Vec<LockName>> {
+        if !self.guarantees.run_records {
+            return Ok(Vec::new());
+        }
         let (mut after, mut differing) = (None, Vec::new());
-        while self.guarantees.run_records {
+        loop {
             let names = self.list_runs(after.as_ref(), PAGE_SIZE).await?;
             for names in names.chunks(MAX_CONCURRENT_NAMES) {
                 let calls: Vec<_> = names.iter().map(|name| self.visit(name, self.compare_runs(name, pass))).collect();
