@@ -1,4 +1,4 @@
-//! The variables by which a command knows what it holds.
+//! Environment variables that tell a command which locks it holds.
 
 use std::env::var_os;
 
@@ -9,16 +9,15 @@ use crate::holding::Holding;
 use crate::output;
 use crate::supervise::Job;
 
-/// The name that the command holds; of several the first.
+/// The lock name, or the first of several.
 pub(crate) const NAME: &str = "LEASEHOLD_NAME";
-/// The identity of its holder.
+/// The holder ID.
 pub(crate) const HOLDER: &str = "LEASEHOLD_HOLDER";
-/// The number of its fencing token. A lease that others may share has none, so that no program takes
-/// its token for that of a holder that was alone.
+/// The fencing token's number. It is unset for a shared lease, so that it is not mistaken for an exclusive token.
 pub(crate) const TOKEN: &str = "LEASEHOLD_TOKEN";
 /// The realm of the token.
 pub(crate) const REALM: &str = "LEASEHOLD_REALM";
-/// The proof of its lease: name, token and holder in one word.
+/// The sequencer, which combines the name, token and holder.
 pub(crate) const SEQUENCER: &str = "LEASEHOLD_SEQUENCER";
 /// The URL of its store, without secrets. It selects nothing: a nested command only warns if it falls back to
 /// another store.
@@ -29,11 +28,10 @@ const SCHEDULED_TIME: &str = "LEASEHOLD_SCHEDULED_TIME";
 const ATTEMPT: &str = "LEASEHOLD_ATTEMPT";
 /// The previous holder, if it ended without a release; of several names the first that has one.
 const ABANDONED_BY: &str = "LEASEHOLD_ABANDONED_BY";
-/// The proofs of all leases that the command runs under, also those of the commands around it, with
-/// spaces between.
+/// The space-separated sequencers of all leases that the command runs under, including those of enclosing runs.
 const HELD: &str = "LEASEHOLD_HELD";
 
-/// The job, with the variables that describe what it holds.
+/// Adds the variables that describe the held locks to the job's environment.
 pub(crate) fn describe(holding: &Holding, job: Job) -> Job {
     let (lease, own) = (holding.first(), holding.sequencers());
     let job = job.env(NAME, lease.name().as_str()).env(HOLDER, lease.holder().to_string());
@@ -50,7 +48,7 @@ pub(crate) fn describe(holding: &Holding, job: Job) -> Job {
         (ABANDONED_BY, holding.abandoned().first().map(|(_, by)| output::escape(&by.to_string()))),
         (HELD, Some(join(own.iter().chain(&held())))),
     ];
-    // Without a value they are removed: an outer command may have set them, for another name.
+    // Remove variables without a value, because an enclosing run may have set them for another lock.
     variables.into_iter().chain(of_run).fold(job, |job, (variable, value)| {
         match value.filter(|value| !value.is_empty()) {
             Some(value) => job.env(variable, value),
@@ -63,14 +61,14 @@ fn join<'a>(sequencers: impl Iterator<Item = &'a Sequencer>) -> String {
     sequencers.map(Sequencer::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// The proofs of the leases that this process runs under, the innermost first.
+/// Returns the sequencers of the leases that this process runs under, innermost first.
 fn held() -> Vec<Sequencer> {
     let held = std::env::var(HELD).unwrap_or_default();
     held.split_whitespace().filter_map(|proof| proof.parse().ok()).collect()
 }
 
-/// The proofs of the leases on this name that this process runs under, the innermost first; without
-/// a name, on that of the innermost command.
+/// Returns the sequencers for `name` that this process runs under, innermost first. The default name is that of the
+/// innermost run.
 ///
 /// Returns none if [`NAME`], [`TOKEN`] or [`REALM`] was changed after the innermost command set it,
 /// by hand or by release df70faf: those variables then describe the lease that is meant.
@@ -114,7 +112,7 @@ fn is_unset_or(variable: &str, value: &str) -> bool {
 
 /// The holders of this name that this process may run under, the innermost first.
 pub(crate) fn holders(name: &LockName) -> Vec<Holder> {
-    // A store without tokens gives no proofs: there the innermost is known alone.
+    // A store without tokens has no sequencers, so only the innermost holder is known.
     let innermost = std::env::var(NAME).is_ok_and(|innermost| innermost == name.as_str());
     let innermost = innermost.then(|| std::env::var(HOLDER).ok()?.parse().ok()).flatten();
     let others = held().into_iter().filter(|proof| proof.name() == name).map(|proof| proof.holder());

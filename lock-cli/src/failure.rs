@@ -1,4 +1,4 @@
-//! [`Failure`]: the exit status and the message of a command that failed.
+//! [`Failure`]: the exit code and message of a failed command.
 
 use std::fmt::Write as _;
 use std::io;
@@ -6,13 +6,13 @@ use std::process::ExitCode;
 
 use leasehold::{Error, ErrorKind};
 
-/// The exit statuses of this command, as `sysexits.h` has them where it has one.
+/// Exit codes, following `sysexits.h` where possible.
 pub(crate) mod status {
     /// There was nothing to break.
     pub(crate) const NOTHING_DONE: u8 = 1;
     /// A job is unknown, or failed its check.
     pub(crate) const CHECK_FAILED: u8 = 1;
-    /// The command line is not accepted.
+    /// The command line is invalid.
     pub(crate) const USAGE: u8 = 64;
     /// The previous holder ended without a release, and `--on-abandoned fail` refused to start.
     pub(crate) const ABANDONED: u8 = 65;
@@ -30,7 +30,7 @@ pub(crate) mod status {
     pub(crate) const FENCED: u8 = 77;
     /// The configuration is wrong, or the store too weak for what was asked.
     pub(crate) const CONFIG: u8 = 78;
-    /// The command was found and cannot be executed.
+    /// The command was found, but cannot be executed.
     pub(crate) const NOT_EXECUTABLE: u8 = 126;
     /// The command was not found.
     pub(crate) const NOT_FOUND: u8 = 127;
@@ -38,7 +38,7 @@ pub(crate) mod status {
     pub(crate) const SIGNALLED: u8 = 128;
 }
 
-/// The reason why a command ends early: an exit status, and one line for people.
+/// An exit code and a one-line message.
 #[derive(Debug)]
 pub(crate) struct Failure {
     status: u8,
@@ -46,22 +46,19 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// Ends with this status; without a message, silently.
+    /// Creates a failure. An empty message prints nothing.
     pub(crate) fn new(status: u8, message: impl Into<String>) -> Failure {
         Failure { status, message: message.into() }
     }
 
-    /// The command line is not accepted.
     pub(crate) fn usage(message: impl Into<String>) -> Failure {
         Failure::new(status::USAGE, message)
     }
 
-    /// The configuration is wrong.
     pub(crate) fn config(message: impl Into<String>) -> Failure {
         Failure::new(status::CONFIG, message)
     }
 
-    /// The operating system refused something.
     pub(crate) fn system(message: impl Into<String>) -> Failure {
         Failure::new(status::OS_ERROR, message)
     }
@@ -71,8 +68,7 @@ impl Failure {
         Failure::new(status::SIGNALLED.saturating_add(u8::try_from(signal).unwrap_or_default()), "")
     }
 
-    /// Output could not be written. A reader that has gone away is no failure: it has read what it
-    /// wanted.
+    /// Output could not be written. A broken pipe counts as success, because the reader chose to stop.
     pub(crate) fn output(error: &io::Error) -> Failure {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Failure::new(0, ""),
@@ -80,27 +76,25 @@ impl Failure {
         }
     }
 
-    /// The same with this status, if a lock was not free in time.
+    /// Replaces the exit code if the lock was not free in time.
     pub(crate) fn with_conflict_status(self, status: u8) -> Failure {
         Failure { status: if self.status == status::NOT_FREE { status } else { self.status }, ..self }
     }
 
-    /// True if the status is that of a success: this is how a command ends early, and no failure.
+    /// Returns true for an early exit with code 0.
     pub(crate) fn is_success(&self) -> bool {
         self.status == 0
     }
 
-    /// The line for people; empty if there is none.
+    /// Returns the message, which may be empty.
     pub(crate) fn message(&self) -> &str {
         &self.message
     }
 
-    /// The number of the exit status.
     pub(crate) fn code(&self) -> u8 {
         self.status
     }
 
-    /// The exit status.
     pub(crate) fn status(&self) -> ExitCode {
         ExitCode::from(self.status)
     }
@@ -114,7 +108,7 @@ impl From<Error> for Failure {
             ErrorKind::Lost => status::LOST,
             ErrorKind::Fenced => status::FENCED,
             ErrorKind::Unavailable | ErrorKind::TimedOut | ErrorKind::Closed => status::UNAVAILABLE,
-            // A store that refuses this user, or answers unexpectedly, is the wrong store.
+            // A rejected login or an unexpected reply usually means that the wrong store is configured.
             _ => status::CONFIG,
         };
         Failure::new(status, with_causes(&error))
@@ -140,13 +134,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_that_has_gone_away_is_no_failure() {
+    fn broken_pipe_is_not_a_failure() {
         assert_eq!(Failure::output(&io::ErrorKind::BrokenPipe.into()).status, 0);
         assert_eq!(Failure::output(&io::ErrorKind::StorageFull.into()).status, status::IO_ERROR);
     }
 
     #[test]
-    fn the_cause_is_told_once() {
+    fn cause_is_not_repeated() {
         let error = Error::refused(ErrorKind::Unavailable, "no answer").with_source("connection refused");
         assert_eq!(Failure::from(error).message, "no answer: connection refused");
         let error = Error::refused(ErrorKind::Unavailable, "no answer: refused").with_source("refused");

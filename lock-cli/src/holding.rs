@@ -1,4 +1,4 @@
-//! [`Holding`]: what a command holds while it runs.
+//! [`Holding`]: the locks that a command holds while it runs.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 
 use crate::supervise::Leases;
 
-/// The guards of all names that a command holds while it runs; that of its NAME is the first.
+/// The guards of a command's locks. The guard for the NAME argument comes first.
 pub(crate) struct Holding(Vec<Box<dyn AnyGuard>>);
 
-/// What became of the command, which a scheduled job records.
+/// The outcome of the command, which a scheduled job records.
 #[derive(Clone)]
 pub(crate) enum Work {
     NotStarted,
@@ -21,15 +21,14 @@ pub(crate) enum Work {
     Failed(String),
 }
 
-/// A guard, whichever share of its name it has. No method has the name of one that the guards have.
+/// A guard of any lock mode. The method names avoid those of the guards' inherent methods.
 pub(crate) trait AnyGuard {
-    /// Its lease.
     fn lease(&self) -> Validity;
 
-    /// Its fencing token, where the store gives one.
+    /// Returns the fencing token, if the store issues tokens.
     fn fencing_token(&self) -> Option<&FencingToken>;
 
-    /// Waives the time for which the name is to be held at least.
+    /// Waives the minimum hold time.
     fn free_at_once(&self);
 
     /// The previous holder, if it ended without a release and the lock detects that.
@@ -37,13 +36,13 @@ pub(crate) trait AnyGuard {
         None
     }
 
-    /// Itself, if this is the run of a scheduled job.
+    /// Returns the run, if this guard belongs to a scheduled job.
     fn as_run(&self) -> Option<&Run> {
         None
     }
 
-    /// Releases it.
-    fn give_back(self: Box<Self>, work: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
+    /// Releases the lock. A scheduled job also records `work`.
+    fn release_guard(self: Box<Self>, work: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 }
 
 macro_rules! any_guard {
@@ -65,7 +64,7 @@ macro_rules! any_guard {
                 self.waive_hold();
             }
 
-            fn give_back(self: Box<Self>, _: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
+            fn release_guard(self: Box<Self>, _: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
                 Box::pin((*self).$release())
             }
         }
@@ -95,7 +94,7 @@ impl AnyGuard for Run {
         Some(self)
     }
 
-    fn give_back(self: Box<Self>, work: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
+    fn release_guard(self: Box<Self>, work: Work) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
         Box::pin(async move {
             match work {
                 Work::NotStarted => self.cancel().await,
@@ -107,24 +106,22 @@ impl AnyGuard for Run {
 }
 
 impl Holding {
-    /// Holds one name.
     pub(crate) fn one(guard: impl AnyGuard + 'static) -> Holding {
         Holding(vec![Box::new(guard)])
     }
 
-    /// Holds several names, of which `name` is the first.
+    /// Holds several locks, and puts `name` first.
     pub(crate) fn several(guards: Vec<LockGuard>, name: &str) -> Holding {
         let mut guards: Vec<Box<dyn AnyGuard>> = guards.into_iter().map(|guard| Box::new(guard) as _).collect();
         guards.sort_by_key(|guard| guard.lease().name().as_str() != name);
         Holding(guards)
     }
 
-    /// The leases.
     pub(crate) fn leases(&self) -> Leases {
         Leases::new(self.guards().map(AnyGuard::lease).collect())
     }
 
-    /// The lease of NAME.
+    /// The lease for the NAME argument.
     pub(crate) fn first(&self) -> Validity {
         self.0.first().expect("BUG: a command holds a name").lease()
     }
@@ -140,13 +137,13 @@ impl Holding {
         self.0.iter().map(|guard| &**guard).chain(further.map(|guard| guard as _))
     }
 
-    /// The proofs of the leases, where the store gives tokens.
+    /// Returns the sequencers of the leases, if the store issues tokens.
     pub(crate) fn sequencers(&self) -> Vec<Sequencer> {
-        let proof = |guard: &dyn AnyGuard| {
+        let sequencer = |guard: &dyn AnyGuard| {
             let lease = guard.lease();
             Some(Sequencer::new(lease.name().clone(), guard.fencing_token()?.clone(), lease.holder()))
         };
-        self.guards().filter_map(proof).collect()
+        self.guards().filter_map(sequencer).collect()
     }
 
     /// The names whose previous holder ended without a release, with that holder.
@@ -154,7 +151,7 @@ impl Holding {
         self.guards().filter_map(|guard| Some((guard.lease().name().clone(), guard.dead_holder()?.clone()))).collect()
     }
 
-    /// Waives the time for which the names are to be held at least.
+    /// Waives the minimum hold time of all locks.
     pub(crate) fn waive_hold(&self) {
         self.guards().for_each(AnyGuard::free_at_once);
     }
@@ -162,7 +159,7 @@ impl Holding {
     /// Records the outcome and releases all names concurrently. Returns `None` if `deadline` completes first; the
     /// releases then continue in the background.
     pub(crate) async fn release(self, work: Work, deadline: impl Future<Output = ()>) -> Option<Result<(), Error>> {
-        let mut releases: JoinSet<_> = self.0.into_iter().map(|guard| guard.give_back(work.clone())).collect();
+        let mut releases: JoinSet<_> = self.0.into_iter().map(|guard| guard.release_guard(work.clone())).collect();
         let all = async {
             let mut errors = Vec::new();
             while let Some(released) = releases.join_next().await {

@@ -1,12 +1,12 @@
-//! A line of a terminal that is kept up to date.
+//! A terminal line that is updated in place.
 
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 
 use crate::{layout, secrets};
 
-/// Writes `before`, and then the line anew, up to the width of the terminal: a line that wraps cannot be
-/// erased.
+/// Writes `before`, then redraws the line. The text is truncated to the terminal's width, because a wrapped line cannot
+/// be erased.
 pub(crate) fn redraw(mut out: impl Write + AsFd, before: &str, text: &str) -> io::Result<()> {
     let text = secrets::in_message(text);
     let text = layout::truncate(&text, layout::columns(&out).unwrap_or(80) - 1);

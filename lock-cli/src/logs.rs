@@ -1,4 +1,4 @@
-//! Logs: on standard error, and off unless asked for, except for the library's warnings about likely mistakes.
+//! Logging to standard error. It is off by default, except for the library's warnings about likely mistakes.
 
 use std::{fmt, io};
 
@@ -15,8 +15,8 @@ use crate::output::{self, Mistake};
 /// Prefixes of our own log targets: those of the stores, and those of the library and this command.
 const OWN_TARGETS: [&str; 2] = ["lock_", "leasehold"];
 
-/// Logs what `LEASEHOLD_LOG` names (a level, or levels per module), or else what the number of `-v`
-/// asks for. A level alone is for what we do; the clients that we use say a lot.
+/// Sets up logging from `LEASEHOLD_LOG` (a level, or levels per module), or else from the number of `-v` flags. A bare
+/// level applies only to leasehold's crates, because the client libraries are verbose.
 pub(crate) fn init(verbose: u8) -> Result<(), Failure> {
     let filter = match std::env::var("LEASEHOLD_LOG").ok().filter(|filter| !filter.is_empty()) {
         Some(filter) => parse_filter(&filter).map_err(|error| {
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_level_alone_is_for_our_own_modules() {
+    fn bare_level_applies_only_to_our_crates() {
         let debug = LevelFilter::DEBUG.into_level().unwrap();
         let enables = |filter: &str, target| parse_filter(filter).ok().unwrap().would_enable(target, &debug);
         assert!(

@@ -1,4 +1,4 @@
-//! The store of a command, and the names of locks.
+//! Selects the store, and parses lock names.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -18,8 +18,8 @@ const MAX_CONFIG_BYTES: u64 = 1024 * 1024;
 /// Variables that a user may expect to select the store.
 const IGNORED_VARIABLES: [&str; 4] = ["LEASEHOLD_URL", "LEASEHOLD_STORE_URL", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"];
 
-/// The store of a command, with the settings of its profile: the one that is [`named`], else an SQLite
-/// file in the user's state folder, which is made if it is not there.
+/// Returns the profile of the [`named`] store. The default is an SQLite file in the user's state directory, which is
+/// created if it is missing.
 pub(crate) fn chosen(args: &StoreArgs) -> Result<Profile, Failure> {
     match named(args)? {
         Some(profile) => Ok(profile),
@@ -70,7 +70,7 @@ pub(crate) fn describe_old(store: &Profile) -> Option<String> {
     store.move_from.as_deref().map(describe)
 }
 
-/// The store that the user has named, if there is one: on the command line, else in the environment.
+/// Returns the store selected on the command line or else in the environment, if any.
 pub(crate) fn named(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
     selected(args)?.map(|store| with_old_store(store, args)).transpose()
 }
@@ -134,7 +134,7 @@ fn variable(name: &str, has_file: bool) -> Result<Option<OsString>, Failure> {
     }
 }
 
-/// This profile of a file, else the only one.
+/// Reads a profile from a file. Without a name, the file must have exactly one.
 fn profile(file: &Path, name: Option<String>) -> Result<Profile, Failure> {
     // Read once, because the file may be a pipe.
     static CONFIG: OnceLock<Result<Config, String>> = OnceLock::new();
@@ -172,7 +172,7 @@ fn read_config(file: &Path) -> Result<Config, String> {
     if let Ok(table) = text.parse() {
         secrets::remember_toml(&toml::Value::Table(table));
     }
-    // Without the line that it is about, which may have a password.
+    // Do not quote the offending line, which may contain a password.
     toml::from_str(&text).map_err(|error| {
         let (span, message) = (error.span().unwrap_or_default(), error.message());
         let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
@@ -183,7 +183,7 @@ fn read_config(file: &Path) -> Result<Config, String> {
 }
 
 fn default_url() -> Result<String, Failure> {
-    let folder = state_folder()?.join("leasehold");
+    let folder = state_directory()?.join("leasehold");
     let file = folder.join("locks.db");
     let Some(path) = file.to_str() else {
         return Err(Failure::config(format!(
@@ -199,7 +199,7 @@ fn default_url() -> Result<String, Failure> {
     Ok(StoreUrl::new("sqlite").with_path(path).reveal())
 }
 
-fn state_folder() -> Result<PathBuf, Failure> {
+fn state_directory() -> Result<PathBuf, Failure> {
     let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path: &PathBuf| path.is_absolute());
     absolute("XDG_STATE_HOME").or_else(|| absolute("HOME").map(|home| home.join(".local/state"))).ok_or_else(|| {
         Failure::config(
@@ -208,7 +208,7 @@ fn state_folder() -> Result<PathBuf, Failure> {
     })
 }
 
-/// Refuses a store whose data end with this command.
+/// Rejects the `memory:` store, which cannot exclude other processes.
 pub(crate) fn require_persistent(store: &Profile) -> Result<(), Failure> {
     if store.store_url()?.scheme() == "memory" {
         return Err(Failure::config(
@@ -218,7 +218,7 @@ pub(crate) fn require_persistent(store: &Profile) -> Result<(), Failure> {
     store.move_from.as_deref().into_iter().chain(&store.members).try_for_each(require_persistent)
 }
 
-/// The lock's name from the command line.
+/// Parses a lock name from the command line.
 pub(crate) fn name(text: &OsStr) -> Result<LockName, Failure> {
     match text.to_str() {
         Some(text) => Ok(LockName::new(text)?),

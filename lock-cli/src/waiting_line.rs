@@ -1,4 +1,4 @@
-//! [`WaitingLine`]: shows the holder or waiter in the way during a wait.
+//! [`WaitingLine`]: shows the blocking holder or waiter during a wait.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,8 +8,8 @@ use leasehold::HeldBy;
 
 use crate::{live_line, output};
 
-/// One line on standard error while the lock is held by somebody else: kept up to date and erased
-/// at the end on a terminal, else written once, after a second.
+/// A progress line on standard error while the lock is held elsewhere. On a terminal it is updated and finally erased.
+/// Otherwise it is printed once, after a second.
 pub(crate) struct WaitingLine {
     /// The names, quoted.
     names: String,
@@ -22,7 +22,7 @@ pub(crate) struct WaitingLine {
     warning: Option<String>,
 }
 
-/// The current holder, and when it was learned.
+/// The current holder, and when it was reported.
 #[derive(Clone, Default)]
 pub(crate) struct Ahead(Arc<Mutex<Option<(HeldBy, Instant)>>>);
 
@@ -34,7 +34,6 @@ enum Style {
 }
 
 impl Ahead {
-    /// Sets the current holder.
     pub(crate) fn set(&self, by: &HeldBy) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((by.clone(), Instant::now()));
     }
@@ -54,13 +53,12 @@ impl Ahead {
 }
 
 impl WaitingLine {
-    /// Interval of redrawing.
     pub(crate) const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 
     /// Shorter waits print no line, unless it can be erased.
     const MIN_WAIT: Duration = Duration::from_secs(1);
 
-    /// A line for these names, as they stand in a sentence; none with `--quiet`.
+    /// Creates a line for these quoted names. It prints nothing with `--quiet`.
     pub(crate) fn new(names: String) -> WaitingLine {
         let style = match (output::is_quiet(), io::stderr().is_terminal()) {
             (true, _) => Style::Quiet,
@@ -115,7 +113,7 @@ impl WaitingLine {
         self.ahead.clone()
     }
 
-    /// Writes the line, or writes it anew.
+    /// Draws or redraws the line.
     pub(crate) fn draw(&mut self) {
         let Some(by) = self.ahead.now() else { return };
         if let Some(warning) = self.warning.take_if(|_| self.since.elapsed() >= Self::MIN_WAIT) {

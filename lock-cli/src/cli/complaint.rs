@@ -7,14 +7,14 @@ use leasehold::store::kit::resembles_store_url;
 
 use crate::secrets;
 
-/// The message for `error`, which `cli` returned for these words.
+/// Describes `error`, which `cli` returned for the arguments `words`.
 pub(super) fn describe(error: &clap::Error, cli: &clap::Command, words: &[OsString]) -> String {
-    // First, because joining the lines changes the values that are quoted.
+    // Redact first, because joining the lines changes the quoted values.
     let text = secrets::in_message(&error.render().to_string());
     let (complaint, rest) = text.split_once("\n\n").unwrap_or((&text, ""));
     let complaint = complaint.lines().map(str::trim).collect::<Vec<_>>().join(" ");
     let complaint = complaint.strip_prefix("error: ").unwrap_or(&complaint);
-    // That a mistyped option could be a value helps nobody.
+    // Drop clap's misleading tip that a mistyped option could be passed as a value.
     let tips =
         rest.lines().map(str::trim).filter(|line| line.starts_with("tip: ") && !line.starts_with("tip: to pass "));
     let (path, command) = subcommand(cli, words);
@@ -22,7 +22,7 @@ pub(super) fn describe(error: &clap::Error, cli: &clap::Command, words: &[OsStri
     format!("{}; see {path} --help", [vec![complaint], tips].concat().join("; "))
 }
 
-/// The innermost subcommand that the words name, with its full name.
+/// Returns the innermost subcommand in the arguments, and its full name.
 fn subcommand<'c>(cli: &'c clap::Command, words: &[OsString]) -> (String, &'c clap::Command) {
     words.iter().skip(1).fold((cli.get_name().to_owned(), cli), |(path, command), word| {
         command.find_subcommand(word).map_or((path.clone(), command), |sub| (format!("{path} {}", sub.get_name()), sub))

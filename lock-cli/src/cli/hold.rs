@@ -1,4 +1,4 @@
-//! The commands that hold a name: `run` and `elect`.
+//! Arguments of `run` and `elect`.
 
 use std::ffi::OsString;
 use std::num::NonZeroU32;
@@ -11,7 +11,7 @@ use super::once::Once;
 use super::time::{duration, hold, seconds, ttl};
 use crate::failure::{Failure, status};
 
-/// How a name is waited for and held.
+/// Options for acquiring and holding a lock.
 #[derive(Debug, Args)]
 pub(crate) struct Terms {
     /// Maximum time to wait for the lock, such as 30s or 5m (default: from the profile, or no limit)
@@ -35,11 +35,11 @@ pub(crate) struct Terms {
     pub(crate) correctness: bool,
 }
 
-/// The TTL where neither the command line nor a profile has one.
+/// The TTL if neither the command line nor a profile sets one.
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
 impl Terms {
-    /// Takes from a profile what the command line leaves open.
+    /// Fills in unset options from a profile.
     pub(crate) fn complete(&mut self, profile: &Profile) {
         self.ttl = self.ttl.or(profile.ttl);
         self.wait = self.wait.or(profile.wait);
@@ -105,7 +105,7 @@ pub(crate) struct Run {
 
 const FLOCK: &str = "Other flock(1) options";
 
-/// The options of flock(1) that are not just another name for one of ours.
+/// The flock(1) options that are not aliases of our own.
 #[derive(Debug, Args)]
 struct Flock {
     /// Like --wait, but a number without a unit is in seconds
@@ -126,12 +126,12 @@ impl Run {
         self.conflict_exit_code.unwrap_or(status::NOT_FREE)
     }
 
-    /// The word between several names.
+    /// The conjunction for listing several names in a message.
     pub(crate) fn conjunction(&self) -> &'static str {
         if self.or.is_empty() { "and" } else { "or" }
     }
 
-    /// The part of the name that the command line asks for.
+    /// The requested lock mode.
     pub(crate) fn share(&self) -> Share {
         match self.slots {
             Some(slots) => Share::Permit(slots),
@@ -152,7 +152,7 @@ impl Run {
     }
 }
 
-/// What a command that fails does to the time for which its name is held at least.
+/// Whether the minimum hold time still applies after the command fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OnFailure {
     /// Keep the lock, so that partly finished work is not repeated

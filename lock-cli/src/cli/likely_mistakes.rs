@@ -9,7 +9,7 @@ use leasehold::store::kit::{duration_mistake, resembles_store_url};
 
 use crate::output::Mistake::{self, Harmless, MayNotExclude};
 
-/// The warnings for these words, which `command` parsed as `matches`.
+/// Returns the warnings for the arguments `words`, which `command` parsed as `matches`.
 pub(super) fn find(command: &clap::Command, matches: &ArgMatches, words: &[OsString]) -> Vec<Mistake> {
     if let Some((name, matches)) = matches.subcommand() {
         return command.find_subcommand(name).map(|command| find(command, matches, words)).unwrap_or_default();
@@ -18,7 +18,7 @@ pub(super) fn find(command: &clap::Command, matches: &ArgMatches, words: &[OsStr
     for arg in command.get_arguments() {
         let id = arg.get_id().as_str();
         let is_time = arg.get_value_names().is_some_and(|names| names.iter().any(|name| name == "TIME"));
-        // The arguments of the user's command are not ours to judge.
+        // Do not check the arguments of the user's command.
         let values = matches.get_raw(id).into_iter().flatten().take(if id == "command" { 1 } else { usize::MAX });
         warnings.extend(values.filter_map(|value| value.to_str()).filter_map(|value| match id {
             _ if is_time => duration_mistake(value).map(Harmless),

@@ -1,4 +1,4 @@
-//! The commands of operators.
+//! Arguments of the administrative commands.
 
 use std::ffi::OsString;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A lock that one step of a pipeline takes, and another gives back.
+//! Arguments of `acquire`, `extend` and `release`.
 
 use std::ffi::OsString;
 use std::time::Duration;

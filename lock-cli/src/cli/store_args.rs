@@ -1,4 +1,4 @@
-//! How a command line names its store.
+//! Options that select the store.
 
 use std::path::PathBuf;
 
@@ -21,13 +21,13 @@ pub(crate) struct StoreArgs {
     /// Also hold every lock in this store, while a fleet moves away from it (default: LEASEHOLD_MOVE_FROM)
     #[arg(long, global = true, help_heading = GLOBAL, value_name = "URL")]
     pub(crate) move_from: Option<String>,
-    /// True for a command that concerns only the new store of a move.
+    /// True if the command applies only to the new store during a move.
     #[arg(skip)]
     pub(crate) ignores_old_store: bool,
 }
 
 impl StoreArgs {
-    /// The same, unless the command has a URL of its own.
+    /// Returns these options, overridden by the command's URL argument if there is one.
     pub(crate) fn or_at(&self, url: Option<&String>) -> StoreArgs {
         match url {
             Some(url) => StoreArgs { url: Some(url.clone()), config: None, profile: None, ..self.clone() },

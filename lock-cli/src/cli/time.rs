@@ -1,16 +1,16 @@
-//! Times on the command line.
+//! Parsers for durations on the command line.
 
 use std::time::Duration;
 
 use leasehold::Lock;
 use leasehold::store::kit::duration_mistake;
 
-/// A time such as `30s`.
+/// Parses a duration such as `30s`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|error| format!("{error}; expected a duration such as 500ms, 30s or 1m30s"))
 }
 
-/// The TTL of a lease.
+/// Parses a lease TTL.
 pub(super) fn ttl(text: &str) -> Result<Duration, String> {
     let ttl = duration(text)?;
     if (<Lock>::MIN_TTL..=<Lock>::MAX_TTL).contains(&ttl) {
@@ -19,7 +19,7 @@ pub(super) fn ttl(text: &str) -> Result<Duration, String> {
     Err(out_of_range(text, "the TTL must be from 10ms to 30days"))
 }
 
-/// A time for which a name is held or blocked.
+/// Parses a hold time or a lock delay.
 pub(super) fn hold(text: &str) -> Result<Duration, String> {
     let time = duration(text)?;
     if !time.is_zero() && time <= <Lock>::MAX_TTL {
@@ -28,7 +28,7 @@ pub(super) fn hold(text: &str) -> Result<Duration, String> {
     Err(out_of_range(text, "expected a duration above 0 and up to 30days"))
 }
 
-/// A number of seconds, as flock(1) takes it, or a time with a unit.
+/// Parses a number of seconds, as flock(1) does, or a duration with a unit.
 pub(super) fn seconds(text: &str) -> Result<Duration, String> {
     text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).map_or_else(|| duration(text), Ok)
 }

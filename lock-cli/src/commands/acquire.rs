@@ -1,4 +1,4 @@
-//! The terms on which `run`, `elect` and `acquire` ask for a name.
+//! Applies the options of `run`, `elect` and `acquire` to a lock builder.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::output;
 use crate::waiting_line::Ahead;
 
-/// Sets the terms of any description of the library: of a lock, a semaphore or an election.
+/// Sets the TTL, wait limit and lock delay on a lock, semaphore or election builder.
 macro_rules! with_terms {
     // Without any limit, the library gives up on a store that has been unavailable for one TTL.
     ($description:expr, $terms:expr, $ahead:expr) => {
@@ -28,7 +28,7 @@ macro_rules! with_terms {
     }};
 }
 
-/// Sets the terms and the hold times of any kind of lock.
+/// Like `with_terms`, and also sets the minimum and maximum hold times.
 macro_rules! with_times {
     ($description:expr, $args:expr, $ahead:expr) => {{
         let mut description = crate::commands::acquire::with_terms!($description, &$args.terms, $ahead);
@@ -50,8 +50,8 @@ pub(super) fn with_options(lock: Lock, args: &Run, ahead: &Ahead) -> Lock {
     if args.on_abandoned.is_some() { lock.detect_abandonment() } else { lock }
 }
 
-/// The time between SIGTERM and SIGKILL. With more than half of the TTL the command would get
-/// SIGTERM although the first renewals may still succeed.
+/// Returns the time between SIGTERM and SIGKILL. It is limited to half of the TTL, or the command would get SIGTERM
+/// while the first renewals could still succeed.
 pub(super) fn grace(terms: &Terms, at_most: Option<Duration>) -> Result<Duration, Failure> {
     let (option, longest) = match at_most.filter(|limit| *limit < terms.ttl()) {
         Some(limit) => ("--at-most", limit),

@@ -1,4 +1,4 @@
-//! `leasehold break`: takes a lock away from its holder, or a waiter out of its queue.
+//! `leasehold break`: evicts a holder or a waiter.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::cli::{Break, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::{output, store};
 
-/// Takes a name away from one holder, and prints what that means for the name.
+/// Evicts one holder, and prints the resulting state of the lock.
 pub(crate) async fn run(args: Break, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
@@ -26,7 +26,7 @@ pub(crate) async fn run(args: Break, store_args: &StoreArgs) -> Result<ExitCode,
     }
     let how = if args.now { BreakMode::Now } else { BreakMode::Revoke };
     let broken = locks.break_lock(&name, &seen, how).await?;
-    // The state is read again: a lock without an end is not freed by waiting.
+    // Read the state again, because a lease without an expiry never becomes free by itself.
     let after = locks.inspect_in(seen.share.space(), &name).await;
     let Some(broken) = broken else {
         return Err(Failure::new(status::NOTHING_DONE, describe_refusal(&name, &seen, &after?)));
@@ -74,7 +74,7 @@ async fn evict_waiter(locks: &Locks, name: &LockName, args: &Break, refusal: Fai
     Ok(ExitCode::SUCCESS)
 }
 
-/// The holder to evict: the one that was named, or the only one. Several are listed.
+/// Selects the given holder, or the only one. If the choice is ambiguous, lists the holders and fails.
 fn choose(name: &LockName, mut held: Vec<HeldBy>, named: Option<Holder>) -> Result<HeldBy, Failure> {
     let nothing = |why: String| Err(Failure::new(status::NOTHING_DONE, why));
     if held.is_empty() {
@@ -98,7 +98,6 @@ fn choose(name: &LockName, mut held: Vec<HeldBy>, named: Option<Holder>) -> Resu
     nothing(format!("\"{name}\" has {} holders; choose the one to evict with --holder", held.len()))
 }
 
-/// The result as JSON.
 fn as_json(name: &LockName, broken: &Eviction, after: &[HeldBy]) -> String {
     let mut value = output::json_of(name, Some(&broken.evicted));
     value["held"] = json!(false);
@@ -111,7 +110,6 @@ fn as_json(name: &LockName, broken: &Eviction, after: &[HeldBy]) -> String {
     value.to_string()
 }
 
-/// The result for people.
 fn as_text(name: &LockName, broken: &Eviction, after: &[HeldBy], is_now: bool) -> String {
     let mut lines = vec![if broken.evicted.vacant {
         "the lock had no holder to evict".to_owned()
@@ -119,7 +117,7 @@ fn as_text(name: &LockName, broken: &Eviction, after: &[HeldBy], is_now: bool) -
         format!("evicted {}", output::escape(&broken.evicted.to_string()))
     }];
     lines.push(describe_after(name, broken.free_in, after));
-    // During a move, each store uses up a token, and a fence takes the one of its realm.
+    // During a move, each store consumes a token, and a fence needs the one from its realm.
     for token in broken.token.iter().flat_map(|token| [Some(token.clone()), token.in_new_store()]).flatten() {
         lines.push(format!(
             "the token {} was used up: raise the fence to it to reject the evicted holder",
@@ -152,7 +150,7 @@ fn describe_refusal(name: &LockName, seen: &HeldBy, now: &[HeldBy]) -> String {
     }
 }
 
-/// Describes when the name of a broken lock becomes free, and who holds it still.
+/// Describes when a broken lock becomes free, and who still holds it.
 fn describe_after(name: &LockName, free_in: Duration, now: &[HeldBy]) -> String {
     let (vacant, held): (Vec<_>, Vec<_>) = now.iter().cloned().partition(|by| by.vacant);
     let held_by = output::escape(&output::held_by(&held));
@@ -161,7 +159,7 @@ fn describe_after(name: &LockName, free_in: Duration, now: &[HeldBy]) -> String 
         |time| format!("{what} becomes free in {}, when the old lease would have ended", output::format_duration(time));
     let free = match vacant.first() {
         Some(HeldBy { remaining: Some(time), .. }) => ends(*time),
-        // Not every store can tell the remaining time when it is asked later.
+        // Some stores cannot report the remaining time afterwards.
         Some(_) if !free_in.is_zero() => ends(free_in),
         Some(_) => format!("{what} stays blocked because the old lease has no expiry; use `break --now` to free it"),
         None if !held.is_empty() => return format!("\"{name}\" {held_by} now"),
@@ -180,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_after_breaking_is_what_is_so() {
+    fn describe_after_matches_the_lock_state() {
         let name = LockName::new("demo").unwrap();
         let revoked = |remaining| {
             let mut by = held_by(1);
@@ -207,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_several_holders_is_evicted_only_by_its_identity() {
+    fn choosing_among_several_holders_needs_an_id() {
         let name = LockName::new("demo").unwrap();
         let choose = |held: &[u128], named: Option<u128>| {
             let held = held.iter().copied().map(held_by).collect();
@@ -224,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_that_was_not_broken_is_told_as_it_is() {
+    fn describe_refusal_matches_the_lock_state() {
         let name = LockName::new("demo").unwrap();
         for (now, says) in [
             (vec![], "is free"),

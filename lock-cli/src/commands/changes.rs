@@ -1,33 +1,32 @@
-//! [`Changes`]: tells when a name may have another holder.
+//! [`Changes`]: change notifications for a lock.
 
 use std::time::Duration;
 
 use leasehold::{HeldBy, LockName, Locks, WaitStyle};
 use tokio::sync::watch::Receiver;
 
-/// Tells when a name may have another holder.
+/// Reports when a lock's holder may have changed.
 pub(super) struct Changes {
-    /// The leader of the name, which is its holder; `None` where the store tells nobody.
+    /// Watches the holder through an election observer. `None` if the store has no notifications.
     leader: Option<Receiver<Option<HeldBy>>>,
 }
 
-/// Interval of the looks at a store that tells nobody.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// The same where the store tells of holders: it tells nothing of slots, waiters and blocked names.
-const RARE_LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// Poll interval for stores without notifications.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Poll interval for stores with notifications, which do not cover permits, waiters or vacant locks.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Changes {
-    /// Those of this name.
     pub(super) async fn of(locks: &Locks, name: &LockName) -> Changes {
-        let tells = locks.guarantees().waiting != WaitStyle::Polled;
-        Changes { leader: if tells { locks.election(name).observe().await.ok() } else { None } }
+        let notifies = locks.guarantees().waiting != WaitStyle::Polled;
+        Changes { leader: if notifies { locks.election(name).observe().await.ok() } else { None } }
     }
 
-    /// Completes when it is time to look.
+    /// Completes when the lock should be read again.
     pub(super) async fn next(&mut self) {
-        let Some(leader) = &mut self.leader else { return tokio::time::sleep(LOOK_INTERVAL).await };
-        if let Ok(Err(_)) = tokio::time::timeout(RARE_LOOK_INTERVAL, leader.changed()).await {
-            self.leader = None; // nobody observes any more
+        let Some(leader) = &mut self.leader else { return tokio::time::sleep(POLL_INTERVAL).await };
+        if let Ok(Err(_)) = tokio::time::timeout(SLOW_POLL_INTERVAL, leader.changed()).await {
+            self.leader = None; // the observer has ended
         }
     }
 }

@@ -15,13 +15,13 @@ use crate::holding::Holding;
 use crate::waiting_line::WaitingLine;
 use crate::{output, store};
 
-/// Delay before the next campaign after one that failed.
+/// Delay before retrying a failed campaign.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The same after a refused login. It is longer, because servers log and count each refusal.
+/// Delay after a rejected login. It is longer, because servers log and count each rejection.
 const DENIED_RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Runs the command as the leader, each time that this process is elected, until it ends by itself.
+/// Runs the command each time this process is elected, until the command exits by itself.
 pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let name = store::name(&args.name)?;
     args.check_value()?;
@@ -37,7 +37,7 @@ pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitC
         on_abandoned: None,
     };
     let (mut lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await?;
-    // A standby that ended at the profile's wait could not succeed the leader.
+    // Ignore the profile's wait limit: a standby that timed out could not take over.
     args.terms.wait = args.terms.wait.filter(|_| has_own_wait);
     let ended = lead(&locks, &name, &args, &command, &mut lifecycle).await;
     lifecycle.close(&locks, &name, args.terms.ttl()).await;

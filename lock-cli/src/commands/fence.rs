@@ -1,4 +1,4 @@
-//! `leasehold fence`: keeps late holders away from a resource.
+//! `leasehold fence`: protects a resource from stale holders.
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -13,7 +13,6 @@ use crate::failure::{Failure, status};
 use crate::supervise::{Job, Leases, Signals, StopPolicy, supervise};
 use crate::{environment, output, store};
 
-/// Does what the command line asks of a fence.
 pub(crate) async fn run(command: FenceCommand) -> Result<ExitCode, Failure> {
     match command {
         FenceCommand::Run(args) => return run_writer(args).await,
@@ -24,12 +23,11 @@ pub(crate) async fn run(command: FenceCommand) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs a command that writes, while nobody else is admitted; a late holder is refused before it
-/// begins.
+/// Runs a command while holding the fence's pass. A stale holder is rejected before the command starts.
 async fn run_writer(args: FenceRun) -> Result<ExitCode, Failure> {
     let mut leases = leases(&args)?;
     let fence = Fence::open(&args.file)?;
-    // While one store replaces another, a command runs under a lease of each.
+    // During a move, the command runs under one lease from each store.
     let realm = fence.realm()?;
     let of_realm = leases.iter().position(|(_, token)| Some(token.realm()) == realm.as_ref());
     let (name, token) = leases.swap_remove(of_realm.unwrap_or_default());
@@ -44,15 +42,15 @@ async fn run_writer(args: FenceRun) -> Result<ExitCode, Failure> {
         signal = signals.next_terminating() => return Err(Failure::ended_by(signal)),
     };
     let job = Job::new(&args.command);
-    // If we are killed the pass ends with us, so that the write has no grace.
+    // The pass is released if this process is killed, so the writer gets no grace period.
     let policy = StopPolicy { grace: Duration::ZERO, lead: Duration::ZERO };
     let ending = supervise(job, &Leases::default(), policy, &mut signals).await;
     drop::<Pass>(pass);
     ending?.code()
 }
 
-/// The leases that may be admitted, one at least, each as its name and token: of sequencers, or else by
-/// the parts. A number by itself is the token of a holder that was alone.
+/// Returns the name and token of each candidate lease (at least one), from sequencers or else from the individual
+/// options and variables. A bare number is an exclusive token.
 fn leases(args: &FenceRun) -> Result<Vec<(LockName, FencingToken)>, Failure> {
     let name = args.name.as_deref().map(store::name).transpose()?;
     let sequencers = match &args.sequencer {
@@ -76,7 +74,7 @@ fn leases(args: &FenceRun) -> Result<Vec<(LockName, FencingToken)>, Failure> {
     Ok(vec![(name, FencingToken::new(Realm::new(utf8(&realm)?), number))])
 }
 
-/// What is wrong with the place of a fence, if something is.
+/// Returns a warning if the fence is on an unsuitable file system.
 fn warning(fence: &Fence) -> Option<String> {
     match fence.filesystem()? {
         Filesystem::Memory => Some(
@@ -90,7 +88,7 @@ fn warning(fence: &Fence) -> Option<String> {
     }
 }
 
-/// Enters as soon as nobody else has a pass, and says if that takes long.
+/// Waits to enter the fence, and prints a notice if that takes more than a second.
 async fn enter(
     fence: &Fence,
     name: &LockName,
@@ -132,13 +130,13 @@ fn raise(args: FenceRaise) -> Result<(), Failure> {
         TokenArg::Number(number) => FencingToken::new(realm_of(args.realm, &fence)?, number),
     };
     if !args.force {
-        check_height(&fence, &name, &token)?;
+        check_increase(&fence, &name, &token)?;
     }
     fence.raise(&name, &token)?;
     output::print(&format!("\"{name}\" is refused below {}", output::escape(&token.to_string())))
 }
 
-/// The realm of a token that was given by its number.
+/// Returns the realm for a token that was given as a number.
 fn realm_of(realm: Option<OsString>, fence: &Fence) -> Result<Realm, Failure> {
     match realm.or_else(|| std::env::var_os(environment::REALM)) {
         Some(realm) => Ok(Realm::new(utf8(&realm)?)),
@@ -148,9 +146,8 @@ fn realm_of(realm: Option<OsString>, fence: &Fence) -> Result<Realm, Failure> {
     }
 }
 
-/// Checks that a raise is no slip of the keys, since there is no way back: another digit makes a
-/// number ten times as large.
-fn check_height(fence: &Fence, name: &LockName, token: &FencingToken) -> Result<(), Failure> {
+/// Guards against an extra digit in the token, because a fence cannot be lowered again.
+fn check_increase(fence: &Fence, name: &LockName, token: &FencingToken) -> Result<(), Failure> {
     let seen = match fence.highest(name)? {
         Some(highest) => Some((name.clone(), highest)),
         None => fence.list()?.into_iter().max_by_key(|(_, highest)| highest.number()),

@@ -14,7 +14,7 @@ use crate::output;
 
 const NAME: &str = "leasehold";
 
-/// The generated script knows nothing of the command after `--`.
+/// The generated script does not complete the command after `--`.
 const BASH_COMMAND_COMPLETION: &str = r#"
 _leasehold_or_command() {
     local i

@@ -1,4 +1,4 @@
-//! [`HeldCommand`]: a command that runs while names are held.
+//! [`HeldCommand`]: a command that runs while locks are held.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -13,29 +13,29 @@ use crate::holding::{Holding, Work};
 use crate::supervise::{Ending, Job, StopPolicy, StopReason};
 use crate::{environment, output, store};
 
-/// A command that runs while names are held.
+/// A command that runs while locks are held.
 pub(super) struct HeldCommand<'a> {
     pub(super) command: &'a [OsString],
     /// The store's URL, without secrets.
     pub(super) store: String,
     /// The time between SIGTERM and SIGKILL.
     pub(super) grace: Duration,
-    /// The time after which it is stopped.
+    /// The time limit of the command.
     pub(super) at_most: Option<Duration>,
-    /// What a failure does to the time for which the names are to be held at least.
+    /// Whether the minimum hold time applies after a failure.
     pub(super) on_failure: OnFailure,
     pub(super) on_abandoned: Option<OnAbandoned>,
 }
 
-/// The end of a command, after the names were given back.
+/// The result of a command, after its locks were released.
 pub(super) enum Outcome {
-    /// It ended by itself, or because of what is around it.
+    /// The command ended for a reason other than the loss of its own lease.
     Ended(Result<ExitCode, Failure>),
-    /// It was stopped, since a lease was lost.
+    /// The command was stopped because a lease was lost.
     Lost(Failure),
 }
 
-/// What is known of the lease that ended first, or would have.
+/// The state of the lease that ends first.
 struct Lease {
     name: LockName,
     ttl: Duration,
@@ -50,7 +50,7 @@ impl<'a> HeldCommand<'a> {
         HeldCommand { command: &args.command, store: store::describe(store), grace, at_most, on_failure, on_abandoned }
     }
 
-    /// Runs it, and releases the names. Before running it again, check [`Lifecycle::stop_request`].
+    /// Runs the command and releases the locks. Before running it again, check [`Lifecycle::stop_request`].
     pub(super) async fn run(&self, holding: Holding, lifecycle: &mut Lifecycle) -> Outcome {
         if let Err(refusal) = self.check_abandoned(&holding) {
             // This keeps the dead holder's mark. So does a release that fails.
@@ -68,7 +68,7 @@ impl<'a> HeldCommand<'a> {
             holding.waive_hold();
         }
         let lease = Lease::new(leases.first_to_end().unwrap_or(&holding.first()));
-        // The grant was a little earlier, and the command is stopped before the limit.
+        // The lease started slightly before `began`, and the command is stopped ahead of the limit.
         let used = began.elapsed() + policy.grace + 2 * policy.lead;
         let is_over = self.at_most.is_some_and(|limit| used >= limit);
         let is_job = holding.run().is_some();
@@ -105,8 +105,7 @@ impl<'a> HeldCommand<'a> {
         Ok(())
     }
 
-    /// True if the names are free at once although they were to be held for longer. What never began
-    /// has done nothing in part.
+    /// Returns true if the minimum hold time should be waived. A command that never started has left no partial work.
     fn frees(&self, ending: &Result<Ending, Failure>) -> bool {
         match ending {
             Ok(Ending::Exited(0)) => false,
@@ -122,7 +121,7 @@ impl Lease {
         Lease { name, ttl, loss: lease.check().err(), renewal: lease.renewal_failure() }
     }
 
-    /// The failure of a command that was stopped for this reason.
+    /// Builds the failure for a command that was stopped.
     fn lost(self, why: StopReason) -> Failure {
         let why = match (self.loss, why) {
             (loss, StopReason::NotRenewed(renewal)) => describe_loss(loss.unwrap_or(LossReason::Expired), renewal),
@@ -155,7 +154,7 @@ impl Lease {
     }
 }
 
-/// What a scheduled job records of this ending. `is_over` if the time limit was reached.
+/// Returns the outcome that a scheduled job records. `is_over` means that the time limit was reached.
 fn work(ending: &Result<Ending, Failure>, is_over: bool) -> Work {
     Work::Failed(match ending {
         Ok(Ending::Exited(0)) => return Work::Succeeded,
@@ -169,7 +168,7 @@ fn work(ending: &Result<Ending, Failure>, is_over: bool) -> Work {
     })
 }
 
-/// The reason of a loss, with the failure of the last renewal where that explains it.
+/// Describes a loss, including the last renewal error if that explains it.
 fn describe_loss(reason: LossReason, renewal: Option<Error>) -> String {
     match renewal.filter(|_| matches!(reason, LossReason::Expired | LossReason::NotHeld)) {
         Some(error) => format!("{reason}; the last renewal failed: {}", failure::with_causes(&error)),

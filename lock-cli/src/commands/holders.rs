@@ -1,16 +1,15 @@
-//! The holders of names, whichever share they have.
+//! Reads holders and waiters across locks and semaphores.
 
 use leasehold::{Error, HeldBy, LockName, Locks, Space};
 
 use crate::failure;
 
-/// The spaces of names: operators see a lock and a semaphore of one name beside each other.
+/// A lock and a semaphore with the same name are shown together.
 const SPACES: [Space; 2] = [Space::Locks, Space::Permits];
 
 /// Number of names in one request.
 const PAGE_SIZE: usize = 500;
 
-/// The holders of this name.
 pub(super) async fn inspect(locks: &Locks, name: &LockName) -> Result<Vec<HeldBy>, Error> {
     let mut holders = Vec::new();
     for space in SPACES {
@@ -19,7 +18,7 @@ pub(super) async fn inspect(locks: &Locks, name: &LockName) -> Result<Vec<HeldBy
     Ok(holders)
 }
 
-/// Those who wait for this name in the store's queue, first come first.
+/// Returns the waiters in the store's queue, in order.
 pub(super) async fn waiters(locks: &Locks, name: &LockName) -> Result<Vec<HeldBy>, Error> {
     let mut waiters = Vec::new();
     for space in SPACES {

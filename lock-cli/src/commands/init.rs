@@ -1,4 +1,4 @@
-//! `leasehold init`: makes what a store needs before it can be used.
+//! `leasehold init`: initializes a store.
 
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -12,13 +12,12 @@ use crate::{output, store};
 /// Time limit for the server.
 const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Makes what the store of the command line, or at the URL of its own, needs; or prints the statements that
-/// make it.
+/// Initializes the store, or prints the SQL statements that would do so.
 pub(crate) async fn run(args: Init, store_args: &StoreArgs) -> Result<(), Failure> {
     let url = store::chosen(&store_args.or_at(args.url.as_ref()))?.store_url()?;
     let registry = leasehold::registry();
     let Some(script) = registry.init_script(&url)? else {
-        // Nothing is printed: what is read as statements must be statements.
+        // Standard output stays empty, because it may be piped to an SQL client.
         output::print_notice(&format!("{url} needs no initialization"));
         return Ok(());
     };

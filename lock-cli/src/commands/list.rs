@@ -1,4 +1,4 @@
-//! `leasehold list`: lists the names that are held, and their waiters.
+//! `leasehold list`: lists held locks and their waiters.
 
 use std::collections::HashMap;
 use std::io::{self, IsTerminal as _};
@@ -92,13 +92,13 @@ pub(crate) async fn run(args: List, store_args: &StoreArgs) -> Result<(), Failur
     Ok(())
 }
 
-/// One holder: name, share, who it is, since when, for how much longer, token.
+/// Formats one holder in the columns of `HEADER`.
 fn row(name: &LockName, by: &HeldBy) -> Vec<String> {
     let time = |time: Option<Duration>| time.map(output::format_duration).unwrap_or_default();
     let who = match by.vacant {
         true => "nobody: it stays blocked".to_owned(),
         false => {
-            // The times have columns of their own.
+            // The times have separate columns.
             let mut by = by.clone();
             by.held_for = None;
             by.to_string()
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_stands_in_columns() {
+    fn list_is_aligned_in_columns() {
         let mut by = HeldBy::holder(Holder::from_u128(1));
         by.info = Some(HolderInfo::new("build-7", 4711, "nightly"));
         (by.held_for, by.remaining) = (Some(Duration::from_secs(125)), Some(Duration::from_secs(28)));

@@ -1,4 +1,4 @@
-//! [`NameStatus`]: who holds a name, and who waits for it.
+//! [`NameStatus`]: the holders and waiters of a lock.
 
 use leasehold::{Error, ErrorKind, FencingToken, HeldBy, LockName, Locks, RunRecord, Share};
 use serde_json::Value;
@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{holders, runs};
 use crate::output;
 
-/// Who holds a name, and who waits for it, at one moment.
+/// A snapshot of a lock's holders, waiters and runs.
 pub(super) struct NameStatus {
     name: LockName,
     held: Vec<HeldBy>,
@@ -17,7 +17,6 @@ pub(super) struct NameStatus {
 }
 
 impl NameStatus {
-    /// Asks the store.
     pub(super) async fn read(locks: &Locks, name: &LockName) -> Result<NameStatus, Error> {
         let (held, waiting) = (holders::inspect(locks, name).await?, holders::waiters(locks, name).await);
         let waiting = match waiting {
@@ -33,12 +32,12 @@ impl NameStatus {
         Ok(NameStatus { name: name.clone(), held, waiting, runs: runs?, abandoned_by })
     }
 
-    /// Says why no waiters are shown, if they could not be read.
+    /// Returns a notice if the waiters could not be read.
     pub(super) fn notice(&self) -> Option<String> {
         self.waiting.as_ref().err().map(holders::unreadable_queue)
     }
 
-    /// True if somebody else holds it or waits, or shows another value. Times are no news.
+    /// Returns true if the holders, waiters or values differ. Times are ignored.
     pub(super) fn differs(&self, seen: &NameStatus) -> bool {
         let timeless = |by: &HeldBy| {
             let mut by = by.clone();
@@ -65,7 +64,7 @@ impl NameStatus {
         value
     }
 
-    /// One line.
+    /// A one-line summary.
     pub(super) fn line(&self) -> String {
         let waiting = match self.waiting.as_ref().map_or(0, Vec::len) {
             0 => String::new(),
@@ -75,7 +74,7 @@ impl NameStatus {
         output::escape(&format!("\"{}\" {}{waiting}", self.name, output::held_by(&self.held)))
     }
 
-    /// A paragraph for each holder, and one for those who wait.
+    /// The full status, with a paragraph for each holder and one for the waiters.
     pub(super) fn text(&self) -> String {
         let mut parts: Vec<_> = self.held.iter().cloned().map(describe).collect();
         if parts.is_empty() {
@@ -94,7 +93,7 @@ impl NameStatus {
     }
 }
 
-/// A holder, in some lines.
+/// Describes a holder in several lines.
 fn describe(mut by: HeldBy) -> String {
     let vacant = std::mem::take(&mut by.vacant);
     if vacant {
@@ -158,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn another_holder_or_waiter_is_news_and_a_time_is_not() {
+    fn differs_ignores_times() {
         let mut later = status(&[1], &[]);
         later.held[0].held_for = Some(Duration::from_secs(5));
         assert!(!later.differs(&status(&[1], &[])));

@@ -1,4 +1,4 @@
-//! [`retry`]: lets `--wait` cover a store that is unavailable, as during a switch-over.
+//! [`retry`]: lets `--wait` cover a store outage, such as a switchover.
 
 use std::time::{Duration, Instant};
 

@@ -9,7 +9,7 @@ use crate::{output, store};
 /// Longer than for locks, because a deleted record lets its period run again.
 const DEFAULT_RUNS_IDLE: Duration = Duration::from_secs(90 * 86_400);
 
-/// Prunes the store, and says how much was deleted.
+/// Prunes the store, and prints how much was deleted.
 pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failure> {
     let store_args = store_args.or_at(args.url.as_ref());
     let url = store::chosen(&store_args)?.store_url()?;

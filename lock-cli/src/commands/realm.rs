@@ -1,4 +1,4 @@
-//! `leasehold realm`: shows the realm of the store's tokens, or begins a new one.
+//! `leasehold realm`: shows the store's realm, or starts a new one.
 
 use serde_json::json;
 
@@ -6,7 +6,6 @@ use crate::cli::{Realm, StoreArgs};
 use crate::failure::Failure;
 use crate::output;
 
-/// Shows the realm of the store's tokens; with `--new`, begins a new one first.
 pub(crate) async fn run(args: Realm, store_args: &StoreArgs) -> Result<(), Failure> {
     // During a move, this is the realm that fences adopt.
     let locks = super::prepared_locks(&StoreArgs { ignores_old_store: true, ..store_args.clone() }).await?;

@@ -1,4 +1,4 @@
-//! `leasehold run`: holds a name, or several, while a command runs.
+//! `leasehold run`: holds one or more locks while a command runs.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -18,7 +18,6 @@ use crate::supervise::{Job, Leases, StopPolicy};
 use crate::waiting_line::{Ahead, WaitingLine};
 use crate::{environment, output, store};
 
-/// Holds the names while the command runs.
 pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let names = [&args.name].into_iter().chain(&args.also).chain(&args.or).map(|name| store::name(name));
     let names = names.collect::<Result<Vec<_>, _>>()?;
@@ -46,8 +45,8 @@ async fn hold(
     held: &HeldCommand<'_>,
     lifecycle: &mut Lifecycle,
 ) -> Result<ExitCode, Failure> {
-    if args.reentrant && is_held_around(locks, &names[0], args.share(), lifecycle).await? {
-        // It ends with the command around it, whose variables and deadline it has.
+    if args.reentrant && is_held_by_enclosing_run(locks, &names[0], args.share(), lifecycle).await? {
+        // The command inherits the variables and the deadline of the enclosing run.
         let policy = StopPolicy::new(args.terms.ttl(), held.grace);
         return lifecycle.run(Job::new(&args.command), &Leases::default(), policy).await?.code();
     }
@@ -86,8 +85,8 @@ async fn enclosing_share(locks: &Locks, name: &LockName, space: Space) -> Result
         return Ok(None);
     }
     let holders = locks.inspect_in(space, name).await?;
-    let is_around = |holder| around.contains(&holder);
-    Ok(holders.iter().find(|by| !by.vacant && by.holder.is_some_and(is_around)).map(|by| by.share))
+    let is_enclosing = |holder| around.contains(&holder);
+    Ok(holders.iter().find(|by| !by.vacant && by.holder.is_some_and(is_enclosing)).map(|by| by.share))
 }
 
 /// The warning for a wait that may depend on an enclosing run, which in turn waits for this one.
@@ -105,8 +104,8 @@ async fn nesting_warning(locks: &Locks, names: &[LockName], args: &Run) -> Optio
     None
 }
 
-/// Asks the store if a command around this one holds the name, and no less of it than is wanted.
-async fn is_held_around(
+/// Checks with the store whether an enclosing run holds the lock in a mode at least as strong as `wanted`.
+async fn is_held_by_enclosing_run(
     locks: &Locks,
     name: &LockName,
     wanted: Share,
@@ -118,7 +117,7 @@ async fn is_held_around(
     if share.limit() <= wanted.limit() {
         return Ok(true);
     }
-    // Waiting would never end: the command around this one waits for it.
+    // Waiting would deadlock, because the enclosing run waits for this one.
     Err(Failure::usage(format!(
         "cannot use --reentrant: the enclosing run holds \"{name}\" as \"{share}\", which is weaker than \"{wanted}\"; \
          take a stronger lock there or a weaker one here"
@@ -127,7 +126,7 @@ async fn is_held_around(
 
 type Acquiring = Pin<Box<dyn Future<Output = Result<Option<Holding>, Error>> + Send>>;
 
-/// Acquires what the command line asks for; `None` if it is held, and not waited for.
+/// Acquires the requested locks. Yields `None` if `--try` finds them held.
 fn acquire(locks: &Locks, names: &[LockName], args: &Run, ahead: &Ahead) -> Acquiring {
     macro_rules! acquire {
         ($description:expr, $acquire:ident or $try_acquire:ident, $holding:expr) => {{

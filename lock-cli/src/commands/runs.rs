@@ -69,7 +69,7 @@ pub(super) async fn refreshed(locks: &Locks, name: &LockName, run: RunRecord) ->
     runs.into_iter().find(|shown| shown.holder == run.holder).unwrap_or(run)
 }
 
-/// Says that a period was already started.
+/// Describes a period that was already started.
 pub(super) fn skipped(name: &LockName, run: &RunRecord) -> String {
     let outcome = match run.outcome {
         RunOutcome::Running => String::new(),

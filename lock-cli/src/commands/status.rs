@@ -1,4 +1,4 @@
-//! `leasehold status`: shows who holds a name, and who waits for it.
+//! `leasehold status`: shows the holders and waiters of a lock.
 
 use std::io::{self, IsTerminal as _};
 
@@ -10,9 +10,8 @@ use crate::cli::{Status, StoreArgs};
 use crate::failure::{self, Failure};
 use crate::{live_line, output, store};
 
-/// Shows who holds a name, and who waits for it. The exit status is 0 also if it is free: the answer
-/// may be out of date when it is read, so that a script which acts on it is wrong; `run --try` is the
-/// way to act.
+/// Prints the status. The exit code is 0 whether or not the lock is free, because the result may already be stale.
+/// Scripts that need to act on it should use `run --try`.
 pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
@@ -40,15 +39,14 @@ pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Fail
     })
 }
 
-/// Writes a line at each change. On a terminal the last one is kept up to date. A store that does not
-/// answer is waited for.
+/// Prints a line on each change, and keeps the last line updated on a terminal. Retries while the store is unavailable.
 async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Result<(), Failure> {
     let is_live = !json && io::stdout().is_terminal();
-    let (mut changes, mut seen, mut is_away) = (Changes::of(locks, name).await, None, false);
+    let (mut changes, mut seen, mut is_unavailable) = (Changes::of(locks, name).await, None, false);
     loop {
         match NameStatus::read(locks, name).await {
             Ok(status) => {
-                is_away = false;
+                is_unavailable = false;
                 let is_new = seen.as_ref().is_none_or(|seen| status.differs(seen));
                 let was_readable = seen.as_ref().and_then(NameStatus::notice).is_none();
                 if let Some(notice) = status.notice().filter(|_| was_readable && !json) {
@@ -66,7 +64,7 @@ async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Resul
                 seen = Some(status);
             }
             Err(error) if error.is_retryable() => {
-                if !std::mem::replace(&mut is_away, true) {
+                if !std::mem::replace(&mut is_unavailable, true) {
                     output::print_notice(&format!("waiting for the store: {}", failure::with_causes(&error)));
                 }
             }

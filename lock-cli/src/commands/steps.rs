@@ -1,4 +1,4 @@
-//! `leasehold acquire`, `extend` and `release`: a lock for the steps of a pipeline between them.
+//! `leasehold acquire`, `extend` and `release`: hold a lock across the steps of a pipeline.
 
 use leasehold::{BreakMode, ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockName, Locks, LossReason, Share};
 
@@ -10,7 +10,7 @@ use crate::failure::{Failure, status};
 use crate::waiting_line::WaitingLine;
 use crate::{output, store};
 
-/// Takes the lock for its TTL, and writes who holds it.
+/// Acquires the lock for a fixed TTL, and prints the holder ID.
 pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(), Failure> {
     let (name, store) = (store::name(&args.name)?, store::chosen(store_args)?);
     store::require_persistent(&store)?;
@@ -19,7 +19,7 @@ pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(),
     let (mut lifecycle, locks) = Lifecycle::connect(&mut terms, &store).await?;
     let acquired = detach(&locks, &name, &terms, args.json, &mut lifecycle).await;
     if acquired.is_err() {
-        // A place that is left in the store's queue would be granted later, for the whole TTL.
+        // An entry left in the store's queue would be granted later, for the whole TTL.
         lifecycle.close(&locks, &name, args.ttl).await;
     }
     acquired
@@ -47,7 +47,7 @@ async fn detach(
     let printed = print(locks, &guard, json).await;
     match printed {
         Ok(()) => _ = guard.detach()?,
-        // Nobody could give it back.
+        // Without the holder ID, nobody could release the lock.
         Err(_) => guard.release().await?,
     }
     printed
@@ -62,7 +62,7 @@ async fn print(locks: &Locks, guard: &LockGuard, json: bool) -> Result<(), Failu
     output::print(&output::json_of(guard.name(), own).to_string())
 }
 
-/// Gives a lock back that this holder has.
+/// Releases the lock of the given holder.
 pub(crate) async fn release(args: Release, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
@@ -75,7 +75,7 @@ pub(crate) async fn release(args: Release, store_args: &StoreArgs) -> Result<(),
     explain_loss(&locks, &name, released.map(drop).ok_or(LossReason::NotHeld.into())).await
 }
 
-/// Extends the lease that this holder has.
+/// Extends the lease of the given holder.
 pub(crate) async fn extend(args: Extend, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;

@@ -50,22 +50,22 @@ fn rows(kinds: &[StoreKind]) -> Vec<Vec<String>> {
     };
     let names = kinds.iter().map(|kind| kind.schemes[0].to_uppercase());
     let mut rows = vec![std::iter::once("SURVIVES".to_owned()).chain(names).collect()];
-    rows.extend(Fault::ALL.map(|fault| row(&fault.to_string(), &|promises| survives(promises, fault).to_owned())));
-    rows.push(row("lease ends by", &|promises| ends_by(promises.expiry)));
-    rows.push(row("by the clock", &|promises| clock(promises.expiry)));
-    rows.push(row("waiters", &|promises| promises.waiting.to_string()));
-    let offers = |promises: &Guarantees, offer: Offer| promises.offers.contains(offer.into());
+    rows.extend(Fault::ALL.map(|fault| row(&fault.to_string(), &|guarantees| survives(guarantees, fault).to_owned())));
+    rows.push(row("lease ends by", &|guarantees| ends_by(guarantees.expiry)));
+    rows.push(row("by the clock", &|guarantees| clock(guarantees.expiry)));
+    rows.push(row("waiters", &|guarantees| guarantees.waiting.to_string()));
+    let offers = |guarantees: &Guarantees, offer: Offer| guarantees.offers.contains(offer.into());
     let mark = |there| if there { "yes" } else { "–" }.to_owned();
-    rows.extend(Offer::ALL.map(|offer| row(&offer.to_string(), &|promises| mark(offers(promises, offer)))));
-    rows.push(row("run records", &|promises| mark(promises.run_records)));
-    let purpose = |promises: &Guarantees| if is_for_correctness(promises) { "yes" } else { "no" }.to_owned();
+    rows.extend(Offer::ALL.map(|offer| row(&offer.to_string(), &|guarantees| mark(offers(guarantees, offer)))));
+    rows.push(row("run records", &|guarantees| mark(guarantees.run_records)));
+    let purpose = |guarantees: &Guarantees| if is_for_correctness(guarantees) { "yes" } else { "no" }.to_owned();
     rows.push(row("for correctness", &purpose));
     rows
 }
 
-fn survives(promises: &Guarantees, fault: Fault) -> &'static str {
-    let tokens = promises.tokens_survive.is_some_and(|faults| faults.contains(fault.into()));
-    match (promises.records_survive.contains(fault.into()), tokens) {
+fn survives(guarantees: &Guarantees, fault: Fault) -> &'static str {
+    let tokens = guarantees.tokens_survive.is_some_and(|faults| faults.contains(fault.into()));
+    match (guarantees.records_survive.contains(fault.into()), tokens) {
         (true, true) => "both",
         (true, false) => "records",
         (false, true) => "tokens",
@@ -89,8 +89,8 @@ fn clock(expiry: Option<Expiry>) -> String {
     }
 }
 
-fn is_for_correctness(promises: &Guarantees) -> bool {
-    promises.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty()
+fn is_for_correctness(guarantees: &Guarantees) -> bool {
+    guarantees.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty()
 }
 
 fn json_of(kind: &StoreKind) -> Value {

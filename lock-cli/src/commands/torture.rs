@@ -1,4 +1,4 @@
-//! `leasehold torture`: puts a store to the test, and writes a report.
+//! `leasehold torture`: tests a store under injected faults, and writes a report.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -11,14 +11,13 @@ use crate::cli::{StoreArgs, Torture};
 use crate::failure::Failure;
 use crate::{output, store};
 
-/// Puts the store to the test, and writes the report. The exit status is 1 unless the locks kept what
-/// they promise.
+/// Runs the test and writes the report. Exits with 1 after a violation or an inconclusive run.
 pub(crate) async fn run(args: Torture, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let url = match args.serve {
         Some(_) => None,
         None => Some(running_store(&store_args.or_at(args.url.as_ref()))?),
     };
-    // First: it would be a pity to find out afterwards. An earlier report stays until there is a new one.
+    // Check before the run that the report is writable, without truncating an earlier report.
     let is_new = !args.report.exists();
     let report = std::fs::File::options().create(true).append(true).open(&args.report);
     drop(report.map_err(|error| cannot_write(&args, &error))?);
@@ -42,7 +41,7 @@ pub(crate) async fn run(args: Torture, store_args: &StoreArgs) -> Result<ExitCod
     Ok(ExitCode::from(u8::from(run.verdict() != Verdict::Kept)))
 }
 
-/// The URL of a store that runs already. One must be named: this is not for whatever is there.
+/// Returns the URL of a running store. It must be given explicitly, so the default store is never tested.
 fn running_store(store_args: &StoreArgs) -> Result<StoreUrl, Failure> {
     let Some(store) = store::named(store_args)? else {
         return Err(Failure::usage(
@@ -54,16 +53,16 @@ fn running_store(store_args: &StoreArgs) -> Result<StoreUrl, Failure> {
 }
 
 fn random_seed() -> u32 {
-    // The lowest bits of the time are as good as any.
+    // The seed only has to vary between runs.
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_or(1, |time| time.subsec_nanos())
 }
 
-/// Says what will be touched.
+/// Prints which store and lock names the test will use.
 fn announce(args: &Torture, plan: &Plan, url: Option<&StoreUrl>) {
     let time = output::format_duration(plan.duration);
     let place = match args.serve {
         Some(store) => format!("a temporary store ({store})"),
-        // Without its secrets.
+        // `Display` redacts secrets.
         None => url.map(StoreUrl::to_string).unwrap_or_default(),
     };
     output::print_notice(&format!(
@@ -77,7 +76,7 @@ async fn run_until_interrupted(
     serve: Option<lock_torture::ServedStore>,
     url: Option<StoreUrl>,
 ) -> Result<Run, Failure> {
-    // What cannot be started says so by a panic, whose text is our message.
+    // A server that fails to start panics. Silence the hook, and report the panic message as an error below.
     std::panic::set_hook(Box::new(|_| {}));
     let is_interrupted = Arc::new(AtomicBool::new(false));
     let mut running = tokio::task::spawn_blocking({

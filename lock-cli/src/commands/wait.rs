@@ -1,4 +1,4 @@
-//! `leasehold wait`: waits until nobody holds a name.
+//! `leasehold wait`: waits until a lock is free.
 
 use std::time::Duration;
 
@@ -10,8 +10,7 @@ use crate::cli::{StoreArgs, Wait};
 use crate::failure::{Failure, status};
 use crate::{output, store};
 
-/// Waits until nobody holds the name. Somebody may take it before the next command begins: who wants to
-/// be alone takes the lock.
+/// Waits until the lock is free. This provides no exclusion: another process may acquire it right away.
 pub(crate) async fn run(args: Wait, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
     let mut wait = args.wait;

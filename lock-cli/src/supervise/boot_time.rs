@@ -1,7 +1,7 @@
 //! The clock that the supervisor and the watchdog share.
 
-/// Nanoseconds since the machine was started, suspended time among them: the same in all processes,
-/// and never stepped.
+/// Returns the nanoseconds since boot, including time spent suspended. The clock is the same in all processes, and
+/// never steps.
 pub(crate) fn now() -> u64 {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     let clock = rustix::time::ClockId::Boottime;
@@ -11,7 +11,7 @@ pub(crate) fn now() -> u64 {
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }
 
-/// The time until then; zero if it has passed.
+/// Returns the time until `then`, or zero if it has passed.
 pub(crate) fn until(then: u64) -> std::time::Duration {
     std::time::Duration::from_nanos(then.saturating_sub(now()))
 }

@@ -1,4 +1,4 @@
-//! [`DeadlineFile`]: the deadline of a command, in a file; [`OuterDeadline`]: its reader inside the command.
+//! Passes a command's deadline to nested runs. [`DeadlineFile`] writes it, and [`OuterDeadline`] reads it.
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
@@ -11,14 +11,14 @@ use super::boot_time;
 /// The variable that names the file.
 const VARIABLE: &str = "LEASEHOLD_DEADLINE";
 
-/// The start of the name of a file in the temporary directory.
+/// The file name prefix in the temporary directory.
 const PREFIX: &str = "leasehold-deadline-";
 
-/// A file with the deadline of a command, for a `leasehold run` inside the command. It is kept up to
-/// date. It is in memory where `/proc` can name such a file, and else in the temporary directory.
+/// A file with the current deadline of a command, for a nested `leasehold run`. It is an in-memory file if `/proc` can
+/// provide a path to one, and otherwise in the temporary directory.
 ///
-/// It has one line: the holder, the lead, and twice the deadline. That is a moment of the boot-time
-/// clock in nanoseconds; whoever reads it while it is written sees two that differ.
+/// Its single line contains the holder, the lead time and the deadline, in nanoseconds on the boot-time clock. The
+/// deadline is written twice, so that a reader can detect a torn write.
 #[derive(Debug)]
 pub(crate) struct DeadlineFile {
     file: File,
@@ -28,8 +28,7 @@ pub(crate) struct DeadlineFile {
 }
 
 impl DeadlineFile {
-    /// A file for the command of the holder that the environment names; `None` if none can be
-    /// created.
+    /// Creates the file for the holder in the environment. Returns `None` if that fails.
     pub(crate) fn new(lead: u64) -> Option<DeadlineFile> {
         let holder = holder()?;
         let (file, path) = in_memory().or_else(temporary)?;
@@ -41,7 +40,6 @@ impl DeadlineFile {
         (VARIABLE, self.path.clone().into())
     }
 
-    /// Writes the deadline.
     pub(crate) fn write(&self, until: u64) {
         let line = format!("{} {:020} {until:020} {until:020}\n", self.holder, self.lead);
         let _ = self.file.write_all_at(line.as_bytes(), 0);
@@ -56,7 +54,7 @@ impl Drop for DeadlineFile {
     }
 }
 
-/// The deadline of the `leasehold run` around this one.
+/// The deadline of the enclosing `leasehold run`.
 #[derive(Debug)]
 pub(crate) struct OuterDeadline {
     file: File,
@@ -65,8 +63,8 @@ pub(crate) struct OuterDeadline {
 }
 
 impl OuterDeadline {
-    /// The file that the environment names, if it is there and of the holder that the environment
-    /// names. A command that outlives the outer lease on purpose still has the variable.
+    /// Opens the file named in the environment, if it exists and belongs to the environment's holder. A command that
+    /// deliberately outlives the outer lease still has the variable.
     pub(crate) fn from_env() -> Option<OuterDeadline> {
         OuterDeadline::open(&std::env::var_os(VARIABLE)?, &holder()?)
     }
@@ -78,7 +76,7 @@ impl OuterDeadline {
         (read(&outer.file)?.holder == holder).then_some(outer)
     }
 
-    /// Reads an open file, in another process.
+    /// Wraps a file that another process has opened.
     pub(crate) fn from_file(file: File) -> Option<OuterDeadline> {
         let Line { lead, until, .. } = read(&file)?;
         Some(OuterDeadline { file, lead, known: Cell::new(until) })
@@ -88,7 +86,7 @@ impl OuterDeadline {
         &self.file
     }
 
-    /// The deadline now. It keeps its last value when the outer process is killed.
+    /// Returns the current deadline, or the last known one if the outer process was killed.
     pub(crate) fn until(&self) -> u64 {
         if let Some(line) = read(&self.file) {
             self.known.set(line.until);
@@ -112,7 +110,7 @@ struct Line {
     until: u64,
 }
 
-/// Reads the line; again if it was being written.
+/// Reads the line, retrying after a torn read.
 fn read(file: &File) -> Option<Line> {
     (0..3).find_map(|_| {
         let mut bytes = [0; 256];
@@ -154,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deadline_is_read_as_it_stands_and_only_if_it_is_the_holders() {
+    fn reader_sees_the_current_deadline_of_its_holder() {
         check(in_memory().unwrap());
     }
 
@@ -175,7 +173,7 @@ mod tests {
         assert_eq!(outer.until(), u64::MAX);
         deadline.write(9);
         deadline.file.write_all_at(b"abc 00000000000000000003 1", 0).unwrap();
-        assert_eq!(outer.until(), u64::MAX, "half of a line is none");
+        assert_eq!(outer.until(), u64::MAX, "a torn line was accepted");
         drop(deadline);
         assert!(OuterDeadline::open(&path, "abc").is_none());
     }

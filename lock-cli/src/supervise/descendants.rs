@@ -1,9 +1,7 @@
-//! The processes below another: what a command has started, whatever group or session that has
-//! moved to.
+//! Finds the descendants of a process, including those that have left its process group or session.
 //!
-//! A process whose parent has ended becomes a child of the nearest ancestor that [adopts](adopt)
-//! orphans. So nothing that a command has started leaves its tree, and a walk down the tree finds
-//! it.
+//! An orphan becomes a child of the nearest ancestor that [adopts](adopt) orphans, so everything that a command starts
+//! stays in its process tree.
 //!
 //! That needs Linux's `/proc`. Without it no descendant [is visible](are_visible), and a command is
 //! its process group.
@@ -14,17 +12,17 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpid, test_kill_proc
 
 use self::process::Process;
 
-/// Limit of immediate repetitions of a walk that finds new processes: a fork during a walk is found
-/// by the next one.
+/// Maximum number of consecutive walks that find new processes. Each walk catches the forks that happened during the
+/// previous one.
 const MAX_KILL_ROUNDS: usize = 100;
 
-/// True if the system lists processes. Otherwise every walk finds nothing, which proves nothing.
+/// Returns true if processes can be listed. Otherwise an empty walk proves nothing.
 pub(crate) fn are_visible() -> bool {
     static ARE_VISIBLE: LazyLock<bool> = LazyLock::new(|| Process::look(getpid()).is_some());
     *ARE_VISIBLE
 }
 
-/// From now on this process is the parent of those below it whose own parents have ended.
+/// Makes this process the parent of its orphaned descendants.
 pub(crate) fn adopt() {
     // Orphans that cannot be listed could not be reaped, and their group would never end.
     #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -49,7 +47,7 @@ pub(crate) fn terminate(root: Pid, group: Pid) {
     }
 }
 
-/// Kills everything below `root`, except these and their descendants.
+/// Kills all descendants of `root`, except the `spared` processes and their descendants.
 pub(crate) fn kill(root: Pid, spared: &[Pid]) {
     let mut killed = std::collections::HashSet::new();
     for _ in 0..MAX_KILL_ROUNDS {
@@ -64,10 +62,10 @@ pub(crate) fn kill(root: Pid, spared: &[Pid]) {
     }
 }
 
-/// True if nothing lives below `root`, except these and their descendants.
+/// Returns true if `root` has no live descendants, except the `spared` processes and their descendants.
 pub(crate) fn is_empty(root: Pid, spared: &[Pid]) -> bool {
-    // One walk is not enough: a process that ends during it may hand its children to a part that
-    // was walked already.
+    // Walk twice, because the children of a process that exits during a walk may move to a part of the tree that was
+    // already visited.
     (0..2).all(|_| below(root, |process| !spared.contains(&process.pid)).is_empty())
 }
 
@@ -104,8 +102,7 @@ pub(crate) fn children() -> Vec<Pid> {
     process::Children::look().of(getpid())
 }
 
-/// Reaps the ended children of this process, except these: adopted orphans, which nobody else would
-/// reap.
+/// Reaps exited children, except the `spared` ones. Nothing else would reap adopted orphans.
 pub(crate) fn reap(spared: &[Pid]) {
     for child in children().into_iter().filter(|child| !spared.contains(child)) {
         let _ = waitid(WaitId::Pid(child), WaitIdOptions::EXITED | WaitIdOptions::NOHANG);
@@ -135,18 +132,18 @@ mod process {
 
     use rustix::process::{Pid, Signal, kill_process};
 
-    /// A process, as it was when it was looked at.
+    /// A snapshot of a process.
     #[derive(Debug)]
     pub(super) struct Process {
         pub(super) pid: Pid,
         pub(super) group: i32,
-        /// When it was started: tells it apart from a later one with its id.
+        /// The start time, which distinguishes it from a later process with the same ID.
         pub(super) started: u64,
         /// The signals that it ignores, one bit for each.
         pub(super) ignored: u64,
-        /// It has ended, and was not reaped yet.
+        /// True for a zombie.
         pub(super) is_dead: bool,
-        /// It watches over the command of another `leasehold`.
+        /// True for the watchdog of another `leasehold`.
         pub(super) is_watchdog: bool,
         pub(super) parent: Option<Pid>,
     }
@@ -155,7 +152,7 @@ mod process {
         pub(super) fn look(pid: Pid) -> Option<Process> {
             let text = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
             let text = String::from_utf8_lossy(&text);
-            // The name may hold anything, brackets too.
+            // The name may contain any character, including parentheses.
             let (name, rest) = text.split_once(" (")?.1.rsplit_once(") ")?;
             let fields: Vec<_> = rest.split(' ').collect();
             let number = |at: usize| fields.get(at)?.parse::<u64>().ok();
@@ -165,16 +162,15 @@ mod process {
                 group: number(2)? as i32,
                 started: number(19)?,
                 ignored: number(30).unwrap_or_default(),
-                // While a thread runs, a process whose first thread has ended lives on.
+                // A process whose main thread has exited is alive as long as another thread runs.
                 is_dead: matches!(*fields.first()?, "Z" | "X") && number(17)? <= 1,
                 is_watchdog: name == "lock-watchdog",
             })
         }
 
-        /// Sends a signal to it, and never to another process that got its id.
+        /// Sends a signal, unless the process ID has been reused.
         pub(super) fn signal(&self, signal: Signal) {
-            // A handle stays the same process's; whether it is this one is looked up when it is
-            // open.
+            // A pidfd always refers to the same process, so open it first and check the identity afterwards.
             #[cfg(target_os = "linux")]
             let handle = rustix::process::pidfd_open(self.pid, rustix::process::PidfdFlags::empty());
             if Process::look(self.pid).is_none_or(|process| process.started != self.started) {
@@ -189,11 +185,11 @@ mod process {
         }
     }
 
-    /// Whose children are whose.
+    /// A source of parent-child relationships.
     pub(super) enum Children {
-        /// The system has a list for each process.
+        /// The kernel lists the children of each process.
         Listed,
-        /// It has not, and all processes were looked at.
+        /// The result of scanning all processes, on kernels without such lists.
         Found(HashMap<Pid, Vec<Pid>>),
     }
 
@@ -241,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn children_are_found_by_lists_and_without_them() {
+    fn children_are_found_with_and_without_kernel_lists() {
         let mut shell = Command::new("sh")
             .args(["-c", "sleep 600 & setsid sleep 600 & echo; wait"])
             .stdout(Stdio::piped())
@@ -263,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_with_the_id_of_an_earlier_one_is_not_signalled() {
+    fn reused_pid_is_not_signalled() {
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         let process = Process::look(Pid::from_child(&child)).unwrap();
         let earlier = Process { started: process.started - 1, ..process };

@@ -5,20 +5,19 @@ use std::io;
 use rustix::net::SendFlags;
 use tokio::net::UnixStream;
 
-/// A message from the supervisor to the watchdog. Moments are those of
-/// [`boot_time`](super::boot_time).
+/// A message from the supervisor to the watchdog. Times are on the [`boot_time`](super::boot_time) clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Start the command; its lease is valid until then. Its standard streams come along, and the
-    /// deadline of the `leasehold run` around it if there is one.
+    /// Start the command with this deadline. The message carries the standard streams, and the deadline file of the
+    /// enclosing `leasehold run` if there is one.
     Start(u64),
-    /// The lease is valid until then.
+    /// The lease is now valid until this time.
     Extend(u64),
     /// Send this signal to the command's group.
     Signal(i32),
     /// The lease is lost: stop the command now.
     Stop,
-    /// Exit: nobody will signal the command any more.
+    /// Exit, because the supervisor will not signal the command again.
     Exit,
 }
 
@@ -29,10 +28,9 @@ pub(crate) enum Report {
     Started(i32),
     /// The command could not be started, with the system's error number.
     NotStarted(i32),
-    /// The command is being stopped for good: its lease ends, or that of the `leasehold run` around
-    /// it.
+    /// The command is being terminated, because its lease or that of the enclosing `leasehold run` is ending.
     Stopping { by_outer: bool },
-    /// A signal has stopped the command for a while.
+    /// This signal suspended the command.
     Suspended(i32),
     /// This forwarded signal asked the running command to stop, or has ended it.
     Interrupted(i32),
@@ -85,7 +83,7 @@ impl Order {
 
 impl Report {
     pub(crate) fn to_frame(self) -> Frame {
-        // The numbers are process ids, signals and statuses: never negative.
+        // Process IDs, signals and exit codes are never negative.
         let number = |number: i32| u64::from(number.unsigned_abs());
         match self {
             Report::Started(pid) => encode(b'S', number(pid)),
@@ -116,7 +114,7 @@ impl Report {
     }
 }
 
-/// One end of the socket between the two.
+/// One end of the socket between the supervisor and the watchdog.
 #[derive(Debug)]
 pub(crate) struct FrameSocket {
     socket: UnixStream,
@@ -129,8 +127,8 @@ impl FrameSocket {
         Ok(FrameSocket { socket: UnixStream::from_std(socket)?, unread: Vec::new() })
     }
 
-    /// Sends a frame, or gives up at once. A frame that does not fit was for somebody who has not
-    /// read for hours; whoever never gets it believes in an earlier deadline, which is safe.
+    /// Sends a frame without blocking. The buffer is full only if the peer has not read for hours. Dropping the frame
+    /// then leaves the peer with an earlier deadline, which is safe.
     pub(crate) fn send(&self, frame: Frame) {
         // Not `try_write`, which waits for a readiness event of the socket.
         // A Rust program ignores SIGPIPE, so `MSG_NOSIGNAL`, which is not portable, is not needed.
@@ -165,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_read_back() {
+    fn frames_round_trip() {
         for order in [Order::Start(1), Order::Extend(u64::MAX), Order::Signal(15), Order::Stop, Order::Exit] {
             assert_eq!(Order::from_frame(order.to_frame()).unwrap(), order);
         }
@@ -180,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "current_thread")]
-    async fn a_frame_in_two_pieces_is_one_frame_and_the_end_is_an_end() {
+    async fn socket_joins_partial_frames_and_reports_eof() {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
         let mut link = FrameSocket::new(ours).unwrap();
         let frame = Order::Extend(7).to_frame();

@@ -8,7 +8,7 @@ use leasehold::Error;
 
 use crate::failure::{Failure, status};
 
-/// A command with its arguments, and the changes of its environment.
+/// A command, its arguments and the changes to its environment.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) command: Vec<OsString>,
@@ -16,18 +16,15 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// This command with these arguments.
     pub(crate) fn new(command: &[OsString]) -> Job {
         Job { command: command.to_vec(), env: Vec::new() }
     }
 
-    /// With this variable.
     pub(crate) fn env(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Job {
         self.env.push((name, Some(value.as_ref().to_owned())));
         self
     }
 
-    /// Without this variable.
     pub(crate) fn env_remove(mut self, name: &'static str) -> Job {
         self.env.push((name, None));
         self
@@ -43,31 +40,31 @@ impl Job {
     }
 }
 
-/// The end of a command.
+/// How a command ended.
 #[derive(Debug)]
 pub(crate) enum Ending {
-    /// By itself, with this status.
+    /// It exited with this code.
     Exited(i32),
-    /// With this exit code, after a forwarded signal asked it to stop. Its work may be incomplete.
+    /// It exited with this code after a forwarded signal asked it to stop. Its work may be incomplete.
     Interrupted { code: i32, signal: i32 },
-    /// By this signal, which was not ours.
+    /// It was killed by this signal, which the watchdog did not initiate.
     Killed(i32),
-    /// It could not be started; the system's error number.
+    /// It could not be started, with this `errno`.
     NotStarted(i32, OsString),
-    /// It was stopped.
+    /// It was stopped by `leasehold`.
     Stopped(StopReason),
 }
 
 /// The reason why a command was stopped.
 #[derive(Clone, Debug)]
 pub(crate) enum StopReason {
-    /// The lease ends; with the failure of the last renewal, if there was one.
+    /// The lease is ending. Contains the last renewal error, if any.
     NotRenewed(Option<Error>),
-    /// The lease had ended when the command was to be started.
+    /// The lease ended before the command could start.
     TooLate,
-    /// The lease of the `leasehold run` around this one ends.
+    /// The lease of the enclosing `leasehold run` is ending.
     OuterEnds,
-    /// Nobody would stop it in time any more.
+    /// The watchdog exited, so the deadline could no longer be enforced.
     Unwatched,
 }
 
@@ -83,7 +80,7 @@ impl fmt::Display for StopReason {
 }
 
 impl Ending {
-    /// The exit status for this end.
+    /// Converts this into the exit code of `leasehold`.
     pub(crate) fn code(self) -> Result<ExitCode, Failure> {
         match self {
             Ending::Exited(code) | Ending::Interrupted { code, .. } => Ok(ExitCode::from(code as u8)),
@@ -94,7 +91,7 @@ impl Ending {
                     std::io::ErrorKind::NotFound => status::NOT_FOUND,
                     _ => status::NOT_EXECUTABLE,
                 };
-                // A whole line in quotes is taken for the name of a program.
+                // A quoted command line is treated as a single program name.
                 let is_line = code == status::NOT_FOUND && command.to_string_lossy().contains(' ');
                 let hint =
                     if is_line { "; pass the command and its arguments as separate words, or use sh -c" } else { "" };

@@ -6,18 +6,16 @@ use std::time::Duration;
 
 use leasehold::{Error, LossReason, Validity};
 
-/// The leases that a command runs under: they end with the first of them. A command without a lease
-/// may run for ever.
+/// The leases that a command runs under. The first to end limits the command; without any, there is no limit.
 #[derive(Debug, Default)]
 pub(crate) struct Leases(Vec<Validity>);
 
 impl Leases {
-    /// These leases.
     pub(crate) fn new(leases: Vec<Validity>) -> Leases {
         Leases(leases)
     }
 
-    /// The time that is left if none is renewed; `None` without a lease.
+    /// Returns the time left without further renewals, or `None` if there is no lease.
     pub(super) fn remaining(&self) -> Option<Duration> {
         self.0.iter().map(Validity::remaining).min()
     }
@@ -44,7 +42,7 @@ impl Leases {
 
     /// Completes at the next renewal after this call; never after a loss.
     pub(super) fn renewed(&self) -> impl Future<Output = ()> + '_ {
-        // Each subscribes here, and not when it is polled.
+        // Subscribe now, not on the first poll.
         let renewals: Vec<_> = self.0.iter().map(Validity::renewed).collect();
         first(renewals.into_iter().map(async |renewed| {
             if renewed.await.is_err() {
@@ -54,7 +52,7 @@ impl Leases {
     }
 }
 
-/// The output of the first future that completes; without a future it never does.
+/// Returns the output of the first future to complete. Stays pending if there are none.
 fn first<T>(futures: impl Iterator<Item = impl Future<Output = T>>) -> impl Future<Output = T> {
     let mut futures: Vec<_> = futures.map(Box::pin).collect();
     poll_fn(move |context| {

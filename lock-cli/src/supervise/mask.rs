@@ -4,18 +4,18 @@ use std::io;
 
 use nix::sys::signal::{SigSet, SigmaskHow};
 
-/// The signals that whoever started this process has blocked for it. They are for the command, not
-/// for us: with SIGCHLD blocked, nobody would learn that the command has ended.
+/// The signal mask inherited from the parent. It is restored for the command, but cleared for `leasehold`, which needs
+/// SIGCHLD to notice the command's exit.
 #[derive(Debug)]
 pub(crate) struct InheritedMask(SigSet);
 
 impl InheritedMask {
-    /// Blocks nothing any more in this thread and those that it starts.
+    /// Unblocks all signals in this thread and in the threads that it spawns.
     pub(crate) fn unblock() -> io::Result<InheritedMask> {
         Ok(InheritedMask(SigSet::empty().thread_swap_mask(SigmaskHow::SIG_SETMASK)?))
     }
 
-    /// Starts a process that blocks what was blocked for us.
+    /// Spawns a process with the inherited mask.
     pub(crate) fn restored_for<T>(&self, start: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let ours = self.0.thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
         let started = start();

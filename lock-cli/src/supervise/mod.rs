@@ -1,23 +1,20 @@
-//! Runs a command in a process group of its own, and stops it, and all that it has started, before
-//! the lease that it runs under has ended.
+//! Runs a command in a dedicated process group, and stops it and its descendants before its lease ends.
 //!
-//! Two processes share the work, so that it is also done when one of them is stopped or killed:
+//! Two processes share the work, so that it still happens if one of them is stopped or killed:
 //!
 //! - the **supervisor**, which is `leasehold` itself: it holds the lock, forwards signals, and
 //!   sends the deadline of the lease to the watchdog after every renewal;
 //! - the **watchdog**, a small process of the same executable: it starts the command, and stops it
 //!   before the last deadline that it received, or at once when its supervisor has ended.
 //!
-//! A socket joins them. Its end is how each learns that the other has died.
+//! They communicate over a socket, whose closing tells each that the other has died.
 //!
-//! Whatever the command starts stays below the watchdog in the tree of processes, also what leaves
-//! the group, its session or its parent: both processes adopt the orphans below them. What has to
-//! be stopped is everything there.
+//! Both processes adopt orphans, so everything that the command starts remains a descendant of the watchdog, even if it
+//! leaves its group, session or parent. Stopping the command stops all of them.
 //!
-//! The watchdog, and not the supervisor, is the parent of the command. It reaps the command only
-//! when nobody will signal the group any more. Until then the command's process id, which is the
-//! group's id, cannot be given to another process, so that neither can hit a stranger; and the
-//! group is never without somebody who knows it, from its first moment on.
+//! The watchdog, not the supervisor, is the command's parent. It reaps the command only once the group will not be
+//! signalled again. Until then the command's process ID, which is also the group ID, cannot be reused, so no signal can
+//! reach an unrelated process. It also means that the group is tracked from the moment it is created.
 //!
 //! Without `/proc`, as on macOS, only the group is stopped. To wait for its end the watchdog must
 //! reap the command first; the id then stays reserved for as long as the group has a member.

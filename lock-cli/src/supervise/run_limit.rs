@@ -5,8 +5,7 @@ use std::time::Duration;
 use super::deadline_file::OuterDeadline;
 use super::stop_policy::StopPolicy;
 
-/// The end of the time that a command may run: that of its lease, or of the `leasehold run` around
-/// it.
+/// The deadlines of a command: that of its own lease, and that of the enclosing `leasehold run`.
 #[derive(Debug)]
 pub(super) struct RunLimit {
     pub(super) deadline: u64,
@@ -14,18 +13,18 @@ pub(super) struct RunLimit {
 }
 
 impl RunLimit {
-    /// The moment of SIGTERM.
+    /// When to send SIGTERM.
     pub(super) fn term_at(&self, policy: StopPolicy) -> u64 {
         let outer = self.outer.as_ref().map_or(u64::MAX, |outer| outer.until().saturating_sub(outer.lead()));
         self.deadline.saturating_sub(nanos(policy.grace.max(policy.lead))).min(outer)
     }
 
-    /// The latest moment of SIGKILL.
+    /// The latest time for SIGKILL.
     pub(super) fn kill_at(&self, policy: StopPolicy) -> u64 {
         self.deadline.saturating_sub(nanos(policy.lead)).min(self.outer())
     }
 
-    /// The deadline of the `leasehold run` around it.
+    /// The deadline of the enclosing `leasehold run`.
     pub(super) fn outer(&self) -> u64 {
         self.outer.as_ref().map_or(u64::MAX, OuterDeadline::until)
     }

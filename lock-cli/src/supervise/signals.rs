@@ -16,10 +16,10 @@ use crate::failure::Failure;
 const FORWARDED: [Signal; 7] =
     [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::WINCH];
 
-/// The signals by which people and service managers ask for the end.
+/// The signals that users and service managers send to request a stop.
 pub(super) const STOP_SIGNALS: [Signal; 3] = [Signal::INT, Signal::TERM, Signal::QUIT];
 
-/// The signals that this process receives, from now on, instead of being ended by them.
+/// Handles the signals that would otherwise terminate this process.
 #[derive(Debug)]
 pub(crate) struct Signals {
     inherited: InheritedMask,
@@ -28,9 +28,8 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Receives the signals that are passed on, except those that were ignored when this process
-    /// was started (as by `nohup`): these stay ignored, by the command too. What was blocked is not
-    /// blocked any more, also in the threads that begin after this.
+    /// Installs handlers for the forwarded signals. Signals that were ignored at startup, as under `nohup`, stay
+    /// ignored, also by the command. Blocked signals are unblocked in this thread and in threads spawned later.
     pub(crate) fn new() -> Result<Signals, Failure> {
         let inherited = InheritedMask::unblock()
             .map_err(|error| Failure::system(format!("cannot receive blocked signals: {error}")))?;
@@ -49,13 +48,12 @@ impl Signals {
         &self.inherited
     }
 
-    /// Receives SIGCHLD. From then on ended children can be awaited, even if SIGCHLD was ignored
-    /// when this process was started.
+    /// Handles SIGCHLD, so that children can be awaited even if it was ignored at startup.
     pub(crate) fn child_signals() -> io::Result<Stream> {
         signal(SignalKind::child())
     }
 
-    /// Receives the signals of job control too, from now on.
+    /// Also handles the job control signals.
     pub(crate) fn with_job_control(&mut self) -> Result<(), Failure> {
         self.receive(Signal::CONT.as_raw())?;
         if ignored() & bit(Signal::TSTP.as_raw()) == 0 {
@@ -127,8 +125,8 @@ impl Signals {
     }
 }
 
-/// The signals that this process ignores, as a set of bits. Reading it from the system needs no
-/// unsafe code; where it cannot be read, none is.
+/// Returns the ignored signals as a bit set, or an empty set if they cannot be determined. This avoids `sigaction`,
+/// which needs unsafe code.
 fn ignored() -> u64 {
     static INHERITED: LazyLock<u64> = LazyLock::new(|| ignored_by_shell(Command::new("/bin/sh")).unwrap_or(0));
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -171,7 +169,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_rust_program_ignores_broken_pipes_and_nothing_else_that_is_passed_on() {
+    fn ignored_set_has_sigpipe_but_not_sigusr1() {
         assert_ne!(ignored() & bit(Signal::PIPE.as_raw()), 0);
         assert_eq!(ignored() & bit(Signal::USR1.as_raw()), 0);
     }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-/// Time limit for the end of killed processes. The system ends them at once, or does not let them
-/// end.
+/// How long to wait for killed processes. They normally exit at once; otherwise they are stuck in the kernel.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The times of SIGTERM and SIGKILL before the end of a lease.

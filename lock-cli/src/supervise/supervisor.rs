@@ -30,8 +30,7 @@ const SUSPEND_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time limit for the exit of the watchdog.
 const WATCHDOG_EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Runs the command until it ends or is stopped. Without a lease only the end of this process stops
-/// it.
+/// Runs the command until it exits or is stopped. Without a lease, it is stopped only if this process dies.
 pub(crate) async fn supervise(
     job: Job,
     leases: &Leases,
@@ -43,7 +42,7 @@ pub(crate) async fn supervise(
     let mut children = Signals::child_signals().map_err(failed)?;
     // The children of a killed watchdog become ours.
     descendants::adopt();
-    let strangers = descendants::children();
+    let inherited_children = descendants::children();
     let deadline = deadline_of(leases);
     let (link, watchdog) = start_watchdog(&job, policy, deadline, signals).map_err(failed)?;
     let mut supervisor = Supervisor {
@@ -53,7 +52,7 @@ pub(crate) async fn supervise(
         deadline,
         watchdog: Pid::from_child(&watchdog),
         group: None,
-        strangers,
+        inherited_children,
         terminal: Terminal::open(),
         had_terminal: Terminal::is_wanted(),
         suspend_by: None,
@@ -69,15 +68,15 @@ pub(crate) async fn supervise(
     ending
 }
 
-/// The end of the validity of the leases, in nanoseconds of the boot-time clock. The clock is read
-/// before the leases: time that passes in between makes the deadline earlier.
+/// Returns the time until which all leases are valid, in nanoseconds on the boot-time clock. The clock is read first,
+/// so that a delay in between can only make the deadline earlier.
 fn deadline_of(leases: &Leases) -> u64 {
     let now = boot_time::now();
     leases.remaining().map_or(u64::MAX, |left| now.saturating_add(nanos(left)))
 }
 
-/// Starts the watchdog, out of reach of signals of the terminal. Passes it our standard streams for
-/// the command, and the deadline of the `leasehold run` around us.
+/// Starts the watchdog in its own process group, where terminal signals do not reach it. Passes it the standard streams
+/// for the command, and the deadline of the enclosing `leasehold run`.
 fn start_watchdog(job: &Job, policy: StopPolicy, deadline: u64, signals: &Signals) -> io::Result<(FrameSocket, Child)> {
     let outer = OuterDeadline::from_env();
     let (ours, theirs) = UnixStream::pair()?;
@@ -115,14 +114,14 @@ struct Supervisor {
     watchdog: Pid,
     /// The process group of the command, from its start until it must not be signalled any more.
     group: Option<Pid>,
-    /// Children from before an `exec` of this program: no part of the command.
-    strangers: Vec<Pid>,
+    /// Children inherited across the `exec` of this program. They are not part of the command.
+    inherited_children: Vec<Pid>,
     terminal: Option<Terminal>,
     /// The command has the terminal, or had it before it was suspended.
     had_terminal: bool,
     /// After SIGTSTP: the moment at which the command gets SIGSTOP if it has not stopped.
     suspend_by: Option<u64>,
-    /// The reason of a final stop.
+    /// Why the command is being terminated.
     stopped: Option<StopReason>,
     /// The forwarded signal that asked the command to stop, or ended it.
     interrupted: Option<i32>,
@@ -138,7 +137,7 @@ impl Supervisor {
         children: &mut tokio::signal::unix::Signal,
     ) -> Result<Ending, Failure> {
         let mut is_loss_handled = false;
-        // Subscribed before the deadline is read: no renewal in between is missed.
+        // Subscribe before reading the deadline, so that no renewal is missed.
         let mut renewal = std::pin::pin!(leases.renewed());
         self.extend(leases);
         loop {
@@ -169,8 +168,8 @@ impl Supervisor {
         }
     }
 
-    /// Timers do not count a suspend of the machine, and the clock does: it is polled once a
-    /// second, and more often near the deadline.
+    /// Timers do not advance while the machine is suspended, so the clock is polled once a second, and more often near
+    /// the deadline.
     fn poll_interval(&self) -> Duration {
         let soon = boot_time::until(self.deadline).saturating_sub(self.policy.lead) / 4;
         let soon = soon.clamp(Duration::from_millis(2), Duration::from_secs(1));
@@ -186,7 +185,7 @@ impl Supervisor {
         }
     }
 
-    /// Does the work of the watchdog if that has not done it.
+    /// Enforces the deadline in case the watchdog has not.
     fn poll(&mut self) {
         // A stopped watchdog would neither stop the command nor report its end.
         let _ = kill_process(self.watchdog, Signal::CONT);
@@ -209,7 +208,7 @@ impl Supervisor {
         descendants::reap(&spared);
     }
 
-    /// Handles the loss of the lease. An expiry the watchdog notices by itself, and earlier.
+    /// Handles a lost lease. The watchdog detects an expiry itself, and earlier.
     fn on_loss(&mut self, reason: LossReason) {
         if reason != LossReason::Expired {
             self.link.send(Order::Stop.to_frame());
@@ -228,7 +227,7 @@ impl Supervisor {
                 }
             }
             Report::Stopping { by_outer: true } => self.stopped = Some(StopReason::OuterEnds),
-            // Read now: an answer that arrives while the command ends is too late.
+            // Read the error now, because a reply that arrives during the shutdown could replace it.
             Report::Stopping { by_outer: false } => {
                 self.stopped = Some(StopReason::NotRenewed(leases.renewal_failure()));
             }
@@ -299,8 +298,7 @@ impl Supervisor {
         }
         if Terminal::has_job_control() {
             terminal.take_back(group);
-            // The shell sees its job stop when all of our group have stopped; SIGCONT goes on from
-            // here.
+            // The shell considers its job stopped once our whole group has stopped. Execution resumes here on SIGCONT.
             let _ = rustix::process::kill_current_process_group(Signal::STOP);
         } else if signal == Signal::TSTP.as_raw() {
             self.signal(Signal::CONT);
@@ -334,19 +332,19 @@ impl Supervisor {
         terminal.is_at(group)
     }
 
-    /// Handles the early end of the watchdog: its descendants are ours now and are killed at once,
-    /// since nobody else would do it in time.
+    /// Handles an unexpected exit of the watchdog. Its descendants are reparented to this process and killed
+    /// immediately, since nothing else would stop them in time.
     async fn without_watchdog(&mut self) -> Result<Ending, Failure> {
         let until = boot_time::now().saturating_add(KILL_TIMEOUT.as_nanos() as u64);
         loop {
             // Its end of the socket closes before its children become ours.
-            let handed_on = descendants::is_dead(self.watchdog);
+            let is_reparented = descendants::is_dead(self.watchdog);
             self.signal(Signal::KILL);
-            descendants::kill(getpid(), &self.strangers);
-            // The lock is released after this: nothing may still run then.
+            descendants::kill(getpid(), &self.inherited_children);
+            // The lock is released next, so nothing may be left running.
             let gone = match self.group {
                 Some(group) if !descendants::are_visible() => descendants::is_group_gone(group),
-                _ => handed_on && descendants::is_empty(getpid(), &self.strangers),
+                _ => is_reparented && descendants::is_empty(getpid(), &self.inherited_children),
             };
             if gone || boot_time::until(until).is_zero() {
                 break;
@@ -354,15 +352,14 @@ impl Supervisor {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         // A command whose start was not reported yet is among our children, unreaped.
-        let not_ours = |child: &Pid| *child == self.watchdog || self.strangers.contains(child);
+        let not_ours = |child: &Pid| *child == self.watchdog || self.inherited_children.contains(child);
         if self.group.is_some() || !descendants::children().iter().all(not_ours) {
             return Ok(Ending::Stopped(StopReason::Unwatched));
         }
         Err(Failure::system("the watchdog exited before the command started"))
     }
 
-    /// Lets the watchdog reap the command and exit, and reaps it; a watchdog that hangs is left to
-    /// the system.
+    /// Tells the watchdog to reap the command and exit, then reaps the watchdog unless it hangs.
     async fn end(mut self, mut watchdog: Child) {
         if let (Some(group), Some(terminal)) = (self.group.take(), &self.terminal) {
             terminal.take_back(group);

@@ -1,4 +1,4 @@
-//! [`Terminal`]: whose turn it is at the terminal.
+//! [`Terminal`]: manages the terminal's foreground process group.
 
 use std::fs::File;
 
@@ -20,24 +20,24 @@ impl Terminal {
         Some(Terminal { tty, own: getpgrp() })
     }
 
-    /// Whether a command wants the terminal from its beginning: one that reads and writes it.
-    /// Another may stand in a pipeline, whose other members share our group and may need the
-    /// terminal; it gets it when it asks.
+    /// Returns true if the command should start in the foreground, because both its input and output are a terminal.
+    /// Otherwise it may be in a pipeline whose other members share our group and need the terminal, so it is moved to
+    /// the foreground only when it accesses the terminal.
     pub(crate) fn is_wanted() -> bool {
         isatty(std::io::stdin()) && isatty(std::io::stdout())
     }
 
-    /// Whether our own group has the terminal.
+    /// Returns true if our own group is in the foreground.
     pub(crate) fn is_ours(&self) -> bool {
         self.is_at(self.own)
     }
 
-    /// Whether this group has the terminal.
+    /// Returns true if this group is in the foreground.
     pub(crate) fn is_at(&self, group: Pid) -> bool {
         tcgetpgrp(&self.tty).is_ok_and(|at| at == group)
     }
 
-    /// Gives the terminal to this group.
+    /// Moves this group to the foreground.
     pub(crate) fn give(&self, group: Pid) {
         let _ = tcsetpgrp(&self.tty, group);
     }
@@ -47,8 +47,7 @@ impl Terminal {
         if !self.is_at(group) {
             return;
         }
-        // Whoever takes the terminal from the background is stopped, unless this signal is blocked
-        // or ignored.
+        // Calling `tcsetpgrp` from the background stops the caller unless SIGTTOU is blocked or ignored.
         let mut set = SigSet::empty();
         set.add(Blocked::SIGTTOU);
         if set.thread_block().is_ok() {
@@ -57,9 +56,8 @@ impl Terminal {
         }
     }
 
-    /// Whether somebody would continue us if we stopped: a shell in our session, outside our group.
-    /// Without one (the command that a login or a container began with, or one whose shell has
-    /// gone) the system lets Ctrl-Z stop nobody.
+    /// Returns true if a shell in our session, but outside our group, could resume this process. Without one, as for
+    /// the first command of a login or container or after the shell has exited, the kernel ignores Ctrl-Z.
     pub(crate) fn has_job_control() -> bool {
         let Some(parent) = getppid() else { return false };
         let (Ok(session), Ok(parents)) = (getsid(None), getsid(Some(parent))) else { return false };

@@ -18,14 +18,14 @@ use super::watchdog_order::WatchdogOrder;
 use super::watched_command::WatchedCommand;
 use crate::failure::Failure;
 
-/// The main function of the watchdog: starts the command on the order of the supervisor, and stops
-/// it before its lease ends, or when the supervisor has ended.
+/// The watchdog's main function. Starts the command when the supervisor says so, and stops it before its lease ends or
+/// when the supervisor dies.
 pub(crate) async fn watch(order: WatchdogOrder) -> Result<ExitCode, Failure> {
     let failed = |error: io::Error| Failure::system(format!("the watchdog failed: {error}"));
     // `pkill leasehold` must hit the supervisor and not the watchdog.
     #[cfg(any(target_os = "linux", target_os = "android"))]
     let _ = rustix::thread::set_name(c"lock-watchdog");
-    // Signals that would end it are received and ignored: it ends after the command.
+    // Handle and ignore terminating signals, so that the watchdog outlives the command.
     let signals = Signals::new()?;
     let mut children = Signals::child_signals().map_err(failed)?;
     descendants::adopt();
@@ -54,7 +54,7 @@ async fn serve(
     children: &mut ChildSignals,
 ) -> Result<ExitCode, Failure> {
     loop {
-        // Orders come first: after a pause of this process its deadlines are outdated.
+        // Read messages first, because the deadlines are stale after this process was paused.
         tokio::select! {
             biased;
             frame = link.next() => match frame.map(Order::from_frame) {
@@ -76,13 +76,13 @@ async fn serve(
     }
 }
 
-/// The first order to a watchdog, with what comes along.
+/// The first message to a watchdog, with its file descriptors.
 struct StartOrder {
     limit: RunLimit,
     streams: [OwnedFd; 3],
 }
 
-/// Waits for the first order; `None` if the supervisor has ended before.
+/// Waits for the first message. Returns `None` if the supervisor has already exited.
 fn receive_start(socket: &UnixStream) -> io::Result<Option<StartOrder>> {
     let mut frame = [0; FRAME_BYTES];
     let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(4))];

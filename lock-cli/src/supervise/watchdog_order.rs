@@ -17,7 +17,7 @@ pub(crate) struct WatchdogOrder {
 }
 
 impl WatchdogOrder {
-    /// Reads the arguments of a process; `None` if it is no watchdog.
+    /// Parses a process's arguments. Returns `None` if it was not started as a watchdog.
     pub(crate) fn from_args(args: impl Iterator<Item = OsString>) -> Option<WatchdogOrder> {
         let mut args = args.skip(1);
         if args.next()?.as_bytes() != WATCHDOG_FLAG.as_bytes() {
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_reads_back_from_its_arguments() {
+    fn watchdog_arguments_round_trip() {
         let policy = StopPolicy { grace: Duration::from_secs(5), lead: Duration::from_nanos(7) };
         let command = ["cat".into(), OsString::from("-")];
         let args = std::iter::once("leasehold".into()).chain(WatchdogOrder::args(policy, &command));

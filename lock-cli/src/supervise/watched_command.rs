@@ -19,7 +19,7 @@ use super::watchdog_order::WatchdogOrder;
 use super::{boot_time, descendants};
 use crate::failure::Failure;
 
-/// Interval at which the command is polled: a signal may be missed.
+/// How often the command is polled, in case a signal was missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval at which the rest of a group is polled where its end raises no SIGCHLD.
@@ -28,10 +28,10 @@ const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval at which SIGKILL is repeated until nothing is left.
 const KILL_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long the rest of a signalled group may take to end before the user is told.
+/// How long the rest of a signalled group may take to exit before a notice is printed.
 const NOTICE_DELAY: Duration = Duration::from_secs(3);
 
-/// A running command, and the state of its stop.
+/// A running command, and the progress of stopping it.
 #[derive(Debug)]
 pub(super) struct WatchedCommand {
     policy: StopPolicy,
@@ -40,22 +40,21 @@ pub(super) struct WatchedCommand {
     limit: RunLimit,
     /// The deadline for a `leasehold run` inside the command.
     inner_deadline: Option<DeadlineFile>,
-    /// The moment of the next SIGKILL. Set once the command is being stopped, which is never taken
-    /// back.
+    /// When to send the next SIGKILL. Once set, the stop cannot be cancelled.
     kill_at: Option<u64>,
-    /// The moment at which the wait for the killed processes is given up.
+    /// When to stop waiting for the killed processes.
     gone_by: Option<u64>,
-    /// The end of the command itself.
+    /// How the command's main process ended.
     end: Option<Report>,
     forwarded: Forwarded,
     /// When to tell the user that the rest of the group has not ended.
     notice_at: Option<u64>,
-    /// The end was reported to the supervisor. Processes that are left then belong to the user.
+    /// True once the exit was reported to the supervisor. Any remaining processes are then left alone.
     pub(super) has_reported: bool,
 }
 
 impl WatchedCommand {
-    /// Starts the command, in its own group from its first moment.
+    /// Starts the command in a new process group.
     pub(super) fn start(
         order: &WatchdogOrder,
         limit: RunLimit,
@@ -82,7 +81,7 @@ impl WatchedCommand {
         };
         watch.publish_deadline();
         let child = spawn(&order.command, &streams, watch.inner_deadline.as_ref(), mask)?;
-        // It is not awaited through this handle: reaping it would free the id of the group.
+        // Do not wait on this handle: reaping the child would free the group ID.
         watch.group = Pid::from_child(&child);
         Ok(watch)
     }
@@ -98,7 +97,7 @@ impl WatchedCommand {
             if left.is_zero() {
                 return;
             }
-            // Timers do not count a suspend of the machine, and the clock does.
+            // Timers do not advance while the machine is suspended, but the clock does.
             tokio::time::sleep(left.min(POLL_INTERVAL)).await;
         }
     }
@@ -115,7 +114,7 @@ impl WatchedCommand {
         self.poll(link);
     }
 
-    /// The latest moment of SIGKILL.
+    /// The latest time for SIGKILL.
     fn last_kill_at(&self) -> u64 {
         self.limit.kill_at(self.policy)
     }
@@ -125,8 +124,8 @@ impl WatchedCommand {
         self.publish_deadline();
     }
 
-    /// Writes the deadline for a `leasehold run` inside the command: earlier by the lead than its
-    /// own SIGKILL, so that it can release its lock.
+    /// Writes the deadline for a nested `leasehold run`. It precedes our SIGKILL by the lead time, so that the nested
+    /// run can release its lock.
     fn publish_deadline(&self) {
         if let Some(file) = &self.inner_deadline {
             let kill_at = self.last_kill_at().min(self.kill_at.unwrap_or(u64::MAX));
@@ -152,8 +151,7 @@ impl WatchedCommand {
         end_of(&waitid(WaitId::Pid(self.group), options).ok()??)
     }
 
-    /// Stops the command: SIGTERM now, SIGKILL after the grace, and before the deadline in any
-    /// case.
+    /// Sends SIGTERM now, and SIGKILL after the grace period or before the deadline, whichever is earlier.
     pub(super) fn stop_now(&mut self, link: &FrameSocket) {
         self.stop_at(link, self.last_kill_at().min(boot_time::now().saturating_add(nanos(self.policy.grace))));
     }
@@ -167,7 +165,7 @@ impl WatchedCommand {
         self.publish_deadline();
         link.send(Report::Stopping { by_outer }.to_frame());
         let _ = kill_process_group(self.group, Signal::TERM);
-        // A stopped process handles no signal but this one.
+        // A stopped process must be resumed to handle SIGTERM.
         let _ = kill_process_group(self.group, Signal::CONT);
         descendants::terminate(getpid(), self.group);
     }
@@ -207,8 +205,8 @@ impl WatchedCommand {
         }
     }
 
-    /// Whether all has ended that must end: the command, after a signal the processes that it
-    /// concerns, and after a stop everything below it.
+    /// Returns true if all required processes have exited: the command, the processes affected by a forwarded signal,
+    /// and after a stop all descendants.
     fn is_finished(&self, end: Report) -> bool {
         if self.kill_at.is_some() {
             let given_up = self.gone_by.is_some_and(|at| boot_time::until(at).is_zero());
@@ -231,7 +229,7 @@ impl WatchedCommand {
         descendants::is_group_gone(self.group)
     }
 
-    /// Goes on without a supervisor until the command has ended.
+    /// Continues without a supervisor until the command has ended.
     pub(super) async fn run_alone(
         mut self,
         link: &FrameSocket,

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use crate::place::{Place, Said};
 
-/// `leasehold` with these arguments in a place whose environment names no store.
+/// Builds a command whose environment selects no store.
 fn leasehold(place: &Place, args: &[&str]) -> Command {
     let mut command = place.leasehold(args);
     for name in ["STORE", "CONFIG", "PROFILE", "LOCKS_REPORTS_URL"] {
@@ -17,7 +17,7 @@ fn say(command: &mut Command) -> Said {
     Said::of(command.output().unwrap())
 }
 
-/// A place with a file of two profiles, among the settings of a program.
+/// A directory with an application's configuration file that has two profiles.
 fn configured() -> Place {
     let place = Place::new();
     let text = "port = 80\n[locks.reports]\nurl = 'sqlite:reports.db'\nttl = '7m'\n\
@@ -27,14 +27,14 @@ fn configured() -> Place {
 }
 
 #[test]
-fn a_profile_names_the_store_and_its_terms() {
+fn profile_sets_the_store_and_ttl() {
     let place = configured();
     let job =
         ["--config", "service.toml", "--profile", "reports", "run", "job", "--", "sh", "-c", "$LEASEHOLD status job"];
     let said = say(leasehold(&place, &job).env("LEASEHOLD_STORE", "sqlite:reports.db"));
     assert!(said.out.contains("held by") && said.out.contains("ends in    6m"), "{said:?}");
     assert!(place.path("reports.db").exists() && !place.path("ledger.db").exists());
-    // The environment can name file and profile too, and another store for the profile.
+    // The environment can also select the file and profile, and override the profile's store.
     let mut listed = leasehold(&place, &["list"]);
     listed.env("LEASEHOLD_CONFIG", place.path("service.toml")).env("LEASEHOLD_PROFILE", "reports");
     assert_eq!(say(&mut listed).code, Some(0));
@@ -52,7 +52,7 @@ fn the_only_profile_need_not_be_named() {
 }
 
 #[test]
-fn an_empty_variable_or_a_profile_without_a_file_never_selects_the_local_store() {
+fn incomplete_settings_never_select_the_default_store() {
     let place = configured();
     for (name, value) in [("STORE", ""), ("STORE", " "), ("CONFIG", ""), ("PROFILE", ""), ("PROFILE", "reports")] {
         let name = format!("LEASEHOLD_{name}");

@@ -1,4 +1,4 @@
-//! Exclusion, counted.
+//! Tests mutual exclusion with a shared counter.
 
 use crate::place::Place;
 
@@ -8,7 +8,7 @@ fn no_increment_of_eight_processes_is_lost() {
     let times = if lock_testkit::is_full_tier() { 200 } else { 10 };
     let place = Place::new();
     std::fs::write(place.path("count"), "0\n").unwrap();
-    // Read, add, write: two at a time lose an increment.
+    // Concurrent read-modify-write steps would lose an increment.
     std::fs::write(place.path("add"), "read n < count; echo $((n + 1)) > count\n").unwrap();
     let script = format!(
         "i=0; while test $i -lt {times}; do \"$LEASEHOLD\" run -q counter -- sh add || exit 1; i=$((i + 1)); done"

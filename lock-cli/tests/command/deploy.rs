@@ -1,4 +1,4 @@
-//! The files of `docs/deploy/` are accepted by those who read them.
+//! Validates the files in `docs/deploy/` with the tools that read them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -23,7 +23,7 @@ fn systemd_accepts_its_units() {
     for file in files(&["service", "timer"]) {
         let (unit, there) =
             (std::fs::read_to_string(&file).unwrap(), place.path(file.file_name().unwrap().to_str().unwrap()));
-        // It looks if the program is there.
+        // systemd checks that the program exists.
         let here = assert_cmd::cargo::cargo_bin!("leasehold").display().to_string();
         std::fs::write(&there, unit.replace("/usr/local/bin/leasehold", &here)).unwrap();
         verify.arg(there);
@@ -35,7 +35,7 @@ fn systemd_accepts_its_units() {
 
 #[test]
 #[ignore = "full tier"]
-fn the_others_are_yaml() {
+fn manifests_are_valid_yaml() {
     let read = "import sys, yaml; [list(yaml.safe_load_all(open(file))) for file in sys.argv[1:]]";
     let said = Command::new("/usr/bin/python3").args(["-c", read]).args(files(&["yaml"])).output().unwrap();
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));

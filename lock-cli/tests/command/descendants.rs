@@ -1,15 +1,14 @@
-//! What the command has started does not outlive the lease either, whatever group, session or
-//! parent it moved to.
+//! A command's descendants do not outlive the lease, even if they change their group, session or parent.
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::place::{Place, Running, runs, until};
 
-/// Writes the time into a file, again and again, and listens to nothing.
+/// Repeatedly appends the time to a file, and ignores SIGTERM and SIGHUP.
 const TICK: &str =
     "trap '' TERM HUP; echo $$ > $1.pid; while :; do read t _ < /proc/uptime; echo $t >> $1; sleep 0.01; done";
 
-/// Everything that leaves a group, at once.
+/// Starts processes that escape the process group in every possible way.
 const LEAVERS: &str = "
     timeout 600 sh tick timeout &
     setsid sh tick setsid &
@@ -22,7 +21,7 @@ const LEAVERS: &str = "
     sh tick own";
 const NAMES: [&str; 8] = ["timeout", "setsid", "nohup", "daemon", "job", "inner", "innermost", "own"];
 
-/// Writes when it began.
+/// Writes its start time.
 const NEXT: &str = "read t _ < /proc/uptime; echo $t > new";
 
 fn leavers(place: &Place, ttl: &str) -> Running {
@@ -34,7 +33,7 @@ fn leavers(place: &Place, ttl: &str) -> Running {
     holder
 }
 
-/// None of them wrote after the next holder began.
+/// Asserts that no descendant wrote after the next holder started.
 fn nobody_wrote_late(place: &Place) {
     let new = place.last_number("new");
     for name in NAMES {
@@ -50,7 +49,7 @@ fn pid_in(place: &Place, name: &str) -> Pid {
 }
 
 #[test]
-fn nothing_that_a_command_has_started_outlives_the_lease_of_a_killed_leasehold() {
+fn descendants_stop_when_leasehold_is_killed() {
     let place = Place::new();
     let holder = leavers(&place, "6s");
     let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
@@ -60,14 +59,14 @@ fn nothing_that_a_command_has_started_outlives_the_lease_of_a_killed_leasehold()
 }
 
 #[test]
-fn nothing_that_a_command_has_started_outlives_a_broken_lease() {
+fn descendants_stop_when_the_lock_is_broken() {
     let place = Place::new();
     let holder = leavers(&place, "6s");
     let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
     assert_eq!(place.say(&["break", "demo"]).code, Some(0));
     let said = holder.end();
     assert_eq!(said.code, Some(76), "{said:?}");
-    // When the end is told, all have ended.
+    // All descendants have exited by the time `leasehold` does.
     for name in NAMES {
         assert!(!runs(place.line(&format!("{name}.pid")).parse().unwrap()), "{name} runs");
     }
@@ -76,7 +75,7 @@ fn nothing_that_a_command_has_started_outlives_a_broken_lease() {
 }
 
 #[test]
-fn nothing_that_a_command_has_started_outlives_its_killed_watchdog() {
+fn descendants_stop_when_the_watchdog_is_killed() {
     let place = Place::new();
     let holder = leavers(&place, "1h");
     kill_process(pid_in(&place, "watchdog"), Signal::KILL).unwrap();
@@ -87,7 +86,7 @@ fn nothing_that_a_command_has_started_outlives_its_killed_watchdog() {
 }
 
 #[test]
-fn everybody_is_asked_to_end_once_and_has_the_grace_for_it() {
+fn each_descendant_gets_one_sigterm_and_the_grace_period() {
     let place = Place::new();
     let slow = "trap 'sleep 0.3; echo told >> $0; exit' TERM; echo > $0.ready; while :; do sleep 0.01; done";
     std::fs::write(place.path("slow"), slow).unwrap();
@@ -104,7 +103,7 @@ fn everybody_is_asked_to_end_once_and_has_the_grace_for_it() {
     for name in names {
         place.line(name);
     }
-    // Who has ended by itself gives its lock back.
+    // The nested run exits normally, so it releases its lock.
     until("a free inner lock", || (place.say(&["status", "inner"]).out == "free\n").then_some(()));
     for name in names {
         assert_eq!(place.read(name), "told\n", "{name}");
@@ -112,7 +111,7 @@ fn everybody_is_asked_to_end_once_and_has_the_grace_for_it() {
 }
 
 #[test]
-fn an_inner_run_ends_with_the_outer_lease_although_nobody_is_left_to_stop_it() {
+fn nested_run_enforces_the_outer_deadline_itself() {
     let place = Place::new();
     std::fs::write(place.path("tick"), TICK).unwrap();
     let script = "echo $PPID > watchdog
@@ -134,7 +133,7 @@ fn an_inner_run_ends_with_the_outer_lease_although_nobody_is_left_to_stop_it() {
 }
 
 #[test]
-fn an_inner_run_goes_on_with_the_renewals_of_the_outer_one() {
+fn nested_run_follows_outer_renewals() {
     let place = Place::new();
     let script = "\"$LEASEHOLD\" run --ttl 1h inner -- sh -c 'echo > held; while ! test -e go; do sleep 0.02; done'";
     let holder = place.run(&["--ttl", "6s", "demo"], script);
@@ -147,7 +146,7 @@ fn an_inner_run_goes_on_with_the_renewals_of_the_outer_one() {
 }
 
 #[test]
-fn an_inner_run_that_the_outer_one_leaves_behind_goes_on() {
+fn detached_nested_run_outlives_the_outer_run() {
     let place = Place::new();
     let script = "setsid \"$LEASEHOLD\" run --ttl 1h inner -- sh -c 'echo > held; while ! test -e go; do sleep 0.02; done; echo > left' >/dev/null 2>&1 &
         while ! test -e held; do sleep 0.01; done";

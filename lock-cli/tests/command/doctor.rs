@@ -1,4 +1,4 @@
-//! Diagnoses of deployments: weaknesses that were planted, and none where there is none.
+//! `leasehold doctor` finds planted weaknesses, and reports none for sound deployments.
 
 use std::time::Duration;
 
@@ -13,17 +13,17 @@ const SOUND_REDIS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"]
 /// Long enough for a busy machine, and short enough for every store.
 const TTL: &str = "60s";
 
-/// The codes of the findings that are worse than a plain fact.
+/// Returns the codes of the warnings and errors.
 fn weaknesses(json: &Value) -> Vec<String> {
     let findings = json["findings"].as_array().unwrap().iter();
     let weak = findings.filter(|finding| finding["severity"] != "info");
     weak.map(|finding| finding["code"].as_str().unwrap().to_owned()).collect()
 }
 
-/// What the command finds at this store for leases of this TTL, with an exit status that says so.
+/// Returns the weaknesses found for this TTL, and checks that the exit code matches.
 fn found_for(url: &str, ttl: &str) -> Vec<String> {
     let place = Place::at(url.to_owned());
-    // Where it needs tables.
+    // The SQL stores need their tables.
     place.say(&["init"]);
     let said = place.say(&["doctor", "--ttl", ttl, "--json"]);
     let found = weaknesses(&said.json());
@@ -52,7 +52,7 @@ fn a_sound_deployment_has_no_weakness() {
     assert_eq!(found(&patient(PostgresServer::start(&[]).url())), [""; 0]);
     assert_eq!(found(&patient(MariaDb::start(&[]).url())), [""; 0]);
     let zk = ZooKeeper::start(1);
-    // Who has not logged in shares the locks with everybody.
+    // Without a login, any client could modify the locks.
     assert_eq!(found(&format!("zk://me:secret@{}/app", zk.endpoints()[0])), [""; 0]);
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let place = Place::at(format!("sqlite:{}", folder.path().join("locks.db").display()));
@@ -61,7 +61,7 @@ fn a_sound_deployment_has_no_weakness() {
 }
 
 #[test]
-fn a_server_that_forgets_and_evicts_is_told_with_what_to_do() {
+fn eviction_and_missing_persistence_are_reported() {
     let redis = RedisServer::start(&["--maxmemory-policy", "allkeys-lru"]);
     let place = Place::at(redis.url());
     let said = place.say(&["doctor", &redis.url()]);
@@ -74,7 +74,7 @@ fn a_server_that_forgets_and_evicts_is_told_with_what_to_do() {
 }
 
 #[test]
-fn each_setting_of_redis_that_loses_locks_is_found_also_at_one_member_of_a_quorum() {
+fn unsafe_redis_settings_are_found_on_any_member() {
     let members = [(); 3].map(|()| RedisServer::start(SOUND_REDIS));
     for policy in ["volatile-lru", "allkeys-lfu", "volatile-random", "allkeys-random", "volatile-ttl"] {
         members[1].cli(&["CONFIG", "SET", "maxmemory-policy", policy]);
@@ -94,7 +94,7 @@ fn each_setting_of_redis_that_loses_locks_is_found_also_at_one_member_of_a_quoru
 }
 
 #[test]
-fn servers_that_do_not_sync_what_they_write_are_found() {
+fn disabled_fsync_is_found() {
     let postgres = PostgresServer::start(&["full_page_writes=off", "synchronous_commit=off"]);
     assert_eq!(found(&patient(postgres.url())), ["fsync", "synchronous-commit"]);
     assert_eq!(found(&patient(PostgresServer::start(&["fsync=off"]).url())), ["fsync"]);
@@ -119,7 +119,7 @@ fn servers_that_do_not_sync_what_they_write_are_found() {
 }
 
 #[test]
-fn a_server_that_could_take_over_and_lacks_the_last_locks_is_found() {
+fn asynchronous_replica_is_found() {
     let master = RedisServer::start(SOUND_REDIS);
     let replica = RedisServer::replica_of(&master, SOUND_REDIS);
     assert_eq!(found(&patient(master.url())), ["replicas"]);
@@ -127,7 +127,7 @@ fn a_server_that_could_take_over_and_lacks_the_last_locks_is_found() {
     let standby = PostgresServer::standby_of(&primary, &[]);
     assert_eq!(found(&patient(primary.url())), ["standby"]);
     assert!(found(&patient(PgBouncer::start(&primary).url())).contains(&"pooler".to_owned()));
-    // Its own address gives no locks: the reason is told to people and programs.
+    // A replica grants no locks. The reason appears on standard error and in the JSON.
     for (url, says) in [(replica.url(), "use the address of its master"), (standby.url(), "standby")] {
         let said = Place::at(patient(url)).say(&["doctor", "--json"]);
         assert_eq!(said.err.lines().count(), 1, "{said:?}");
@@ -140,7 +140,7 @@ fn a_server_that_could_take_over_and_lacks_the_last_locks_is_found() {
 #[test]
 #[ignore = "full tier"]
 fn an_even_number_of_voters_is_found() {
-    // Two servers stand still with the loss of one, as one does, and there are more to lose.
+    // Two servers tolerate no failure, like one, but are more likely to have one.
     let (etcd, consul, zk) = (Etcd::start(2), Consul::start(2), ZooKeeper::start(2));
     // Debian's etcd may also end a lease early.
     assert!(found(&patient(url_of("etcd", &etcd.endpoints()))).contains(&"quorum".to_owned()));
@@ -173,7 +173,7 @@ fn an_even_number_of_voters_is_found() {
 }
 
 #[test]
-fn a_server_whose_clock_is_wrong_is_found() {
+fn server_clock_offset_is_found() {
     let members = [(); 3].map(|()| RedisServer::start_with_clock(SOUND_REDIS));
     assert_eq!(found(&redlock(&members.each_ref())), [""; 0]);
     members[2].set_clock(-5);
@@ -204,13 +204,13 @@ fn a_ttl_that_the_servers_change_or_refuse_is_found() {
 
 #[test]
 fn an_etcd_that_may_end_leases_early_is_found() {
-    // As Debian's does: 3.4.23.
+    // Debian's version, 3.4.23, has this bug.
     let etcd = Etcd::start(1);
     assert_eq!(found(&patient(url_of("etcd", &etcd.endpoints()))), ["version"]);
 }
 
 #[test]
-fn a_way_that_is_too_long_for_the_ttl_is_a_weakness() {
+fn slow_round_trip_for_the_ttl_is_found() {
     let redis = RedisServer::start(SOUND_REDIS);
     let proxy = Proxy::to(redis.port());
     proxy.delay(Duration::from_millis(50));
@@ -220,14 +220,14 @@ fn a_way_that_is_too_long_for_the_ttl_is_a_weakness() {
 }
 
 #[test]
-fn a_store_that_does_not_answer_has_no_diagnosis() {
+fn unreachable_store_has_no_diagnosis() {
     let place = Place::new();
     let said = place.say(&["doctor", &format!("redis://127.0.0.1:{}", free_port())]);
     assert_eq!((said.code, said.err.lines().count()), (Some(69), 1), "{said:?}");
 }
 
 #[test]
-fn a_redis_that_answers_but_grants_no_lock_is_found_unless_the_diagnosis_is_read_only() {
+fn test_lock_finds_a_redis_that_rejects_writes() {
     let redis = RedisServer::start(SOUND_REDIS);
     let place = Place::at(patient(redis.url()));
     let lock_finding = |flags: &[&str]| {

@@ -1,4 +1,4 @@
-//! Elections: one command leads, others take over, and everybody sees who.
+//! Leader election, takeover and observation.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{ChildStdout, Stdio};
@@ -7,20 +7,20 @@ use rustix::process::Signal;
 
 use crate::place::{Place, Running, WAIT_TIMEOUT, runs, until};
 
-/// A candidate that shows this value, and writes a line into the file of this name each time that it leads.
+/// Starts a candidate that publishes `value`, and appends a line to the file `value` each time it is elected.
 fn candidate(place: &Place, value: &str, ttl: &str, script: &str) -> Running {
     let script = format!("echo $LEASEHOLD_TOKEN $$ >> {value}; {script}");
     place.elect(&["--ttl", ttl, "--value", value, "scheduler"], &script)
 }
 
-/// The token and the process of a leader's last line.
+/// Returns the token and process ID of the candidate's latest term.
 fn term(place: &Place, value: &str) -> (u64, i32) {
     let text = place.read(value);
     let (token, pid) = text.lines().last().unwrap().split_once(' ').unwrap();
     (token.parse().unwrap(), pid.parse().unwrap())
 }
 
-/// The lines of `leader --watch`, each of which must come in time.
+/// Reads the lines of `leader --watch`, with a timeout.
 struct Watch {
     watching: std::process::Child,
     lines: std::sync::mpsc::Receiver<String>,
@@ -42,7 +42,7 @@ impl Watch {
         self.lines.recv_timeout(WAIT_TIMEOUT).expect("a change is shown")
     }
 
-    /// The next leader: between two there may be none.
+    /// Returns the next leader, skipping the gaps between leaders.
     fn next_leader(&self) -> String {
         std::iter::repeat_with(|| self.next()).find(|line| !line.is_empty()).unwrap()
     }
@@ -56,7 +56,7 @@ impl Drop for Watch {
 }
 
 #[test]
-fn the_next_one_leads_after_a_leader_that_was_killed_and_each_change_is_shown_once() {
+fn standby_takes_over_and_watch_shows_each_change_once() {
     let place = Place::used();
     let watch = Watch::begin(&place);
     assert_eq!(watch.next(), "", "nobody leads yet");
@@ -70,7 +70,7 @@ fn the_next_one_leads_after_a_leader_that_was_killed_and_each_change_is_shown_on
     first.signal(Signal::KILL);
     assert_eq!(watch.next_leader(), "other");
     place.line("other");
-    assert!(!runs(command), "the old leader is still at work");
+    assert!(!runs(command), "the old leader is still running");
     assert!(term(&place, "other").0 > token, "epochs rise");
 
     std::fs::write(place.path("go"), "").unwrap();
@@ -80,11 +80,11 @@ fn the_next_one_leads_after_a_leader_that_was_killed_and_each_change_is_shown_on
     let nobody = place.say(&["leader", "scheduler"]);
     assert_eq!((nobody.code, nobody.out.as_str()), (Some(1), ""), "{nobody:?}");
     let _third = candidate(&place, "third", "1h", "exec sleep 600");
-    assert_eq!(watch.next(), "third", "a line without a change");
+    assert_eq!(watch.next(), "third", "a line was printed without a change");
 }
 
 #[test]
-fn a_leader_that_was_evicted_campaigns_again_until_it_is_told_to_end() {
+fn evicted_leader_campaigns_again_until_sigterm() {
     let place = Place::used();
     let leader = candidate(&place, "one", "6s", "exec sleep 600");
     place.line("one");
@@ -104,7 +104,7 @@ fn a_leader_that_was_evicted_campaigns_again_until_it_is_told_to_end() {
 }
 
 #[test]
-fn a_candidate_that_waits_ends_when_it_is_told_to_and_a_plain_lock_is_in_its_way() {
+fn candidate_waits_for_a_plain_lock_until_sigterm() {
     let place = Place::used();
     let holder = place.run(&["scheduler"], "echo > held; while ! test -e go; do sleep 0.02; done");
     place.line("held");
@@ -122,7 +122,7 @@ fn a_candidate_that_waits_ends_when_it_is_told_to_and_a_plain_lock_is_in_its_way
 }
 
 #[test]
-fn a_candidate_outlasts_a_store_that_does_not_answer() {
+fn candidate_survives_a_store_outage() {
     let place = Place::used();
     let holder = place.run(&["--ttl", "4s", "scheduler"], "echo > held; exec sleep 600");
     place.line("held");
@@ -130,10 +130,10 @@ fn a_candidate_outlasts_a_store_that_does_not_answer() {
     let mut candidate = place.leasehold(&["elect", "--ttl", "1s", "scheduler", "--", "echo", "elected"]);
     let candidate = Running::begin_saying(&mut candidate, said.into());
     place.line("said");
-    // Nobody can write any more, and so nobody can be elected after the holder's end.
+    // Block all writes, so that nobody can be elected after the holder dies.
     let blocker = place.block_store();
     holder.signal(Signal::KILL);
-    until("a word about the store", || place.read("said").contains("waiting for the store: ").then_some(()));
+    until("the outage notice", || place.read("said").contains("waiting for the store: ").then_some(()));
     drop(blocker);
     assert_eq!(candidate.end().out, "elected\n");
 }

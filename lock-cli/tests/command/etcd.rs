@@ -9,7 +9,7 @@ fn url(etcd: &Etcd) -> String {
     format!("etcd://{}/app", etcd.endpoints().join(","))
 }
 
-/// With time-outs that a busy machine keeps.
+/// Raises the timeouts for a busy machine.
 fn patient(etcd: &Etcd) -> String {
     place::patient(url(etcd))
 }
@@ -27,7 +27,7 @@ fn locks_in_etcd_are_shown_and_broken() {
 }
 
 #[test]
-fn names_in_etcd_are_shared_and_those_who_wait_are_shown() {
+fn etcd_supports_shared_modes_and_shows_waiters() {
     let etcd = Etcd::start(1);
     let place = Place::at(patient(&etcd));
     servers::share(&place);
@@ -44,12 +44,12 @@ fn names_in_etcd_are_shared_and_those_who_wait_are_shown() {
 }
 
 #[test]
-fn an_etcd_that_cannot_be_reached_is_told_by_the_status() {
+fn unreachable_etcd_exits_with_69() {
     servers::cannot_be_reached(format!("etcd://127.0.0.1:{}", free_port()));
 }
 
 #[test]
-fn an_etcd_that_dies_stops_the_holders_command_and_ends_the_waiter() {
+fn etcd_crash_stops_holder_and_waiter() {
     let mut etcd = Etcd::start(1);
     let place = Place::at(url(&etcd));
     servers::dies(&place, || etcd.kill_all());
@@ -62,7 +62,7 @@ fn etcd_is_enough_for_correctness() {
 }
 
 #[test]
-fn a_holder_goes_on_when_one_of_three_members_of_etcd_is_killed() {
+fn holder_survives_the_loss_of_one_etcd_member() {
     let mut etcd = Etcd::start(3);
     let place = Place::at(url(&etcd));
     let script = "echo > held; while ! test -e go; do sleep 0.02; done";
@@ -71,7 +71,7 @@ fn a_holder_goes_on_when_one_of_three_members_of_etcd_is_killed() {
     let leader = etcd.leader();
     etcd.member_mut(leader).kill();
     let tries = || place.say(&["run", "--try", "demo", "--", "true"]);
-    // A slow election is longer than a call may take.
+    // A slow election can exceed the call timeout.
     let refused = until("an answer", || Some(tries()).filter(|said| said.code != Some(69)));
     assert_eq!(refused.code, Some(75), "{refused:?}");
     std::fs::write(place.path("go"), "").unwrap();

@@ -51,7 +51,7 @@ fn a_foreign_realm_is_refused_until_it_is_adopted() {
 }
 
 #[test]
-fn an_operators_typing_error_makes_no_new_fence() {
+fn mistyped_path_creates_no_fence() {
     let place = Place::new();
     for args in [
         &["fence", "show", "--file", "g"][..],
@@ -64,7 +64,7 @@ fn an_operators_typing_error_makes_no_new_fence() {
     assert!(!place.path("g").exists());
 }
 
-/// `fence run` with the token of a holder, in the background, and what it says.
+/// Starts `fence run` with this token in the background, and captures its output.
 fn writer(place: &Place, token: &str, options: &[&str], script: &str) -> std::process::Child {
     let mut args = vec!["fence", "run", "--file", "f", "--name", "n", "--realm", "r", "--token", token];
     args.extend(options);
@@ -73,7 +73,7 @@ fn writer(place: &Place, token: &str, options: &[&str], script: &str) -> std::pr
 }
 
 #[test]
-fn a_later_holder_does_not_write_before_an_earlier_one_whatever_is_removed_beside_the_fence() {
+fn writers_stay_ordered_if_the_lock_file_is_removed() {
     let place = Place::new();
     let first = writer(&place, "5", &[], "echo > entered; while ! test -e go; do sleep 0.02; done; echo 5 >> written");
     place.line("entered");
@@ -91,7 +91,7 @@ fn a_later_holder_does_not_write_before_an_earlier_one_whatever_is_removed_besid
 }
 
 #[test]
-fn a_writer_that_waits_for_a_fence_says_so_unless_it_is_quiet() {
+fn waiting_writer_prints_a_notice_unless_quiet() {
     let place = Place::new();
     let first = writer(&place, "5", &[], "echo > entered; while ! test -e go; do sleep 0.02; done");
     place.line("entered");
@@ -108,7 +108,7 @@ fn a_writer_that_waits_for_a_fence_says_so_unless_it_is_quiet() {
 }
 
 #[test]
-fn a_raise_far_above_what_was_seen_asks_for_force() {
+fn large_raise_requires_force() {
     let place = Place::new();
     let raise = |args: &[&str]| place.say(&[&["fence", "raise", "--file", "f", "--realm", "r"], args].concat());
     assert!(writer(&place, "7", &[], "true").wait().unwrap().success());
@@ -123,7 +123,7 @@ fn a_raise_far_above_what_was_seen_asks_for_force() {
 }
 
 #[test]
-fn a_realm_that_is_adopted_again_still_refuses_its_late_holders() {
+fn readopted_realm_still_rejects_stale_holders() {
     let place = Place::new();
     let enter = |realm: &str, token: &str| {
         place
@@ -140,11 +140,11 @@ fn a_realm_that_is_adopted_again_still_refuses_its_late_holders() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_fence_is_shown_to_whoever_may_only_read_it() {
+fn show_needs_only_read_access() {
     use std::os::unix::fs::PermissionsExt;
     let place = Place::new();
     assert!(writer(&place, "7", &[], "true").wait().unwrap().success());
-    // Another user, who may read the fence and change nothing.
+    // Run as another user who has read-only access to the fence.
     std::fs::set_permissions(place.path("f"), std::fs::Permissions::from_mode(0o444)).unwrap();
     std::fs::set_permissions(place.path(""), std::fs::Permissions::from_mode(0o755)).unwrap();
     let program = place.path("leasehold");
@@ -162,7 +162,7 @@ fn a_fence_is_shown_to_whoever_may_only_read_it() {
 }
 
 #[test]
-fn a_fence_in_memory_is_not_taken_without_a_word() {
+fn fence_on_tmpfs_prints_a_warning() {
     let place = Place::new();
     let folder = tempfile::tempdir_in("/dev/shm").unwrap();
     let file = folder.path().join("f");

@@ -1,9 +1,9 @@
-//! What the command does to a store in a file.
+//! The command's handling of SQLite files.
 
 use crate::place::Place;
 
 #[test]
-fn a_command_that_has_ended_leaves_one_whole_file() {
+fn finished_command_leaves_no_wal_files() {
     let place = Place::new();
     assert_eq!(place.run(&["demo"], "true").end().code, Some(0));
     for args in [&["status", "demo"][..], &["list"], &["realm"], &["break", "demo"]] {
@@ -12,14 +12,14 @@ fn a_command_that_has_ended_leaves_one_whole_file() {
         }
         place.say(args);
     }
-    // So a plain copy has everything.
+    // A plain copy of the file is therefore complete.
     std::fs::copy(place.path("locks.db"), place.path("copy.db")).unwrap();
     let again = ["run", "--store", "sqlite:copy.db", "demo", "--", "sh", "-c", "echo $LEASEHOLD_TOKEN"];
     assert_eq!(place.say(&again).out, "2\n");
 }
 
 #[test]
-fn a_lease_whose_file_is_taken_away_is_lost_at_the_next_renewal_with_the_cause() {
+fn removed_file_loses_the_lease_and_is_reported() {
     for ending in ["", "-wal", "-shm"] {
         let place = Place::new();
         let holder = place.run(&["--ttl", "6s", "other"], "echo > other; sleep 600");
@@ -34,7 +34,7 @@ fn a_lease_whose_file_is_taken_away_is_lost_at_the_next_renewal_with_the_cause()
 
 #[test]
 #[ignore = "needs root"]
-fn a_lease_that_a_full_disk_ends_is_lost_with_the_cause() {
+fn full_disk_loses_the_lease_and_is_reported() {
     let place = Place::new();
     let disk = place.path("disk");
     std::fs::create_dir(&disk).unwrap();

@@ -3,7 +3,7 @@
 use crate::place::Place;
 
 #[test]
-fn they_mean_what_they_mean_to_flock() {
+fn options_behave_as_in_flock() {
     let place = Place::new();
     for (outer, inner, code) in [
         ("-x", "-n", 75),

@@ -1,4 +1,4 @@
-//! What two hosts do with one store, on each of them.
+//! Two hosts share jobs and elections through each store.
 
 use lock_testkit::{Consul, Etcd, MariaDb, PostgresServer, RedisServer, ZooKeeper};
 use rustix::process::Signal;
@@ -8,8 +8,7 @@ use crate::place::{Place, patient, runs};
 /// A script that counts its starts and then runs until it is stopped.
 const LEAD: &str = "echo $$ >> terms; exec sleep 600";
 
-/// Hosts that start a job at about the same time run it once in its period, also when the process
-/// that ran it has ended.
+/// A job that several hosts start at about the same time runs once, even after its process has exited.
 fn runs_a_job_once(url: &str) {
     let hosts = [Place::at(url.to_owned()), Place::at(url.to_owned())];
     let start = |host: &Place| host.run(&["--try", "--hold-at-least", "23h", "nightly"], "echo ran >> log");
@@ -22,7 +21,7 @@ fn runs_a_job_once(url: &str) {
     assert_eq!(hosts.map(|host| host.read("log")).concat(), "ran\n", "{ends:?}");
 }
 
-/// After a leader that was killed a candidate on another host leads.
+/// A candidate on another host takes over from a killed leader.
 fn replaces_a_killed_leader(url: &str) {
     let hosts = [Place::at(url.to_owned()), Place::at(url.to_owned())];
     let campaign = |host: &Place| host.elect(&["--ttl", "6s", "scheduler"], LEAD);
@@ -31,7 +30,7 @@ fn replaces_a_killed_leader(url: &str) {
     let _candidate = campaign(&hosts[1]);
     leader.signal(Signal::KILL);
     hosts[1].line("terms");
-    assert!(!runs(command), "the old leader is still at work");
+    assert!(!runs(command), "the old leader is still running");
 }
 
 fn check(url: &str) {
@@ -63,7 +62,7 @@ fn hosts_share_jobs_and_leaders_in_consul() {
     check(&format!("consul://{}/app?connect_timeout=30s&response_timeout=30s", consul.endpoints().join(",")));
 }
 
-/// The same in a database, whose tables are made first.
+/// Like `check`, but creates the tables first.
 fn check_tables(url: &str) {
     let init = Place::at(url.to_owned()).say(&["init"]);
     assert_eq!(init.code, Some(0), "{init:?}");

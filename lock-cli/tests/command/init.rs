@@ -1,11 +1,11 @@
-//! What a store needs before it can be used.
+//! `leasehold init` and `prune`.
 
 use crate::place::Place;
 #[cfg(feature = "postgres")]
 use crate::place::patient;
 
 #[test]
-fn a_store_that_needs_nothing_is_told_so_and_prints_no_statement() {
+fn init_prints_only_a_notice_if_not_needed() {
     let place = Place::new();
     for args in [vec!["init"], vec!["init", "--print"], vec!["init", "memory:"]] {
         let said = place.say(&args);
@@ -17,7 +17,7 @@ fn a_store_that_needs_nothing_is_told_so_and_prints_no_statement() {
 
 #[cfg(feature = "postgres")]
 #[test]
-fn the_tables_of_postgresql_are_made_once_and_then_it_can_be_used() {
+fn init_creates_postgresql_tables_idempotently() {
     let place = Place::new();
     let server = lock_testkit::PostgresServer::start(&[]);
     let url = patient(server.url()) + "&table=locks.lease";
@@ -34,14 +34,14 @@ fn the_tables_of_postgresql_are_made_once_and_then_it_can_be_used() {
     }
     let held = run(&place);
     assert_eq!((held.code, held.out.as_str()), (Some(0), "held\n"), "{held:?}");
-    // The printed statements do the same, also where that was done.
+    // The printed statements are valid and idempotent.
     server.psql(&printed.out);
     assert_eq!(run(&place).code, Some(0));
 }
 
 #[cfg(feature = "postgres")]
 #[test]
-fn old_rows_are_removed_when_an_operator_asks_for_it() {
+fn prune_removes_old_rows() {
     let place = Place::new();
     let server = lock_testkit::PostgresServer::start(&[]);
     let url = patient(server.url());
@@ -58,7 +58,7 @@ fn old_rows_are_removed_when_an_operator_asks_for_it() {
 }
 
 #[test]
-fn a_store_that_keeps_nothing_of_old_names_has_nothing_removed() {
+fn prune_prints_only_a_notice_if_not_needed() {
     let place = Place::new();
     let said = place.say(&["prune"]);
     assert_eq!((said.code, said.out.as_str()), (Some(0), ""), "{said:?}");

@@ -1,4 +1,4 @@
-//! What the command reads and writes in places that are not as usual; `mistakes.rs` has what people mistype.
+//! Unusual input, output and environments. Typing mistakes are in `mistakes.rs`.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -15,7 +15,7 @@ fn refused(said: &Said, code: i32, says: &str) {
 }
 
 #[test]
-fn a_name_that_is_no_text_is_refused() {
+fn non_utf8_name_is_rejected() {
     let place = Place::new();
     let mut command = place.leasehold(&["run"]);
     let output = command.arg(OsStr::from_bytes(b"a\xff")).args(["--", "true"]).output().unwrap();
@@ -25,7 +25,7 @@ fn a_name_that_is_no_text_is_refused() {
 }
 
 #[test]
-fn a_store_that_ends_with_the_command_is_refused() {
+fn memory_store_is_rejected() {
     let place = Place::new();
     let args =
         [&["run", "demo", "--", "touch", "bad"][..], &["status", "demo"], &["list"], &["break", "demo"], &["realm"]];
@@ -36,7 +36,7 @@ fn a_store_that_ends_with_the_command_is_refused() {
 }
 
 #[test]
-fn a_command_is_taken_without_dashes_and_a_name_may_begin_with_one() {
+fn separator_is_optional_and_names_may_start_with_a_dash() {
     let place = Place::new();
     let said = place.say(&["run", "demo", "echo", "-n", "hi", "--", "there"]);
     assert_eq!((said.code, said.out.as_str(), said.err.as_str()), (Some(0), "hi -- there", ""));
@@ -50,7 +50,7 @@ fn a_command_is_taken_without_dashes_and_a_name_may_begin_with_one() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_file_that_this_user_may_not_use_is_a_matter_of_configuration() {
+fn inaccessible_file_is_a_configuration_error() {
     use std::os::unix::fs::PermissionsExt as _;
     let place = Place::used();
     let allow =
@@ -70,7 +70,7 @@ fn a_file_that_this_user_may_not_use_is_a_matter_of_configuration() {
 }
 
 #[test]
-fn a_home_that_is_no_text_is_refused_with_the_way_out() {
+fn non_utf8_home_is_rejected_with_a_remedy() {
     let place = Place::new();
     let mut command = place.leasehold(&["run", "demo", "--", "true"]);
     let home = place.path("").join(OsStr::from_bytes(b"h\xff"));
@@ -107,7 +107,7 @@ fn an_unwritable_state_folder_is_refused() {
 }
 
 #[test]
-fn wrong_log_levels_are_refused_and_right_ones_log_to_standard_error() {
+fn log_level_is_validated_and_logs_go_to_stderr() {
     let place = Place::new();
     let output = place.leasehold(&["list"]).env("LEASEHOLD_LOG", "loud=very").output().unwrap();
     assert_eq!(output.status.code(), Some(78), "{output:?}");
@@ -119,7 +119,7 @@ fn wrong_log_levels_are_refused_and_right_ones_log_to_standard_error() {
 }
 
 #[test]
-fn a_reader_that_has_gone_away_ends_a_command_quietly() {
+fn broken_pipe_exits_quietly() {
     let place = Place::new();
     let holder = place.run(&["demo"], "echo > held; while ! test -e go; do sleep 0.02; done");
     place.line("held");
@@ -140,7 +140,7 @@ fn a_reader_that_has_gone_away_ends_a_command_quietly() {
 }
 
 #[test]
-fn help_and_version_are_no_failure() {
+fn help_and_version_succeed() {
     let place = Place::new();
     for args in [
         &["--help"][..],

@@ -5,13 +5,12 @@ use rustix::process::Signal;
 
 use crate::place::{Place, Running, now, runs, state, until};
 
-/// Writes the time into `old`, again and again, and so does a child of it into `grand`; neither
-/// listens to SIGTERM.
+/// The command and its child repeatedly append the time to `old` and `grand`. Both ignore SIGTERM.
 const STUBBORN: &str = "trap '' TERM
     tick() { while :; do read t _ < /proc/uptime; echo $t >> $1; sleep 0.01; done; }
     tick grand & echo $! > grand.pid; echo $$ > old.pid; echo $LEASEHOLD_TOKEN > old.token; tick old";
 
-/// Writes when it began, and its token.
+/// Writes its start time and token.
 const NEXT: &str = "read t _ < /proc/uptime; echo $t > new; echo $LEASEHOLD_TOKEN > new.token";
 
 fn stubborn(place: &Place, args: &[&str]) -> (Running, [i32; 2]) {
@@ -23,7 +22,7 @@ fn stubborn(place: &Place, args: &[&str]) -> (Running, [i32; 2]) {
     (holder, pids)
 }
 
-/// The command and its child had ended when the next holder began.
+/// Asserts that the command and its child had exited before the next holder started.
 fn nobody_wrote_late(place: &Place, pids: [i32; 2]) {
     let (old, grand, new) = (place.last_number("old"), place.last_number("grand"), place.last_number("new"));
     assert!(old <= new && grand <= new, "written at {old} and {grand}, the next holder began at {new}");
@@ -32,7 +31,7 @@ fn nobody_wrote_late(place: &Place, pids: [i32; 2]) {
 }
 
 #[test]
-fn the_command_of_a_killed_leasehold_ends_before_the_next_holder_begins() {
+fn killed_leasehold_stops_its_command_before_takeover() {
     let place = Place::new();
     let (holder, pids) = stubborn(&place, &["--ttl", "3s", "demo"]);
     let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
@@ -44,7 +43,7 @@ fn the_command_of_a_killed_leasehold_ends_before_the_next_holder_begins() {
 }
 
 #[test]
-fn the_command_of_a_stopped_leasehold_ends_before_the_next_holder_begins() {
+fn paused_leasehold_stops_its_command_before_takeover() {
     let place = Place::new();
     let (holder, pids) = stubborn(&place, &["--ttl", "3s", "demo"]);
     let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
@@ -60,11 +59,11 @@ fn the_command_of_a_stopped_leasehold_ends_before_the_next_holder_begins() {
 }
 
 #[test]
-fn a_store_that_does_not_answer_ends_the_command_before_its_lease_ends() {
+fn store_outage_stops_the_command_before_expiry() {
     let place = Place::new();
     let (holder, pids) = stubborn(&place, &["--ttl", "3s", "demo"]);
     let waiter = place.run(&["--ttl", "1h", "demo"], NEXT);
-    // Nobody can write any more: renewals wait, and are not answered.
+    // Block all writes, so that renewals get no reply.
     let blocker = place.block_store();
     until("the end of the command", || (!pids.into_iter().any(runs)).then_some(()));
     let ended = now();
@@ -84,8 +83,7 @@ fn a_full_disk_is_named_as_the_reason_of_the_loss() {
     let full = Place::new();
     let disk = full.path("disk");
     std::fs::create_dir(&disk).unwrap();
-    // A file system of its own, in the namespace of one shell, since a test must not fill the
-    // machine's.
+    // Mount a dedicated file system in a private namespace, so that the test does not fill the machine's disk.
     let script = "set -e; mount --make-rprivate / 2>/dev/null || :; mount -t ext4 -o loop image disk; export LEASEHOLD_STORE=sqlite:$PWD/disk/locks.db
         exec \"$0\" run --ttl 4s demo -- sh -c 'dd if=/dev/zero of=disk/full bs=64k 2>/dev/null; exec sleep 600'";
     for command in ["truncate -s 8M image", "mkfs.ext4 -q image"] {
@@ -104,7 +102,7 @@ fn a_full_disk_is_named_as_the_reason_of_the_loss() {
 }
 
 #[test]
-fn a_command_that_listens_is_told_to_end_before_it_is_killed() {
+fn command_gets_sigterm_before_sigkill() {
     let place = Place::new();
     let script = "trap 'echo told > told; exit 5' TERM; echo $$ > pid; while :; do sleep 0.02; done";
     let holder = place.run(&["--ttl", "3s", "demo"], script);
@@ -131,7 +129,7 @@ fn a_broken_lock_ends_its_command() {
 }
 
 #[test]
-fn a_lock_that_is_freed_at_once_is_free_at_once() {
+fn break_now_frees_the_lock_immediately() {
     let place = Place::new();
     let holder = place.run(&["--ttl", "1h", "demo"], "echo > held; while :; do sleep 0.02; done");
     place.line("held");

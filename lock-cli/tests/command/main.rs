@@ -1,6 +1,6 @@
-//! The command as its users meet it: as processes.
+//! End-to-end tests that run the `leasehold` executable.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
 mod abandoned;
 mod configuration;

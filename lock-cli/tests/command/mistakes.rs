@@ -1,29 +1,29 @@
-//! The mistakes of the first minutes. Each is refused in one line that names the value and says what to write instead.
+//! Common first mistakes. Each is rejected in one line that names the value and gives a remedy.
 
 use leasehold::Registry;
 
 use crate::place::Place;
 
-/// What was written, the exit status, and the line that it brings, with `…` for what does not matter.
+/// The arguments, the exit code and the expected message, in which `…` matches any text.
 type Mistake<'a> = (&'a [&'a str], i32, &'a str);
 
-/// Makes all of them, and fails with those that are not told so.
-fn are_told(place: &Place, mistakes: &[Mistake<'_>]) {
-    let untold = |(words, status, line): &Mistake<'_>| {
+/// Runs every case, and reports all that do not produce the expected error.
+fn assert_errors(place: &Place, mistakes: &[Mistake<'_>]) {
+    let mismatches = |(words, status, line): &Mistake<'_>| {
         let said = place.say(words);
-        let is_told = said.code == Some(*status)
-            && said.err.strip_prefix("leasehold: ").is_some_and(|said| stands_in(line, said))
+        let is_expected = said.code == Some(*status)
+            && said.err.strip_prefix("leasehold: ").is_some_and(|said| matches_pattern(line, said))
             && (said.err.lines().count(), said.out.as_str()) == (1, "")
             && !said.err.contains("hunter2");
-        (!is_told).then(|| format!("{words:?}\n  should bring {status}, {line}\n  and brought {said:?}"))
+        (!is_expected).then(|| format!("{words:?}\n  expected {status}, {line}\n  got {said:?}"))
     };
-    let untold: Vec<_> = mistakes.iter().filter_map(untold).collect();
-    assert!(untold.is_empty(), "{}", untold.join("\n"));
+    let mismatches: Vec<_> = mistakes.iter().filter_map(mismatches).collect();
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     assert!(!place.path("bad").exists(), "a command was run");
 }
 
-/// True if the text begins with this line, and has its parts in this order.
-fn stands_in(line: &str, text: &str) -> bool {
+/// Returns true if `text` starts with the pattern `line`, in which `…` matches any text.
+fn matches_pattern(line: &str, text: &str) -> bool {
     let mut rest = text;
     let parts = line.split('…').enumerate();
     parts.into_iter().all(|(at, part)| match rest.find(part) {
@@ -35,20 +35,20 @@ fn stands_in(line: &str, text: &str) -> bool {
     })
 }
 
-/// The same for the URLs of stores.
-fn urls_are_told(place: &Place, status: i32, urls: &[(&str, &str)]) {
+/// Checks the errors for a list of store URLs.
+fn assert_url_errors(place: &Place, status: i32, urls: &[(&str, &str)]) {
     let commands: Vec<_> = urls.iter().map(|(url, _)| ["run", "--store", url, "demo", "--", "touch", "bad"]).collect();
     let mistakes = commands.iter().zip(urls).map(|(command, (_, line))| (&command[..], status, *line));
-    are_told(place, &mistakes.collect::<Vec<_>>());
+    assert_errors(place, &mistakes.collect::<Vec<_>>());
 }
 
 #[test]
-fn a_wrong_command_line() {
+fn invalid_arguments_are_explained() {
     let long = "x".repeat(513);
-    are_told(
+    assert_errors(
         &Place::new(),
         &[
-            // A verb, and what it needs.
+            // Subcommands and required arguments.
             (&["lock", "demo"], 64, "unrecognized subcommand 'lock'…use: leasehold run NAME -- COMMAND"),
             (&["stauts", "demo"], 64, "unrecognized subcommand 'stauts'; tip: a similar subcommand exists: 'status'"),
             (&["run", "demo"], 64, "the following required arguments were not provided: <COMMAND>"),
@@ -62,7 +62,7 @@ fn a_wrong_command_line() {
                 "cannot run echo hi: …; pass the command and its arguments as separate words, or use sh -c",
             ),
             (&["run", "demo", "ehco", "hi"], 127, "cannot run ehco: No such file"),
-            // A name.
+            // Lock names.
             (&["run", "", "--", "true"], 64, "invalid lock name \"\": it is empty"),
             (
                 &["run", &long, "--", "true"],
@@ -73,7 +73,7 @@ fn a_wrong_command_line() {
             (&["run", "a\x1b[2J", "--", "true"], 64, r#"invalid lock name "a\u{1b}[2J""#),
             (&["break", ""], 64, "invalid lock name \"\": it is empty"),
             (&["run", "demo", "--also", "", "--", "true"], 64, "invalid lock name \"\""),
-            // A time.
+            // Durations.
             (
                 &["run", "demo", "--ttl", "30", "--", "true"],
                 64,
@@ -103,7 +103,7 @@ fn a_wrong_command_line() {
             (&["run", "demo", "--at-most", "0s", "--", "true"], 64, "invalid value '0s'…above 0"),
             (&["run", "demo", "--at-most", "8s", "--grace", "5s", "--", "true"], 64, "--grace 5s…half of --at-most"),
             (&["run", "demo", "--hold-at-least", "31days", "--", "true"], 64, "invalid value '31days'…up to 30days"),
-            // An option, or two that are none together.
+            // Unknown or conflicting options.
             (
                 &["run", "demo", "--tri", "true"],
                 64,
@@ -168,15 +168,15 @@ fn compiled_in<'a>(cases: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
 }
 
 #[test]
-fn a_wrong_url() {
+fn invalid_urls_are_explained() {
     let place = Place::new();
     std::fs::write(place.path("junk.db"), [b'x'; 5000]).unwrap();
     std::fs::create_dir(place.path("folder")).unwrap();
-    urls_are_told(
+    assert_url_errors(
         &place,
         78,
         &compiled_in(&[
-            // No scheme, or another one.
+            // Missing or unknown schemes.
             ("", "the store URL has no scheme; …such as redis://10.0.0.1"),
             ("hunter2", "the store URL has no scheme; …such as redis://10.0.0.1"),
             ("localhost", "localhost does not name a store type; add one, as in redis://localhost"),
@@ -194,13 +194,13 @@ fn a_wrong_url() {
             ),
             ("mongodb://h", "unknown store mongodb:; available stores: memory:"),
             ("nosuch://user:hunter2@host/", "unknown store nosuch:"),
-            // What a shell or a file of variables made of it.
+            // Quoting mistakes in a shell or an environment file.
             ("\"redis://h\"", "the store URL has quotes around it; remove them"),
             (
                 "redis://$REDIS_HOST",
                 "invalid redis: URL: a host contains an invalid character…check for an unexpanded variable",
             ),
-            // The parts of a URL.
+            // Invalid URL components.
             ("redis:localhost", "redis:localhost is invalid: expected one host, as in redis://host:6379/0"),
             ("http://a:1,http://b:1", "invalid http: URL: write the scheme only once, as in etcd://a:2379,b:2379"),
             ("10.0.0.1:2181,10.0.0.2:2181/app", "a store URL must start with the store type, such as zk://"),
@@ -216,7 +216,7 @@ fn a_wrong_url() {
             ("redis://h?connect_timeout=3", "connect_timeout=3 is invalid: expected a duration such as 500ms, 2s"),
             ("rediss://h?ca=ca.pem", "ca=ca.pem is invalid: cannot read the file: No such file"),
             ("rediss://h?certificate=c.pem", "certificate=c.pem requires key; set both or neither"),
-            // A file.
+            // Local stores.
             ("memory:", "the memory: store is private to one process and cannot exclude other commands; use another"),
             ("memory:?colour=red", "unknown parameter \"colour\" in a memory: URL"),
             ("sqlite:", "…needs the path"),
@@ -231,7 +231,7 @@ fn a_wrong_url() {
 }
 
 #[test]
-fn a_wrong_configuration() {
+fn invalid_configuration_is_explained() {
     let place = Place::new();
     let write = |name: &str, text: &str| std::fs::write(place.path(name), text).unwrap();
     write("two", "port = 80\n[locks.reports]\nurl = 'sqlite:reports.db'\n[locks.ledger]\nurl = 'sqlite:ledger.db'\n");
@@ -244,7 +244,7 @@ fn a_wrong_configuration() {
     write("huge", &"# padding\n".repeat(110_000));
     write("variable", "[locks.a]\nurl-env = 'REPORTS_STORE'\n");
     write("secret", "[locks.a]\nurl = 'redis://h'\npassword-file = 'missing'\n");
-    are_told(
+    assert_errors(
         &place,
         &[
             (&["--config", "store", "list"], 78, "configuration file store: line 2: …write url = "),
@@ -305,7 +305,7 @@ fn a_wrong_configuration() {
 }
 
 #[test]
-fn a_store_that_was_not_compiled_in() {
+fn missing_store_names_its_feature() {
     let registry = Registry::new().without(&["redis"], "redis");
     let refused = registry.init_script(&"redis://h".parse().unwrap()).unwrap_err();
     assert!(
@@ -328,21 +328,21 @@ mod at_a_server {
     use super::*;
 
     #[test]
-    fn that_is_not_there() {
+    fn unreachable_address_is_explained() {
         let port = free_port();
         let url = |scheme: &str| format!("{scheme}://127.0.0.1:{port}/0?connect_timeout=4s");
         let refused = format!("…127.0.0.1:{port}…");
         let urls = ["redis", "postgres", "mysql", "etcd", "consul", "zk"].map(url);
-        urls_are_told(&Place::new(), 69, &urls.each_ref().map(|url| (url.as_str(), refused.as_str())));
+        assert_url_errors(&Place::new(), 69, &urls.each_ref().map(|url| (url.as_str(), refused.as_str())));
     }
 
     #[test]
-    fn that_asks_for_another_login() {
+    fn rejected_login_is_explained() {
         let (redis, mariadb) = (RedisServer::start(&[]), MariaDb::start(&[]));
         redis.cli(&["CONFIG", "SET", "requirepass", "right"]);
         mariadb.sql("create user app identified by 'right'");
         let (redis, mariadb) = (format!("127.0.0.1:{}", redis.port()), format!("127.0.0.1:{}", mariadb.port()));
-        urls_are_told(
+        assert_url_errors(
             &Place::new(),
             78,
             &[
@@ -367,11 +367,11 @@ mod at_a_server {
     }
 
     #[test]
-    fn that_speaks_another_protocol() {
+    fn wrong_protocol_is_explained() {
         let (redis, postgres) = (RedisServer::start(&[]), PostgresServer::start(&[]));
         let (redis, postgres) = (format!("127.0.0.1:{}", redis.port()), format!("127.0.0.1:{}", postgres.port()));
         let place = Place::new();
-        urls_are_told(
+        assert_url_errors(
             &place,
             69,
             &[
@@ -388,7 +388,7 @@ mod at_a_server {
                 ),
             ],
         );
-        urls_are_told(
+        assert_url_errors(
             &place,
             78,
             &[

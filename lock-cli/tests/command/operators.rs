@@ -1,4 +1,4 @@
-//! What operators see and do.
+//! The administrative commands.
 
 use rustix::process::Signal;
 
@@ -66,7 +66,7 @@ fn list_shows_all_held_locks_in_order() {
 }
 
 #[test]
-fn break_evicts_the_holder_that_was_named_and_says_what_follows() {
+fn break_evicts_the_given_holder_and_reports_the_result() {
     let place = Place::used();
     let nothing = place.say(&["break", "demo"]);
     assert_eq!(nothing.code, Some(1));
@@ -110,7 +110,7 @@ fn stores_are_shown_with_what_they_guarantee() {
 }
 
 #[test]
-fn a_new_realm_is_begun_when_asked_for() {
+fn realm_new_starts_a_new_realm() {
     let place = Place::used();
     let before = place.say(&["realm"]).out;
     assert_eq!(place.say(&["realm"]).out, before);
@@ -121,7 +121,7 @@ fn a_new_realm_is_begun_when_asked_for() {
 }
 
 #[test]
-fn an_operator_who_mistypes_a_path_is_told_so_and_makes_no_file() {
+fn mistyped_path_is_reported_and_creates_no_file() {
     let place = Place::new();
     let url = format!("sqlite:{}", place.path("lokcs.db").display());
     for args in [&["status", "demo"][..], &["list"], &["break", "demo"], &["break", "--now", "demo"], &["realm"]] {
@@ -130,14 +130,14 @@ fn an_operator_who_mistypes_a_path_is_told_so_and_makes_no_file() {
         assert!(said.err.contains("lokcs.db does not exist") && said.err.lines().count() == 1, "{said:?}");
     }
     assert_eq!(std::fs::read_dir(place.path("")).unwrap().count(), 0);
-    // Who names no store has mistyped nothing.
+    // The default store cannot be a typo, so it is created.
     let mut command = place.leasehold(&["status", "demo"]);
     let output = command.env_remove("LEASEHOLD_STORE").env("XDG_STATE_HOME", place.path("state")).output().unwrap();
     assert_eq!(String::from_utf8(output.stdout).unwrap(), "free\n");
 }
 
 #[test]
-fn text_of_others_cannot_steer_the_terminal() {
+fn control_characters_in_holder_info_are_escaped() {
     let place = Place::new();
     let running = place.run(&["--info", "a\x1b[2J\u{202e}b", "demo"], "echo > held; exec sleep 600");
     place.line("held");

@@ -34,7 +34,7 @@ fn waiters_without_a_limit_outlast_an_outage_of_several_ttls() {
 }
 
 #[test]
-fn a_finished_job_keeps_its_exit_code_if_the_outcome_cannot_be_recorded() {
+fn job_keeps_its_exit_code_if_recording_fails() {
     let place = Place::used();
     let script = format!("echo > started; {UNTIL_GO}; exit 3");
     let job = start(&place, "log", &["run", "--ttl", "8s", "--once-for", "today", "job", "sh", "-c", &script]);

@@ -14,7 +14,7 @@ mod repeating;
 const PERIODS: usize = 30;
 const JOBS: [&str; 2] = ["once", "retried"];
 
-/// The first runner of a round notes its host, and waits until the test has made its fault.
+/// The first runner of a round records its host, and waits until the test has injected its fault.
 const SCRIPT: &str = r#"
     echo "$LEASEHOLD_PERIOD" >> $LEASEHOLD_NAME.started
     if mkdir $LEASEHOLD_NAME.$round 2>/dev/null; then

@@ -1,4 +1,4 @@
-//! [`Place`]: where a test runs commands.
+//! [`Place`]: a test's working directory and store.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -8,7 +8,7 @@ pub(crate) use lock_testkit::{WAIT_TIMEOUT, until};
 /// A script that ends after [`Place::go`].
 pub(crate) const UNTIL_GO: &str = "while ! test -e go; do sleep 0.02; done";
 
-/// A folder of its own, with a store of its own.
+/// A temporary directory with a dedicated store.
 pub(crate) struct Place {
     folder: tempfile::TempDir,
     store: String,
@@ -21,7 +21,7 @@ impl Place {
         Place { folder, store }
     }
 
-    /// The same, where locks were held before, so that operators find the store.
+    /// Like `new`, but creates the store's file, which the administrative commands require.
     pub(crate) fn used() -> Place {
         let place = Place::new();
         let made = place.say(&["run", "made", "--", "true"]);
@@ -29,7 +29,7 @@ impl Place {
         place
     }
 
-    /// A folder of its own, with the store at this URL.
+    /// A temporary directory that uses the store at this URL.
     #[allow(dead_code, reason = "only the tests of some features use it")]
     pub(crate) fn at(store: String) -> Place {
         Place { store, ..Place::new() }
@@ -43,7 +43,7 @@ impl Place {
         self.store.clone()
     }
 
-    /// `leasehold` with these arguments, with this place's store and folder.
+    /// Builds a `leasehold` command that uses this directory and store.
     pub(crate) fn leasehold(&self, args: &[&str]) -> Command {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("leasehold"));
         command.args(args).current_dir(self.folder.path()).env("LEASEHOLD_STORE", self.store());
@@ -56,7 +56,7 @@ impl Place {
         command
     }
 
-    /// What `leasehold` with these arguments says, and its status.
+    /// Runs `leasehold`, and returns its output and exit code.
     pub(crate) fn say(&self, args: &[&str]) -> Said {
         Said::of(self.leasehold(args).output().unwrap())
     }
@@ -66,7 +66,7 @@ impl Place {
         self.run_saying(args, script, Stdio::piped())
     }
 
-    /// The same, with what `leasehold` says going there.
+    /// Like `run`, but redirects standard error.
     pub(crate) fn run_saying(&self, args: &[&str], script: &str, there: Stdio) -> Running {
         Running::begin_saying(&mut self.leasehold(&with_script("run", args, script)), there)
     }
@@ -89,12 +89,12 @@ impl Place {
         blocker
     }
 
-    /// What stands in a file; empty if it is not there.
+    /// Returns a file's contents, or an empty string if it does not exist.
     pub(crate) fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
-    /// Waits until a line stands in this file, and gives it.
+    /// Waits for the first line of a file, and returns it.
     pub(crate) fn line(&self, name: &str) -> String {
         until(&format!("a line in {name}"), || self.read(name).lines().next().map(str::to_owned))
     }
@@ -112,13 +112,13 @@ fn with_script<'a>(command: &'a str, args: &[&'a str], script: &'a str) -> Vec<&
     [&[command][..], args, &["--", "sh", "-c", script]].concat()
 }
 
-/// The URL of a server with time-outs that a busy machine keeps.
+/// Adds timeouts that are long enough for a busy machine.
 #[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
 pub(crate) fn patient(url: String) -> String {
     url + "?connect_timeout=30s&response_timeout=30s"
 }
 
-/// What a command said, and its status.
+/// A command's output and exit code.
 #[derive(Debug)]
 pub(crate) struct Said {
     pub(crate) code: Option<i32>,
@@ -141,12 +141,11 @@ impl Said {
 pub(crate) struct Running(Option<Child>);
 
 impl Running {
-    /// Begins this one.
     pub(crate) fn begin(command: &mut Command) -> Running {
         Running::begin_saying(command, Stdio::piped())
     }
 
-    /// The same, with what it says going there.
+    /// Like `begin`, but redirects standard error.
     pub(crate) fn begin_saying(command: &mut Command, there: Stdio) -> Running {
         Running(Some(command.stdout(Stdio::piped()).stderr(there).spawn().unwrap()))
     }
@@ -182,8 +181,8 @@ impl Drop for Running {
     }
 }
 
-/// Whether these tests were started with this signal ignored, as in the background of a script:
-/// then it stays so.
+/// Returns true if the tests inherited this signal as ignored, as in a script's background job. `leasehold` then keeps
+/// ignoring it.
 pub(crate) fn is_ignored(signal: rustix::process::Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let set = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
@@ -207,12 +206,12 @@ pub(crate) fn children(pid: i32) -> Vec<i32> {
     std::fs::read_dir("/proc").unwrap().flatten().filter_map(of).collect()
 }
 
-/// Whether a process runs: a zombie does not.
+/// Returns true if the process exists and is not a zombie.
 pub(crate) fn runs(pid: i32) -> bool {
     !matches!(state(pid), None | Some('Z' | 'X'))
 }
 
-/// Seconds since the machine was started, as scripts read them too.
+/// Returns the seconds since boot, from the same source as the test scripts.
 pub(crate) fn now() -> f64 {
     std::fs::read_to_string("/proc/uptime").unwrap().split(' ').next().unwrap().parse().unwrap()
 }

@@ -1,5 +1,4 @@
-//! What people hold names for, beside a plain lock: once a period, readers, slots, several names, names that are held
-//! already.
+//! The options of `run` beyond a plain lock: hold times, readers, slots, multiple locks and reentrancy.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +6,7 @@ use rustix::process::Signal;
 
 use crate::place::{Place, Running, UNTIL_GO, until};
 
-/// Begins, writes into `began`, and ends when the file `go` is there.
+/// Starts a holder that writes its ID to `file`, and exits once the file `go` exists.
 fn held(place: &Place, args: &[&str], file: &str) -> Running {
     let running = place.run(args, &format!("echo $LEASEHOLD_HOLDER > '{file}'; {UNTIL_GO}"));
     place.line(file);
@@ -15,7 +14,7 @@ fn held(place: &Place, args: &[&str], file: &str) -> Running {
 }
 
 #[test]
-fn a_job_that_two_hosts_start_at_about_the_same_time_runs_once() {
+fn minimum_hold_runs_a_job_once_on_two_hosts() {
     let place = Place::new();
     let start = || place.run(&["--try", "--hold-at-least", "23h", "nightly"], "echo ran >> log");
     let ends = [start(), start()].map(Running::end);
@@ -37,7 +36,7 @@ fn a_job_that_two_hosts_start_at_about_the_same_time_runs_once() {
 }
 
 #[test]
-fn a_job_that_fails_is_not_done_again_unless_that_is_wanted() {
+fn failed_job_keeps_its_hold_unless_on_failure_is_free() {
     let place = Place::new();
     let start = |name: &str, options: &[&str], script: &str| {
         place.run(&[&["--try", "--hold-at-least", "1h", name], options].concat(), script).end().code
@@ -57,7 +56,11 @@ fn readers_run_together_and_a_writer_alone() {
     let writer = place.say(&["run", "--write", "--try", "data", "--", "touch", "bad"]);
     assert_eq!(writer.code, Some(75), "{writer:?}");
     assert!(writer.err.contains(", and 1 other"), "{writer:?}");
-    assert_eq!(place.say(&["run", "--try", "data", "--", "touch", "bad"]).code, Some(75), "nor does a plain lock");
+    assert_eq!(
+        place.say(&["run", "--try", "data", "--", "touch", "bad"]).code,
+        Some(75),
+        "readers exclude a plain lock too"
+    );
 
     let json = place.say(&["status", "data", "--json"]).json();
     let holders = json["holders"].as_array().unwrap();
@@ -81,7 +84,11 @@ fn no_more_commands_run_than_there_are_slots() {
     let both = ["one", "other"].map(|file| held(&place, &["--slots", "2", "render"], file));
     let third = ["run", "--try", "--slots", "2", "render", "--", "true"];
     assert_eq!(place.say(&third).code, Some(75));
-    assert_eq!(place.say(&["run", "--try", "render", "--", "true"]).code, Some(0), "a lock has a name of its own");
+    assert_eq!(
+        place.say(&["run", "--try", "render", "--", "true"]).code,
+        Some(0),
+        "locks and semaphores have separate namespaces"
+    );
     let shown = place.say(&["status", "render"]).out;
     assert_eq!(shown.matches("share      permit of 2").count(), 2, "{shown}");
     place.go();
@@ -99,10 +106,10 @@ fn several_names_are_held_together_or_none_is() {
     let holder = held(&place, &["b"], "held");
     let said = place.say(&["run", "--try", "a", "--also", "b", "--", "true"]);
     assert!(said.code == Some(75) && said.err.contains("\"b\" is held by"), "{said:?}");
-    assert_eq!(place.say(&["list"]).out.lines().count(), 1, "the others were given back");
+    assert_eq!(place.say(&["list"]).out.lines().count(), 1, "the other locks were not released");
     place.go();
     holder.end();
-    // Two that name them in different orders never wait for each other for ever.
+    // Two processes that list the names in opposite orders do not deadlock.
     let twice =
         "i=0; while test $i -lt 20; do \"$LEASEHOLD\" run -q $1 --also $2 -- true || exit 1; i=$((i + 1)); done";
     let loops = [["a", "b"], ["b", "a"]].map(|[one, other]| {
@@ -122,7 +129,7 @@ fn several_names_are_held_together_or_none_is() {
 }
 
 #[test]
-fn one_of_several_names_is_enough_and_the_command_knows_which() {
+fn or_acquires_one_lock_and_exports_its_name() {
     let place = Place::used();
     let gpus = ["gpu-0", "--or", "gpu-1"];
     let script = |file: &str| format!("echo $LEASEHOLD_NAME > {file}; {UNTIL_GO}");
@@ -136,7 +143,7 @@ fn one_of_several_names_is_enough_and_the_command_knows_which() {
     place.go();
     assert_eq!(waiter.end().out, "in\n");
     assert!(both.map(Running::end).iter().all(|end| end.code == Some(0)));
-    assert_eq!(place.say(&["list"]).out, "", "the other one was given back");
+    assert_eq!(place.say(&["list"]).out, "", "the other lock was not released");
 }
 
 #[test]
@@ -152,19 +159,19 @@ fn each_name_of_several_has_its_own_token_for_a_fence() {
 }
 
 #[test]
-fn a_readers_token_is_not_taken_for_that_of_a_writer() {
+fn reader_token_is_not_treated_as_exclusive() {
     let place = Place::new();
     let fence = "\"$LEASEHOLD\" fence run --file f -- true";
     let early = place.run(&["--read", "data"], &format!("echo > early; {UNTIL_GO}; {fence}"));
     place.line("early");
-    // A later reader comes to the fence first: that must not keep the earlier one out.
+    // A later reader enters the fence first, which must not exclude the earlier one.
     let said = place.run(&["--read", "data"], &format!("echo \"${{LEASEHOLD_TOKEN-none}}\"; {fence}")).end();
     assert_eq!((said.code, said.out.as_str()), (Some(0), "none\n"), "{said:?}");
     place.go();
     let early = early.end();
     assert_eq!(early.code, Some(0), "{early:?}");
 
-    // After a writer both are late, however they prove who they are.
+    // After a writer, a reader is stale even with its full sequencer.
     let proof = place.run(&["--read", "data"], "echo $LEASEHOLD_SEQUENCER").end().out;
     assert_eq!(place.run(&["--write", "data"], fence).end().code, Some(0));
     let late = place.say(&["fence", "run", "--file", "f", "--sequencer", proof.trim(), "--", "touch", "bad"]);
@@ -173,7 +180,7 @@ fn a_readers_token_is_not_taken_for_that_of_a_writer() {
 }
 
 #[test]
-fn while_one_store_replaces_another_each_fence_takes_the_token_of_its_own() {
+fn nested_stores_give_each_fence_its_own_token() {
     let place = Place::new();
     let new = format!("sqlite:{}", place.path("new.db").display());
     let [old_fence, new_fence] = ["old", "new"].map(|fence| format!("\"$LEASEHOLD\" fence run --file {fence}.fence"));
@@ -190,40 +197,44 @@ fn while_one_store_replaces_another_each_fence_takes_the_token_of_its_own() {
 }
 
 #[test]
-fn a_reentrant_run_runs_under_the_lease_around_it() {
+fn reentrant_run_uses_the_enclosing_lease() {
     let place = Place::new();
     let inner = "\"$LEASEHOLD\" run --try --reentrant";
     let said = place.run(&["a"], &format!("{inner} a -- sh -c 'echo in $LEASEHOLD_NAME; exit 5'")).end();
     assert_eq!((said.code, said.out.as_str()), (Some(5), "in a\n"), "{said:?}");
     let said = place.run(&["a"], &format!("\"$LEASEHOLD\" run b -- {inner} a echo deeper")).end();
     assert_eq!((said.code, said.out.as_str()), (Some(0), "deeper\n"), "{said:?}");
-    assert_eq!(place.run(&["a"], "\"$LEASEHOLD\" run --try a true").end().code, Some(75), "only if it is asked for");
+    assert_eq!(
+        place.run(&["a"], "\"$LEASEHOLD\" run --try a true").end().code,
+        Some(75),
+        "reentrancy needs --reentrant"
+    );
     assert_eq!(place.run(&["a"], &format!("{inner} b -- sh -c 'echo $LEASEHOLD_NAME'")).end().out, "b\n");
 
-    // A reader waits for itself if it wants to write.
+    // A nested writer would deadlock with the enclosing reader.
     let said = place.run(&["--read", "a"], &format!("{inner} --read a true && {inner} a true")).end();
     assert_eq!(said.code, Some(64), "{said:?}");
     assert!(said.err.contains("holds \"a\" as \"read\", which is weaker than \"lock\""), "{said:?}");
 
-    // Who was evicted holds it no more, whatever its variables say.
+    // An evicted holder no longer counts, although its variables are still set.
     let script = format!("trap '' TERM; \"$LEASEHOLD\" break --now a > broken; {inner} a echo again");
     let said = place.run(&["--ttl", "1h", "a"], &script).end();
     assert_eq!(said.out, "again\n", "{said:?}");
 }
 
 #[test]
-fn a_command_that_may_run_for_a_time_is_stopped_after_it() {
+fn at_most_stops_the_command() {
     let place = Place::new();
     let began = Instant::now();
     let said = place.run(&["--at-most", "4s", "demo"], "exec sleep 600").end();
     assert_eq!(said.code, Some(76), "{said:?}");
     assert_eq!(said.err, "leasehold: the command was stopped after reaching the --at-most limit of 4s\n");
-    assert!(began.elapsed() >= Duration::from_secs(2), "it had no time");
+    assert!(began.elapsed() >= Duration::from_secs(2), "the command was stopped too early");
     assert_eq!(place.say(&["status", "demo"]).out, "free\n");
 }
 
 #[test]
-fn after_a_crash_others_are_kept_out_for_the_lock_delay_too() {
+fn lock_delay_applies_after_a_crash() {
     let place = Place::new();
     let args = ["--ttl", "3s", "--lock-delay", "3s", "demo"];
     assert_eq!(place.run(&args, "true").end().code, Some(0));
@@ -247,7 +258,7 @@ fn one_of_several_holders_is_evicted_and_the_others_stay() {
     let broken = place.say(&["break", "data", "--now", "--holder", &place.line("one")]);
     assert_eq!(broken.code, Some(0), "{broken:?}");
     assert!(broken.out.contains("\"data\" is held by"), "{broken:?}");
-    assert_eq!(one.end().code, Some(76), "it learns of it");
+    assert_eq!(one.end().code, Some(76), "the evicted holder did not stop");
     let json = place.say(&["status", "data", "--json"]).json();
     assert_eq!(
         (&json["holder"], json["holders"].as_array().unwrap().len()),
@@ -259,7 +270,7 @@ fn one_of_several_holders_is_evicted_and_the_others_stay() {
 }
 
 #[test]
-fn those_who_wait_are_served_when_it_is_free() {
+fn waiters_are_served_after_the_release() {
     let place = Place::used();
     let holder = held(&place, &["data"], "held");
     let readers = ["one", "other"].map(|file| place.run(&["--read", "data"], &format!("echo > {file}")));

@@ -24,32 +24,32 @@ fn locks_in_redis_are_shown_and_broken() {
 }
 
 #[test]
-fn names_in_redis_are_shared() {
+fn redis_supports_shared_modes() {
     let redis = RedisServer::start(PERSISTENT);
     servers::share(&Place::at(url(&redis)));
 }
 
 #[test]
-fn a_redis_that_cannot_be_reached_is_told_by_the_status() {
+fn unreachable_redis_exits_with_69() {
     servers::cannot_be_reached(format!("redis://127.0.0.1:{}", free_port()));
 }
 
 #[test]
-fn a_redis_that_dies_stops_the_holders_command_and_ends_the_waiter() {
+fn redis_crash_stops_holder_and_waiter() {
     let mut redis = RedisServer::start(PERSISTENT);
     let place = Place::at(url(&redis));
     servers::dies(&place, || redis.kill());
 }
 
 #[test]
-fn a_redis_without_persistence_is_refused_for_correctness_with_the_reason() {
+fn redis_without_persistence_is_rejected_for_correctness() {
     let forgetful = RedisServer::start(&[]);
     let why = servers::is_enough_for_correctness(&Place::at(url(&forgetful))).unwrap();
     assert!(why.contains("its fencing tokens do not survive") && why.contains("crash"), "{why}");
 }
 
 #[test]
-fn a_quorum_of_five_runs_a_command_with_two_dead_and_refuses_with_three() {
+fn quorum_of_five_tolerates_two_failures_but_not_three() {
     let mut servers: Vec<_> = (0..5).map(|_| RedisServer::start(PERSISTENT)).collect();
     let place = Place::at(patient(redlock_url(&servers)) + "&member_timeout=4s");
     let run = |wait| place.say(&["run", "--wait", wait, "q", "--", "echo", "held"]);
@@ -115,7 +115,7 @@ fn waiters_and_candidates_outlast_a_restart_and_a_refused_login() {
 }
 
 #[test]
-fn a_signal_while_the_start_is_recorded_leaves_the_period_to_other_hosts() {
+fn signal_while_recording_a_start_frees_the_period() {
     // Only the write of the record contains this ID.
     const ID: &str = "batch-of-today";
     let redis = RedisServer::start(&[]);

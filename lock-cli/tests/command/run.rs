@@ -1,9 +1,9 @@
-//! What `leasehold run` gives to its command, and gives back of it.
+//! What `leasehold run` passes to its command, and what it returns.
 
 use crate::place::Place;
 
 #[test]
-fn the_commands_own_status_is_given_back() {
+fn exit_code_of_the_command_is_returned() {
     let place = Place::new();
     for (script, code) in [("exit 0", 0), ("exit 3", 3), ("exit 255", 255), ("kill -9 $$", 137), ("kill -TERM $$", 143)]
     {
@@ -15,7 +15,7 @@ fn the_commands_own_status_is_given_back() {
 }
 
 #[test]
-fn a_command_that_cannot_be_run_is_told_apart_and_leaves_no_lock() {
+fn spawn_failure_is_reported_and_releases_the_lock() {
     let place = Place::new();
     std::fs::write(place.path("plain"), "no program").unwrap();
     for (command, code) in [("/no/such/command", 127), ("no-such-command-anywhere", 127), ("./plain", 126), ("/", 126)]
@@ -54,7 +54,7 @@ fn the_command_sees_its_lock() {
     let lines = |text: &str| text.lines().map(str::to_owned).collect::<Vec<_>>();
     let (first, second) = (lines(&first.out), lines(&second.out));
     assert_eq!((first[0].as_str(), first[1].len()), ("demo 1/x", 32));
-    assert_ne!(first[1], second[1], "every run is a holder of its own");
+    assert_ne!(first[1], second[1], "two runs have the same holder ID");
     assert!(first[2].parse::<u64>().unwrap() < second[2].parse::<u64>().unwrap());
     assert_eq!(first[3], place.say(&["realm"]).out.trim());
     assert_eq!(first[3], second[3]);
@@ -98,7 +98,7 @@ fn a_held_lock_is_not_entered() {
 }
 
 #[test]
-fn a_quiet_waiter_says_nothing() {
+fn quiet_suppresses_the_waiting_notice() {
     let place = Place::new();
     let holder = place.run(&["demo"], "echo > held; while ! test -e go; do sleep 0.02; done");
     place.line("held");
@@ -106,7 +106,7 @@ fn a_quiet_waiter_says_nothing() {
     assert_eq!((said.code, said.err.lines().count()), (Some(75), 1), "{said:?}");
     let said = place.say(&["run", "--wait", "3s", "demo", "--", "true"]);
     assert_eq!(said.err.lines().count(), 2, "one line while it waits, one at its end: {said:?}");
-    // Where another host does the job, that is a success.
+    // `--conflict-exit-code 0` treats a job that runs on another host as a success.
     let tries = ["run", "--try", "--conflict-exit-code", "0", "demo", "--", "touch", "bad"];
     let said = place.say(&tries);
     assert!(said.code == Some(0) && said.err.contains("\"demo\" is held by"), "{said:?}");
@@ -117,7 +117,7 @@ fn a_quiet_waiter_says_nothing() {
 }
 
 #[test]
-fn a_store_that_is_too_weak_for_correctness_is_refused_with_the_reason() {
+fn weak_store_is_rejected_for_correctness() {
     let said = Place::new().say(&["run", "--store", "memory:", "--correctness", "demo", "--", "true"]);
     assert_eq!(said.code, Some(78), "{said:?}");
     assert!(said.err.contains("its fencing tokens do not survive") && said.err.contains("sqlite:"), "{said:?}");
@@ -136,7 +136,7 @@ fn a_run_inside_a_run_sees_its_own_lock() {
 }
 
 #[test]
-fn without_a_store_the_locks_are_in_the_users_state_folder() {
+fn default_store_is_in_the_state_directory() {
     use std::os::unix::fs::PermissionsExt as _;
     let place = Place::new();
     let mut command = place.leasehold(&["run", "demo", "--", "true"]);
@@ -148,7 +148,7 @@ fn without_a_store_the_locks_are_in_the_users_state_folder() {
 }
 
 #[test]
-fn children_that_the_command_leaves_behind_are_the_users() {
+fn background_children_survive_a_normal_exit() {
     let place = Place::new();
     let script = "(trap '' HUP; sleep 0.2; echo > left) >/dev/null 2>&1 & echo started";
     assert_eq!(place.run(&["demo"], script).end().code, Some(0));

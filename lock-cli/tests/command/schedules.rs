@@ -59,7 +59,7 @@ fn assert_says(said: Said, code: i32, text: &str) {
 }
 
 #[test]
-fn each_planned_time_runs_once_in_the_host_zone_and_other_hosts_are_silent() {
+fn planned_time_runs_once_and_skips_are_silent() {
     let place = Place::new();
     let host = Host::new(&place, "Europe/London");
     for time in ["2027-03-27T03:00:01Z", "2027-03-27T15:00:00Z", "2027-03-28T01:59:57Z", "2027-03-28T02:00:01Z"] {
@@ -70,7 +70,7 @@ fn each_planned_time_runs_once_in_the_host_zone_and_other_hosts_are_silent() {
 }
 
 #[test]
-fn host_in_another_zone_is_told_and_does_not_repeat_the_run() {
+fn host_in_another_zone_warns_and_skips_the_run() {
     let place = Place::new();
     assert_silent(
         Host::new(&place, "Europe/Berlin").at("2027-03-01T02:00:01Z").run(&["--schedule", NIGHTLY], LOG_START),
@@ -83,7 +83,7 @@ fn host_in_another_zone_is_told_and_does_not_repeat_the_run() {
 }
 
 #[test]
-fn implicit_store_is_refused_for_a_schedule_and_reported_for_other_jobs() {
+fn default_store_fails_a_schedule_and_warns_other_jobs() {
     let place = Place::new();
     let say = |args: &[&str]| {
         let mut command = place.leasehold(&[args, &["-q", "job", "true"]].concat());

@@ -1,10 +1,10 @@
-//! What the command must do with every store that is a server.
+//! Checks shared by all stores that have a server.
 
 use std::fs::File;
 
 use crate::place::{Place, Running, runs};
 
-/// Holds a lock until it is stopped, and writes who and what it is.
+/// Starts a holder that writes its process ID, token and holder ID, and waits for the file `go`.
 fn holder(place: &Place, args: &[&str]) -> Running {
     let script = "echo $$ > pid; echo $LEASEHOLD_TOKEN > token; echo $LEASEHOLD_HOLDER > held
         while ! test -e go; do sleep 0.02; done";
@@ -13,7 +13,7 @@ fn holder(place: &Place, args: &[&str]) -> Running {
     running
 }
 
-/// One holder at a time: who tries is refused, who waits is served next, and tokens rise.
+/// Checks mutual exclusion: a try fails, a waiter is served next, and tokens increase.
 pub(crate) fn exclude(place: &Place) {
     let first = holder(place, &["--ttl", "60s", "--info", "nightly build", "demo"]);
     for args in
@@ -36,7 +36,7 @@ pub(crate) fn exclude(place: &Place) {
     assert_eq!(place.say(&["status", "demo"]).out, "free\n");
 }
 
-/// Readers hold a name together, slots are counted, a job runs once a period, and all see the leader.
+/// Checks read locks, semaphores, minimum holds and elections.
 pub(crate) fn share(place: &Place) {
     let tries = |options: &[&str]| place.say(&[&["run", "--try"][..], options, &["--", "true"]].concat()).code;
     let reader = holder(place, &["--read", "data"]);
@@ -58,7 +58,7 @@ pub(crate) fn share(place: &Place) {
     assert_eq!(place.say(&["leader", "scheduler"]).code, Some(1), "it has resigned");
 }
 
-/// Operators see who holds what, and free it.
+/// Checks `status`, `list` and `break`.
 pub(crate) fn show_and_break(place: &Place) {
     let running = holder(place, &["--ttl", "12s", "--info", "a job", "demo/1"]);
     let json = place.say(&["status", "demo/1", "--json"]).json();
@@ -73,13 +73,13 @@ pub(crate) fn show_and_break(place: &Place) {
     let next = place.say(&["run", "--try", "demo/1", "--", "sh", "-c", "echo $LEASEHOLD_TOKEN"]);
     assert_eq!(next.code, Some(0), "{next:?}");
     assert!(next.out.trim().parse::<f64>().unwrap() > place.last_number("token"));
-    // It learns of it with a renewal.
+    // The holder notices at its next renewal.
     let evicted = running.end();
     assert_eq!(evicted.code, Some(76), "{evicted:?}");
     assert_eq!(place.say(&["list"]).out, "");
 }
 
-/// Nobody listens at this URL.
+/// Checks the errors for a URL at which nothing listens.
 pub(crate) fn cannot_be_reached(url: String) {
     let place = Place::at(url);
     for args in [&["run", "demo", "--", "touch", "bad"][..], &["status", "demo"], &["list"]] {
@@ -91,24 +91,24 @@ pub(crate) fn cannot_be_reached(url: String) {
     assert!(!place.path("bad").exists());
 }
 
-/// The server ends for good while one holds and one waits: the holder's command is stopped before
-/// its lease ends, and the waiter says at its limit that there is no store.
+/// Kills the server while there is a holder and a waiter. The holder's command is stopped before its lease ends, and
+/// the waiter reports an unavailable store at its wait limit.
 pub(crate) fn dies(place: &Place, kill: impl FnOnce()) {
     let holding = holder(place, &["--ttl", "6s", "demo"]);
     let said = File::create(place.path("waiter says")).unwrap();
     let waiting = place.run_saying(&["--wait", "20s", "demo"], "touch bad", said.into());
-    // It says so after a while.
+    // Wait for the waiter's notice.
     place.line("waiter says");
     kill();
     let (holding, waiting) = (holding.end(), waiting.end());
     assert_eq!(holding.code, Some(76), "{holding:?}");
     assert!(holding.err.contains("the lease on \"demo\" was lost"), "{holding:?}");
-    assert!(!runs(place.line("pid").parse().unwrap()), "its command runs on");
+    assert!(!runs(place.line("pid").parse().unwrap()), "the command is still running");
     assert_eq!(waiting.code, Some(69), "{waiting:?}");
     assert!(!place.path("bad").exists());
 }
 
-/// The guarantees are compared before anything is done.
+/// Runs with `--correctness`. Returns the error if the store is rejected, which must happen before the command starts.
 pub(crate) fn is_enough_for_correctness(place: &Place) -> Option<String> {
     let said = place.say(&["run", "--correctness", "demo", "--", "touch", "entered"]);
     match said.code {

@@ -1,4 +1,4 @@
-//! What happens to signals.
+//! Signal handling and forwarding.
 
 use rustix::process::Signal;
 
@@ -39,7 +39,7 @@ fn a_signal_that_ends_the_command_shows_in_the_status() {
 }
 
 #[test]
-fn a_waiter_that_is_told_to_end_withdraws() {
+fn signalled_waiter_withdraws() {
     let place = Place::new();
     let holder = place.run(&["demo"], "echo > held; while ! test -e go; do sleep 0.02; done");
     place.line("held");
@@ -49,7 +49,7 @@ fn a_waiter_that_is_told_to_end_withdraws() {
         }
         let mut command = place.leasehold(&["run", "demo", "--", "touch", "bad"]);
         let mut waiter = command.stderr(std::process::Stdio::piped()).spawn().unwrap();
-        // Its one line says that it waits, and so has its signals in place.
+        // Once it prints its notice, its signal handlers are installed.
         let mut line = String::new();
         std::io::BufRead::read_line(&mut std::io::BufReader::new(waiter.stderr.take().unwrap()), &mut line).unwrap();
         assert!(line.contains("waiting for \"demo\""), "{line}");
@@ -63,9 +63,9 @@ fn a_waiter_that_is_told_to_end_withdraws() {
 }
 
 #[test]
-fn a_stop_signal_stops_the_command_first_and_both_go_on() {
+fn sigtstp_suspends_the_command_first_and_sigcont_resumes() {
     let place = Place::new();
-    // A shell that starts another program cannot be stopped before that has begun.
+    // Use only builtins, because a shell cannot be stopped while it is spawning a program.
     let running = place.run(&["demo"], "mkfifo go; echo $$ > pid; read _ < go");
     let child: i32 = place.line("pid").parse().unwrap();
     let leasehold = running.pid().as_raw_nonzero().get();
@@ -73,7 +73,7 @@ fn a_stop_signal_stops_the_command_first_and_both_go_on() {
     until("a stopped leasehold", || (state(leasehold) == Some('T')).then_some(()));
     assert_eq!(state(child), Some('T'), "the command was stopped before");
     running.signal(Signal::CONT);
-    until("a command that goes on", || (state(child) != Some('T')).then_some(()));
+    until("the command to resume", || (state(child) != Some('T')).then_some(()));
     std::fs::write(place.path("go"), "\n").unwrap();
     assert_eq!(running.end().code, Some(0));
 }
@@ -96,7 +96,7 @@ fn a_signal_that_was_ignored_stays_ignored() {
 }
 
 #[test]
-fn two_signals_to_end_are_passed_on_like_one_and_the_command_decides() {
+fn second_sigterm_is_forwarded_without_escalation() {
     let place = Place::new();
     let script = "trap 'echo told >> told' TERM; echo > ready; until test -e go; do sleep 0.01; done; exit 6";
     let running = place.run(&["demo"], script);
@@ -105,14 +105,18 @@ fn two_signals_to_end_are_passed_on_like_one_and_the_command_decides() {
     place.line("told");
     running.signal(Signal::TERM);
     until("a second one", || (place.read("told").lines().count() == 2).then_some(()));
-    assert_eq!(place.say(&["run", "--try", "demo", "--", "true"]).code, Some(75), "it runs on, under its lock");
+    assert_eq!(
+        place.say(&["run", "--try", "demo", "--", "true"]).code,
+        Some(75),
+        "the lock was released while the command ran"
+    );
     std::fs::write(place.path("go"), "").unwrap();
     assert_eq!(running.end().code, Some(6));
     assert_eq!(place.say(&["status", "demo"]).out, "free\n");
 }
 
 #[test]
-fn a_service_manager_that_signals_every_process_ends_the_command_and_frees_the_lock() {
+fn sigterm_to_every_process_releases_the_lock() {
     let place = Place::new();
     let script = "echo $PPID > watchdog; echo $$ > pid; exec sleep 600";
     let running = place.run(&["--ttl", "1h", "demo"], script);
@@ -148,7 +152,7 @@ fn the_lock_is_kept_until_the_signalled_processes_have_ended() {
 }
 
 #[test]
-fn signalled_processes_that_are_still_ending_do_not_outlive_the_lease() {
+fn draining_processes_do_not_outlive_the_lease() {
     let place = Place::new();
     let running = place.run(&["--ttl", "3s", "demo"], START_SCRIPT);
     let script = place.line("script").parse().unwrap();
@@ -163,7 +167,7 @@ fn signalled_processes_that_are_still_ending_do_not_outlive_the_lease() {
 }
 
 #[test]
-fn a_signal_that_arrives_with_the_exit_of_the_command_does_not_prevent_the_release() {
+fn signal_racing_with_the_exit_still_releases() {
     // Which of the two events `leasehold` sees first varies.
     for _ in 0..10 {
         let place = Place::new();

@@ -1,5 +1,4 @@
-//! How `leasehold` was started: what its parent has blocked, ignored, closed or limited makes no
-//! difference.
+//! `leasehold` works regardless of inherited signal masks, ignored signals, closed streams and resource limits.
 
 use std::process::{Command, Stdio};
 
@@ -7,7 +6,7 @@ use rustix::process::Signal;
 
 use crate::place::{Place, Running, children, state, until};
 
-/// `leasehold` with these arguments, started through these words.
+/// Builds a command that starts `leasehold` through the wrapper `words`.
 fn through(place: &Place, words: &[&str], args: &[&str]) -> Command {
     let leasehold = place.leasehold(args);
     let mut command = Command::new(words[0]);
@@ -21,7 +20,7 @@ fn through(place: &Place, words: &[&str], args: &[&str]) -> Command {
     command
 }
 
-const WAYS: [&[&str]; 6] = [
+const WRAPPERS: [&[&str]; 6] = [
     &["env", "--block-signal=CHLD"],
     &["env", "--block-signal"],
     &["env", "--ignore-signal=CHLD"],
@@ -31,33 +30,33 @@ const WAYS: [&[&str]; 6] = [
 ];
 
 #[test]
-fn the_end_of_the_command_is_noticed_whatever_signals_were_blocked_or_ignored() {
+fn exit_is_noticed_with_blocked_or_ignored_signals() {
     let place = Place::new();
-    for way in WAYS {
+    for wrapper in WRAPPERS {
         let run = ["run", "demo", "--", "sh", "-c", "exit 3"];
         let fence =
             ["fence", "run", "--file", "f", "--name", "n", "--token", "1", "--realm", "r", "--", "sh", "-c", "exit 3"];
         for args in [&run[..], &fence[..]] {
-            let said = Running::begin(&mut through(&place, way, args)).end();
-            assert_eq!((said.code, said.err.as_str()), (Some(3), ""), "{way:?} {args:?}");
+            let said = Running::begin(&mut through(&place, wrapper, args)).end();
+            assert_eq!((said.code, said.err.as_str()), (Some(3), ""), "{wrapper:?} {args:?}");
         }
     }
     assert_eq!(place.say(&["status", "demo"]).out, "free\n");
 }
 
 #[test]
-fn the_command_has_the_blocked_signals_that_leasehold_was_started_with() {
+fn command_inherits_the_signal_mask() {
     let place = Place::new();
     let mask = ["grep", "SigBlk", "/proc/self/status"];
-    for way in [&["env"][..], &["env", "--block-signal=CHLD,USR1"], &["env", "--block-signal"]] {
-        let plain = Command::new(way[0]).args(&way[1..]).args(mask).output().unwrap();
-        let under = Running::begin(&mut through(&place, way, &[&["run", "demo", "--"][..], &mask].concat())).end();
-        assert_eq!(under.out, String::from_utf8(plain.stdout).unwrap(), "{way:?}");
+    for wrapper in [&["env"][..], &["env", "--block-signal=CHLD,USR1"], &["env", "--block-signal"]] {
+        let plain = Command::new(wrapper[0]).args(&wrapper[1..]).args(mask).output().unwrap();
+        let under = Running::begin(&mut through(&place, wrapper, &[&["run", "demo", "--"][..], &mask].concat())).end();
+        assert_eq!(under.out, String::from_utf8(plain.stdout).unwrap(), "{wrapper:?}");
     }
 }
 
 #[test]
-fn a_broken_lock_ends_its_command_although_all_signals_were_blocked() {
+fn broken_lock_stops_a_command_with_blocked_signals() {
     let place = Place::new();
     let args = ["run", "--ttl", "3s", "--grace", "100ms", "demo", "--", "sh", "-c", "echo > held; exec sleep 600"];
     let holder = Running::begin(&mut through(&place, &["env", "--block-signal"], &args));
@@ -68,7 +67,7 @@ fn a_broken_lock_ends_its_command_although_all_signals_were_blocked() {
 }
 
 #[test]
-fn signals_are_passed_on_although_they_were_blocked() {
+fn blocked_signals_are_forwarded() {
     let place = Place::new();
     let args = ["run", "demo", "--", "env", "--default-signal=TERM", "sh", "-c", "echo > ready; exec sleep 600"];
     let running = Running::begin(&mut through(&place, &["env", "--block-signal"], &args));
@@ -78,7 +77,7 @@ fn signals_are_passed_on_although_they_were_blocked() {
 }
 
 #[test]
-fn closed_standard_streams_are_no_failure() {
+fn closed_standard_streams_are_accepted() {
     let place = Place::new();
     let script = "exec \"$0\" run demo -- sh -c 'echo out; echo err >&2; cat; echo > done; exit 4' <&- >&- 2>&-";
     let said = Running::begin(&mut through(&place, &["sh", "-c", script], &[])).end();
@@ -88,7 +87,7 @@ fn closed_standard_streams_are_no_failure() {
 
 #[test]
 #[ignore = "needs root"]
-fn the_first_process_of_a_container_reaps_orphans_and_gives_back_the_status() {
+fn pid_1_reaps_orphans_and_returns_the_exit_code() {
     let place = Place::new();
     let script = "(sleep 0.05 &); (setsid sleep 0.05 &); echo > ready; while ! test -e go; do sleep 0.01; done; exit 3";
     let args = ["run", "demo", "--", "sh", "-c", script];
@@ -100,7 +99,7 @@ fn the_first_process_of_a_container_reaps_orphans_and_gives_back_the_status() {
     place.line("ready");
     let unshare = running.pid().as_raw_nonzero().get();
     let leasehold = until("a first process", || children(unshare).first().copied());
-    // What is started in the container from outside, and orphaned, belongs to the first process.
+    // Orphans of a process started from outside the container are reparented to its first process.
     let entered = Command::new("nsenter")
         .args(["-t", &leasehold.to_string(), "-p", "sh", "-c", "(sleep 0.1 & sleep 0.1 &); exit 0"])
         .status();
@@ -132,7 +131,7 @@ fn signals_end_the_first_process_of_a_container() {
 }
 
 #[test]
-fn with_few_file_descriptors_it_runs_or_says_why_not() {
+fn low_descriptor_limit_runs_or_fails_cleanly() {
     let place = Place::new();
     let mut codes = Vec::new();
     for limit in [4, 6, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 24, 32, 64] {

@@ -1,4 +1,4 @@
-//! Locks that one command takes and another gives back, and what helps around them.
+//! `acquire`, `extend`, `release` and `wait`, and the generated man pages and completions.
 
 use std::fs::File;
 
@@ -7,7 +7,7 @@ use lock_testkit::Process;
 use crate::place::{Place, until};
 
 #[test]
-fn a_lock_is_taken_in_one_step_and_given_back_in_another() {
+fn acquire_and_release_work_across_processes() {
     let place = Place::new();
     let taken = place.say(&["acquire", "deploy", "--ttl", "1h", "--info", "pipeline 7"]);
     assert_eq!(taken.code, Some(0), "{taken:?}");
@@ -42,7 +42,7 @@ fn only_the_holder_extends_a_lock_and_only_while_it_holds_it() {
 }
 
 #[test]
-fn who_waits_for_a_name_goes_on_when_it_is_free_and_does_not_take_it() {
+fn wait_returns_when_free_without_acquiring() {
     let place = Place::new();
     let holder = place.say(&["acquire", "deploy", "--ttl", "1h"]).out;
     let late = place.say(&["wait", "deploy", "--wait", "0s"]);
@@ -55,7 +55,7 @@ fn who_waits_for_a_name_goes_on_when_it_is_free_and_does_not_take_it() {
 }
 
 #[test]
-fn who_follows_a_name_gets_a_line_at_each_change() {
+fn status_watch_prints_each_change() {
     let place = Place::used();
     let seen = File::create(place.path("seen")).unwrap();
     let _following = Process::start(place.leasehold(&["status", "--watch", "deploy"]).stdout(seen));
@@ -69,7 +69,7 @@ fn who_follows_a_name_gets_a_line_at_each_change() {
 }
 
 #[test]
-fn a_list_has_six_columns_and_may_begin_with_a_prefix() {
+fn list_has_six_columns_and_filters_by_prefix() {
     let place = Place::new();
     for name in ["reports/a", "reports/b", "other"] {
         assert_eq!(place.say(&["acquire", name, "--ttl", "1h"]).code, Some(0));

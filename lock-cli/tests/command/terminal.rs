@@ -1,4 +1,4 @@
-//! The command at a terminal.
+//! The command on a terminal.
 
 use std::io::{Read as _, Write as _};
 use std::sync::{Arc, Mutex};
@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use crate::place::{Place, runs, state, until};
 
-/// A screen with a process at it.
+/// A pseudo-terminal with a process attached.
 pub(crate) struct Screen {
     parser: Arc<Mutex<vt100::Parser>>,
     keys: Box<dyn std::io::Write + Send>,
@@ -17,8 +17,7 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
-    /// Runs a program of this place at a new terminal, with nothing in its environment but what it
-    /// needs.
+    /// Runs a program on a new terminal, with the test's directory and environment.
     pub(crate) fn run(place: &Place, program: &str, args: &[&str]) -> Screen {
         let size = PtySize { rows: 24, cols: 100, ..PtySize::default() };
         let pair = native_pty_system().openpty(size).unwrap();
@@ -58,7 +57,7 @@ impl Screen {
         until(&format!("{text:?} on the screen"), || self.text().contains(text).then_some(()));
     }
 
-    /// Waits until the seconds that follow this text are more than `before`, and gives them.
+    /// Waits until the number of seconds after `text` exceeds `before`, and returns it.
     fn counts_on(&self, text: &str, before: u64) -> u64 {
         until(&format!("more than {before}s after {text:?}"), || {
             let screen = self.text();
@@ -96,7 +95,7 @@ fn a_waiter_sees_who_holds_the_lock_and_its_line_is_erased() {
 }
 
 #[test]
-fn who_follows_a_name_sees_its_last_line_kept_up_to_date() {
+fn status_watch_updates_its_last_line() {
     let place = Place::used();
     let mut screen = Screen::leasehold(&place, &["status", "--watch", "demo"]);
     screen.shows("\"demo\" is free");
@@ -109,7 +108,7 @@ fn who_follows_a_name_sees_its_last_line_kept_up_to_date() {
 }
 
 #[test]
-fn weaknesses_have_a_colour_at_a_terminal_and_none_in_a_pipe() {
+fn doctor_uses_colour_only_on_a_terminal() {
     let (place, memory) = (Place::new(), tempfile::tempdir_in("/dev/shm").unwrap());
     let store = format!("sqlite:{}/locks.db", memory.path().display());
     assert_eq!(place.say(&["run", "--store", &store, "made", "--", "true"]).code, Some(0));
@@ -139,7 +138,7 @@ fn the_command_reads_the_terminal_and_ctrl_c_ends_it() {
 }
 
 #[test]
-fn ctrl_z_stops_the_job_and_fg_goes_on() {
+fn ctrl_z_suspends_and_fg_resumes() {
     let place = Place::new();
     let mut screen = Screen::run(&place, "bash", &["--norc", "--noprofile", "-i"]);
     screen.shows("$ ");
@@ -149,12 +148,12 @@ fn ctrl_z_stops_the_job_and_fg_goes_on() {
     screen.shows("one\none");
     screen.press("\x1a");
     until("a stopped command", || (state(pid) == Some('T')).then_some(()));
-    // What is typed is not what the shell says.
+    // The quotes distinguish the output from the echoed input.
     screen.press("echo shell\"\"prompt\n");
     screen.shows("shellprompt");
     assert!(screen.text().contains("Stopped"), "{}", screen.text());
     screen.press("fg\n");
-    until("a command that goes on", || (state(pid) != Some('T')).then_some(()));
+    until("the command to resume", || (state(pid) != Some('T')).then_some(()));
     screen.press("two\n");
     screen.shows("two\ntwo");
     screen.press("\x03");

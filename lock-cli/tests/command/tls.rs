@@ -1,5 +1,4 @@
-//! TLS of every store in one executable: the clients of all of them are linked here, each with what
-//! it brings for TLS.
+//! TLS for every store, with all clients and their TLS dependencies linked into one executable.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -9,12 +8,11 @@ use lock_testkit::{MariaDb, PostgresServer, Process, RedisServer, ZooKeeper, fre
 use self::Outcome::{Locked, Refused, Suspected, Unavailable};
 use crate::place::{Place, patient};
 
-/// An authority, in a folder of its own, with what it has signed.
+/// A CA and its certificates, in a temporary directory.
 struct Authority(tempfile::TempDir);
 
 impl Authority {
-    /// An authority that has signed `server`, for this machine, `elsewhere`, for another, and
-    /// `client`.
+    /// Creates a CA that has signed `server` for this host, `elsewhere` for another host, and `client`.
     fn new() -> Authority {
         let authority = Authority(tempfile::tempdir().unwrap());
         authority.openssl(&format!("req -x509 {KEY} -keyout ca.key -out ca.pem -days 2 -subj /CN=authority"));
@@ -26,7 +24,7 @@ impl Authority {
                 format!("subjectAltName={host}\nbasicConstraints=CA:FALSE\n"),
             )
             .unwrap();
-            // The user of PostgreSQL, whom a certificate names.
+            // PostgreSQL takes the user name from the certificate's common name.
             authority.openssl(&format!("req {KEY} -keyout {file}.key -out {file}.csr -subj /CN=postgres"));
             let sign = "-CA ca.pem -CAkey ca.key -CAcreateserial -days 2 -extfile ext";
             authority.openssl(&format!("x509 -req -in {file}.csr -out {file}.pem {sign}"));
@@ -47,12 +45,12 @@ impl Authority {
 
 const KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
 
-/// The key of a URL that trusts this authority.
+/// The URL parameter that trusts this CA.
 fn ca(of: &Authority) -> String {
     format!("&ca={}", of.file("ca.pem"))
 }
 
-/// The keys of a URL that show the client's certificate of this authority.
+/// The URL parameters that present this CA's client certificate.
 fn identity(of: &Authority) -> String {
     format!("&certificate={}&key={}", of.file("client.pem"), of.file("client.key"))
 }
@@ -61,15 +59,15 @@ fn identity(of: &Authority) -> String {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Outcome {
     Locked,
-    /// Status 78, and the line names TLS or a certificate.
+    /// Exit code 78, with a message about TLS or a certificate.
     Refused,
-    /// Status 69, and the line suggests a certificate.
+    /// Exit code 69, with a message that suggests a certificate problem.
     Suspected,
-    /// Status 69 otherwise.
+    /// Exit code 69, with any other message.
     Unavailable,
 }
 
-/// Runs the command. If it does not lock, it says why, on one line.
+/// Runs the command, and checks that a failure is reported in one line.
 fn run(place: &Place, url: &str) -> Outcome {
     let said = place.say(&["run", "--store", url, "demo", "--", "echo", "held"]);
     if said.code == Some(0) {
@@ -83,7 +81,7 @@ fn run(place: &Place, url: &str) -> Outcome {
         Some(78) if said.err.contains("TLS") || said.err.contains("certificate") => Refused,
         Some(69) if said.err.contains("certificate") => Suspected,
         Some(69) => Unavailable,
-        _ => panic!("{url}: the reason is not told"),
+        _ => panic!("{url}: the error gives no reason"),
     }
 }
 
@@ -110,7 +108,7 @@ fn a_key_that_does_not_match_its_certificate_is_named() {
 }
 
 #[test]
-fn every_mode_of_tls_of_postgresql_works_beside_the_other_stores() {
+fn postgresql_tls_modes_work() {
     let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
     let folder: std::fs::Permissions = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(ours.0.path(), folder).unwrap();
@@ -156,7 +154,7 @@ fn every_mode_of_tls_of_postgresql_works_beside_the_other_stores() {
 }
 
 #[test]
-fn every_mode_of_tls_of_mysql_works_beside_the_other_stores() {
+fn mysql_tls_modes_work() {
     let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
     std::fs::set_permissions(ours.0.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let start = |certificate: &str| {
@@ -188,7 +186,7 @@ fn every_mode_of_tls_of_mysql_works_beside_the_other_stores() {
 }
 
 #[test]
-fn every_mode_of_tls_of_redis_works_beside_the_other_stores() {
+fn redis_tls_modes_work() {
     let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
     let start = |certificate: &str, clients: &str| {
         let port = free_port();
@@ -215,7 +213,7 @@ fn every_mode_of_tls_of_redis_works_beside_the_other_stores() {
 }
 
 #[test]
-fn every_mode_of_tls_of_etcd_works_beside_the_other_stores() {
+fn etcd_tls_modes_work() {
     let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
     let start = |certificate: &str, more: &[&str]| {
         let (port, peer) = (free_port(), format!("http://127.0.0.1:{}", free_port()));
@@ -254,7 +252,7 @@ fn every_mode_of_tls_of_etcd_works_beside_the_other_stores() {
 
 #[test]
 #[ignore = "full tier"]
-fn every_mode_of_tls_of_zookeeper_works_beside_the_other_stores() {
+fn zookeeper_tls_modes_work() {
     let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
     let both = ["server.pem", "server.key"].map(|file| std::fs::read_to_string(ours.file(file)).unwrap());
     std::fs::write(ours.file("both.pem"), both.concat()).unwrap();
@@ -274,11 +272,11 @@ fn every_mode_of_tls_of_zookeeper_works_beside_the_other_stores() {
         (server, format!("zks://127.0.0.1:{port}/{clients}?tick=500ms&connect_timeout=4s"))
     };
     let ((_strict, strict), (_open, open)) = (start("need"), start("want"));
-    // They listen there after they do without TLS.
+    // The TLS port opens later than the plaintext port.
     for url in [format!("{open}{}", ca(&ours)), format!("{strict}{}{}", ca(&ours), identity(&ours))] {
         until("a lock over TLS", || (run(&place, &url) == Locked).then_some(()));
     }
-    // Its client does not say why a handshake failed.
+    // The ZooKeeper client does not report why a handshake failed.
     each(
         &place,
         &[
@@ -292,7 +290,7 @@ fn every_mode_of_tls_of_zookeeper_works_beside_the_other_stores() {
 
 #[cfg(feature = "consul")]
 #[test]
-fn every_mode_of_tls_of_consul_works_beside_the_other_stores() {
+fn consul_tls_modes_work() {
     let (place, ours, theirs, port) = (Place::new(), Authority::new(), Authority::new(), free_port());
     let tls = serde_json::json!({ "https": {
         "verify_incoming": true,

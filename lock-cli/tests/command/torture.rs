@@ -12,7 +12,7 @@ fn verdict(command: &mut std::process::Command) -> Result<Said, Inconclusive> {
     }
 }
 
-/// Runs it for some seconds; returns what it said, and the page.
+/// Runs `leasehold torture`, and returns its output and the report.
 fn torture(place: &Place, words: &[&str]) -> (Said, String) {
     let report = place.path("report.html");
     let report = report.to_str().unwrap();
@@ -24,7 +24,7 @@ fn torture(place: &Place, words: &[&str]) -> (Said, String) {
 
 #[test]
 #[ignore = "full tier"]
-fn a_sound_store_keeps_its_locks_among_faults_and_the_page_shows_them() {
+fn sound_store_passes_and_the_report_shows_the_faults() {
     let place = Place::new();
     let history = place.path("history.jsonl");
     let words = ["--serve", "redis", "--for", "15s", "--history", history.to_str().unwrap()];
@@ -44,9 +44,9 @@ fn a_sound_store_keeps_its_locks_among_faults_and_the_page_shows_them() {
 
 #[test]
 #[ignore = "full tier"]
-fn a_store_that_forgets_at_a_fail_over_is_caught() {
+fn lossy_failover_is_detected() {
     let place = Place::new();
-    // Each run has some fail-overs; how they meet the holders is up to the machine.
+    // Every run has failovers, but whether one hits a holder depends on timing.
     conclude(|| {
         let (said, page) = torture(&place, &["--serve", "redis-replica", "--for", "20s"]);
         if !said.out.starts_with("locks were held twice") {
@@ -61,7 +61,7 @@ fn a_store_that_forgets_at_a_fail_over_is_caught() {
 
 #[test]
 #[ignore = "full tier"]
-fn a_store_that_runs_is_only_used_and_left_as_it_was() {
+fn running_store_gets_no_faults_and_is_left_clean() {
     let server = RedisServer::start(&["--appendonly", "yes"]);
     server.cli(&["SET", "other", "1"]);
     let place = Place::new();
@@ -74,7 +74,7 @@ fn a_store_that_runs_is_only_used_and_left_as_it_was() {
 }
 
 #[test]
-fn a_run_that_cannot_begin_leaves_the_reports_as_they_were() {
+fn failed_start_leaves_reports_unchanged() {
     let place = Place::new();
     std::fs::write(place.path("old.html"), "earlier").unwrap();
     let nowhere = format!("redis://127.0.0.1:{}", lock_testkit::free_port());
@@ -86,7 +86,7 @@ fn a_run_that_cannot_begin_leaves_the_reports_as_they_were() {
 }
 
 #[test]
-fn what_cannot_be_tested_is_refused_in_one_line() {
+fn invalid_target_is_rejected_in_one_line() {
     let place = Place::new();
     let nothing = place.leasehold(&["torture"]).env_remove("LEASEHOLD_STORE").output().unwrap();
     assert_eq!(nothing.status.code(), Some(64));

@@ -27,7 +27,7 @@ fn warns(command: &mut Command, says: &str) -> Said {
 }
 
 #[test]
-fn on_the_command_line() {
+fn suspicious_arguments_warn() {
     let place = Place::new();
     let absolute = format!("--store sqlite://{} a", place.path("a.db").display());
     for (options, name, says) in [
@@ -56,7 +56,7 @@ fn on_the_command_line() {
 }
 
 #[test]
-fn in_a_profile() {
+fn suspicious_profile_warns() {
     let place = Place::new();
     for settings in ["url = 'sqlite:a.db'", "store = { scheme = 'sqlite', path = 'a.db' }"] {
         std::fs::write(place.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
@@ -103,7 +103,7 @@ fn advice_is_printed_only_on_a_terminal() {
 }
 
 #[test]
-fn when_the_default_store_is_probably_not_meant() {
+fn unintended_default_store_warns() {
     let place = Place::new();
     for name in ["LEASEHOLD_URL", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"] {
         assert_eq!(warns(leasehold(&place, "status a").env(name, "unused"), name).out, "free\n");
