@@ -1,6 +1,6 @@
-//! The layer before a service: who is let in, for how long, and what the others are told.
+//! Tests which requests the HTTP layer admits, how long it holds the pass, and its error responses.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
@@ -31,8 +31,7 @@ fn write(name: &str, token: &str) -> Request<String> {
     request(Method::PUT, &format!("/{name}"), Some(&sequencer(name, token)))
 }
 
-/// A service behind this fence, where the path is the name of the lock. Its handler answers with the
-/// token that it was given.
+/// A fenced service that uses the path as the lock name. Its handler responds with the request's token.
 fn service(
     fence: &Fence,
 ) -> impl Service<Request<String>, Response = Response<String>, Error = Infallible, Future: Send> + Clone {
@@ -49,17 +48,17 @@ async fn answer(fence: &Fence, request: Request<String>) -> (StatusCode, String)
 }
 
 #[tokio::test]
-async fn a_late_writer_is_refused_and_told_what_to_do() {
+async fn stale_writer_is_rejected_with_a_remedy() {
     let fence = Fence::in_memory();
     assert_eq!(answer(&fence, write("ledger", "x.8.r")).await, (StatusCode::OK, "x.8.r".to_owned()));
     let (status, text) = answer(&fence, write("ledger", "x.7.r")).await;
     assert_eq!(status, StatusCode::PRECONDITION_FAILED);
     assert!(text.contains("x.7.r") && text.contains("acquire the lock again") && text.lines().count() == 1, "{text}");
-    assert_eq!(answer(&fence, write("other", "x.1.r")).await.0, StatusCode::OK, "names have tokens of their own");
+    assert_eq!(answer(&fence, write("other", "x.1.r")).await.0, StatusCode::OK, "tokens are tracked per name");
 }
 
 #[tokio::test]
-async fn a_request_that_proves_nothing_is_refused_in_one_line_that_says_what_is_missing() {
+async fn missing_or_invalid_sequencer_is_rejected() {
     let fence = Fence::in_memory();
     let put = |proof| request(Method::PUT, "/ledger", proof);
     let mut malformed = put(None);
@@ -90,7 +89,7 @@ async fn every_spelling_of_a_path_needs_the_same_lock() {
 }
 
 #[tokio::test]
-async fn reading_needs_no_proof_and_waits_for_nobody() {
+async fn reads_bypass_the_fence() {
     let fence = Fence::in_memory();
     let pass = fence.admit(&sequencer("ledger", "x.8.r")).await.unwrap();
     for method in [Method::GET, Method::HEAD, Method::OPTIONS] {
@@ -101,7 +100,7 @@ async fn reading_needs_no_proof_and_waits_for_nobody() {
 }
 
 #[tokio::test]
-async fn a_fence_that_cannot_be_asked_admits_nobody_and_shows_no_path() {
+async fn unavailable_fence_returns_503_without_its_path() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("ledger.fence");
     let fence = Fence::open(&path).unwrap();
@@ -111,14 +110,14 @@ async fn a_fence_that_cannot_be_asked_admits_nobody_and_shows_no_path() {
     assert!(!text.contains("ledger.fence"), "{text}");
 }
 
-/// A handler that waits until the test lets it go on.
+/// A handler that blocks until the test resumes it.
 #[derive(Default)]
 struct Slow {
     begun: Notify,
     go_on: Notify,
 }
 
-/// Calls a service whose handler is slow; returns when the handler has begun.
+/// Calls a service with a slow handler, and returns once the handler has started.
 async fn begin(fence: &Fence, slow: &Arc<Slow>) -> Pin<Box<dyn Future<Output = StatusCode> + Send>> {
     let layer = FenceLayer::new(fence.clone(), |_| "ledger".to_owned());
     let handler = slow.clone();
@@ -150,20 +149,20 @@ async fn a_later_holder_waits_until_the_response_is_ready() {
     let response = begin(&fence, &slow).await;
     let later = sequencer("ledger", "x.8.r");
     let mut later = pin!(fence.admit(&later));
-    assert!(is_pending(later.as_mut()), "two write");
+    assert!(is_pending(later.as_mut()), "two writers were admitted at once");
     slow.go_on.notify_one();
     assert_eq!(response.await, StatusCode::OK);
     drop(later.await.unwrap());
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_lets_nobody_in_before_its_handler_has_ended() {
+async fn disconnect_keeps_the_pass_until_the_handler_ends() {
     let (fence, slow) = (Fence::in_memory(), Arc::new(Slow::default()));
     drop(begin(&fence, &slow).await);
     let later = sequencer("ledger", "x.8.r");
     let mut later = pin!(fence.admit(&later));
     for _ in 0..100 {
-        assert!(is_pending(later.as_mut()), "two write");
+        assert!(is_pending(later.as_mut()), "two writers were admitted at once");
         tokio::task::yield_now().await;
     }
     slow.go_on.notify_one();
@@ -171,7 +170,7 @@ async fn a_client_that_goes_away_lets_nobody_in_before_its_handler_has_ended() {
 }
 
 #[tokio::test]
-async fn a_handler_that_panics_does_so_before_its_caller_and_lets_the_next_one_in() {
+async fn handler_panic_propagates_and_releases_the_pass() {
     let fence = Fence::in_memory();
     let layer = FenceLayer::new(fence.clone(), |_| "ledger".to_owned());
     let service = layer.layer(service_fn(async |request: Request<String>| match request.method() {

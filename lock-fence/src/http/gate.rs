@@ -1,4 +1,4 @@
-//! [`Gate`]: the fence of a service, and which of its names a request needs.
+//! [`Gate`]: admits requests through a fence.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use lock_core::{Fence, LockName, Pass, Sequencer};
 use super::header::sequencer;
 use super::refusal::Refusal;
 
-/// The fence of a service, and which of its names a request needs.
+/// A fence, and the mapping from requests to lock names.
 #[derive(Clone)]
 pub(super) struct Gate {
     fence: Fence,
@@ -21,7 +21,7 @@ impl Gate {
         Gate { fence, name_of: Arc::new(name_of) }
     }
 
-    /// The sequencer of a write, if it is for the lock that the write needs.
+    /// Returns the request's sequencer, after checking that it is for the required lock.
     pub(super) fn sequencer(&self, request: &Parts) -> Result<Sequencer, Refusal> {
         let name = LockName::new((self.name_of)(request)).map_err(|error| Refusal::no_name(&error))?;
         let sequencer = sequencer(&request.headers).map_err(Refusal::malformed)?;
@@ -33,7 +33,7 @@ impl Gate {
         Ok(sequencer)
     }
 
-    /// Lets a write in, and waits while another one is under way.
+    /// Admits a write, waiting for any conflicting write in progress.
     pub(super) async fn enter(&self, sequencer: &Sequencer) -> Result<Pass, Refusal> {
         self.fence.admit(sequencer).await.map_err(|error| Refusal::of_fence(&error))
     }

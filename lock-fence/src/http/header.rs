@@ -1,4 +1,4 @@
-//! The request header that carries the proof of a lease.
+//! The request header that carries a sequencer.
 
 use ::http::{HeaderMap, HeaderName, HeaderValue};
 use lock_core::{Result, Sequencer};
@@ -13,13 +13,13 @@ pub fn set_sequencer(headers: &mut HeaderMap, sequencer: &Sequencer) {
     headers.insert(SEQUENCER, value);
 }
 
-/// The proof in the headers of a request, if it has one.
+/// Parses the request's sequencer header, if present.
 pub(super) fn sequencer(headers: &HeaderMap) -> Result<Option<Sequencer>> {
     let mut values = headers.get_all(SEQUENCER).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
         return Err(lock_core::Error::invalid_config("the header appears more than once"));
     }
-    // What is no text is no sequencer either, and is refused as one.
+    // Invalid UTF-8 fails to parse like any other malformed sequencer.
     String::from_utf8_lossy(value.as_bytes()).parse().map(Some)
 }

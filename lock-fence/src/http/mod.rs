@@ -9,12 +9,12 @@
 //! use leasehold::{Fence, FencedGuard};
 //! use leasehold::http::{FenceLayer, name_from_path, set_sequencer};
 //!
-//! /// For the client: of `reqwest`, `hyper`, or whatever has a `HeaderMap`.
+//! /// In the client, which can be `reqwest`, `hyper` or any other with a `HeaderMap`.
 //! fn prove(guard: &FencedGuard, headers: &mut http::HeaderMap) {
 //!     set_sequencer(headers, &guard.sequencer());
 //! }
 //!
-//! /// For the service: a write to /ledger is for the holder of the lock "ledger".
+//! /// In the service: a write to /ledger requires the lock "ledger".
 //! fn protect(fence: Fence) -> FenceLayer {
 //!     FenceLayer::new(fence, name_from_path)
 //! }

@@ -8,14 +8,14 @@ use lock_core::{Error, ErrorKind, LockName};
 
 use super::header::SEQUENCER;
 
-/// Why a request does not reach its handler: a status, and one line that says what to do.
+/// A rejected request: a status code and a one-line remedy.
 pub(super) struct Refusal {
     status: StatusCode,
     text: String,
 }
 
 impl Refusal {
-    /// The service gave a name that no lock can have, which comes from the request.
+    /// The name derived from the request is not a valid lock name.
     pub(super) fn no_name(error: &Error) -> Refusal {
         Refusal { status: StatusCode::BAD_REQUEST, text: error.to_string() }
     }
@@ -33,13 +33,13 @@ impl Refusal {
         Refusal { status: StatusCode::BAD_REQUEST, text: format!("cannot read the request body: {why}") }
     }
 
-    /// The fence did not let the request in.
+    /// The fence rejected the request, or failed.
     pub(super) fn of_fence(error: &Error) -> Refusal {
         match error.kind() {
-            // The proof is a precondition of the request, as If-Match is one, and it is false.
+            // Like `If-Match`, the sequencer is a precondition of the request.
             ErrorKind::Fenced => Refusal { status: StatusCode::PRECONDITION_FAILED, text: error.to_string() },
             _ => {
-                // For whoever runs the service: the text has paths of its machine.
+                // Only log the details, because they contain local paths.
                 tracing::error!(%error, "rejected a write because the fence is unavailable");
                 let text = "the fence is unavailable; nothing was written".to_owned();
                 Refusal { status: StatusCode::SERVICE_UNAVAILABLE, text }

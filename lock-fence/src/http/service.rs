@@ -60,8 +60,8 @@ where
                 upload::limit(body, stall_timeout, released);
             }
             let response = Box::pin(service.call(Request::from_parts(parts, body)));
-            // This future is dropped when the client goes away, and what the handler has under way may
-            // still take effect: a task keeps the pass until the handler has ended.
+            // This future is dropped if the client disconnects, but the handler's calls may still take effect. A task
+            // therefore keeps the pass until the handler has finished.
             let handler = RunningHandler(Some(pass));
             let handling = async move {
                 let mut handler = handler;
@@ -76,7 +76,7 @@ where
                 Ok(response) => response,
                 Err(ended) => match ended.try_into_panic() {
                     Ok(panic) => resume_unwind(panic),
-                    // The runtime ends, and drops this future too.
+                    // The runtime is shutting down, and will drop this future too.
                     Err(_) => std::future::pending().await,
                 },
             }

@@ -4,8 +4,7 @@ use ::object_store::path::Path;
 use ::object_store::{Error as StoreError, ObjectStore, PutMode};
 use lock_core::{Effect, Error, ErrorKind};
 
-/// Number of times that a write is tried anew since somebody else wrote meanwhile. Late holders are
-/// refused, so that more than two are rare.
+/// Maximum number of attempts when concurrent writes conflict. Stale holders are rejected, so more than two are rare.
 pub(super) const MAX_ATTEMPTS: usize = 16;
 
 /// True if the object was changed or deleted since it was read.

@@ -68,7 +68,7 @@ const HISTORY: Attribute = Attribute::Metadata(Cow::Borrowed("leaseholdhistory")
 #[derive(Clone)]
 pub struct FencedObjects(Arc<dyn ObjectStore>);
 
-/// An object as it was looked at.
+/// The state of an object when it was read.
 #[derive(Default)]
 struct Seen {
     /// `None` if there is no object.
@@ -131,7 +131,7 @@ impl FencedObjects {
     ) -> Result<()> {
         let (store, realm, write) = (&*self.0, token.realm(), random::hex128());
         let mut effect = Effect::None;
-        let mut seen = self.look(object, reads).await.map_err(|error| failed(object, error, effect))?;
+        let mut seen = self.fetch(object, reads).await.map_err(|error| failed(object, error, effect))?;
         for _ in 0..MAX_ATTEMPTS {
             let refused = |error: Error| Error::new(error.kind(), effect, format!("{object}: {error}"));
             let marks = seen.marks().and_then(|marks| marks.admit(token)).map_err(refused)?;
@@ -146,7 +146,7 @@ impl FencedObjects {
                 // The conflict may be with this very write, which the client repeated after a lost response.
                 Err(error) if is_conflict(&error, &mode) => {
                     effect = Effect::Unknown;
-                    seen = self.look(object, reads).await.map_err(|error| failed(object, error, effect))?;
+                    seen = self.fetch(object, reads).await.map_err(|error| failed(object, error, effect))?;
                     let after = seen.history();
                     if after.contains(&write) {
                         after.repeats_an_e_tag(seen.e_tag())
@@ -167,7 +167,7 @@ impl FencedObjects {
         Err(too_many_conflicts(object))
     }
 
-    async fn look(&self, object: &Path, reads: bool) -> Result<Seen, StoreError> {
+    async fn fetch(&self, object: &Path, reads: bool) -> Result<Seen, StoreError> {
         let options = GetOptions { head: !reads, ..GetOptions::default() };
         let found = match self.0.get_opts(object, options).await {
             Err(StoreError::NotFound { .. }) => return Ok(Seen::default()),

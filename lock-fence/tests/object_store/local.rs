@@ -1,4 +1,4 @@
-//! A folder keeps no metadata and knows no conditions: a fence stands before it.
+//! A local directory has no metadata or conditional writes, so it needs a `Fence`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use object_store::path::Path;
 use crate::promises::token;
 
 #[tokio::test]
-async fn a_folder_is_refused_with_what_to_do_instead_and_that_is_sound() {
+async fn local_directory_is_rejected_but_works_with_a_fence() {
     let folder = tempfile::tempdir().unwrap();
     let store = Arc::new(LocalFileSystem::new_with_prefix(folder.path()).unwrap());
     let object = Path::from("report");

@@ -1,6 +1,6 @@
-//! Objects that refuse late holders: in memory, in a real S3 server, and what to do with a folder.
+//! Fenced object writes in memory, on an S3 server and in a local directory.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
 mod local;
 mod promises;

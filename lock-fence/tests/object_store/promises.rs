@@ -1,4 +1,4 @@
-//! What holds on every store that writes on a condition.
+//! Tests for every store that has conditional writes.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ fn shared(number: u64) -> FencingToken {
     format!("s.{number}.test:one").parse().unwrap()
 }
 
-/// Stores of the same objects: one for each holder, as they are different processes.
+/// Two clients of the same objects, standing in for two processes.
 struct Holders {
     old: Arc<dyn ObjectStore>,
     new: Arc<dyn ObjectStore>,
@@ -44,7 +44,7 @@ impl Holders {
     }
 }
 
-/// Runs this on a thread of its own: what another process does while a function of this one runs.
+/// Runs `work` on a dedicated thread, to simulate another process from inside a synchronous callback.
 pub(crate) fn elsewhere<T: Send>(work: impl Future<Output = T> + Send) -> T {
     std::thread::scope(|scope| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -60,7 +60,7 @@ fn assert_fenced(written: Result<()>, effect: Effect) {
 }
 
 #[tokio::test]
-async fn a_late_holder_is_refused_and_a_holder_writes_as_often_as_it_likes() {
+async fn only_the_latest_holder_can_write() {
     let object = Path::from("report");
     for holders in Holders::all() {
         holders.earlier().put(&object, &token(7), "of the old one").await.unwrap();
@@ -74,7 +74,7 @@ async fn a_late_holder_is_refused_and_a_holder_writes_as_often_as_it_likes() {
 }
 
 #[tokio::test]
-async fn a_holder_that_is_paused_between_its_look_and_its_write_is_refused() {
+async fn holder_overtaken_between_read_and_write_is_rejected() {
     for exists in [false, true] {
         for holders in Holders::all() {
             let object = Path::from("report");
@@ -94,7 +94,7 @@ async fn a_holder_that_is_paused_between_its_look_and_its_write_is_refused() {
 }
 
 #[tokio::test]
-async fn no_update_is_lost_when_the_old_holder_writes_while_the_new_one_changes_what_it_read() {
+async fn update_retries_after_a_concurrent_write() {
     let object = Path::from("report");
     for holders in Holders::all() {
         let mut reads = Vec::new();
@@ -113,7 +113,7 @@ async fn no_update_is_lost_when_the_old_holder_writes_while_the_new_one_changes_
 }
 
 #[tokio::test]
-async fn those_that_share_a_name_write_beside_each_other_until_one_comes_that_is_alone() {
+async fn shared_tokens_write_until_a_later_exclusive_one() {
     let object = Path::from("report");
     for holders in Holders::all() {
         for (token, may_write) in

@@ -1,4 +1,4 @@
-//! A server of S3's interface, and what is so in S3 alone.
+//! An S3-compatible server, and the tests that are specific to S3.
 
 use std::sync::{Arc, Mutex};
 
@@ -27,16 +27,16 @@ const BUCKET: &str = "reports";
 const USER: &str = "user";
 const SECRET: &str = "right-secret";
 
-/// The server, over a folder. Its clients are those of a real one, with a connection in this process.
+/// An S3 server backed by a directory. Real clients reach it through an in-process connection.
 #[derive(Clone, Debug)]
 pub(crate) struct S3 {
     _folder: Arc<tempfile::TempDir>,
     service: S3Service,
-    /// The answer to the next write is lost, though it is made.
+    /// Makes the next write succeed, but lose its response.
     loses_answer: Arc<Mutex<Option<LostAnswer>>>,
 }
 
-/// Reports that the write was made, and delays its 503 until the test goes on.
+/// Reports that the write was applied, and delays its 503 response until the test continues.
 type LostAnswer = (oneshot::Sender<()>, oneshot::Receiver<()>);
 
 impl S3 {
@@ -86,13 +86,13 @@ impl HttpConnector for S3 {
 impl HttpService for S3 {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let loses_answer = self.loses_answer.lock().unwrap().take_if(|_| request.method() == Method::PUT);
-        // S3's answer; this server would create the bucket.
+        // Respond as S3 does. This server would create the bucket instead.
         if !request.uri().path().starts_with(&format!("/{BUCKET}")) {
             let mut missing = Response::new(Bytes::from("<Error><Code>NoSuchBucket</Code></Error>").into());
             *missing.status_mut() = StatusCode::NOT_FOUND;
             return Ok(missing);
         }
-        // What a connection adds.
+        // Add the headers that a real connection would set.
         let length = request.body().content_length();
         request.headers_mut().insert(CONTENT_LENGTH, length.into());
         request.headers_mut().insert(HOST, HOST_NAME.parse().unwrap());
@@ -112,7 +112,7 @@ impl HttpService for S3 {
 }
 
 #[tokio::test]
-async fn a_write_whose_answer_was_lost_is_made_once() {
+async fn write_with_a_lost_response_is_applied_once() {
     let (server, object) = (S3::start(), Path::from("report"));
     let objects = FencedObjects::new(server.client());
     objects.put(&object, &token(7), "1").await.unwrap();
@@ -125,7 +125,7 @@ fn append(text: &'static str) -> impl Fn(Option<Bytes>) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_write_whose_answer_was_lost_is_not_repeated_after_the_writes_of_others() {
+async fn lost_response_is_not_retried_after_other_writes() {
     for (is_put, others) in [(false, 1), (true, 1), (false, 31), (false, 32)] {
         let (server, object, token) = (S3::start(), Path::from("report"), token(7));
         let objects = FencedObjects::new(server.client());
@@ -151,7 +151,7 @@ async fn a_write_whose_answer_was_lost_is_not_repeated_after_the_writes_of_other
 
 /// Release 13a0f63 replaces its two attributes and keeps the others.
 #[tokio::test]
-async fn a_write_whose_answer_was_lost_is_not_repeated_after_a_write_of_the_last_release() {
+async fn lost_response_is_not_retried_after_an_old_version_writes() {
     let (server, object) = (S3::start(), Path::from("report"));
     let (store, objects) = (server.client(), FencedObjects::new(server.client()));
     let released = async {
@@ -164,7 +164,7 @@ async fn a_write_whose_answer_was_lost_is_not_repeated_after_a_write_of_the_last
 }
 
 #[tokio::test]
-async fn a_write_that_was_in_flight_across_equal_content_does_not_reopen_the_fence() {
+async fn stale_write_over_equal_content_does_not_reopen_the_fence() {
     for contents in [&["same"][..], &["other", "same"]] {
         let (server, object) = (S3::start(), Path::from("report"));
         let (old, new) = (FencedObjects::new(server.client()), FencedObjects::new(server.client()));
@@ -174,7 +174,7 @@ async fn a_write_that_was_in_flight_across_equal_content_does_not_reopen_the_fen
             "late"
         };
         drop(old.update(&object, &token(7), overtaken).await);
-        let refusal = old.put(&object, &token(7), "later").await.expect_err("the late holder went on");
+        let refusal = old.put(&object, &token(7), "later").await.expect_err("the stale holder wrote again");
         assert_eq!((refusal.kind(), refusal.may_have_taken_effect()), (ErrorKind::Fenced, false), "{refusal}");
         new.put(&object, &token(8), "repaired").await.unwrap();
 
@@ -205,9 +205,9 @@ async fn a_missing_bucket_is_a_configuration_error() {
     assert!(refusal.to_string().contains("missing") && refusal.to_string().contains("bucket"), "{refusal}");
 }
 
-/// The limit that the documentation names: an `ETag` is the digest of the content.
+/// Covers the documented limit that an `ETag` is a digest of the content.
 #[tokio::test]
-async fn a_late_write_after_equal_content_is_refused_if_the_content_names_its_token() {
+async fn token_in_the_content_rejects_a_stale_write() {
     for names_token in [false, true] {
         let (server, object) = (S3::start(), Path::from("report"));
         let (old, new) = (FencedObjects::new(server.client()), FencedObjects::new(server.client()));
@@ -223,7 +223,7 @@ async fn a_late_write_after_equal_content_is_refused_if_the_content_names_its_to
 }
 
 #[tokio::test]
-async fn a_user_without_rights_is_told_so_and_no_secret_is_shown() {
+async fn wrong_secret_is_denied_and_not_shown() {
     let objects = FencedObjects::new(S3::start().client_with(BUCKET, "wrong-secret"));
     let refusal = objects.put(&Path::from("report"), &token(7), "").await.unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::Denied, "{refusal:?}");
