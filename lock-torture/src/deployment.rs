@@ -1,4 +1,4 @@
-//! [`Deployment`]: the store of a run.
+//! [`Deployment`]: the store under test.
 
 use std::fmt;
 
@@ -8,24 +8,24 @@ use tempfile::TempDir;
 
 use crate::servers::Servers;
 
-/// The store of a run.
+/// The store under test.
 pub struct Deployment {
-    /// The URLs by which workers reach it: the first worker has the first, and so on in turn.
+    /// The store's URLs, assigned to the workers round-robin.
     urls: Vec<String>,
-    /// A proxy for each server, for every other worker.
+    /// One proxy per server. Half of the workers connect through them.
     pub(crate) links: Vec<Proxy>,
     pub(crate) servers: Servers,
-    /// True if the server has a wall clock of its own, which can be set.
+    /// True if the server's wall clock can be set.
     pub(crate) has_clock: bool,
     /// False if the servers may be paused, but not killed.
     pub(crate) allows_kills: bool,
-    /// The data of a store without servers.
+    /// The data directory of a serverless store.
     folder: Option<TempDir>,
 }
 
 impl Deployment {
-    /// A store that runs already. A run pauses and kills its own workers, and touches no server and
-    /// no connection.
+    /// Uses a store that is already running. Faults are injected only into the workers, not into servers or
+    /// connections.
     pub fn running(url: impl Into<String>) -> Deployment {
         Deployment {
             urls: vec![url.into()],
@@ -42,7 +42,7 @@ impl Deployment {
         Deployment { folder: Some(folder), ..Deployment::running(url) }
     }
 
-    /// Servers that were started for the run, with the URLs by which they are reached.
+    /// Servers started for this run, and their URLs.
     pub(crate) fn served(urls: &[String], servers: Servers) -> Deployment {
         let ports = servers.ports();
         let links: Vec<_> = ports.iter().map(|port| Proxy::to(*port)).collect();
@@ -54,7 +54,7 @@ impl Deployment {
         Deployment { urls, links, servers, has_clock: false, allows_kills: true, folder: None }
     }
 
-    /// A server that was started with a wall clock of its own.
+    /// Marks the server as having an adjustable wall clock.
     pub(crate) fn with_clock(self) -> Deployment {
         Deployment { has_clock: true, ..self }
     }
@@ -63,12 +63,12 @@ impl Deployment {
         Deployment { allows_kills: false, ..self }
     }
 
-    /// True if it was started for the run, and ends with it.
+    /// Returns true if the store was started for this run.
     pub(crate) fn is_own(&self) -> bool {
         self.folder.is_some() || !matches!(self.servers, Servers::None)
     }
 
-    /// A URL of the store, which may have a password.
+    /// Returns a URL of the store. It may contain a password.
     pub fn url(&self) -> &str {
         &self.urls[0]
     }

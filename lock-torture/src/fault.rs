@@ -1,20 +1,20 @@
-//! [`Fault`]: one fault of a run.
+//! [`Fault`]: an injected fault.
 
 use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
 
-/// One fault of a run.
+/// An injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Fault {
     /// What happened.
     pub kind: FaultKind,
-    /// To whom it happened.
+    /// The affected worker, server or connection.
     pub target: Target,
-    /// When it began, since the machine's start.
+    /// The start time, measured from boot.
     pub from: Duration,
-    /// When it ended.
+    /// The end time, measured from boot.
     pub until: Duration,
 }
 
@@ -23,27 +23,27 @@ pub struct Fault {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum FaultKind {
-    /// It stood still, and went on.
+    /// The process was paused and later resumed.
     Paused,
-    /// It was killed, and another took its place, or it was started again on its data.
+    /// The process was killed, and then replaced or restarted with its data.
     Killed,
-    /// Its wall clock was set ahead or back, and then right again.
+    /// The wall clock was stepped forward or back, and later corrected.
     ClockSet,
-    /// The replica of a server took its place, without what it had not received yet.
+    /// A replica took over from the server, losing the writes that it had not received.
     FailOver,
-    /// Its connections were closed, and new ones refused.
+    /// Connections were closed, and new ones refused.
     Cut,
-    /// Nothing arrived, both ways, and then all of it.
+    /// Traffic was held in both directions, and delivered later.
     Held,
-    /// Its traffic was late.
+    /// Traffic was delayed.
     Delayed,
-    /// Requests arrived, and no replies.
+    /// Requests were delivered, but replies were dropped.
     RepliesLost,
-    /// Its open connections stayed open, and carried nothing any more.
+    /// Existing connections stayed open, but all their traffic was dropped.
     Silenced,
 }
 
-/// To whom a fault happens. Numbers count from 0.
+/// The target of a fault. Indexes start at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]

@@ -1,4 +1,4 @@
-//! [`Figures`]: what a run comes to in numbers.
+//! [`Figures`]: the statistics of a run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,17 +9,16 @@ use crate::fault::{FaultKind, Target};
 use crate::journal::Journal;
 use crate::overlap::Overlap;
 
-/// What a run comes to in numbers.
+/// The statistics of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
     /// Number of leases that were granted.
     pub leases: usize,
-    /// Among them those of readers and of permits, which others can hold beside them.
+    /// Number of those leases that were read locks or permits.
     pub shared: usize,
-    /// Number of faults, by whom they happened to: the workers, the servers, the connections.
+    /// Number of faults by target (`workers`, `servers` or `connections`) and kind.
     pub faults: BTreeMap<(&'static str, FaultKind), usize>,
-    /// Number of times that a worker was granted a name beside others who believed to have it, and
-    /// whom it excludes.
+    /// Number of grants that overlapped a conflicting lease.
     pub double_holds: usize,
     /// Number of writes at the resource.
     pub writes: usize,
@@ -61,7 +60,7 @@ impl Figures {
         }
     }
 
-    /// Number of all faults.
+    /// Returns the total number of faults.
     pub fn faults(&self) -> usize {
         self.faults.values().sum()
     }

@@ -21,7 +21,7 @@ pub struct Journal {
     file: Option<BufWriter<File>>,
 }
 
-/// What a worker knows of one of its leases.
+/// A lease as its worker observed it.
 #[derive(Clone, Debug, Serialize)]
 pub struct LeaseEntry {
     /// Number of the worker, from 0.
@@ -30,7 +30,7 @@ pub struct LeaseEntry {
     pub lease: Observation,
 }
 
-/// A write at the resource: a counter was read, and then the next number written.
+/// A write to the resource, which stores the successor of a counter value read earlier.
 #[derive(Clone, Debug, Serialize)]
 pub struct WriteEntry {
     /// Number of the worker, from 0.
@@ -39,13 +39,13 @@ pub struct WriteEntry {
     pub name: LockName,
     /// The number of the token of the lease.
     pub token: u64,
-    /// When it came, since the machine's start.
+    /// The arrival time, measured from boot.
     pub at: Duration,
-    /// Without a fence: it overwrote what another had written since the counter was read.
+    /// True if the write to the unfenced counter overwrote another worker's update.
     pub lost_update: bool,
-    /// The fence admitted it to the other counter.
+    /// True if the fence admitted the write to the fenced counter.
     pub was_admitted: bool,
-    /// What the fence admitted overwrote what another had written.
+    /// True if the admitted write overwrote another worker's update.
     pub fence_failed: bool,
 }
 
@@ -59,7 +59,7 @@ enum Line<'a> {
 }
 
 impl Journal {
-    /// An empty journal, which is also written to this file, one JSON object a line.
+    /// Creates an empty journal, which is also written to `file` as JSON lines.
     ///
     /// # Errors
     ///
@@ -91,7 +91,7 @@ impl Journal {
         let Some(file) = &mut self.file else { return };
         let written = serde_json::to_writer(&mut *file, line).map_err(std::io::Error::from);
         if written.and_then(|()| file.write_all(b"\n")).is_err() {
-            // A full disk must not end the run; the file says by its end that it is not whole.
+            // A full disk must not end the run, so the file is left truncated.
             self.file = None;
         }
     }
@@ -101,17 +101,17 @@ impl Journal {
         self.leases.values()
     }
 
-    /// The writes at the resource, in its order.
+    /// Returns the writes in the order in which the resource received them.
     pub fn writes(&self) -> &[WriteEntry] {
         &self.writes
     }
 
-    /// The faults, in the order of their ends.
+    /// Returns the faults, ordered by end time.
     pub fn faults(&self) -> &[Fault] {
         &self.faults
     }
 
-    /// The leases, for the checker of their laws.
+    /// Returns the leases in the form that the history checker takes.
     pub fn observations(&self) -> Observations {
         let mut observations = Observations::default();
         self.leases().for_each(|entry| observations.note(entry.lease.clone()));

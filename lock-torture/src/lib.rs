@@ -23,15 +23,17 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `plan.rs` | what a run is made of |
+//! | file | content |
+//! |---|---|
+//! | `plan.rs` | the parameters of a run |
 //! | `served_store.rs`, `deployment.rs`, `servers.rs` | stores that this program starts |
 //! | `run.rs` | a whole run, and its outcome |
-//! | `worker.rs`, `worker_process.rs` | a process that takes locks, from inside and from outside |
-//! | `resource.rs`, `resource_client.rs` | what the locks protect |
-//! | `fault.rs`, `nemesis/` | faults, and who inflicts them |
-//! | `journal.rs` | what was observed, and its file of JSON lines |
-//! | `figures.rs`, `overlap.rs`, `verdict.rs` | what it means |
-//! | `report/` | the page |
+//! | `worker.rs`, `worker_process.rs` | the worker process, and the parent's handle to it |
+//! | `resource.rs`, `resource_client.rs` | the counters that the locks protect |
+//! | `fault.rs`, `nemesis/` | faults and fault injection |
+//! | `journal.rs` | the recorded history, and its JSON lines file |
+//! | `figures.rs`, `overlap.rs`, `verdict.rs` | analysis of the history |
+//! | `report/` | the HTML report |
 
 mod deployment;
 mod fault;

@@ -1,4 +1,4 @@
-//! [`Overlap`]: a moment at which too many held a name.
+//! [`Overlap`]: an interval in which a lock had too many holders.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,26 +8,26 @@ use lock_conformance::history::ObservedLease;
 
 use crate::journal::LeaseEntry;
 
-/// A moment at which more workers had leases of a name than its limits admit.
+/// An interval in which a lock had more holders than its limits allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overlap {
     /// The name.
     pub name: LockName,
-    /// What of it was held: locks and permits do not exclude each other.
+    /// The namespace. Locks and permits do not exclude each other.
     pub space: Space,
-    /// When the last of them came.
+    /// When the last of the leases was granted.
     pub from: Duration,
-    /// When the first of their leases ended.
+    /// When the first of the leases ended.
     pub until: Duration,
-    /// The workers, by their numbers from 0, and the numbers of their tokens.
+    /// Each holder's worker index, from 0, and token number.
     pub holders: Vec<(usize, u64)>,
 }
 
-/// Where a lease is taken to end.
+/// Which time counts as the end of a lease.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LeaseEnd {
     /// When its holder last found it valid.
-    Believed,
+    Observed,
     /// At its release or expiry, until which the store had to keep it.
     Promised,
 }
@@ -35,36 +35,36 @@ pub(crate) enum LeaseEnd {
 impl LeaseEnd {
     fn of(self, lease: &ObservedLease) -> Duration {
         match self {
-            LeaseEnd::Believed => lease.believed_until,
+            LeaseEnd::Observed => lease.believed_until,
             LeaseEnd::Promised => lease.believed_until.max(lease.expires.min(lease.released.unwrap_or(Duration::MAX))),
         }
     }
 }
 
-/// All overlaps among these leases, in the order of time. Unlike the laws of a history they need no
-/// tokens, and so are found across realms.
+/// Returns all overlaps in chronological order. Unlike the history checker, this needs no tokens, so it also works
+/// across realms.
 pub(crate) fn overlaps<'j>(leases: impl Iterator<Item = &'j LeaseEntry>, end: LeaseEnd) -> Vec<Overlap> {
     let mut by_name: HashMap<_, Vec<&LeaseEntry>> = HashMap::new();
-    // Nobody overlaps with an empty belief.
+    // A lease that was never valid overlaps nothing.
     for entry in leases.filter(|entry| entry.lease.lease.returned < entry.lease.lease.believed_until) {
         by_name.entry((entry.lease.lease.share.space(), &entry.lease.name)).or_default().push(entry);
     }
     let mut found = Vec::new();
     for entries in by_name.values_mut() {
         entries.sort_by_key(|entry| entry.lease.lease.returned);
-        let mut believing: Vec<&LeaseEntry> = Vec::new();
+        let mut active: Vec<&LeaseEntry> = Vec::new();
         for entry in entries {
             let from = entry.lease.lease.returned;
-            believing.retain(|earlier| end.of(&earlier.lease.lease) > from);
-            believing.push(entry);
-            let limit = believing.iter().map(|entry| entry.lease.lease.share.limit()).fold(u32::MAX, u32::min);
-            if believing.len() > limit as usize {
+            active.retain(|earlier| end.of(&earlier.lease.lease) > from);
+            active.push(entry);
+            let limit = active.iter().map(|entry| entry.lease.lease.share.limit()).fold(u32::MAX, u32::min);
+            if active.len() > limit as usize {
                 found.push(Overlap {
                     name: entry.lease.name.clone(),
                     space: entry.lease.lease.share.space(),
                     from,
-                    until: believing.iter().map(|entry| end.of(&entry.lease.lease)).fold(Duration::MAX, Duration::min),
-                    holders: believing.iter().map(|entry| (entry.worker, entry.lease.lease.token)).collect(),
+                    until: active.iter().map(|entry| end.of(&entry.lease.lease)).fold(Duration::MAX, Duration::min),
+                    holders: active.iter().map(|entry| (entry.worker, entry.lease.lease.token)).collect(),
                 });
             }
         }
@@ -89,9 +89,9 @@ mod tests {
     }
 
     #[test]
-    fn only_those_who_exclude_each_other_overlap_and_only_while_they_believe() {
+    fn only_valid_conflicting_leases_overlap() {
         let found = |entries: &[LeaseEntry]| {
-            overlaps(entries.iter(), LeaseEnd::Believed)
+            overlaps(entries.iter(), LeaseEnd::Observed)
                 .iter()
                 .map(|overlap| (overlap.from.as_secs(), overlap.until.as_secs()))
                 .collect::<Vec<_>>()

@@ -1,26 +1,24 @@
-//! [`Plan`]: what a run is made of.
+//! [`Plan`]: the parameters of a run.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What a run is made of. The seed decides on the choices of the workers and on the faults; how they
-/// meet is up to the machine.
+/// The parameters of a run. The seed determines the workers' choices and the faults, but not their interleaving.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Time for which the workers take locks, by default 60 s.
+    /// How long the workers take locks. The default is 60 s.
     pub duration: Duration,
-    /// Number of leases after which a run ends before its time, by default without a limit.
+    /// Ends the run early after this many leases. The default is no limit.
     pub leases: usize,
-    /// Number of processes, by default 5.
+    /// Number of worker processes. The default is 5.
     pub workers: usize,
-    /// TTL of the locks, by default 2 s: a worker that is paused for longer comes back too late.
+    /// The lease TTL. A worker that is paused for longer loses its lease. The default is 2 s.
     pub ttl: Duration,
-    /// Average time between two faults of the workers, and between two of the servers and
-    /// connections; by default 500 ms.
+    /// Average time between worker faults, and between store faults. The default is 500 ms.
     pub fault_interval: Duration,
-    /// The seed, by default 1.
+    /// The random seed. The default is 1.
     pub seed: u64,
-    /// The file for what is observed, one JSON object a line; by default none.
+    /// A file to which every event is written as a JSON line. The default is none.
     pub journal: Option<PathBuf>,
 }
 
@@ -39,8 +37,8 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// The names that the workers lock: few, so that many meet on each. All begin with the same
-    /// words, which no other program uses.
+    /// Returns the lock names. There are few, to cause contention, and their prefix keeps them apart from other
+    /// programs' locks.
     pub fn names(&self) -> Vec<String> {
         ["a", "b"].map(|name| format!("leasehold torture/{}/{name}", self.seed)).to_vec()
     }

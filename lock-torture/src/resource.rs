@@ -1,4 +1,4 @@
-//! [`Resource`]: what the locks protect.
+//! [`Resource`]: the counters that the locks protect.
 
 use std::collections::HashMap;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -12,11 +12,10 @@ use leasehold::{Error, Fence, LockName, Result, Sequencer};
 use crate::journal::{Journal, WriteEntry};
 use crate::time::now;
 
-/// What the locks protect: two counters for each name, one behind a fence and one without. Who holds
-/// the lock reads them, and writes the next numbers a moment later. So an update is lost where two do
-/// that at the same time.
+/// The protected resource: two counters per name, one fenced and one unfenced. A holder reads them and writes the next
+/// values a moment later, so concurrent holders lose an update.
 ///
-/// It listens at a port of 127.0.0.1, and each line that it reads has an answer:
+/// It listens on 127.0.0.1, and replies to each line:
 ///
 /// | line | answer |
 /// |---|---|
@@ -41,14 +40,14 @@ struct Shared {
 }
 
 impl Resource {
-    /// Begins to listen. Writes are noted in this journal.
+    /// Starts listening, and records writes in `journal`.
     pub(crate) fn start(journal: &Arc<Mutex<Journal>>) -> Result<Resource> {
         let failed = |error| Error::invalid_config(format!("cannot listen on 127.0.0.1: {error}"));
         let listener = TcpListener::bind(("127.0.0.1", 0)).map_err(failed)?;
         let port = listener.local_addr().map_err(failed)?.port();
         let (fence, counters) = (Fence::in_memory(), Mutex::default());
         let shared = Arc::new(Shared { fence, counters, journal: journal.clone() });
-        // It ends with the process: a worker may write until its last moment.
+        // The thread runs until the process exits, because a worker may write at any time until it is killed.
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let shared = shared.clone();
@@ -64,7 +63,7 @@ impl Resource {
 }
 
 impl Shared {
-    /// Answers one client until it goes. One that sends something else is cut off.
+    /// Serves one client until it disconnects or sends an invalid line.
     fn serve(&self, stream: &TcpStream) -> Option<()> {
         stream.set_nodelay(true).ok()?;
         let mut worker = 0;

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 #[derive(Debug)]
 pub(crate) struct ResourceClient(BufReader<TcpStream>);
 
-/// The numbers that a worker has read: that without a fence, and that behind it, unless it was refused.
+/// The counter values that a worker has read. `fenced` is `None` if the fence rejected the read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Numbers {
     unfenced: u64,
@@ -33,7 +33,7 @@ impl ResourceClient {
         Ok(Numbers { unfenced, fenced: fenced.parse().ok() })
     }
 
-    /// Writes the numbers after these. One that was refused at the fence before is refused again.
+    /// Writes the next values. If the fence rejected the read, it also rejects the write.
     pub(crate) async fn write_next(&mut self, sequencer: &Sequencer, read: Numbers) -> io::Result<()> {
         let fenced = read.fenced.unwrap_or_default() + 1;
         self.ask(&format!("write {sequencer} {} {fenced}", read.unfenced + 1)).await.map(drop)

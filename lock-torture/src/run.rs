@@ -19,7 +19,7 @@ use crate::time::now;
 use crate::verdict::Verdict;
 use crate::worker::Order;
 
-/// A run that has ended, and what came of it.
+/// A completed run and its results.
 #[derive(Debug)]
 pub struct Run {
     pub(crate) plan: Plan,
@@ -28,7 +28,7 @@ pub struct Run {
     pub(crate) journal: Journal,
     pub(crate) overlaps: Vec<Overlap>,
     pub(crate) figures: Figures,
-    /// The first broken law of each history, in words.
+    /// A description of the first violation that the checker found.
     pub(crate) violation: Option<String>,
     /// A bug of the server's version, as the store's diagnosis describes it.
     pub(crate) known_bug: Option<String>,
@@ -38,19 +38,19 @@ pub struct Run {
     pub(crate) ended: Duration,
 }
 
-/// Lets workers take locks of this store for the time of the plan, or until `is_over`, and disturbs
-/// them. It blocks meanwhile. The workers are processes of this program, whose `main` function must
-/// ask [`is_worker`](crate::is_worker) first.
+/// Runs workers against the store and injects faults, until the plan ends or `is_over` returns true. This function
+/// blocks. The workers are processes of the current executable, whose `main` function must check
+/// [`is_worker`](crate::is_worker) first.
 ///
 /// # Errors
 ///
-/// Those of the store before anything is disturbed. [`TooWeak`](ErrorKind::TooWeak) for a store
-/// whose locks have no tokens, by which the checker orders them. An error if a worker has ended by
-/// itself, with what it said.
+/// Returns the store's error if it fails before the run starts, and [`TooWeak`](ErrorKind::TooWeak) if it has no
+/// fencing tokens, which the checker needs to order leases. Also fails, with the worker's message, if a worker exits
+/// unexpectedly.
 ///
 /// # Panics
 ///
-/// If a server that the run has started does not start again.
+/// Panics if a server that was started for the run fails to restart.
 pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool + Sync) -> Result<Run> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::invalid_config(format!("cannot start the async runtime: {error}")))?;
@@ -87,13 +87,12 @@ pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool +
 /// Time limit for the first answer of a server that was started for this run.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Makes what the store needs, if it was started for this run. Returns what it promises, and a known bug of
-/// its server.
+/// Initializes the store if it was started for this run. Returns its guarantees, and any known bug in its server.
 async fn prepare(deployment: &Deployment) -> Result<(Guarantees, Option<String>)> {
     let started = Instant::now();
     loop {
         match try_prepare(deployment).await {
-            // Its first answers may take longer than a response may in the run.
+            // A server that has just started may exceed the normal response timeout.
             Err(error) if deployment.is_own() && error.is_retryable() && started.elapsed() < START_TIMEOUT => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -126,7 +125,7 @@ fn known_bug(findings: Vec<Finding>) -> Option<String> {
     findings.into_iter().find(is_bug).map(|finding| finding.text)
 }
 
-/// What each worker is told.
+/// Returns the settings of each worker.
 fn orders(plan: &Plan, deployment: &Deployment, resource: u16) -> Vec<Order> {
     let order = |number: usize| Order {
         url: deployment.url_for(number).to_owned(),
@@ -139,7 +138,7 @@ fn orders(plan: &Plan, deployment: &Deployment, resource: u16) -> Vec<Order> {
     (0..plan.workers).map(order).collect()
 }
 
-/// Gives back what killed workers still hold, at a store that goes on.
+/// Releases the locks that killed workers still hold, if the store outlives the run.
 async fn clean_up(plan: &Plan, deployment: &Deployment) {
     if deployment.is_own() {
         return;
@@ -156,7 +155,7 @@ async fn clean_up(plan: &Plan, deployment: &Deployment) {
 
 async fn free(locks: &Locks, name: &str, space: Space) {
     for holder in locks.inspect_in(space, name).await.unwrap_or_default() {
-        // Otherwise its lease ends by itself.
+        // If this fails, the lease will expire.
         drop(locks.break_lock(name, &holder, BreakMode::Now).await);
     }
 }
@@ -168,7 +167,7 @@ impl Run {
         let violation = broken.map(|(subject, violation)| format!("\"{}\": {violation}", subject.name));
         // The checker also rejects a grant beside a lease that the store ended early, whose holder may never have
         // seen the overlap. The figures and the timeline must show what it rejects.
-        let end = if violation.is_some() { LeaseEnd::Promised } else { LeaseEnd::Believed };
+        let end = if violation.is_some() { LeaseEnd::Promised } else { LeaseEnd::Observed };
         let overlaps = overlaps(journal.leases(), end);
         Run {
             plan: plan.clone(),
@@ -185,17 +184,17 @@ impl Run {
         }
     }
 
-    /// What was observed.
+    /// Returns the recorded history.
     pub fn journal(&self) -> &Journal {
         &self.journal
     }
 
-    /// What it comes to in numbers.
+    /// Returns the statistics.
     pub fn figures(&self) -> &Figures {
         &self.figures
     }
 
-    /// The moments at which too many held a name.
+    /// Returns the intervals in which a lock had too many holders.
     pub fn overlaps(&self) -> &[Overlap] {
         &self.overlaps
     }
@@ -250,7 +249,7 @@ mod tests {
     const ENDED_EARLY: [[u64; 4]; 2] = [[282, 4_930, 5_525, 5_807], [367, 5_697, 5_698, 5_698]];
 
     #[test]
-    fn a_lease_that_the_store_ended_early_is_in_the_headline_the_table_and_the_timeline() {
+    fn lease_ended_early_appears_throughout_the_report() {
         let page = page(&run_with(ENDED_EARLY));
         for shown in ["<h1>Locks were held twice", "1 of 2 leases", r#""overlaps":[[0,false,5697.0,5698.0,[0,1]]]"#] {
             assert!(page.contains(shown), "{shown}");

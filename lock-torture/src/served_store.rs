@@ -12,9 +12,9 @@ use lock_testkit::{
 use crate::deployment::Deployment;
 use crate::servers::Servers;
 
-/// A store whose servers a run starts by itself, with empty data. Their programs must be installed.
+/// A temporary store that is started for a run. Its server programs must be installed.
 ///
-/// As text it is the kind, and the number of servers if there can be several: `etcd:3`.
+/// It is parsed from the kind and an optional server count, as in `etcd:3`.
 #[derive(Clone, Copy, Debug)]
 pub struct ServedStore {
     kind: &'static Kind,
@@ -24,7 +24,7 @@ pub struct ServedStore {
 #[derive(Debug)]
 struct Kind {
     name: &'static str,
-    /// The numbers of servers that it can have; the first is the default.
+    /// The supported server counts. The first is the default.
     servers: &'static [usize],
     start: fn(usize) -> Deployment,
 }
@@ -51,7 +51,7 @@ const KINDS: &[Kind] = &[
     Kind { name: "azure", servers: &[1], start: |_| azure(Azurite::start()) },
 ];
 
-/// A server that has each write on its disk before it answers.
+/// Makes Redis sync each write before it replies.
 const SYNCED: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
 impl ServedStore {
@@ -65,7 +65,7 @@ impl ServedStore {
         (self.kind.start)(self.servers)
     }
 
-    /// The names of all kinds, for people.
+    /// Returns the names of all kinds.
     pub fn kinds() -> Vec<&'static str> {
         KINDS.iter().map(|kind| kind.name).collect()
     }
@@ -131,7 +131,7 @@ fn mysql(server: MariaDb) -> Deployment {
     single(server.url(), server)
 }
 
-/// Its workers are different users, whose transactions are isolated differently by default.
+/// The workers connect as different users, each with a different default isolation level.
 fn postgres(server: PostgresServer) -> Deployment {
     let url = server.url();
     let roles = ["read committed", "repeatable read", "serializable"].map(|level| (level.replace(' ', "_"), level));
@@ -163,7 +163,7 @@ fn redlock(servers: usize) -> Deployment {
 }
 
 fn sqlite() -> Deployment {
-    let folder = tempfile::tempdir().expect("a folder for the data");
+    let folder = tempfile::tempdir().expect("cannot create the data directory");
     let url = format!("sqlite:{}/locks.db", folder.path().display());
     Deployment::in_folder(folder, url)
 }
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_is_read_from_its_text_and_anything_else_is_refused_with_what_is_accepted() {
+    fn parsing_accepts_known_stores_and_lists_alternatives() {
         for (text, shown) in [("etcd", "etcd"), ("etcd:3", "etcd:3"), ("redlock", "redlock:5"), ("zk:1", "zk")] {
             assert_eq!(text.parse::<ServedStore>().expect(text).to_string(), shown);
         }

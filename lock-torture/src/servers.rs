@@ -1,17 +1,17 @@
-//! [`Servers`]: the servers that a run has started, each of which can be disturbed by itself.
+//! [`Servers`]: the servers started for a run.
 
 use std::fmt;
 
 use lock_testkit::{Cluster, RedisServer, ReplicatedRedis, Server};
 
-/// The servers that a run has started, each of which can be disturbed by itself.
+/// The servers started for a run. Faults can target each one separately.
 pub(crate) enum Servers {
-    /// The store is a file, or runs already.
+    /// The store is a file, or was already running.
     None,
     Single(Box<dyn Server>),
-    /// Members of a quorum, which know nothing of each other.
+    /// The independent members of a quorum.
     Members(Vec<RedisServer>),
-    /// Servers that vote.
+    /// A consensus cluster.
     Cluster(Box<dyn Cluster>),
     Replicated(Box<ReplicatedRedis>),
 }
@@ -27,7 +27,7 @@ impl Servers {
         }
     }
 
-    /// The ports by which clients reach them.
+    /// Returns the client ports.
     pub(crate) fn ports(&self) -> Vec<u16> {
         match self {
             Servers::None => Vec::new(),
@@ -56,7 +56,7 @@ impl Servers {
         }
     }
 
-    /// Sets the wall clock of a server that is the only one.
+    /// Sets the wall clock of a single-server store.
     pub(crate) fn set_clock(&self, ahead: i64) {
         if let Servers::Single(server) = self {
             server.set_clock(ahead);

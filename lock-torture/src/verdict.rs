@@ -10,15 +10,15 @@ use crate::figures::Figures;
 /// The outcome of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// No law of locks was broken.
+    /// No violation was found.
     Kept,
-    /// A law was broken: two held what only one may hold, or a token fell.
+    /// A violation was found, such as conflicting leases or a decreasing token.
     Broken,
-    /// Too little happened to say anything.
+    /// There were too few leases or faults for a conclusion.
     Void,
 }
 
-/// Number of leases without which a run says nothing.
+/// The minimum number of leases for a conclusive run.
 const MIN_LEASES: usize = 50;
 
 impl Verdict {
@@ -30,7 +30,7 @@ impl Verdict {
         }
     }
 
-    /// What somebody who reads the report should conclude, in a few sentences.
+    /// Explains the verdict in a few sentences.
     pub(crate) fn conclusion(self, figures: &Figures, promised: &Guarantees, known_bug: Option<&str>) -> String {
         let mut text = match self {
             Verdict::Void => {

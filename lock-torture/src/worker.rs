@@ -1,4 +1,4 @@
-//! A process that takes locks, from the inside.
+//! The worker process, which takes locks.
 
 use std::fmt;
 use std::io::{Read as _, Write as _};
@@ -22,10 +22,10 @@ pub(crate) const ORDER: &str = "LEASEHOLD_TORTURE_WORKER";
 
 /// Number of clients in one process, which share its connections.
 const CLIENTS: usize = 2;
-/// Part of the TTL that is the measure of the clients' pauses.
+/// The clients' pauses are scaled to the TTL divided by this.
 const PACE_PART_OF_TTL: u32 = 40;
 
-/// What a worker is told. The URL may have a password.
+/// A worker's settings. The URL may contain a password.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Order {
     pub(crate) url: String,
@@ -37,14 +37,12 @@ pub(crate) struct Order {
     pub(crate) resource: u16,
 }
 
-/// True if this process was started as a worker of a run. Then its `main` calls [`run_worker`] and
-/// nothing else.
+/// Returns true if this process was started as a worker. Its `main` function must then only call [`run_worker`].
 pub fn is_worker() -> bool {
     std::env::var_os(ORDER).is_some()
 }
 
-/// The `main` function of a worker. It takes locks until its process is killed, or that which started
-/// it has ended.
+/// The `main` function of a worker. It takes locks until it is killed or its parent exits.
 pub fn run_worker() -> ExitCode {
     let order = std::env::var(ORDER).ok().and_then(|order| serde_json::from_str(&order).ok());
     let (Some(order), Ok(runtime)) = (order, tokio::runtime::Builder::new_current_thread().enable_all().build()) else {
@@ -52,7 +50,7 @@ pub fn run_worker() -> ExitCode {
         return ExitCode::FAILURE;
     };
     std::thread::spawn(|| {
-        // Nobody writes there: it ends with the process that holds the other end.
+        // Nothing is written to this pipe, so the read returns when the parent exits.
         drop(std::io::stdin().read(&mut [0]));
         std::process::exit(0);
     });
@@ -64,7 +62,7 @@ async fn work(order: Order) {
     let locks = connect(&order).await;
     let offers = locks.guarantees().offers;
     let offered = ALL_SHARES.iter().filter(|share| offers.contains(share.needs()));
-    // Only who is alone counts at the resource.
+    // Favour exclusive modes, because only they update the resource.
     let shares: Vec<_> = offered.flat_map(|share| repeat_n(*share, if share.is_exclusive() { 3 } else { 1 })).collect();
     let names: Vec<&'static str> = order.names.iter().map(|name| &*name.clone().leak()).collect();
     let (shares, names): (&'static [Share], &'static [&'static str]) = (shares.leak(), names.leak());
@@ -80,13 +78,13 @@ async fn work(order: Order) {
         .collect();
     for client in clients {
         if client.await.is_err() {
-            // It has printed why.
+            // The panic message has already been printed.
             std::process::exit(1);
         }
     }
 }
 
-/// The locks of the store, which may be disturbed just now.
+/// Connects to the store, retrying during faults.
 async fn connect(order: &Order) -> Locks {
     loop {
         match leasehold::connect(&*order.url).ttl(order.ttl).await {
@@ -100,7 +98,7 @@ async fn connect(order: &Order) -> Locks {
     }
 }
 
-/// Prints what its client observes, and counts at the resource.
+/// Prints a client's observations, and increments the resource's counters.
 struct Reporter {
     order: Order,
     pace: Duration,
@@ -121,37 +119,37 @@ impl Witness for Reporter {
 
     fn note(&self, observation: &Observation) {
         let line = serde_json::to_string(observation).expect("BUG: an observation is plain data") + "\n";
-        // Who reads it has gone only if this process is about to end.
+        // This fails only if the parent is gone, and then this process is about to exit.
         drop(std::io::stdout().write_all(line.as_bytes()));
     }
 
     async fn access(&self, held: &Held, share: Share, random: &mut Random) {
-        // Now and then for so long that faults meet who holds the name.
+        // Occasionally hold the lock for long enough that faults hit a holder.
         let longest = if random.one_in(6) { self.order.ttl / 2 } else { self.pace / 2 };
-        let thinking = random.duration_below(longest);
-        // Only who is alone may count.
+        let think_time = random.duration_below(longest);
+        // Only an exclusive holder may increment.
         if share.is_exclusive() && held.is_valid() {
             let sequencer = Sequencer::new(held.name().clone(), held.token(), held.holder());
-            if self.count(&sequencer, thinking).await.is_err() {
+            if self.count(&sequencer, think_time).await.is_err() {
                 *self.resource.lock().await = None;
             }
         } else {
-            tokio::time::sleep(thinking).await;
+            tokio::time::sleep(think_time).await;
         }
     }
 }
 
 impl Reporter {
-    /// Reads the counters, thinks, and writes the next numbers. It does not look at its lease again, as
-    /// no program can at the moment of its write.
-    async fn count(&self, sequencer: &Sequencer, thinking: Duration) -> std::io::Result<()> {
+    /// Reads the counters, pauses, and writes the next values. It does not check the lease again, because no program
+    /// can check it atomically with a write.
+    async fn count(&self, sequencer: &Sequencer, think_time: Duration) -> std::io::Result<()> {
         let mut resource = self.resource.lock().await;
         let client = match &mut *resource {
             Some(client) => client,
             none => none.insert(ResourceClient::connect(self.order.resource, self.order.number).await?),
         };
         let numbers = client.read(sequencer).await?;
-        tokio::time::sleep(thinking).await;
+        tokio::time::sleep(think_time).await;
         client.write_next(sequencer, numbers).await
     }
 }

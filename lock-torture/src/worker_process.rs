@@ -1,4 +1,4 @@
-//! [`WorkerProcess`]: a process that takes locks, from the outside.
+//! [`WorkerProcess`]: the parent's handle to a worker.
 
 use std::io::{BufRead, BufReader, Read as _};
 use std::process::{Command, Stdio};
@@ -12,18 +12,18 @@ use lock_testkit::{Process, WallClock};
 use crate::journal::{Journal, LeaseEntry};
 use crate::worker::{ORDER, Order};
 
-/// A process that takes locks. Dropped, it is killed.
+/// A worker process, which is killed when dropped.
 #[derive(Debug)]
 pub(crate) struct WorkerProcess {
     process: Process,
-    /// Reads what it prints into the journal, until it has ended.
+    /// Copies the worker's output into the journal until it exits.
     reading: Option<JoinHandle<()>>,
 }
 
 impl WorkerProcess {
-    /// Starts it, with this wall clock if there is one.
+    /// Starts a worker, optionally with an adjustable wall clock.
     pub(crate) fn start(order: &Order, clock: Option<&WallClock>, journal: &Arc<Mutex<Journal>>) -> WorkerProcess {
-        let program = std::env::current_exe().expect("a program has a file");
+        let program = std::env::current_exe().expect("cannot find the current executable");
         let order_text = serde_json::to_string(order).expect("BUG: an order is plain data");
         let mut command = Command::new(program);
         command.env(ORDER, order_text).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -45,7 +45,7 @@ impl WorkerProcess {
         self.process.resume();
     }
 
-    /// Kills it, and waits until all that it printed is read.
+    /// Kills the worker, and waits until all its output has been read.
     pub(crate) fn kill(mut self) {
         self.process.kill();
         if let Some(reading) = self.reading.take() {
@@ -53,26 +53,26 @@ impl WorkerProcess {
         }
     }
 
-    /// Checks that it still works.
+    /// Checks that the worker is still running.
     ///
     /// # Errors
     ///
-    /// What it said, if it has ended by itself.
+    /// Fails with the worker's message if it has exited.
     pub(crate) fn check(&mut self) -> Result<()> {
         let Some(status) = self.process.try_wait() else { return Ok(()) };
-        let mut said = String::new();
+        let mut message = String::new();
         if let Some(stderr) = &mut self.process.child().stderr {
-            drop(stderr.read_to_string(&mut said));
+            drop(stderr.read_to_string(&mut message));
         }
-        let said =
-            said.lines().find(|line| !line.trim().is_empty() && !line.starts_with("thread ")).unwrap_or_default();
-        Err(Error::invalid_config(format!("a worker exited unexpectedly ({status}): {said}")))
+        let message =
+            message.lines().find(|line| !line.trim().is_empty() && !line.starts_with("thread ")).unwrap_or_default();
+        Err(Error::invalid_config(format!("a worker exited unexpectedly ({status}): {message}")))
     }
 }
 
 fn read(mut lines: impl BufRead, worker: usize, journal: &Mutex<Journal>) {
     let mut line = String::new();
-    // A kill may leave a part of a line.
+    // A killed worker may leave a partial line.
     while lines.read_line(&mut line).is_ok_and(|size| size > 0) && line.ends_with('\n') {
         if let Ok(lease) = serde_json::from_str(&line) {
             locked(journal).note_lease(LeaseEntry { worker, lease });

@@ -1,4 +1,4 @@
-//! Who inflicts the faults: one nemesis on the workers, and one on the servers and connections.
+//! Fault injection. One nemesis targets the workers, and another the servers and connections.
 
 mod store_nemesis;
 mod worker_nemesis;
@@ -12,13 +12,13 @@ pub(crate) use self::worker_nemesis::WorkerNemesis;
 use crate::fault::{Fault, FaultKind, Target};
 use crate::time::now;
 
-/// Interval at which a nemesis looks whether something is due.
+/// How often a nemesis checks whether a fault should start or end.
 const TICK: Duration = Duration::from_millis(5);
 
-/// How far a wall clock is set ahead, or back, in seconds: more than any TTL, and about as much.
+/// Wall clock steps in seconds: far more than any TTL, and about one TTL, in both directions.
 const CLOCK_STEPS: [i64; 4] = [-86_400, -2, 2, 86_400];
 
-/// A fault that goes on.
+/// A fault in progress.
 #[derive(Clone, Copy, Debug)]
 struct LastingFault {
     kind: FaultKind,
@@ -28,7 +28,7 @@ struct LastingFault {
 }
 
 impl LastingFault {
-    /// A fault that has just begun, and ends after this time.
+    /// Records a fault that has just started, and ends after `lasts`.
     fn begin(kind: FaultKind, target: Target, from: Duration, lasts: Duration) -> LastingFault {
         LastingFault { kind, target, from, ends: Instant::now() + lasts }
     }
@@ -37,7 +37,7 @@ impl LastingFault {
         Instant::now() >= self.ends
     }
 
-    /// The whole fault, which has just ended.
+    /// Converts this into a fault that ended now.
     fn ended(self) -> Fault {
         Fault { kind: self.kind, target: self.target, from: self.from, until: now() }
     }

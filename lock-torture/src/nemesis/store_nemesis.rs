@@ -1,4 +1,4 @@
-//! [`StoreNemesis`]: disturbs servers, and the connections to them.
+//! [`StoreNemesis`]: injects server and network faults.
 
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -14,7 +14,7 @@ use crate::journal::Journal;
 use crate::servers::Servers;
 use crate::time::now;
 
-/// Disturbs servers, and the connections to them.
+/// Injects server and network faults.
 pub(crate) struct StoreNemesis<'d> {
     deployment: &'d mut Deployment,
     journal: Arc<Mutex<Journal>>,
@@ -26,7 +26,6 @@ pub(crate) struct StoreNemesis<'d> {
     recovering_until: Duration,
 }
 
-/// What can happen to a connection.
 const LINK_FAULTS: [FaultKind; 5] =
     [FaultKind::Cut, FaultKind::Held, FaultKind::Delayed, FaultKind::RepliesLost, FaultKind::Silenced];
 
@@ -50,7 +49,7 @@ impl StoreNemesis<'_> {
         }
     }
 
-    /// Disturbs the store until `is_over`, and then lets it go on.
+    /// Injects faults until `is_over` returns true, then ends those still in progress.
     pub(crate) fn run(mut self, is_over: impl Fn() -> bool) {
         while !is_over() {
             self.end(LastingFault::is_due);
@@ -72,7 +71,7 @@ impl StoreNemesis<'_> {
         }
     }
 
-    /// Pauses a server, kills it and starts it again, or sets its clock. One at a time: the others are a majority.
+    /// Pauses or restarts a server, or steps its clock. Only one server is affected at a time, to keep a majority.
     fn disturb_server(&mut self) {
         if now() < self.recovering_until || self.lasting.iter().any(|fault| matches!(fault.target, Target::Server(_))) {
             return;
@@ -140,7 +139,7 @@ impl StoreNemesis<'_> {
         }
     }
 
-    /// Notes a fault that has ended already.
+    /// Records a fault that has already ended.
     fn note(&self, kind: FaultKind, target: Target, from: Duration) {
         locked(&self.journal).note_fault(Fault { kind, target, from, until: now() });
     }

@@ -26,7 +26,7 @@ pub(crate) struct WorkerNemesis {
     random: Random,
     schedule: Schedule,
     lasting: Vec<LastingFault>,
-    /// Number of workers that were ever started.
+    /// Number of workers started so far, including replacements.
     started: usize,
 }
 
@@ -60,12 +60,12 @@ impl WorkerNemesis {
         }
     }
 
-    /// Disturbs the workers until `is_over`, and then kills them. Returns the number of workers that
-    /// were ever started.
+    /// Injects faults until `is_over` returns true, then kills the workers. Returns the number of workers started,
+    /// including replacements.
     ///
     /// # Errors
     ///
-    /// If a worker has ended by itself.
+    /// Fails if a worker exited unexpectedly.
     pub(crate) fn run(mut self, is_over: impl Fn() -> bool) -> Result<usize> {
         while !is_over() {
             self.end(LastingFault::is_due);
@@ -90,7 +90,7 @@ impl WorkerNemesis {
         if self.random.one_in(4) {
             self.replace(number);
         } else if self.random.one_in(4) && !self.clocks.is_empty() {
-            // No lease follows a wall clock: this lasts as long as it likes.
+            // Leases do not depend on a worker's wall clock, so any duration is safe.
             let lasts = self.random.duration_below(4 * self.orders[number].ttl);
             self.clocks[number].set(self.random.one_of(&CLOCK_STEPS));
             self.lasting.push(LastingFault::begin(FaultKind::ClockSet, target, now(), lasts));
@@ -107,7 +107,7 @@ impl WorkerNemesis {
         }
     }
 
-    /// Kills a worker, and lets another take its place.
+    /// Kills a worker and starts a replacement.
     fn replace(&mut self, number: usize) {
         let from = now();
         let next = start(&self.orders[number], &self.clocks, &mut self.random, &self.journal);

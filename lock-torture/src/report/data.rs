@@ -1,4 +1,4 @@
-//! What the script of the page draws, as JSON. Times are milliseconds since the run began.
+//! The JSON data for the report's timeline. Times are milliseconds since the start of the run.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(super) fn of(run: &Run) -> Value {
 
 impl Run {
     fn millis(&self, time: Duration) -> f64 {
-        // A tenth of a millisecond is more than anybody sees.
+        // Round to a tenth of a millisecond, which is enough for display.
         ((time.as_secs_f64() - self.started.as_secs_f64()) * 10_000.0).round() / 10.0
     }
 
@@ -34,8 +34,7 @@ impl Run {
         self.plan.names().iter().position(|known| *known == name.as_str())
     }
 
-    /// The worker, the name, the kind, from when it held it, until when the store kept it, until when it
-    /// believed, and the token.
+    /// Returns `[worker, name, kind, granted, kept by the store until, valid until, token]`.
     fn lease(&self, entry: &LeaseEntry) -> Value {
         let lease = &entry.lease.lease;
         let kind = match lease.share {
@@ -55,7 +54,7 @@ impl Run {
         ])
     }
 
-    /// The worker, the name, the time, what became of it, and the token.
+    /// Returns `[worker, name, time, outcome, token]`.
     fn write(&self, write: &WriteEntry) -> Value {
         let outcome = match (write.was_admitted, write.lost_update) {
             (true, false) => "admitted",
@@ -66,14 +65,14 @@ impl Run {
         json!([write.worker, self.name(&write.name), self.millis(write.at), outcome, write.token])
     }
 
-    /// The worker, or nothing for the store; what happened; when it began and ended.
+    /// Returns `[worker, description, start, end]`. The worker is null for a store fault.
     fn fault(&self, fault: &Fault) -> Value {
         let worker = if let Target::Worker(number) = fault.target { Some(number) } else { None };
         let text = format!("{} {}", fault.target, fault.kind);
         json!([worker, text, self.millis(fault.from), self.millis(fault.until)])
     }
 
-    /// The name, if it is about permits, when it began and ended, and the workers.
+    /// Returns `[name, is a semaphore, start, end, workers]`.
     fn overlap(&self, overlap: &Overlap) -> Value {
         let workers: Vec<_> = overlap.holders.iter().map(|(worker, _)| worker).collect();
         let is_of_permits = overlap.space == Space::Permits;

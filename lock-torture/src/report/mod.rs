@@ -1,4 +1,4 @@
-//! The report: one HTML page that needs nothing else.
+//! The self-contained HTML report, and the text summary.
 
 mod data;
 
@@ -12,7 +12,7 @@ const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("timeline.js");
 
-/// The report of a run: one HTML page that needs nothing else.
+/// Renders the report of a run as a self-contained HTML page.
 pub fn page(run: &Run) -> String {
     let class = match run.verdict() {
         Verdict::Kept => "kept",
@@ -37,7 +37,7 @@ pub fn page(run: &Run) -> String {
         ("{{conclusion}}", escape(&run.conclusion())),
         ("{{rows}}", rows),
         ("{{subtitle}}", escape(&subtitle)),
-        // Within a script only `<` could end it.
+        // Only `<` can end a script element early.
         ("{{data}}", data::of(run).to_string().replace('<', "\\u003c")),
     ];
     fill(PAGE, &parts)
@@ -49,7 +49,7 @@ fn fill(template: &str, parts: &[(&str, String)]) -> String {
     template.split(mark).map(|piece| fill(piece, others)).collect::<Vec<_>>().join(part)
 }
 
-/// The outcome of a run and its figures as text, some lines.
+/// Summarizes the outcome and statistics of a run as text.
 pub fn summary(run: &Run) -> String {
     let mut text = format!("{}\n{}\n", run.headline(), run.conclusion());
     for (what, figure) in rows(run) {
@@ -58,7 +58,7 @@ pub fn summary(run: &Run) -> String {
     text
 }
 
-/// The figures, each with what it is.
+/// Returns the statistics with their labels.
 fn rows(run: &Run) -> Vec<(String, String)> {
     let figures = &run.figures;
     let mut rows = vec![
@@ -80,7 +80,7 @@ fn rows(run: &Run) -> Vec<(String, String)> {
     rows
 }
 
-/// A count, and of none the bound that it proves: three divided by the number of trials.
+/// Formats a count. For zero, adds the 95% upper bound on the rate, which is three divided by the number of trials.
 fn out_of(count: usize, of: usize, what: &str) -> String {
     match (count, of / 3) {
         (0, 2..) => format!("0 of {of} {what} (rate below 1 in {}, 95% confidence)", of / 3),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_of_nothing_says_what_it_proves() {
+    fn zero_count_shows_a_confidence_bound() {
         assert_eq!(out_of(0, 300, "leases"), "0 of 300 leases (rate below 1 in 100, 95% confidence)");
         assert_eq!(out_of(2, 300, "leases"), "2 of 300 leases");
         assert_eq!(out_of(0, 0, "writes"), "0 of 0 writes");
