@@ -98,7 +98,7 @@ impl<B: Backend> CasStore<B> {
         }
     }
 
-    /// Keeps the result of a test, and returns the one that counts: a race that was lost once stays lost.
+    /// Stores the result of a probe, and returns the effective one. A failed probe is never overridden.
     fn note(&self, fact: Fact) -> Fact {
         let mut known = locked(&self.conditional_writes);
         known.take_if(|known| known.evidence != Evidence::Refuted);

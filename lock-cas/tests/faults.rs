@@ -76,7 +76,7 @@ async fn a_duplicated_release_reports_that_the_lock_was_held() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writers_exclude_everyone_and_tokens_rise_whatever_happens_to_writes() {
+async fn exclusion_and_token_order_survive_write_faults() {
     const ALL: &[Mishap] =
         &[Mishap::LostRequest, Mishap::LostReply, Mishap::Late, Mishap::Duplicated, Mishap::AppliedWithError];
     for seed in 0..4 {
@@ -176,7 +176,7 @@ async fn a_record_that_cannot_be_parsed_is_an_error_and_stays() {
 }
 
 #[tokio::test]
-async fn a_server_that_ignores_conditions_is_refused_and_no_other_is_assumed_durable() {
+async fn open_requires_conditions_and_assumes_no_durability() {
     let memory = Memory::new(true);
     assert!(!memory.open().await.unwrap().guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
     memory.state().ignores_conditions = true;

@@ -1,4 +1,4 @@
-//! Grants a claim, or queues it and reports who is in the way.
+//! Grants a claim, or queues it and reports the blocking holder or waiter.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -29,7 +29,7 @@ pub(crate) async fn convert<B: Backend>(
         if let Some(stored) = draft.lease_of(claim.holder()) {
             (stored.share, stored.token) = (to, lease.token);
         }
-        // A conversion in the other direction may still be on its way.
+        // A conversion in the other direction may still be in flight.
         draft.must_write = true;
         Ok(Some(draft.lease(claim, lease.token)))
     };

@@ -17,7 +17,7 @@ pub(crate) async fn publish<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
         if let Some(lease) = draft.lease_of(claim.holder()) {
             lease.value = if room.is_ok() { Some(value.clone()) } else { old };
         }
-        // The write of an earlier value may still be on its way.
+        // The write of an earlier value may still be in flight.
         draft.must_write = true;
         room.map(|()| true)
     };

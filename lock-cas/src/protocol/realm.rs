@@ -1,4 +1,4 @@
-//! The realm, which has a record of its own.
+//! The realm, which is stored in a dedicated record.
 
 use lock_core::{Error, ErrorKind, Realm, Result};
 

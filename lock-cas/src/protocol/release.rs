@@ -25,7 +25,7 @@ pub(crate) async fn release<B: Backend>(
         ClaimState::<B::Version>::of(claim).is_withdrawn.store(true, Ordering::Release);
     }
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
-        // A new version makes a grant that is still on its way fail.
+        // A new version makes a grant that is still in flight fail.
         draft.must_write |= is_in_doubt;
         queue::leave(draft, claim.holder());
         let term = draft.times.term(linger);
