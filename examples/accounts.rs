@@ -10,9 +10,9 @@ use tokio::task::{JoinSet, yield_now};
 const ACCOUNTS: [&str; 3] = ["account/ada", "account/ben", "account/cem"];
 static BALANCES: [AtomicI64; 3] = [const { AtomicI64::new(100) }; 3];
 
-/// Reads, thinks and writes, which two at a time must not do with one account.
+/// A read-modify-write that must not run concurrently on the same account.
 async fn transfer(locks: Locks, from: usize, to: usize) -> Result<()> {
-    // Whatever order they are named in, they are acquired in one order: nobody waits in a circle.
+    // The locks are acquired in a fixed order, whatever the order of the names, so transfers cannot deadlock.
     let both = locks.all([ACCOUNTS[from], ACCOUNTS[to]]).acquire().await?;
     let moved = async {
         let [poorer, richer] = [from, to].map(|account| BALANCES[account].load(SeqCst));
@@ -20,7 +20,7 @@ async fn transfer(locks: Locks, from: usize, to: usize) -> Result<()> {
         BALANCES[from].store(poorer - 1, SeqCst);
         BALANCES[to].store(richer + 1, SeqCst);
     };
-    both.while_held(moved).await?; // it stops if one of the two is lost
+    both.while_held(moved).await?; // stops if either lock is lost
     both.release().await
 }
 

@@ -36,17 +36,17 @@ struct Row {
 }
 
 impl JsonStore {
-    /// One step: nobody reads or writes between its reading and its writing.
+    /// Applies a change atomically, under a file lock.
     async fn step<T: Send + 'static>(&self, change: impl FnOnce(&mut Contents) -> T + Send + 'static) -> Result<T> {
         let path = self.0.clone();
         let step = move || -> std::io::Result<T> {
             let lock = File::create(path.with_extension("lock"))?;
             lock.lock()?;
-            let mut book: Contents =
+            let mut contents: Contents =
                 if path.exists() { serde_json::from_slice(&fs::read(&path)?)? } else { Contents::default() };
-            book.rows.retain(|_, row| row.until > SystemTime::now());
-            let answer = change(&mut book);
-            fs::write(path.with_extension("new"), serde_json::to_vec_pretty(&book)?)?;
+            contents.rows.retain(|_, row| row.until > SystemTime::now());
+            let answer = change(&mut contents);
+            fs::write(path.with_extension("new"), serde_json::to_vec_pretty(&contents)?)?;
             fs::rename(path.with_extension("new"), &path)?;
             Ok(answer)
         };
@@ -71,7 +71,7 @@ impl JsonStore {
 
 #[leasehold::store::async_trait]
 impl LockStore for JsonStore {
-    /// Nothing is synced, so a power loss can lose rows; and the wall clock decides. That is what it says.
+    /// Nothing is synced, so a power loss can lose rows. Leases expire by the wall clock.
     fn guarantees(&self) -> Guarantees {
         let crash = Fault::Crash.into();
         Guarantees::NONE.records_survive(crash).tokens_survive(crash).expiry(Expiry::Ttl(ClockKind::Wall))
@@ -82,16 +82,18 @@ impl LockStore for JsonStore {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        let wish = claim.clone();
-        let granted = self.step(move |book| {
-            if let Some(row) = book.rows.get(wish.name()).filter(|row| row.holder != wish.holder()) {
+        let owned = claim.clone();
+        let granted = self.step(move |contents| {
+            if let Some(row) = contents.rows.get(owned.name()).filter(|row| row.holder != owned.holder()) {
                 return Err(row.clone()); // held: a request for a held lock writes nothing
             }
-            let before = book.rows.get(wish.name()).map(|row| row.token);
-            let token = before.unwrap_or(book.last_token + 1); // asked again: the same lease, the same token
-            book.last_token = book.last_token.max(token);
-            let (info, until) = (wish.info().clone(), SystemTime::now() + wish.ttl());
-            book.rows.insert(wish.name().clone(), Row { holder: wish.holder(), info, token, until, revoked: false });
+            let before = contents.rows.get(owned.name()).map(|row| row.token);
+            let token = before.unwrap_or(contents.last_token + 1); // a repeated request keeps its token
+            contents.last_token = contents.last_token.max(token);
+            let (info, until) = (owned.info().clone(), SystemTime::now() + owned.ttl());
+            contents
+                .rows
+                .insert(owned.name().clone(), Row { holder: owned.holder(), info, token, until, revoked: false });
             Ok(token)
         });
         Ok(match granted.await? {
@@ -101,35 +103,35 @@ impl LockStore for JsonStore {
     }
 
     async fn wait(&self, _claim: &Claim, _held: &Contention) -> Result<()> {
-        std::future::pending().await // no hints: the core looks again by itself
+        std::future::pending().await // no notifications, so the core polls
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
         for (renewal, claim) in batch.leases() {
-            let wish = claim.clone();
-            let renewed = self.step(move |book| {
-                let row = book.rows.get_mut(wish.name()).filter(|row| row.holder == wish.holder());
-                row.map(|row| row.until = SystemTime::now() + wish.ttl())
+            let owned = claim.clone();
+            let renewed = self.step(move |contents| {
+                let row = contents.rows.get_mut(owned.name()).filter(|row| row.holder == owned.holder());
+                row.map(|row| row.until = SystemTime::now() + owned.ttl())
             });
             renewal.answer(match renewed.await? {
                 Some(()) => RenewalOutcome::HeldFor(claim.ttl()),
                 None => RenewalOutcome::NotHeld,
             });
         }
-        Ok(()) // after an error the others are unanswered: that is unknown, and asked again
+        Ok(()) // after an error, the core retries the unanswered renewals
     }
 
     async fn release(&self, claim: &Claim, _linger: Duration) -> Result<ReleaseOutcome> {
-        let wish = claim.clone();
-        let own = move |book: &mut Contents| {
-            let held = book.rows.get(wish.name()).is_some_and(|row| row.holder == wish.holder());
-            held.then(|| book.rows.remove(wish.name()))
+        let owned = claim.clone();
+        let own = move |contents: &mut Contents| {
+            let held = contents.rows.get(owned.name()).is_some_and(|row| row.holder == owned.holder());
+            held.then(|| contents.rows.remove(owned.name()))
         };
         Ok(if self.step(own).await?.is_some() { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
     }
 
     fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
-        None // only members of a quorum that gives tokens need it
+        None // only needed for members of a quorum with tokens
     }
 
     fn converter(&self) -> Option<&dyn Converter> {
@@ -142,7 +144,7 @@ impl LockStore for JsonStore {
 
     async fn inspect(&self, name: &LockName, _space: Space) -> Result<Vec<HeldBy>> {
         let name = name.clone();
-        let row = self.step(move |book| book.rows.get(&name).cloned()).await?;
+        let row = self.step(move |contents| contents.rows.get(&name).cloned()).await?;
         Ok(row.map(|row| self.held_by(row)).into_iter().collect())
     }
 
@@ -157,22 +159,22 @@ impl LockStore for JsonStore {
         limit: usize,
     ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         let after = after.cloned();
-        let rows = self.step(|book| book.rows.clone()).await?;
+        let rows = self.step(|contents| contents.rows.clone()).await?;
         let rows = rows.into_iter().filter(|(name, _)| after.as_ref().is_none_or(|after| name > after));
         Ok(rows.take(limit).map(|(name, row)| (name, vec![self.held_by(row)])).collect())
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         let (name, seen) = (name.clone(), seen.holder);
-        let broken = self.step(move |book| {
-            let old = book.rows.get(&name).filter(|row| Some(row.holder) == seen)?.clone();
-            book.last_token += 1;
-            book.rows.remove(&name);
+        let broken = self.step(move |contents| {
+            let old = contents.rows.get(&name).filter(|row| Some(row.holder) == seen)?.clone();
+            contents.last_token += 1;
+            contents.rows.remove(&name);
             if how == BreakMode::Revoke {
-                let blocked = Row { holder: Holder::fresh(), token: book.last_token, revoked: true, ..old.clone() };
-                book.rows.insert(name, blocked);
+                let blocked = Row { holder: Holder::fresh(), token: contents.last_token, revoked: true, ..old.clone() };
+                contents.rows.insert(name, blocked);
             }
-            Some((old, book.last_token))
+            Some((old, contents.last_token))
         });
         Ok(broken.await?.map(|(old, number)| {
             let evicted = self.held_by(old);

@@ -28,24 +28,24 @@ impl Orders {
     }
 }
 
-/// Two clients add an order each; returns what became of the late write.
+/// Two clients each add an order. Returns the result of the late write.
 async fn race(locks: &FencedLocks, orders: &mut Orders) -> Result<()> {
-    // Nobody renews it, as if this client's process was stopped.
+    // A fixed lease is not renewed, as if this client's process had been stopped.
     let slow = locks.lock("orders").ttl(Duration::from_millis(300)).fixed().acquire().await?;
     let seen = orders.list.clone();
     slow.check()?; // the lease is valid here …
 
-    // The pause. It outlasts the lease, and somebody else gets the lock.
+    // The pause outlasts the lease, and another client acquires the lock.
     let quick = locks.lock("orders").acquire().await?;
     orders.write([orders.list.clone(), vec!["quick"]].concat(), &quick).await?;
     quick.release().await?;
 
-    orders.write([seen, vec!["slow"]].concat(), &slow).await // … and here nobody knows
+    orders.write([seen, vec!["slow"]].concat(), &slow).await // … but may have expired here
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Beside this program: the system's temporary folder may be in memory, which is refused for correctness.
+    // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
     let folder = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
     let locks = leasehold::connect(format!("sqlite:{}/locks.db", folder.path().display())).for_correctness().await?;
 

@@ -19,10 +19,10 @@ async fn ship(order: usize) {
 
 /// Handles one delivery. Ok acknowledges it; after an error, or without an answer, the queue delivers the order again.
 async fn handle(locks: Locks, order: usize) -> Result<()> {
-    // Another delivery of this order waits here until it is clear what became of the first. One that is only tried and
-    // acknowledged would be lost if the first worker died.
+    // A duplicate delivery waits here until the first has finished. If it only tried the lock and acknowledged, the
+    // order would be lost if the first worker died.
     let lock = locks.lock(format!("order/{order}"));
-    // A request to the carrier cannot be called back, so the lock is held until it has ended.
+    // A request to the carrier cannot be cancelled, so the lock is held until it completes.
     lock.run_to_completion(async move |_guard| {
         if PARCELS[order].load(SeqCst) == 0 {
             ship(order).await;

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 static LEADERS: AtomicU32 = AtomicU32::new(0);
 static DONE: Notify = Notify::const_new();
 
-/// A scheduler at this address: a candidate until it is elected, and then at work until the work is done.
+/// Campaigns with this address, and works as the leader until the work is done.
 async fn scheduler(locks: Locks, address: &str) -> leasehold::Result<()> {
     let work = |_leader| async {
         assert_eq!(LEADERS.fetch_add(1, SeqCst), 0, "two leaders at once");
@@ -22,7 +22,7 @@ async fn scheduler(locks: Locks, address: &str) -> leasehold::Result<()> {
     locks.election("scheduler").lead(address, work).await
 }
 
-/// What the leader shows; `None` if there is none.
+/// Returns the leader's published address, if there is a leader.
 fn address(leader: Option<&HeldBy>) -> Option<String> {
     leader.and_then(|by| String::from_utf8(by.value.clone()?).ok())
 }

@@ -8,7 +8,7 @@ use leasehold::ErrorKind;
 use leasehold::inspecting::BreakMode;
 use leasehold::locking::LossReason;
 
-/// Work without an end, which can be stopped at each await.
+/// Endless work that can be cancelled at each await.
 async fn import(rows: &mut u32) {
     loop {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -29,7 +29,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut rows = 0;
     let (stopped, broken) = tokio::join!(guard.while_held(import(&mut rows)), operator);
     assert!(broken?.is_some(), "it was held");
-    assert_eq!(stopped, Err(LossReason::NotHeld)); // the holder learned of it by its next renewal
+    assert_eq!(stopped, Err(LossReason::NotHeld)); // detected by the next renewal
     println!("The import was stopped after {rows} rows.");
 
     let release = guard.release().await.expect_err("a lost lease cannot be released");

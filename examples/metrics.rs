@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
-/// Upper ends of the buckets of all times, in seconds. Without buckets the dashboard shows no times.
+/// Histogram bucket bounds in seconds. The dashboard needs them to show durations.
 const BUCKETS: [f64; 13] = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0, 30.0, 300.0];
 
 #[tokio::main]
@@ -34,7 +34,7 @@ async fn main() -> Result<()> {
         let workers: JoinSet<_> = (0..8).map(|worker| pay_invoices(locks.clone(), worker)).collect();
         let lost = lose_report(&locks).await;
         rounds += u32::from(lost.is_ok());
-        // An outage of the store ends what was under way, and not the service.
+        // A store outage fails the work in progress, but not the service.
         let outcomes = workers.join_all().await.into_iter().chain([lost]);
         outcomes.filter_map(Result::err).for_each(|error| eprintln!("{error}"));
     }
@@ -48,7 +48,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Locks one invoice after the other. Their class is a label, and their names are not: there are too many.
+/// Locks one invoice at a time. The class is a metric label; the names are not, because there are too many.
 async fn pay_invoices(locks: Locks, worker: u64) -> Result<()> {
     for number in worker..worker + 20 {
         let invoice = locks.lock(format!("invoice/{}", number % 5)).class("invoice").acquire().await?;
@@ -58,7 +58,7 @@ async fn pay_invoices(locks: Locks, worker: u64) -> Result<()> {
     Ok(())
 }
 
-/// Loses a lease, since an operator breaks the lock.
+/// Loses a lease, because an operator breaks the lock.
 async fn lose_report(locks: &Locks) -> Result<()> {
     let report = locks.lock("nightly").class("report").ttl(Duration::from_secs(3)).acquire().await?;
     let seen = locks.inspect("nightly").await?.pop().ok_or("nobody holds the lock")?;

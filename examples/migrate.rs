@@ -25,7 +25,7 @@ async fn work(locks: Locks) -> Result<()> {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    // Neighbours exclude each other; the first and the last do not.
+    // Adjacent deployments exclude each other, but the first and the last do not.
     let deployments = [
         ("old", leasehold::connect("memory:old").await?),
         ("both", leasehold::connect("memory:new").move_from("memory:old").await?),

@@ -27,10 +27,10 @@ async fn pay(pool: &PgPool, fence: &FenceCondition, holder: impl Into<Sequencer>
 async fn main() -> Result<()> {
     let server = env::var_os("DATABASE_URL").is_none().then(|| PostgresServer::start(&[]));
     let url = server.as_ref().map_or_else(|| env::var("DATABASE_URL"), |server| Ok(server.url()))?;
-    // Once for a database: the tables of the locks. `leasehold init URL` does the same.
+    // Create the lock tables once per database. `leasehold init URL` does the same.
     postgres::init(PostgresConfig::from_url(&url.parse()?)?).await?;
 
-    // The pool that the service has anyway.
+    // The service's existing pool.
     let pool = PgPoolOptions::new().max_connections(5).connect(&url).await?;
     sqlx::raw_sql(
         "drop table if exists own_pool_account; create table own_pool_account (balance bigint not null);
@@ -47,7 +47,7 @@ async fn main() -> Result<()> {
     pay(&pool, &fence, &guard, 100).await?;
     println!("The holder with token {} paid 100.", guard.token().number());
 
-    // It gives the lock back, and one of its payments is still on its way.
+    // The holder releases the lock while one of its payments is still in flight.
     let late = guard.sequencer();
     guard.release().await?;
     let guard = locks.lock("account").acquire().await?;

@@ -23,7 +23,7 @@ const FILE: &str = r#"
     purpose = "correctness"
 "#;
 
-/// The settings of the service, those of its locks among them.
+/// The service's settings, including its lock profiles.
 #[derive(Deserialize)]
 struct Settings {
     port: u16,
@@ -31,14 +31,14 @@ struct Settings {
     stores: Config,
 }
 
-/// Takes no guard without a token: such a call does not compile.
+/// Requires a guard with a token, which the compiler checks.
 fn book(guard: &FencedGuard) {
     println!("The profile \"ledger\" acquired {:?} with token {}.", guard.name(), guard.token());
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Beside this program: the system's temporary folder may be in memory, which is refused for correctness.
+    // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
     let folder = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
     let Settings { port, stores } = toml::from_str(&FILE.replace("FOLDER", &folder.path().to_string_lossy()))?;
     let registry = leasehold::registry();
@@ -50,7 +50,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let ledger = stores.connect(&registry, "ledger")?.for_correctness().await?;
     book(&ledger.lock("invoice/42").acquire().await?);
 
-    // The same wish of a store that cannot keep it is refused before any lock is held.
+    // A store that is too weak for the profile's purpose is rejected before any lock is acquired.
     let refused = stores.connect(&registry, "wish")?.await.expect_err("memory keeps nothing");
     assert_eq!(refused.kind(), ErrorKind::TooWeak);
     println!("The profile \"wish\" was rejected: {refused}.");

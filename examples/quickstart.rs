@@ -18,12 +18,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         guard.remaining()
     );
 
-    // Trying never waits, and that somebody else holds the lock is no error.
+    // `try_acquire` never waits, and a held lock is not an error.
     assert!(report.try_acquire().await?.is_none(), "two holders at once");
     let by = locks.inspect("nightly-report").await?.pop().expect("it is held");
     println!("A second attempt failed: the lock is held by {by}.");
 
-    // Waiting has a limit, or none; the waiter gets the lock when it is released.
+    // The wait limit is optional. The waiter gets the lock when it is released.
     let waiter = tokio::spawn(report.clone().wait(Duration::from_secs(10)).acquire());
 
     let pages = guard.while_held(build_report()).await?;

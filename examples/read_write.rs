@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use leasehold::{Locks, Result};
 use tokio::task::{JoinSet, yield_now};
 
-/// Both parts are of the same version, except while it is written.
+/// Both parts have the same version, except during a write.
 static ROUTES: AtomicU32 = AtomicU32::new(0);
 static LIMITS: AtomicU32 = AtomicU32::new(0);
 const LAST_VERSION: u32 = 5;
@@ -25,7 +25,7 @@ async fn write(version: u32) {
     LIMITS.store(version, SeqCst);
 }
 
-/// Reads until the last version is there.
+/// Reads until it sees the last version.
 async fn reader(locks: Locks) -> Result<()> {
     loop {
         let guard = locks.rw_lock("configuration").read().await?; // together with the other readers
@@ -45,9 +45,9 @@ async fn main() -> Result<()> {
         readers.spawn(reader(locks.clone()));
     }
     for version in 1..=LAST_VERSION {
-        let writer = locks.rw_lock("configuration").write().await?; // alone; readers that come later wait for it
+        let writer = locks.rw_lock("configuration").write().await?; // exclusive; later readers wait
         writer.while_held(write(version)).await?;
-        // Readers get in again, and no other writer does, while it checks what it wrote.
+        // Downgrading admits readers, but no other writer, while the write is checked.
         let checker = writer.downgrade().await?;
         assert_eq!(checker.while_held(read()).await?, version);
         checker.release().await?;

@@ -11,11 +11,11 @@ use leasehold::{Result, blocking};
 
 const TTL: Duration = Duration::from_secs(2);
 
-/// Computes for longer than a TTL, and asks between its steps if the lease is still valid.
+/// Computes for longer than the TTL, and checks the lease between steps.
 fn compute(lease: &Validity) -> Result<u64> {
     let (started, mut sum) = (Instant::now(), 0_u64);
     while started.elapsed() < 2 * TTL {
-        lease.check()?; // lost, if the store was away for too long
+        lease.check()?; // fails if the store was unavailable for too long
         sum = (0..100_000).fold(sum, |sum, next| sum.rotate_left(5) ^ next);
     }
     Ok(sum)
@@ -27,7 +27,7 @@ fn main() -> Result<()> {
         let workers = ["Ada", "Ben"].map(|name| {
             let lock = locks.lock("computer").ttl(TTL);
             scope.spawn(move || {
-                let guard = lock.acquire()?; // the thread sleeps until it is its turn
+                let guard = lock.acquire()?; // blocks until the lock is acquired
                 let sum = guard.while_held(compute)??;
                 println!("{name} held the lock for two TTLs, and computed {sum}.");
                 guard.release() // Ok: it was held until now

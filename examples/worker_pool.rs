@@ -11,7 +11,7 @@ static LICENCES_IN_USE: AtomicU32 = AtomicU32::new(0);
 const MACHINES: [&str; 2] = ["gpu-0", "gpu-1"];
 static BUSY: [AtomicBool; 2] = [const { AtomicBool::new(false) }; 2];
 
-/// A job that needs a licence, whichever.
+/// A job that needs any one licence.
 async fn render(locks: Locks) -> Result<()> {
     let work = async {
         assert!(LICENCES_IN_USE.fetch_add(1, SeqCst) < 3, "more holders than licences");
@@ -21,7 +21,7 @@ async fn render(locks: Locks) -> Result<()> {
     locks.semaphore("render-licences", 3).run_to_completion(|_licence| work).await
 }
 
-/// A job that needs a machine, and to know which.
+/// A job that needs a machine, and must know which one it got.
 async fn train(locks: Locks) -> Result<()> {
     let machines = locks.any_of(MACHINES);
     let trained = machines.run_to_completion(async |machine| {
