@@ -46,20 +46,20 @@ impl Contender {
         Ok(self.next("ready", ANSWER_TIMEOUT)?.1)
     }
 
-    /// Gives an order.
+    /// Sends a command.
     pub(crate) fn tell(&mut self, order: &str) -> Result<(), Reason> {
         let input = self.process.child().stdin.as_mut().expect("a pipe");
-        writeln!(input, "{order}").map_err(|_| self.last_words())
+        writeln!(input, "{order}").map_err(|_| self.last_error())
     }
 
-    /// Waits for the answer to the oldest order; it begins with this word.
+    /// Waits for the reply to the oldest command, which must start with `word`.
     pub(crate) fn answer(&mut self, word: &str, takes: Duration) -> Result<Answer, Reason> {
         let (at, text) = self.next(word, takes)?;
         let figures = text.split_whitespace().map(str::parse).collect::<Result<_, _>>();
         figures.map(|figures| Answer { at, figures }).map_err(|error| format!("its answer is no number: {error}"))
     }
 
-    /// Kills it; returns when it was.
+    /// Kills the worker, and returns the time of the kill.
     pub(crate) fn kill(mut self) -> Instant {
         let killed = Instant::now();
         self.process.kill();
@@ -73,16 +73,16 @@ impl Contender {
                 _ => Err(line.trim_start_matches("failed ").chars().take(200).collect()),
             },
             Err(mpsc::RecvTimeoutError::Timeout) => Err(format!("no answer within {:?}", takes + ANSWER_TIMEOUT)),
-            Err(mpsc::RecvTimeoutError::Disconnected) => Err(self.last_words()),
+            Err(mpsc::RecvTimeoutError::Disconnected) => Err(self.last_error()),
         }
     }
 
-    /// The last line that it wrote as an error.
-    fn last_words(&mut self) -> Reason {
-        let mut said = String::new();
-        // What cannot be read is not there.
-        let _ = self.errors.rewind().and_then(|()| self.errors.read_to_string(&mut said));
-        let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it ended without a word");
+    /// Returns the last line of the worker's standard error.
+    fn last_error(&mut self) -> Reason {
+        let mut output = String::new();
+        // Treat unreadable output as empty.
+        let _ = self.errors.rewind().and_then(|()| self.errors.read_to_string(&mut output));
+        let last = output.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it exited without an error message");
         last.chars().take(200).collect()
     }
 

@@ -23,7 +23,7 @@ pub(crate) struct Field {
     /// One worker per client that is kept between workloads, so that a JVM has to warm up only once.
     warm: BTreeMap<&'static str, Contender>,
     baseline: Option<PathBuf>,
-    /// The way to the server through the delay proxy, if the store has a server.
+    /// The server's address, through the delay proxy if the store has a server.
     pub(crate) endpoint: Endpoint,
     /// The delay that the proxy was measured to add.
     pub(crate) round_trip: Option<Duration>,

@@ -15,7 +15,7 @@ const AT_A_TIME: usize = 256;
 
 /// One lock of a client. Each task has its own.
 pub(crate) trait Lock: Send + Sync + 'static {
-    /// What proves to the client that the lock is held.
+    /// The client's guard for a held lock.
     type Held: Send + 'static;
 
     fn acquire(&self) -> impl Future<Output = Result<Self::Held>> + Send;
@@ -51,7 +51,7 @@ pub(crate) async fn serve<L: Lock>(version: &str, lock: impl Fn(String) -> L) ->
     Ok(())
 }
 
-/// Acquires and releases by a task for each lock, again and again for this time.
+/// Acquires and releases repeatedly for `duration`, with one task per lock.
 async fn cycle<L: Lock>(locks: Vec<L>, names: usize, duration: Duration) -> Result<String> {
     let start = Instant::now();
     let holders: Arc<[AtomicUsize]> = (0..names).map(|_| AtomicUsize::new(usize::MAX)).collect();
@@ -133,7 +133,7 @@ async fn release<L: Lock>(all: Vec<(L, L::Held)>) -> String {
     format!("released {failures}")
 }
 
-/// The version of a package that this lock file has.
+/// Returns a package's version from a `Cargo.lock`.
 pub(crate) fn version_of<'a>(lock_file: &'a str, package: &str) -> &'a str {
     let entry = lock_file.split("[[package]]").find(|entry| entry.contains(&format!("name = \"{package}\"\n")));
     entry.and_then(|entry| entry.split("version = \"").nth(1)?.split('"').next()).unwrap_or("unknown")

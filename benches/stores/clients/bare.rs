@@ -2,18 +2,17 @@
 
 use crate::worker::{Lock, Result};
 
-/// The fewest requests that make a lock in a server: one that takes it if it is free, and one that
-/// gives it back.
+/// The minimal requests for a lock: one to acquire it if it is free, and one to release it.
 pub(super) trait Requests: Send + Sync + 'static {
     type Held: Send + 'static;
 
-    /// Takes the lock; `None` if somebody else has it.
+    /// Acquires the lock, or returns `None` if it is held.
     fn take(&self, name: &str) -> impl Future<Output = Result<Option<Self::Held>>> + Send;
 
-    fn give_back(&self, name: &str, held: Self::Held) -> impl Future<Output = Result<()>> + Send;
+    fn unlock(&self, name: &str, held: Self::Held) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// A lock that asks again at once until it has what it wants.
+/// A lock that retries immediately until it is acquired.
 pub(super) struct Bare<R> {
     pub(super) requests: R,
     pub(super) name: String,
@@ -31,6 +30,6 @@ impl<R: Requests> Lock for Bare<R> {
     }
 
     async fn release(&self, held: R::Held) -> Result<()> {
-        self.requests.give_back(&self.name, held).await
+        self.requests.unlock(&self.name, held).await
     }
 }

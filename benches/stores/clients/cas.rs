@@ -43,7 +43,7 @@ impl<B: Backend> Requests for Calls<B> {
         Ok(self.0.backend().write(key, before.as_ref(), &update()).await?.map(|(version, _)| version))
     }
 
-    async fn give_back(&self, key: &str, held: B::Version) -> Result<()> {
+    async fn unlock(&self, key: &str, held: B::Version) -> Result<()> {
         self.0.backend().write(key, Some(&held), &update()).await?.ok_or("the record was changed")?;
         Ok(())
     }

@@ -7,8 +7,7 @@ use super::bare::{Bare, Requests};
 use super::consul_http::ConsulHttp;
 use crate::worker::{Result, serve};
 
-/// The requests of one lock. A session that has a key is given it again, so that each lock has a
-/// session of its own.
+/// The requests of one lock. A session can reacquire a key that it holds, so each lock needs a dedicated session.
 struct Puts {
     http: Arc<ConsulHttp>,
     ttl: Duration,
@@ -30,7 +29,7 @@ impl Requests for Puts {
         Ok((taken.trim() == "true").then_some(()))
     }
 
-    async fn give_back(&self, name: &str, (): ()) -> Result<()> {
+    async fn unlock(&self, name: &str, (): ()) -> Result<()> {
         self.http.call("DELETE", name, "").await?;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Bare requests to Consul, over connections that stay open.
+//! Bare requests to Consul over persistent connections.
 
 use std::sync::Mutex;
 
@@ -18,10 +18,10 @@ impl ConsulHttp {
         ConsulHttp { address: address.to_owned(), permits: Semaphore::new(90), idle: Mutex::default() }
     }
 
-    /// Sends a request; the body of the answer.
+    /// Sends a request, and returns the response body.
     pub(super) async fn call(&self, method: &str, path: &str, body: &str) -> std::io::Result<String> {
         let _permit = self.permits.acquire().await.map_err(std::io::Error::other)?;
-        let idle = self.idle.lock().expect("nobody panics while it has this").pop();
+        let idle = self.idle.lock().expect("BUG: a panic with the lock").pop();
         let mut connection = match idle {
             Some(connection) => connection,
             None => {
@@ -45,11 +45,11 @@ impl ConsulHttp {
         }
         let mut answer = vec![0; length];
         connection.read_exact(&mut answer).await?;
-        self.idle.lock().expect("nobody panics while it has this").push(connection);
+        self.idle.lock().expect("BUG: a panic with the lock").push(connection);
         String::from_utf8(answer).map_err(std::io::Error::other)
     }
 
-    /// Opens a session with this TTL in seconds; its id.
+    /// Opens a session with this TTL in seconds, and returns its ID.
     pub(super) async fn open_session(&self, ttl: u64) -> std::io::Result<String> {
         let session = format!(r#"{{"TTL":"{ttl}s","LockDelay":"0s","Behavior":"delete"}}"#);
         let opened = self.call("PUT", "/v1/session/create", &session).await?;

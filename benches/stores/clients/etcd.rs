@@ -6,7 +6,7 @@ use super::bare::{Bare, Requests};
 use super::version;
 use crate::worker::{Lock, Result, serve};
 
-/// TTL of a lease that nobody renews.
+/// TTL of the lease, which is never renewed.
 const LEASE_SECONDS: i64 = 3600;
 
 /// The requests of all locks of a client, on one lease.
@@ -38,7 +38,7 @@ impl Requests for Transactions {
         Ok(answer.succeeded().then_some(()))
     }
 
-    async fn give_back(&self, name: &str, (): ()) -> Result<()> {
+    async fn unlock(&self, name: &str, (): ()) -> Result<()> {
         self.client.kv_client().delete(name, None).await?;
         Ok(())
     }

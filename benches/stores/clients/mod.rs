@@ -1,4 +1,4 @@
-//! The clients in Rust that are measured: leasehold, and what the clients of the servers offer.
+//! The Rust clients under test: leasehold, and the locks that the servers' own clients provide.
 
 mod bare;
 mod cas;

@@ -16,7 +16,7 @@ const ACQUIRE: &str = "update bare set holder = ?, token = last_insert_id(token 
     where name = ? and (holder is null or expires_at <= utc_timestamp(6))";
 const RELEASE: &str = "update bare set holder = null where name = ? and holder = ?";
 
-/// The requests of one lock, whose row is added when it is first asked for.
+/// The requests of one lock. Its row is inserted on first use.
 struct Rows {
     pool: Arc<Pool<MySqlConnection>>,
     added: tokio::sync::OnceCell<()>,
@@ -39,7 +39,7 @@ impl Requests for Rows {
         Ok((acquired.rows_affected() == 1).then_some(()))
     }
 
-    async fn give_back(&self, name: &str, (): ()) -> Result<()> {
+    async fn unlock(&self, name: &str, (): ()) -> Result<()> {
         let mut borrowed = self.pool.borrow().await?;
         sqlx::query(RELEASE).bind(name).bind(HOLDER).execute(borrowed.connection()).await?;
         Ok(())

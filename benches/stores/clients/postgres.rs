@@ -31,7 +31,7 @@ impl Requests for Arc<Pool<PgConnection>> {
         Ok(sqlx::query(UPSERT).bind(name).bind(HOLDER).fetch_optional(borrowed.connection()).await?.map(drop))
     }
 
-    async fn give_back(&self, name: &str, (): ()) -> Result<()> {
+    async fn unlock(&self, name: &str, (): ()) -> Result<()> {
         let mut borrowed = self.borrow().await?;
         sqlx::query(UPDATE).bind(name).bind(HOLDER).execute(borrowed.connection()).await?;
         Ok(())

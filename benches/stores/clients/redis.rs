@@ -23,7 +23,7 @@ struct Commands {
 
 pub(super) async fn work(address: &str, ttl: Duration) -> Result<()> {
     let info = format!("redis://{address}").into_connection_info()?;
-    // As a lock in Redis has it.
+    // Use the same settings as leasehold's Redis store.
     let settings = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
     let info = info.set_redis_settings(settings).set_tcp_settings(TcpSettings::default().set_nodelay(true));
     let connection = redis::Client::open(info)?.get_multiplexed_async_connection().await?;
@@ -43,7 +43,7 @@ impl Requests for Commands {
         Ok(set.map(|_| holder))
     }
 
-    async fn give_back(&self, name: &str, holder: String) -> Result<()> {
+    async fn unlock(&self, name: &str, holder: String) -> Result<()> {
         Ok(self.delete.key(name).arg(holder).invoke_async(&mut self.connection.clone()).await?)
     }
 }

@@ -29,7 +29,7 @@ thread_local! {
 #[derive(Clone)]
 struct Transactions {
     path: String,
-    /// SQLite has one writer at a time, and those that wait in it sleep.
+    /// SQLite allows one writer at a time and makes the others sleep, so writers queue here instead.
     writer: Arc<Mutex<()>>,
 }
 
@@ -68,13 +68,13 @@ impl Requests for Transactions {
             if statements.acquire.execute([name])? == 1 {
                 return Ok(Some(()));
             }
-            // Either somebody has it, or it was never there.
+            // The lock is held, or its row does not exist yet.
             let is_new = statements.add.execute([name])? == 1;
             Ok((is_new && statements.acquire.execute([name])? == 1).then_some(()))
         })
     }
 
-    async fn give_back(&self, name: &str, (): ()) -> Result<()> {
+    async fn unlock(&self, name: &str, (): ()) -> Result<()> {
         self.run(|statements| statements.release.execute([name]).map(drop))
     }
 }

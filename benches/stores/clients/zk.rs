@@ -28,7 +28,7 @@ impl Requests for Client {
         }
     }
 
-    async fn give_back(&self, name: &str, (): ()) -> Result<()> {
+    async fn unlock(&self, name: &str, (): ()) -> Result<()> {
         Ok(self.delete(name, None).await?)
     }
 }
@@ -54,7 +54,7 @@ impl Lock for Recipe {
         let options = LockOptions::new(Acls::anyone_all()).with_ancestor_options(parents)?;
         let lock = self.client.lock(LockPrefix::new_curator(&self.folder, "lock-")?, b"x", options).await?;
         let path = lock.lock_path().to_owned();
-        // It would delete its node when it is dropped, and nobody could await that.
+        // Dropping the lock would delete its node in the background, where the deletion cannot be awaited.
         std::mem::forget(lock);
         Ok(path)
     }
