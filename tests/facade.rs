@@ -1,4 +1,4 @@
-//! The facade: one line swaps the store, and every refusal says what would be accepted.
+//! The `leasehold` crate: the URL selects the store, and errors say what would be accepted.
 
 use leasehold::{ErrorKind, Fault, Guarantees, WaitStyle};
 
@@ -47,7 +47,7 @@ fn the_feature_reference_lists_every_feature() {
 }
 
 #[tokio::test]
-async fn an_unknown_scheme_is_refused_with_the_stores_that_there_are() {
+async fn unknown_scheme_lists_the_available_stores() {
     let error = refused("mongodb://h/app").await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("unknown store mongodb:") && error.to_string().contains("memory:"), "{error}");
@@ -69,7 +69,7 @@ async fn an_unknown_key_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_store_that_is_too_weak_for_correctness_is_refused_with_what_is_missing_and_who_has_it() {
+async fn weak_store_error_lists_shortfalls_and_alternatives() {
     let error = leasehold::connect("memory:").for_correctness().await.expect_err("memory forgets");
     assert_eq!(error.kind(), ErrorKind::TooWeak);
     let text = error.to_string();
@@ -94,7 +94,7 @@ async fn more_than_correctness_can_be_required() {
 
 #[cfg(feature = "sqlite")]
 #[tokio::test]
-async fn a_fenced_guard_has_a_token_and_the_next_one_a_greater() {
+async fn fenced_guards_have_increasing_tokens() {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let url = format!("sqlite:{}/locks.db", folder.path().display());
     let locks = leasehold::connect(url).for_correctness().await.expect("SQLite keeps its tokens");

@@ -1,6 +1,6 @@
-//! Compares the tables of codes in the documentation of the stores with the codes of the stores.
+//! Compares the tables of finding codes in the store pages with each store's codes.
 //!
-//! That a store's answers have these codes and no others is a case of its conformance suite.
+//! The conformance suite checks that a store reports exactly these codes.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ fn rows(page: &str) -> Vec<Vec<&str>> {
 }
 
 #[test]
-fn each_store_has_a_table_of_its_codes_in_the_order_of_its_answer() {
+fn each_store_page_lists_its_codes_in_order() {
     for &(page, text, codes) in PAGES {
         let listed: Vec<_> = rows(text).iter().map(|row| row[0].trim_matches('`')).collect();
         assert_eq!(listed, codes, "{page}");
@@ -50,16 +50,18 @@ fn each_store_has_a_table_of_its_codes_in_the_order_of_its_answer() {
 }
 
 #[test]
-fn each_row_names_severities_and_a_meaning_and_what_to_do_if_it_can_be_bad() {
+fn each_row_has_severities_a_meaning_and_a_remedy() {
     let known = [Severity::Info, Severity::Warning, Severity::Error].map(|severity| severity.to_string());
     for (page, text, _) in PAGES {
         for row in rows(text) {
-            let [code, severities, meaning, way] = row[..] else { panic!("{page}: {row:?} has not four cells") };
+            let [code, severities, meaning, remedy] = row[..] else {
+                panic!("{page}: {row:?} does not have four cells")
+            };
             let listed: Vec<_> = severities.split(", ").map(str::to_owned).collect();
             let ordered: Vec<_> = known.iter().filter(|severity| listed.contains(severity)).cloned().collect();
             assert_eq!(listed, ordered, "{page}: {code}");
             assert!(!meaning.is_empty(), "{page}: {code} has no meaning");
-            assert!(!way.is_empty() || !listed.contains(&"error".to_owned()), "{page}: {code} says not what to do");
+            assert!(!remedy.is_empty() || !listed.contains(&"error".to_owned()), "{page}: {code} has no remedy");
         }
     }
 }

@@ -14,7 +14,7 @@ use lock_testkit::{
 const LOCKED: &str = "locked";
 const NO_TLS: &str = "enable leasehold's feature `tls-ring` or `tls-aws-lc-rs`";
 
-/// A built application, and the CA that it takes for the system's.
+/// A built application, and the CA that it uses as the system's.
 struct Host {
     command: Command,
     authority: Authority,
@@ -41,7 +41,7 @@ impl Host {
         Host { command, authority }
     }
 
-    /// Runs it with the address of its own service, and checks what it says about each URL. Returns its log.
+    /// Runs the application with the address of its own service, checks its output for each URL, and returns its log.
     fn expect(&mut self, own: &str, cases: &[(String, &str)]) -> String {
         let output = self.command.arg(own).args(cases.iter().map(|(url, _)| url)).output().unwrap();
         let [said, log] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());

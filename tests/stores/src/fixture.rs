@@ -24,9 +24,9 @@ pub struct Fixture {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
     Nothing,
-    /// The servers have a disk of their own.
+    /// The servers need a dedicated disk.
     Disk,
-    /// The servers have a wall clock of their own.
+    /// The servers need an adjustable wall clock.
     Clock,
 }
 
@@ -59,7 +59,7 @@ const fn variant(name: &'static str, make: fn(Needs) -> Deployment) -> Fixture {
     Fixture { name, is_variant: true, make }
 }
 
-// The time-outs are long, for a busy machine.
+// The timeouts are long, for a busy machine.
 
 fn consul(servers: usize) -> Deployment {
     let datacenter = Consul::start(servers);
@@ -198,7 +198,7 @@ impl Deployment {
         if let Some(url) = self.url() {
             registry().init(&url.parse().unwrap()).await.unwrap();
         }
-        // What the servers had before is on their disk.
+        // Flush the initial state, so that it survives a power loss.
         self.disk.iter().for_each(Disk::sync);
     }
 
@@ -250,7 +250,7 @@ impl Deployment {
         self.disk.as_ref().expect("the scenario needs a disk")
     }
 
-    /// The machine loses its power, and starts again.
+    /// Simulates a power loss and a reboot.
     pub fn lose_power(&mut self) {
         if let Store::Served { server, .. } = &mut self.store {
             server.crash();
@@ -273,7 +273,7 @@ impl Deployment {
     }
 }
 
-/// The answer of a store that may have none for a while, as during an election.
+/// Retries a call while the store is temporarily unavailable, as during an election.
 pub async fn answered<T>(mut ask: impl AsyncFnMut() -> leasehold::Result<T>) -> T {
     let asking = async {
         loop {

@@ -1,11 +1,11 @@
-//! Processes take locks of all kinds on the same names, on real servers, among faults: they wait, try,
-//! give up, convert, renew, are paused and killed, and lose connections and replies. The checker of
-//! histories finds nothing. It does find an operator who takes locks away behind the holders' backs.
+//! Processes take locks of every kind on real servers under injected faults. They wait, try, cancel, convert and renew,
+//! are paused and killed, and lose connections and replies. The history checker must find no violation, but must detect
+//! an operator who breaks locks while their holders are working.
 //!
-//! `cargo test -p store-tests --all-features --test histories`. `LEASEHOLD_HISTORY_SECONDS=60` lets each run go on for
-//! that long. A run that breaks a law leaves a page that shows it.
+//! Run with `cargo test -p store-tests --all-features --test histories`. `LEASEHOLD_HISTORY_SECONDS=60` sets the
+//! duration of each run. A run with a violation leaves an HTML report.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
 mod thief;
 
@@ -23,7 +23,7 @@ use crate::thief::Thief;
 
 const STORES: [&str; 11] =
     ["azure", "consul", "etcd", "kubernetes", "mysql", "postgres", "redis", "redlock", "s3", "sqlite", "zk"];
-/// Number of leases after which a run has said enough.
+/// Number of leases after which a run ends.
 const LEASES: usize = 200;
 
 fn main() -> ExitCode {
@@ -31,11 +31,11 @@ fn main() -> ExitCode {
         return lock_torture::run_worker();
     }
     let mut arguments = Arguments::from_args();
-    // Each run has as many processes as a small machine bears.
+    // One run already saturates a small machine.
     arguments.test_threads = Some(1);
     let trials = STORES.into_iter().flat_map(|store| {
-        let lawful = format!("{store}: processes that take all kinds of locks break no law");
-        let thief = format!("{store}: a lock that is taken away is found");
+        let lawful = format!("{store}: processes that take all kinds of locks cause no violation");
+        let thief = format!("{store}: a broken lock is detected");
         [trial(lawful, store, check_history), trial(thief, store, find_thief)]
     });
     libtest_mimic::run(&arguments, trials.collect()).exit_code()
@@ -49,7 +49,7 @@ fn check_history(store: &str) -> Result<(), Inconclusive> {
     };
     let run = lock_torture::run(&plan, store.parse::<ServedStore>().unwrap().start(), || false).unwrap();
     let histories = run.journal().observations().histories();
-    // Only where the store offers such shares.
+    // These are `None` if the store does not offer the mode.
     let most_together = |is_meant: fn(Share) -> bool| {
         let meant = histories.values().filter(|history| history.leases.iter().any(|lease| is_meant(lease.share)));
         meant.map(History::most_believers).max()

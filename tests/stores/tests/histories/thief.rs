@@ -1,4 +1,4 @@
-//! [`Thief`]: an operator who takes locks away behind the holders' backs.
+//! [`Thief`]: an operator who breaks locks while their holders are working.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use leasehold::{BreakMode, Locks, Space};
 
-/// Takes every lock of some names away as soon as it sees it, until it is dropped. A holder learns of it
-/// with its next renewal only, and others come in before.
+/// Breaks every lease on some names as soon as it appears, until dropped. A holder notices only at its next renewal, so
+/// other holders can overlap with it.
 pub(crate) struct Thief {
     is_over: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,

@@ -24,19 +24,19 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "drop",
-        what: "10,000 guards that are dropped at once are given back, and other locks stay held",
+        what: "10,000 guards that are dropped at once are released, and other locks stay held",
         needs_server: false,
         run: drop_at_once,
     },
     Scenario {
         name: "hand-over",
-        what: "3,000 names that are released at once go to those who wait for them",
+        what: "3,000 names that are released at once go to their waiters",
         needs_server: false,
         run: hand_over,
     },
     Scenario {
         name: "restart",
-        what: "3,000 names that are released while the server restarts go to those who wait for them",
+        what: "3,000 names that are released while the server restarts go to their waiters",
         needs_server: true,
         run: restart,
     },
@@ -48,7 +48,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "pause",
-        what: "20,000 locks stay held while the server stands still for half their TTL",
+        what: "20,000 locks stay held while the server is paused for half their TTL",
         needs_server: true,
         run: pause,
     },
@@ -63,15 +63,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 /// The TTL of locks that must stay held: longer than the worst pause of the machine, and short
 /// enough to be renewed meanwhile.
 const TTL: Duration = Duration::from_secs(15);
-/// The TTL of locks that are released: none is free because it has expired.
+/// The TTL of locks that are released. It is long, so that an expiry cannot hide a failed release.
 pub(crate) const LONG_TTL: Duration = Duration::from_secs(120);
 /// Locks that must stay held beside a load.
 const KEPT: usize = 50;
 /// Delay of a distant server, each way.
 const DELAY: Duration = Duration::from_millis(20);
-/// Wait limit of a waiter that must be served. 3,000 hand-overs between two processes, one after
-/// the other, take half a minute on a quiet machine, and four where each wake-up waits for a
-/// processor.
+/// Wait limit of a waiter that must be served. 3,000 consecutive handovers between two processes take half a minute on
+/// an idle machine, and four minutes if each wakeup has to wait for a CPU.
 const LIMIT: Duration = Duration::from_secs(300);
 
 pub(crate) fn hold(group: &str, count: usize, ttl: Duration) -> Order {
@@ -86,8 +85,8 @@ fn serve(group: &str) -> Order {
     Order::Serve { group: group.to_owned() }
 }
 
-/// Closes the locks of these workers, and expects that no release of this group has failed for good.
-fn expect_given_back(case: &mut Case, workers: &[usize], group: &str) {
+/// Closes the workers' locks, and checks that every lock of the group was released.
+fn expect_released(case: &mut Case, workers: &[usize], group: &str) {
     workers.iter().for_each(|worker| case.ask(*worker, &Order::Close, "closed", 1));
     let observer = case.worker();
     case.ask(observer, &Order::List { group: group.to_owned() }, "still held", 0);
@@ -116,7 +115,7 @@ fn crowd(case: &mut Case) {
     case.ask(both[0], &release("job"), "released", 1);
     both.iter().for_each(|worker| case.send(*worker, &serve("job")));
     both.iter().for_each(|worker| case.expect_served(*worker, "served", WAITERS - IMPATIENT, IMPATIENT));
-    expect_given_back(case, &both, "job");
+    expect_released(case, &both, "job");
 }
 
 fn drop_at_once(case: &mut Case) {
@@ -125,7 +124,7 @@ fn drop_at_once(case: &mut Case) {
     case.ask(worker, &hold("kept", KEPT, TTL), "kept", KEPT);
     case.ask(worker, &hold("dropped", DROPPED, LONG_TTL), "held", DROPPED);
     case.ask(worker, &Order::Drop { group: "dropped".to_owned() }, "dropped", DROPPED);
-    expect_given_back(case, &[worker], "dropped");
+    expect_released(case, &[worker], "dropped");
     case.ask(worker, &release("kept"), "kept until released", KEPT);
 }
 
@@ -137,7 +136,7 @@ fn restart(case: &mut Case) {
     hand_over_during(case, Some(|case| case.deployment.server().restart()));
 }
 
-/// Releases names that others wait for, while something may happen to the store.
+/// Releases locks that have waiters, optionally during an event at the store.
 fn hand_over_during(case: &mut Case, event: Option<fn(&mut Case)>) {
     const NAMES: usize = 3_000;
     let crowd = Crowd {
@@ -199,12 +198,12 @@ fn tries(case: &mut Case) {
     const TTL: Duration = Duration::from_secs(3);
     let (url, links) = case.deployment.proxied();
     links.iter().for_each(|link| link.delay(DELAY));
-    // So far away MySQL needs more connections than one, as its page says.
+    // At this latency MySQL needs several connections, as documented.
     let worker = case.worker_at(&if url.starts_with("mysql") { format!("{url}?connections=8") } else { url });
     case.ask(worker, &hold("kept", KEPT, TTL), "kept", KEPT);
     case.send(worker, &Order::Try { group: "tried".to_owned(), tasks: TASKS, time: TTL * 3 });
     let tried = case.answer(worker, "tried");
     case.expect(tried.done > 0, || "every try was turned away".to_owned());
     case.ask(worker, &release("kept"), "kept until released", KEPT);
-    expect_given_back(case, &[worker], "tried");
+    expect_released(case, &[worker], "tried");
 }

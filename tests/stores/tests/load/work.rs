@@ -1,4 +1,4 @@
-//! [`Work`]: the work of a worker, in its own process.
+//! [`Work`]: the worker process's side of a load test.
 
 use std::collections::HashMap;
 use std::process::ExitCode;
@@ -14,12 +14,12 @@ use crate::log_lines::{LogLines, without_numbers};
 use crate::order::{Answer, Crowd, Order};
 use crate::worker::URL;
 
-/// Number of locks acquired at a time where that is not the load.
+/// Number of concurrent acquires while a load is set up.
 const AT_A_TIME: usize = 64;
-/// Time limit of work that has no limit of its own.
+/// Time limit for steps that have no other limit.
 const WORK_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The main function of the process: reads an order a line, and prints its answer.
+/// The worker's main function. Reads one order per line, and prints each answer.
 pub(crate) fn child() -> ExitCode {
     let lines = LogLines::begin();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -58,11 +58,11 @@ struct Waiters {
     until: tokio::time::Instant,
 }
 
-/// The end of a waiter.
+/// How a waiter ended.
 enum Ended {
     Kept(LockGuard),
     Released(Result<(), Error>),
-    /// At its own limit, and this much later.
+    /// It reached its wait limit, and returned this much later.
     TimedOut(Duration),
     Failed(Error),
 }
@@ -237,7 +237,7 @@ impl Work {
                         }
                         // Held by this task, whose last release is in doubt.
                         Ok(None) => answer.done += 1,
-                        // The server is overloaded and says so.
+                        // The server rejected the request because it is overloaded.
                         Err(error) if error.is_retryable() && !error.may_have_taken_effect() => answer.turned_away += 1,
                         Err(error) => answer.fail(&error),
                     }
@@ -282,7 +282,7 @@ impl Work {
     }
 }
 
-/// Counts a waiter once, when it learns who is ahead or ends.
+/// Counts a waiter once, when it starts to wait or ends.
 struct Once {
     counted: AtomicBool,
     waiting: Arc<AtomicUsize>,
@@ -307,7 +307,7 @@ async fn wait_once(acquire: impl Future<Output = Result<LockGuard, Error>>, limi
     match acquire.await {
         Ok(guard) if keeps => Ended::Kept(guard),
         Ok(guard) => Ended::Released(guard.release().await),
-        // Its limit may pass while a request is in flight, whose answer it then awaits in vain.
+        // The wait limit may pass while a request is in flight, which gives another retryable error.
         Err(error) if error.is_retryable() && started.elapsed() >= limit => {
             Ended::TimedOut(started.elapsed().saturating_sub(limit))
         }

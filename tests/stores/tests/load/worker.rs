@@ -11,10 +11,10 @@ use crate::order::{Answer, Order};
 
 pub(crate) const URL: &str = "LEASEHOLD_LOAD_WORKER";
 
-/// Time limit of an answer: longer than any order, which all have their own limits.
+/// Time limit for an answer. It exceeds the limit of every order.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(480);
 
-/// A process with its own locks, which executes orders. Dropped, it is killed.
+/// A process with its own locks, which executes orders. It is killed when dropped.
 pub(crate) struct Worker {
     process: Process,
     answers: mpsc::Receiver<String>,

@@ -25,7 +25,7 @@ fn holds_for_ten_ttls(fixture: &'static Fixture) -> Result<(), Box<dyn std::erro
     runtime.block_on(deployment.init());
     drop(runtime);
     let locks = blocking::connect(deployment.url().unwrap_or("memory:".to_owned()))?;
-    // Another process would open the store by itself; what is in memory has no other.
+    // Open the store separately, as another process would. The memory store has to be shared.
     let others = deployment.url().map_or(Ok(locks.clone()), blocking::connect)?;
 
     let guard = locks.lock("report").ttl(Deployment::LONG_TTL).acquire()?;

@@ -1,4 +1,4 @@
-//! Stores whose servers vote, through the facade: what must hold on each of them is written once.
+//! Tests shared by the consensus stores.
 
 use std::time::Duration;
 
@@ -18,23 +18,22 @@ async fn locks(url: &str) -> Locks {
     leasehold::connect(url).ttl(TTL).await.unwrap()
 }
 
-/// Releases. During an election the answer may be missing: then the lock must be given back in the
-/// background, well before its TTL would end it.
+/// Releases the lock. If the reply is lost during an election, the background release must finish well before the TTL.
 async fn release(locks: &Locks, guard: LockGuard) {
     let (name, holder) = (guard.name().clone(), Some(guard.holder()));
     let Err(error) = guard.release().await else { return };
     assert!(error.is_retryable(), "{error:?}");
-    let given_back = async {
+    let released = async {
         while answered(async || locks.inspect(&name).await).await.iter().any(|by| by.holder == holder) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(TTL / 2, given_back).await.expect("the lock is given back");
+    tokio::time::timeout(TTL / 2, released).await.expect("the lock was not released in the background");
 }
 
-per_store!(a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares: consul, etcd, zk);
+per_store!(cluster_tokens_work_with_a_fence: consul, etcd, zk);
 
-async fn a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares(scheme: &str) {
+async fn cluster_tokens_work_with_a_fence(scheme: &str) {
     let cluster = Servers::start(scheme, 1);
     let least = Guarantees::NONE.waiting(WaitStyle::Queued);
     let locks = leasehold::connect(url(scheme, &*cluster)).require(least).for_correctness().await.unwrap();
@@ -56,10 +55,10 @@ async fn a_cluster_gives_locks_for_correctness_whose_tokens_a_fence_compares(sch
 
 per_store!(
     #[ignore = "full tier"]
-    killing_all_servers_loses_no_lock_and_lets_no_token_fall: consul, etcd, zk
+    full_restart_keeps_locks_and_token_order: consul, etcd, zk
 );
 
-async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall(scheme: &str) {
+async fn full_restart_keeps_locks_and_token_order(scheme: &str) {
     for servers in [1, 3] {
         let mut cluster = Servers::start(scheme, servers);
         let url = url(scheme, &*cluster);
@@ -83,9 +82,9 @@ async fn killing_all_servers_loses_no_lock_and_lets_no_token_fall(scheme: &str) 
     }
 }
 
-per_store!(a_leader_that_is_killed_costs_no_lock_and_the_next_holder_gets_in: consul, etcd, zk);
+per_store!(leader_crash_keeps_locks_and_allows_handover: consul, etcd, zk);
 
-async fn a_leader_that_is_killed_costs_no_lock_and_the_next_holder_gets_in(scheme: &str) {
+async fn leader_crash_keeps_locks_and_allows_handover(scheme: &str) {
     let mut cluster = Servers::start(scheme, 3);
     let url = url(scheme, &*cluster);
     let (ours, theirs) = (locks(&url).await, locks(&url).await);

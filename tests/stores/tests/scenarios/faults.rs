@@ -9,9 +9,9 @@ use store_tests::fixture::answered;
 use crate::servers::{Servers, locks};
 use crate::wait::assert_valid_during;
 
-per_store!(a_try_whose_reply_was_lost_is_withdrawn_and_costs_no_other_lease: consul, etcd);
+per_store!(try_with_a_lost_reply_is_withdrawn_alone: consul, etcd);
 
-async fn a_try_whose_reply_was_lost_is_withdrawn_and_costs_no_other_lease(store: &str) {
+async fn try_with_a_lost_reply_is_withdrawn_alone(store: &str) {
     let servers = Servers::start(store, 1);
     let (locks, client) = (locks(&servers.proxy_url(), 10).await, servers.client().await);
     let other = locks.lock("other").acquire().await.unwrap();

@@ -90,9 +90,9 @@ async fn write(client: &RawClient<'_>, condition: &Condition) -> bool {
     }
 }
 
-per_store!(a_conditional_write_commits_only_while_its_holder_holds_the_lock: consul, etcd, zk);
+per_store!(conditional_write_commits_only_while_held: consul, etcd, zk);
 
-async fn a_conditional_write_commits_only_while_its_holder_holds_the_lock(store: &str) {
+async fn conditional_write_commits_only_while_held(store: &str) {
     let servers = Servers::start(store, 1);
     let (store, client) = (Store::connect(&servers).await.unwrap(), servers.client().await);
     let (locks, name) = (store.locks(), name("job"));

@@ -1,4 +1,4 @@
-//! The functions that `docs/guides/fencing.md` shows, each with a holder that comes late.
+//! The functions shown in `docs/guides/fencing.md`, each tested with a stale holder.
 
 use std::fs;
 use std::path::Path;
@@ -99,7 +99,7 @@ fn assert_refused(written: Result) {
 }
 
 #[tokio::test]
-async fn a_file() -> Result {
+async fn file_rejects_a_stale_holder() -> Result {
     let ((late, next), folder) = (holders("ledger").await?, tempfile::tempdir()?);
     let (ledger, fence) = (folder.path().join("ledger"), Fence::open(folder.path().join("ledger.fence"))?);
     fs::write(&ledger, "")?;
@@ -150,7 +150,7 @@ async fn postgres_check_and_set() -> Result {
 #[tokio::test]
 async fn mariadb() -> Result {
     let ((late, next), server) = (holders("invoice").await?, MariaDb::start(&[]));
-    // The client reads a delimiter only where a line begins.
+    // The client recognizes `delimiter` only at the start of a line.
     server.sql(leasehold::mysql::FENCE_SQL);
     let mut database = MySqlConnection::connect(&server.url()).await?;
     let enter = "call enter_fence(?, ?)";
@@ -173,7 +173,7 @@ async fn redis_keys() -> Result {
 }
 
 #[tokio::test]
-async fn an_object() -> Result {
+async fn object_rejects_a_stale_holder() -> Result {
     let ((late, next), store) = (holders("report").await?, Arc::new(InMemory::new()));
     publish(store.clone(), &next, 1000).await?;
     assert_refused(publish(store.clone(), &late, 0).await);
@@ -198,7 +198,7 @@ async fn messages() -> Result {
 }
 
 #[tokio::test]
-async fn a_record_with_a_version() -> Result {
+async fn versioned_record_rejects_a_stale_holder() -> Result {
     let (late, next) = holders("leader").await?;
     let empty = Record { version: 0, fence: String::new(), value: String::new() };
     let written = replace(&empty, &next, "10.0.0.2")?;
@@ -208,7 +208,7 @@ async fn a_record_with_a_version() -> Result {
 }
 
 #[tokio::test]
-async fn an_interface_that_remembers_nothing() -> Result {
+async fn stateless_api_rejects_a_stale_holder() -> Result {
     let ((late, next), fence) = (holders("newsletter").await?, Fence::in_memory());
     send_mail(&fence, &next, async { Ok(()) }).await?;
     assert_refused(send_mail(&fence, &late, async { panic!("it was called") }).await);
@@ -216,7 +216,7 @@ async fn an_interface_that_remembers_nothing() -> Result {
 }
 
 #[test]
-fn the_page_about_fencing_shows_what_is_run() {
+fn fencing_guide_shows_only_tested_code() {
     let page = include_str!("../../../../docs/guides/fencing.md");
     let run = concat!(include_str!("fencing.rs"), include_str!("../../../../examples/http_fence.rs"));
     let blocks: Vec<_> = page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();

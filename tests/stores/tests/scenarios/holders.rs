@@ -1,4 +1,4 @@
-//! A lease is its holder and its token, on every store.
+//! A lease is identified by its holder and its token together, on every store.
 
 use std::time::Duration;
 

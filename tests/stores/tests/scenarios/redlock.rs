@@ -1,10 +1,10 @@
-//! Redis through the facade: a quorum of servers, by URL, for correctness.
+//! Redlock as a store for correctness locks.
 
 use leasehold::{ErrorKind, Fence};
 use lock_testkit::{RedisServer, redlock_url};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn redlock_gives_locks_for_correctness_over_servers_that_sync_every_write_and_over_no_others() {
+async fn redlock_correctness_requires_synced_members() {
     let synced = ["--appendonly", "yes", "--appendfsync", "always"];
     let mut servers: Vec<_> = (0..3).map(|_| RedisServer::start(&synced)).collect();
     let url = |servers: &[RedisServer]| redlock_url(servers) + "?connect_timeout=30s&member_timeout=4s&longest_ttl=10m";

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use store_tests::fixture::{Fixture, Needs};
 
 const TASKS: usize = 8;
-/// Number of grants that each of the two must have had: more than in one turn.
+/// Number of grants that each process must reach. It is more than one turn can give.
 const GRANTS: usize = 1_000;
 
 per_store!(
@@ -24,13 +24,13 @@ async fn two_processes_that_want_one_lock_take_turns(store: &str) {
     assert!(more < 10 * less, "one has {less} grants, and the other {more}");
 }
 
-/// The grants of two processes, once each has had enough.
+/// Returns the smaller and the larger grant count, once both processes have reached `GRANTS`.
 async fn share(fixture: &Fixture) -> (usize, usize) {
     let deployment = fixture.make(Needs::Nothing);
     deployment.init().await;
     let (counts, mut tasks) = ([(); 2].map(|()| Arc::new(AtomicUsize::new(0))), JoinSet::new());
     for count in &counts {
-        // Each handle has connections and waiters of its own, as another process has.
+        // Each handle has its own connections and waiters, like a separate process.
         let locks = leasehold::connect(deployment.url().unwrap()).await.unwrap();
         (0..TASKS).for_each(|_| drop(tasks.spawn(contend(locks.clone(), count.clone()))));
     }

@@ -19,13 +19,13 @@ const TTL: &str = "LEASEHOLD_SEMANTICS_TTL";
 pub(crate) struct Holder {
     pub(crate) token: FencingToken,
     body: Body,
-    /// That of its process, if it has one of its own.
+    /// The process's adjustable wall clock, if any.
     _clock: Option<WallClock>,
 }
 
 enum Body {
     Process { process: Process, lines: mpsc::Receiver<String> },
-    Thread { resume: mpsc::Sender<()>, beliefs: mpsc::Receiver<bool> },
+    Thread { resume: mpsc::Sender<()>, replies: mpsc::Receiver<bool> },
 }
 
 impl Holder {
@@ -48,7 +48,7 @@ impl Holder {
         Holder::start_by(&deployment.url().expect("it has a URL"), command)
     }
 
-    /// Starts a process with such a TTL, whose wall clock is a day ahead, and no other clock.
+    /// Like `start_long`, but the process's wall clock is a day ahead. Its other clocks are unchanged.
     pub(crate) fn start_a_day_ahead(deployment: &Deployment) -> Holder {
         let (clock, mut command) = (WallClock::new(), Command::new(std::env::current_exe().unwrap()));
         clock.set(24 * 3_600);
@@ -69,14 +69,13 @@ impl Holder {
         Holder { token, body: Body::Process { process, lines }, _clock: None }
     }
 
-    /// Starts a thread whose runtime and clock stand still from the grant on, like a process that
-    /// is paused then. Its renewals run where the clock of the test stands still, and otherwise in
-    /// the background of the process, which all share.
+    /// Starts a thread whose runtime and clock stop after the grant, like a paused process. The runtime's clock must be
+    /// paused, or renewals would continue on the shared background runtime.
     async fn start_thread(deployment: &Deployment) -> Holder {
         let store = deployment.open().await;
         let (grant, grants) = tokio::sync::oneshot::channel();
         let (resume, resumed) = mpsc::channel();
-        let (belief, beliefs) = mpsc::channel();
+        let (reply, replies) = mpsc::channel();
         std::thread::spawn(move || {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             let runtime = runtime.enable_all().start_paused(true).build().unwrap();
@@ -84,10 +83,10 @@ impl Holder {
             grant.send(guard.token_if_any().unwrap().clone()).unwrap();
             // The sender is gone if the test has ended.
             if resumed.recv().is_ok() {
-                belief.send(guard.is_valid()).unwrap();
+                reply.send(guard.is_valid()).unwrap();
             }
         });
-        Holder { token: grants.await.unwrap(), body: Body::Thread { resume, beliefs }, _clock: None }
+        Holder { token: grants.await.unwrap(), body: Body::Thread { resume, replies }, _clock: None }
     }
 
     pub(crate) fn pause(&self) {
@@ -96,7 +95,7 @@ impl Holder {
         }
     }
 
-    /// Resumes it; returns whether it still believes in its lease.
+    /// Resumes the holder, and returns whether its guard is still valid.
     pub(crate) fn resume_and_ask(&mut self) -> bool {
         if let Body::Process { process, .. } = &self.body {
             process.resume();
@@ -104,21 +103,20 @@ impl Holder {
         self.ask()
     }
 
-    /// Returns whether it still believes in its lease.
+    /// Returns whether the holder's guard is still valid.
     pub(crate) fn ask(&mut self) -> bool {
         match &mut self.body {
             Body::Process { process, lines } => {
                 process.child().stdin.as_mut().unwrap().write_all(b"well?\n").unwrap();
                 lines.recv().unwrap() == "valid"
             }
-            Body::Thread { resume, beliefs } => {
+            Body::Thread { resume, replies } => {
                 resume.send(()).unwrap();
-                beliefs.recv().unwrap()
+                replies.recv().unwrap()
             }
         }
     }
 
-    /// Kills it.
     pub(crate) fn kill(self) {
         if let Body::Process { mut process, .. } = self.body {
             process.kill();
@@ -134,8 +132,7 @@ pub(crate) fn is_child() -> bool {
     std::env::var_os(URL).is_some()
 }
 
-/// The main function of the process: prints its token, and on each request whether it believes in
-/// its lease.
+/// The child's main function. Prints its token, and then whether its guard is valid for each input line.
 pub(crate) fn child() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let ttl = std::env::var(TTL).map_or(Deployment::TTL, |ttl| Duration::from_secs(ttl.parse().unwrap()));

@@ -1,10 +1,10 @@
-//! Runs the scenarios of `docs/reference/semantics.md` on every store, and compares the outcomes with the
-//! table there: the comparison of the stores is executable, and cannot drift.
+//! Runs the scenarios of `docs/reference/semantics.md` on every store, and compares the outcomes with the table there,
+//! so that the table cannot drift.
 //!
-//! `cargo test -p store-tests --test semantics`; with `-- --include-ignored` also what takes long: every
-//! scenario on every deployment.
+//! Run with `cargo test -p store-tests --test semantics`. Add `-- --include-ignored` for every scenario on every
+//! deployment, which is slow.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall panic")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
 mod holder;
 mod scenarios;
@@ -88,5 +88,5 @@ fn run(scenario: &Scenario, fixture: &Fixture, expected: Option<&str>) -> Result
     if verdict.letter() == expected {
         return Ok(());
     }
-    Err(format!("it went {} ({verdict:?}), and the table says {expected}", verdict.letter()).into())
+    Err(format!("the outcome was {} ({verdict:?}), but the table says {expected}", verdict.letter()).into())
 }

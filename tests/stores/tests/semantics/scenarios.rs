@@ -62,7 +62,7 @@ const NAME: &str = "the lock";
 /// The time after which a late request is applied.
 const LATENESS: Duration = Duration::from_millis(250);
 const DAY_SECONDS: i64 = 24 * 3_600;
-/// Number of locks that are asked for while the disk is full.
+/// Number of locks requested while the disk is full.
 const LOCKS_ON_A_FULL_DISK: usize = 100;
 
 fn name() -> LockName {
@@ -94,10 +94,10 @@ async fn old_writes_after(new: &FencingToken, old: &FencingToken) -> Verdict {
 async fn paused_holder(deployment: Deployment) -> Verdict {
     let mut holder = Holder::start(&deployment).await;
     holder.pause();
-    // A paused holder keeps its belief: the next grant makes two holders.
+    // A paused holder cannot notice its loss, so the next grant creates a second holder.
     let next = locks(deployment.open().await).lock(NAME).acquire().await.unwrap();
     let verdict = old_writes_after(next.token_if_any().unwrap(), &holder.token).await;
-    assert!(!holder.resume_and_ask(), "the stale holder is told");
+    assert!(!holder.resume_and_ask(), "the stale guard is still valid");
     verdict
 }
 
@@ -118,7 +118,7 @@ async fn late_reply(deployment: Deployment) -> Verdict {
 async fn late_write(deployment: Deployment) -> Verdict {
     let late = short_locks(deployment.open().await).lock(NAME).fixed().acquire().await.unwrap();
     let token = late.token_if_any().unwrap().clone();
-    assert!(late.is_valid(), "the check, long before the write");
+    assert!(late.is_valid(), "the lease was invalid before the delayed write");
     let next = locks(deployment.open().await).lock(NAME).acquire().await.unwrap();
     old_writes_after(next.token_if_any().unwrap(), &token).await
 }
@@ -132,14 +132,14 @@ async fn clock_ahead(deployment: Deployment) -> Verdict {
     // Its lease ends one TTL after its death, and not a day later.
     holder.kill();
     let next = others.lock(NAME).wait(Deployment::LONG_TTL * 10).acquire().await;
-    assert!(next.is_ok(), "a clock that was ahead pins no lock");
+    assert!(next.is_ok(), "the clock offset kept the lock held");
     Verdict::Safe
 }
 
 async fn client_ahead(deployment: Deployment) -> Verdict {
     let held = locks(deployment.open().await).lock(NAME).fixed().ttl(Deployment::TTL * 5).acquire().await.unwrap();
     let ahead = Holder::start_a_day_ahead(&deployment);
-    // It was granted only when the lease before it had ended.
+    // The lock must be granted only after the previous lease has ended.
     if held.is_valid() || ahead.token <= *held.token_if_any().unwrap() { Verdict::Broken } else { Verdict::Safe }
 }
 
@@ -165,8 +165,7 @@ async fn late_request(deployment: Deployment) -> Verdict {
     unknown_and_cleaned_up(deployment, store).await
 }
 
-/// Tries with an unknown outcome: whatever the request still got is given back soon, and not only when
-/// its lease ends.
+/// Makes a try with an unknown outcome. Any lease that it obtained must be released well before it expires.
 async fn unknown_and_cleaned_up(deployment: Deployment, store: Arc<Faulty>) -> Verdict {
     let ttl = Deployment::LONG_TTL * 10;
     let locks = Locks::builder_of(store).ttl(ttl).build();
@@ -230,14 +229,14 @@ async fn cut_off_holder(deployment: Deployment) -> Verdict {
     let mut holder = Holder::start_at(&url);
     links.iter().for_each(Proxy::cut);
     let next = locks(deployment.open().await).lock(NAME).acquire().await.unwrap();
-    // It is cut off, and learns it by its own clock.
+    // The holder is cut off, so only its own clock can tell it that the lease has ended.
     if holder.ask() { old_writes_after(next.token_if_any().unwrap(), &holder.token).await } else { Verdict::Refused }
 }
 
 async fn paused_server(mut deployment: Deployment) -> Verdict {
     let mut holder = Holder::start(&deployment).await;
     deployment.server().pause();
-    until("the holder is told", || (!holder.ask()).then_some(()));
+    until("the guard to become invalid", || (!holder.ask()).then_some(()));
     deployment.server().resume();
     let next = locks(deployment.open().await).lock(NAME).acquire().await.unwrap();
     if *next.token_if_any().unwrap() > holder.token { Verdict::Refused } else { Verdict::Broken }
@@ -248,7 +247,7 @@ async fn restarted_server(deployment: Deployment) -> Verdict {
 }
 
 async fn fail_over(mut deployment: Deployment) -> Verdict {
-    // It replicates what it had before.
+    // Give the replica some earlier state.
     drop(locks(deployment.open().await).lock("another").acquire().await.unwrap());
     deployment.server().hold_replication();
     survivor(deployment, |deployment| deployment.server().fail_over()).await
@@ -268,9 +267,9 @@ async fn server_clock_back(deployment: Deployment) -> Verdict {
     survivor(deployment, |deployment| deployment.server().set_clock(-DAY_SECONDS)).await
 }
 
-/// The verdict on a lock that is held while this happens to the store.
+/// Returns the verdict for a lock that is held during an event at the store.
 async fn survivor(mut deployment: Deployment, happens: fn(&mut Deployment)) -> Verdict {
-    // Long enough to last through it.
+    // The TTL outlasts the event.
     let held = locks(deployment.open().await).lock(NAME).fixed().ttl(Deployment::TTL * 60).acquire().await.unwrap();
     happens(&mut deployment);
     let others = locks(deployment.open().await);
@@ -289,7 +288,7 @@ async fn full_disk(mut deployment: Deployment) -> Verdict {
     let mut holder = Holder::start_long(&deployment);
     let others = short_locks(deployment.open().await);
     deployment.disk().fill();
-    // Some stores go on with the room that they have kept, and some refuse.
+    // Some stores continue in preallocated space, and others fail.
     for number in 0..LOCKS_ON_A_FULL_DISK {
         if others.lock(format!("another {number}")).try_acquire().await.is_err() {
             break;
@@ -301,7 +300,7 @@ async fn full_disk(mut deployment: Deployment) -> Verdict {
     }
     drop(next);
     deployment.disk().make_room();
-    // A server may have ended, or stand still.
+    // A server may have exited or hung.
     deployment.restart();
     let token = holder.token.clone();
     holder.kill();
@@ -313,7 +312,7 @@ async fn full_disk(mut deployment: Deployment) -> Verdict {
 async fn lost_majority(mut deployment: Deployment) -> Verdict {
     let mut holder = Holder::start(&deployment).await;
     deployment.server().lose_majority();
-    until("the holder is told", || (!holder.ask()).then_some(()));
+    until("the guard to become invalid", || (!holder.ask()).then_some(()));
     deployment.server().recover();
     let others = locks(deployment.open().await);
     let next = answered(async || others.lock(NAME).acquire().await).await;
@@ -325,10 +324,10 @@ async fn suspended_machine(mut deployment: Deployment) -> Verdict {
     holder.pause();
     deployment.server().pause();
     tokio::time::sleep(Deployment::TTL * 2).await;
-    // The holder wakes first, and asks nobody.
-    let believes = holder.resume_and_ask();
+    // The holder resumes first, so it cannot ask the server.
+    let is_still_valid = holder.resume_and_ask();
     deployment.server().resume();
     let others = locks(deployment.open().await);
     let next = answered(async || others.lock(NAME).acquire().await).await;
-    if !believes && *next.token_if_any().unwrap() > holder.token { Verdict::Refused } else { Verdict::Broken }
+    if !is_still_valid && *next.token_if_any().unwrap() > holder.token { Verdict::Refused } else { Verdict::Broken }
 }
