@@ -13,7 +13,7 @@ use crate::failure::{Failure, status};
 
 /// Options for acquiring and holding a lock.
 #[derive(Debug, Args)]
-pub(crate) struct Terms {
+pub(crate) struct HoldOptions {
     /// Maximum time to wait for the lock, such as 30s or 5m (default: from the profile, or no limit)
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
@@ -38,7 +38,7 @@ pub(crate) struct Terms {
 /// The TTL if neither the command line nor a profile sets one.
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
-impl Terms {
+impl HoldOptions {
     /// Fills in unset options from a profile.
     pub(crate) fn complete(&mut self, profile: &Profile) {
         self.ttl = self.ttl.or(profile.ttl);
@@ -60,7 +60,7 @@ pub(crate) struct Run {
     #[arg(short = 'E', long, value_name = "STATUS")]
     pub(crate) conflict_exit_code: Option<u8>,
     #[command(flatten)]
-    pub(crate) terms: Terms,
+    pub(crate) terms: HoldOptions,
     /// Take a read lock, which is shared with other readers and excludes writers
     #[arg(short = 's', long, alias = "shared", conflicts_with_all = ["write", "slots"])]
     pub(crate) read: bool,
@@ -176,7 +176,7 @@ pub(crate) struct Elect {
     #[arg(long, value_name = "TEXT")]
     pub(crate) value: Option<String>,
     #[command(flatten)]
-    pub(crate) terms: Terms,
+    pub(crate) terms: HoldOptions,
     /// Election name; if it starts with -, write `-- NAME -- COMMAND`
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,

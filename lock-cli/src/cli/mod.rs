@@ -25,7 +25,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::fence::{FenceAdopt, FenceCommand, FenceRaise, FenceRun, FenceShow, TokenArg};
 pub(crate) use self::generate::{Completions, Generate};
-pub(crate) use self::hold::{Elect, OnAbandoned, OnFailure, Run, Terms};
+pub(crate) use self::hold::{Elect, HoldOptions, OnAbandoned, OnFailure, Run};
 pub(crate) use self::once::{Clear, Jobs, Once};
 pub(crate) use self::operators::{Break, Doctor, Init, Leader, List, Prune, Realm, Status, Stores, Wait};
 #[cfg(feature = "serve")]

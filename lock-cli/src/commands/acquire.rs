@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::Lock;
 
-use crate::cli::{Run, Terms};
+use crate::cli::{HoldOptions, Run};
 use crate::failure::Failure;
 use crate::output;
 use crate::waiting_line::Ahead;
@@ -52,7 +52,7 @@ pub(super) fn with_options(lock: Lock, args: &Run, ahead: &Ahead) -> Lock {
 
 /// Returns the time between SIGTERM and SIGKILL. It is limited to half of the TTL, or the command would get SIGTERM
 /// while the first renewals could still succeed.
-pub(super) fn grace(terms: &Terms, at_most: Option<Duration>) -> Result<Duration, Failure> {
+pub(super) fn grace(terms: &HoldOptions, at_most: Option<Duration>) -> Result<Duration, Failure> {
     let (option, longest) = match at_most.filter(|limit| *limit < terms.ttl()) {
         Some(limit) => ("--at-most", limit),
         None => ("--ttl", terms.ttl()),

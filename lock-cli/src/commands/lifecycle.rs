@@ -8,7 +8,7 @@ use leasehold::{Error, Guarantees, HolderInfo, LockName, Locks, Profile, Start};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::outage;
-use crate::cli::Terms;
+use crate::cli::HoldOptions;
 use crate::failure::Failure;
 use crate::holding::{Holding, Work};
 use crate::supervise::{Ending, Job, Leases, Signals, StopPolicy, supervise};
@@ -52,7 +52,7 @@ pub(super) struct Lifecycle {
 
 impl Lifecycle {
     /// Opens the store. Time spent waiting for it is taken off the wait.
-    pub(super) async fn connect(terms: &mut Terms, store: &Profile) -> Result<(Lifecycle, Locks), Failure> {
+    pub(super) async fn connect(terms: &mut HoldOptions, store: &Profile) -> Result<(Lifecycle, Locks), Failure> {
         let mut lifecycle =
             Lifecycle { signals: Signals::new()?, call_timeout: store.call_timeout.unwrap_or_default() };
         Phase::Connecting.enter();

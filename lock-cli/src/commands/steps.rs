@@ -5,7 +5,7 @@ use leasehold::{BreakMode, ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockNam
 use super::acquire::with_terms;
 use super::lifecycle::Lifecycle;
 use super::{holders, obstacle};
-use crate::cli::{Acquire, Extend, Release, StoreArgs, Terms};
+use crate::cli::{Acquire, Extend, HoldOptions, Release, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::waiting_line::WaitingLine;
 use crate::{output, store};
@@ -15,7 +15,7 @@ pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(),
     let (name, store) = (store::name(&args.name)?, store::chosen(store_args)?);
     store::require_persistent(&store)?;
     let (ttl, wait) = (Some(args.ttl), args.wait.or(store.wait));
-    let mut terms = Terms { ttl, wait, info: args.info, lock_delay: None, correctness: false, grace: None };
+    let mut terms = HoldOptions { ttl, wait, info: args.info, lock_delay: None, correctness: false, grace: None };
     let (mut lifecycle, locks) = Lifecycle::connect(&mut terms, &store).await?;
     let acquired = detach(&locks, &name, &terms, args.json, &mut lifecycle).await;
     if acquired.is_err() {
@@ -28,7 +28,7 @@ pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(),
 async fn detach(
     locks: &Locks,
     name: &LockName,
-    terms: &Terms,
+    terms: &HoldOptions,
     json: bool,
     lifecycle: &mut Lifecycle,
 ) -> Result<(), Failure> {
