@@ -28,7 +28,7 @@ async fn holder_outlives_its_runtime_on_a_full_server<S: Server>() {
     while others.len() < 9 {
         others.push(open(&url).await);
     }
-    let refusal = try_open(&url).await.err().expect("the server is full");
+    let refusal = try_open(&url).await.expect_err("the server is full");
     assert!(refusal.to_string().contains("connection limit"), "{refusal}");
     guard.renew().await.unwrap();
     guard.release().await.unwrap();

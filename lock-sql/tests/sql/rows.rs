@@ -78,7 +78,8 @@ async fn first_readers_of_a_name_are_all_granted<S: Server>() {
     }
     for round in 0..100 {
         let mut readers = tokio::task::JoinSet::new();
-        for store in stores.iter().cloned() {
+        for store in &stores {
+            let store = store.clone();
             let reader = Claim::new(name(&format!("job-{round}")), LONG).with_share(Share::Read);
             readers.spawn(async move { store.request(&reader).await.unwrap() });
         }
