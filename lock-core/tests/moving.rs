@@ -225,6 +225,19 @@ async fn connecting_and_closing_carry_over_what_the_middle_step_never_touches() 
     assert!(new.lock("report").try_acquire().await.unwrap().is_some());
 }
 
+#[tokio::test(start_paused = true)]
+async fn hold_of_a_permit_is_copied_once_and_broken_in_both_stores() {
+    let Fleet { stores: [a, b], old, both, new } = Fleet::plain();
+    old.semaphore("pool", 3).hold_at_least(TTL * 10).acquire().await.unwrap().release().await.unwrap();
+    for _ in 0..3 {
+        moving(&a, &b).close().await;
+    }
+    let blocked = async |locks: &Locks| locks.inspect_in(Space::Permits, "pool").await.unwrap();
+    assert_eq!([blocked(&old).await.len(), blocked(&both).await.len(), blocked(&new).await.len()], [1; 3]);
+    both.break_lock("pool", &blocked(&both).await[0], BreakMode::Now).await.unwrap().unwrap();
+    assert_eq!(blocked(&both).await, []);
+}
+
 #[tokio::test]
 async fn fence_adopts_the_new_realm_without_admitting_a_stale_write() {
     let (Fleet { old, both, new, .. }, directory) = (Fleet::plain(), tempfile::tempdir().unwrap());

@@ -102,8 +102,8 @@ impl Claim {
     }
 
     /// The same holder's claim at one of two stores that must both grant it.
-    pub(crate) fn for_part(&self, may_queue: bool) -> Claim {
-        self.value().into_iter().fold(self.for_other_store(may_queue), Claim::with_value)
+    pub(crate) fn for_part(&self) -> Claim {
+        self.value().into_iter().fold(self.for_other_store(true), Claim::with_value)
     }
 
     fn for_other_store(&self, may_queue: bool) -> Claim {

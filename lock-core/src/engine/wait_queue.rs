@@ -28,7 +28,7 @@ pub(super) enum WaitMode {
 impl WaitMode {
     pub(super) fn choose(style: WaitStyle, held: &Contention) -> WaitMode {
         match style {
-            WaitStyle::Queued if held.has_leased_entry => WaitMode::LeasedEntry,
+            _ if held.has_leased_entry => WaitMode::LeasedEntry,
             WaitStyle::Queued => WaitMode::Store,
             _ => WaitMode::Local,
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::Moving;
-use super::holders::find;
+use super::holders::pairs;
 use super::parts::{NEW, OLD};
 use super::runs::decode;
 use crate::contract::{Attempt, Claim, Finding, RunStore as _};
@@ -22,6 +22,8 @@ const MAX_CONCURRENT_NAMES: usize = 16;
 
 /// The holder's description in a copied hold. A copy is never copied back, because stores round times up.
 const COPIED_HOLD: &str = "minimum hold, carried over";
+/// Not every store keeps that description, so the last moments of a hold are not copied either.
+const MIN_COPIED_HOLD: Duration = Duration::from_secs(1);
 
 /// Whether a pass over the names copies, or only looks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -103,7 +105,7 @@ impl Moving {
             loop {
                 let page = self.list_sides(space, after.as_ref(), PAGE_SIZE).await?;
                 for (name, sides) in &page {
-                    let mut lone = one_sided(sides);
+                    let mut lone = one_sided(sides.clone());
                     lone.retain(|(_, by)| pass == Pass::Check || by.vacant);
                     if !lone.is_empty() {
                         differing.extend(self.visit(name, self.compare_holders(name, space, &lone, pass)).await?);
@@ -166,12 +168,12 @@ impl Moving {
         pass: Pass,
     ) -> Result<bool> {
         // A second look skips those that were between the two stores, and has current times.
-        let mut lone = one_sided(&self.both(|store| store.inspect(name, space)).await?);
+        let mut lone = one_sided(self.both(|store| store.inspect(name, space)).await?);
         lone.retain(|(_, now)| seen.iter().any(|(_, by)| (by.holder, by.vacant) == (now.holder, now.vacant)));
         let may_copy = pass == Pass::Copy && self.guarantees.offers.contains(Offer::Linger.into());
         let mut is_equal = true;
         for (side, by) in lone {
-            is_equal &= match by.remaining.filter(|_| by.vacant && may_copy) {
+            is_equal &= match by.remaining.filter(|time| by.vacant && may_copy && *time >= MIN_COPIED_HOLD) {
                 Some(remaining) => self.copy_hold(if side == OLD { NEW } else { OLD }, name, &by, remaining).await?,
                 None => false,
             };
@@ -179,7 +181,7 @@ impl Moving {
         Ok(is_equal)
     }
 
-    /// Blocks the name in one store, by acquiring it for the same holder and releasing it with a hold.
+    /// Blocks the name in one store, by acquiring it and releasing it with a hold.
     async fn copy_hold(&self, side: usize, name: &LockName, by: &HeldBy, remaining: Duration) -> Result<bool> {
         let (store, limits) = (&self.stores[side], self.guarantees.limits);
         let info = by.info.clone().unwrap_or_default();
@@ -195,14 +197,12 @@ impl Moving {
 }
 
 /// Returns the entries that the other store lacks, each with its side.
-fn one_sided(sides: &[Vec<HeldBy>; 2]) -> Vec<(usize, HeldBy)> {
+fn one_sided(sides: [Vec<HeldBy>; 2]) -> Vec<(usize, HeldBy)> {
     let is_copy = |by: &HeldBy| by.vacant && by.info.as_ref().is_some_and(|info| info.text == COPIED_HOLD);
-    let mut lone = Vec::new();
-    for (side, other) in [(OLD, &sides[NEW]), (NEW, &sides[OLD])] {
-        // Not every store remembers the holder of a vacant name.
-        let has_hold = |by: &HeldBy| by.vacant && by.share.is_exclusive() && other.iter().any(|other| other.vacant);
-        let lacking = sides[side].iter().filter(|by| find(other, by).is_none() && !is_copy(by) && !has_hold(by));
-        lone.extend(lacking.map(|by| (side, by.clone())));
-    }
-    lone
+    let lone = pairs(sides).into_iter().filter_map(|pair| match pair {
+        [Some(by), None] => Some((OLD, by)),
+        [None, Some(by)] => Some((NEW, by)),
+        _ => None,
+    });
+    lone.filter(|(_, by)| !is_copy(by)).collect()
 }

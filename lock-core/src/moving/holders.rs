@@ -34,13 +34,12 @@ impl Moving {
         Ok(self.merge(old, new))
     }
 
-    /// Those of only the new store come first, because the others may be waiting for them.
     fn merge(&self, old: Vec<HeldBy>, new: Vec<HeldBy>) -> Vec<HeldBy> {
-        let mut all: Vec<_> = new.iter().filter(|by| find(&old, by).is_none()).cloned().collect();
-        all.extend(old.into_iter().map(|by| match find(&new, &by) {
-            Some(in_new) => joined(by, in_new),
-            None => by,
-        }));
+        let one = |pair: Pair| match pair {
+            [Some(old), Some(new)] => Some(joined(old, &new)),
+            [old, new] => old.or(new),
+        };
+        let mut all: Vec<_> = pairs([old, new]).into_iter().filter_map(one).collect();
         if self.guarantees.tokens_survive.is_none() {
             all.iter_mut().for_each(|by| by.token = None);
         }
@@ -79,8 +78,16 @@ impl Moving {
     }
 
     pub(super) async fn evict(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        let new = self.evict_from(NEW, name, seen, how).await?;
-        Ok(match (self.evict_from(OLD, name, seen, how).await?, new) {
+        let [old, new] = match seen.waiting {
+            true => [Some(seen.clone()), Some(seen.clone())],
+            false => {
+                let sides = self.both(|store| store.inspect(name, seen.share.space())).await?;
+                let is_seen = |pair: &Pair| pair.iter().flatten().any(|by| by.holder == seen.holder);
+                pairs(sides).into_iter().find(is_seen).unwrap_or_default()
+            }
+        };
+        let new = self.evict_from(NEW, name, seen, new, how).await?;
+        Ok(match (self.evict_from(OLD, name, seen, old, how).await?, new) {
             (Some(old), Some(new)) => Some(Eviction::new(
                 joined(old.evicted, &new.evicted),
                 paired(old.token, new.token.as_ref()),
@@ -95,14 +102,10 @@ impl Moving {
         side: usize,
         name: &LockName,
         seen: &HeldBy,
+        own: Option<HeldBy>,
         how: BreakMode,
     ) -> Result<Option<Eviction>> {
-        let store = &self.stores[side];
-        if seen.waiting {
-            return store.break_lock(name, seen, how).await;
-        }
-        let holders = store.inspect(name, seen.share.space()).await?;
-        let Some(own) = holders.into_iter().find(|by| by.holder == seen.holder) else { return Ok(None) };
+        let (store, Some(own)) = (&self.stores[side], own) else { return Ok(None) };
         // The store compares what the operator saw, so that a later lease of the same holder stays.
         let token = seen.token.as_ref().and_then(|token| token.in_realm(&store.realm())).or(own.token.clone());
         store.break_lock(name, &HeldBy { token, vacant: own.vacant && seen.vacant, ..own }, how).await
@@ -140,8 +143,29 @@ impl Publisher for Moving {
     }
 }
 
+/// One lease's entry in each store.
+type Pair = [Option<HeldBy>; 2];
+
+/// Matches the entries of two stores. Those of only the new one come first, because the others may be waiting for them.
+pub(super) fn pairs([old, new]: [Vec<HeldBy>; 2]) -> Vec<Pair> {
+    let mut new: Vec<_> = new.into_iter().map(Some).collect();
+    let mut take = |is_match: &dyn Fn(&HeldBy) -> bool| new.iter_mut().find_map(|it| it.take_if(|it| is_match(it)));
+    let mut matched = Vec::new();
+    for by in old {
+        let same_holder = take(&|other| by.holder.is_some() && other.holder == by.holder);
+        matched.push([Some(by), same_holder]);
+    }
+    // A minimum hold does not keep its holder's ID.
+    for [by, other] in &mut matched {
+        if let Some(by) = by.as_ref().filter(|by| by.vacant && other.is_none()) {
+            *other = take(&|other| other.vacant && other.share.limit() == by.share.limit());
+        }
+    }
+    new.into_iter().flatten().map(|by| [None, Some(by)]).chain(matched).collect()
+}
+
 /// Finds the entry of the same holder.
-pub(super) fn find<'h>(holders: &'h [HeldBy], by: &HeldBy) -> Option<&'h HeldBy> {
+fn find<'h>(holders: &'h [HeldBy], by: &HeldBy) -> Option<&'h HeldBy> {
     holders.iter().find(|other| by.holder.is_some() && other.holder == by.holder)
 }
 

@@ -71,13 +71,11 @@ impl Moving {
     }
 
     fn parts<'c>(&self, claim: &'c Claim) -> &'c Parts {
-        claim.store_state(|| Parts::new([OLD, NEW].map(|side| self.new_part(claim, side))))
+        claim.store_state(|| Parts::new([OLD, NEW].map(|side| Moving::new_part(claim, side))))
     }
 
-    fn new_part(&self, claim: &Claim, side: usize) -> Claim {
-        // Without the promise of a queue, the engine does not withdraw a queue entry.
-        let stays_out = !self.has_queue() && self.stores[side].guarantees().waiting == WaitStyle::Queued;
-        let part = claim.for_part(!stays_out);
+    fn new_part(claim: &Claim, side: usize) -> Claim {
+        let part = claim.for_part();
         part.set_token(claim.token().filter(|_| side == OLD));
         part
     }
@@ -117,7 +115,8 @@ impl LockStore for Moving {
 
     async fn wait(&self, claim: &Claim, _held: &Contention) -> Result<()> {
         let parts = self.parts(claim);
-        let Some((side, held)) = locked(&parts.refusal).clone() else { return Ok(()) };
+        let refusal = locked(&parts.refusal).clone();
+        let Some((side, held)) = refusal else { return std::future::pending().await };
         self.stores[side].wait(&parts.claim(side), &held).await
     }
 

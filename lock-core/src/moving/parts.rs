@@ -16,7 +16,7 @@ pub(super) struct Parts {
     pub(super) sides: [Mutex<Part>; 2],
     /// The session that the guard relies on if a part is on a session. It carries only this claim.
     pub(super) session: Mutex<Option<Session>>,
-    /// The side that refused the last request, and its answer.
+    /// The side that refused the last request, and its answer, if that store can notify the claim.
     pub(super) refusal: Mutex<Option<(usize, Contention)>>,
     /// Held during a conversion. True if a downgrade in the new store was cut off, and may still be applied.
     pub(super) conversion: tokio::sync::Mutex<bool>,

@@ -13,14 +13,16 @@ use super::parts::{NEW, OLD, Part, Parts, Term};
 use crate::contract::{Attempt, Claim, Contention, Lease, ReleaseOutcome, RenewalBatch, Retention, Session};
 use crate::runtime;
 use crate::sync::locked;
-use crate::types::{Effect, Error, ErrorKind, LossReason, Result};
+use crate::types::{Effect, Error, ErrorKind, LossReason, Result, WaitStyle};
 
 /// How long the release in the old store waits for the one in the new store.
 const RELEASE_HEAD_START: Duration = Duration::from_millis(250);
+/// How often a claim that has left a store's queue asks again.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One store's answer to a request.
 enum Answer {
-    Granted(Term),
+    Granted(Term, Retention),
     Held(Box<Contention>),
 }
 
@@ -37,19 +39,19 @@ impl Moving {
     pub(super) async fn request_both(&self, claim: &Claim) -> Result<Attempt> {
         // Each repetition also extends the old lease of a claim that waits in the new store.
         let old = match self.request_part(claim, OLD).await? {
-            Answer::Granted(term) => term,
+            Answer::Granted(term, retention) => (term, retention),
             Answer::Held(held) => {
                 self.withdraw_part(claim, NEW).await?;
-                return Ok(self.refusal(claim, OLD, *held));
+                return self.refusal(claim, OLD, *held).await;
             }
         };
         match self.request_part(claim, NEW).await {
-            Ok(Answer::Granted(new)) => Ok(Attempt::Granted(self.lease(claim, old, new))),
+            Ok(Answer::Granted(term, retention)) => Ok(Attempt::Granted(self.lease(claim, old, (term, retention)))),
             Ok(Answer::Held(held)) => {
                 if !claim.queues() || !self.has_queue() || self.must_yield(claim, &held).await {
                     self.withdraw_part(claim, OLD).await?;
                 }
-                Ok(self.refusal(claim, NEW, *held))
+                self.refusal(claim, NEW, *held).await
             }
             Err(error) => {
                 // An outage of the new store must not block the processes that use only the old one.
@@ -95,9 +97,9 @@ impl Moving {
         }
         Ok(match (attempt, session) {
             (Attempt::Held(held), _) => Answer::Held(Box::new(held)),
-            (Attempt::Granted(lease), None) => Answer::Granted(Term::new(sent, lease.ttl)),
+            (Attempt::Granted(lease), None) => Answer::Granted(Term::new(sent, lease.ttl), lease.retention),
             (Attempt::Granted(lease), Some(session)) => {
-                Answer::Granted(Term { end: session.deadline().moment(), ttl: lease.ttl })
+                Answer::Granted(Term { end: session.deadline().moment(), ttl: lease.ttl }, lease.retention)
             }
         })
     }
@@ -130,29 +132,41 @@ impl Moving {
             claim.retire();
             return released.map(drop).map_err(partly_applied);
         }
-        *locked(&parts.sides[side]) = Part::new(self.new_part(claim, side));
+        *locked(&parts.sides[side]) = Part::new(Moving::new_part(claim, side));
         if let Some(session) = locked(&parts.session).take() {
             session.end(LossReason::Released);
         }
         Ok(())
     }
 
-    fn refusal(&self, claim: &Claim, side: usize, held: Contention) -> Attempt {
+    async fn refusal(&self, claim: &Claim, side: usize, held: Contention) -> Result<Attempt> {
         let parts = self.parts(claim);
         let mut shown = Contention { session: None, ..held.clone() };
         let session_ttl = [OLD, NEW].iter().filter_map(|side| parts.get(*side).session).map(|it| it.ttl()).min();
         if side == NEW || session_ttl.is_some() {
             shown.retry_after = shown.retry_after.min(session_ttl.unwrap_or(claim.ttl()).min(claim.ttl()) / 4);
         }
-        *locked(&parts.refusal) = Some((side, held));
-        Attempt::Held(shown)
+        let mut waits_in_store = true;
+        if claim.queues() && !self.has_queue() && self.stores[side].guarantees().waiting == WaitStyle::Queued {
+            // With no queue promised, an entry stays only where a mark would: to keep shared holders from starving it.
+            waits_in_store = !held.by.share.is_exclusive();
+            shown.has_leased_entry = waits_in_store;
+            if !waits_in_store {
+                self.withdraw_part(claim, side).await?;
+                shown.retry_after = shown.retry_after.min(POLL_INTERVAL);
+            }
+        }
+        *locked(&parts.refusal) = waits_in_store.then_some((side, held));
+        Ok(Attempt::Held(shown))
     }
 
-    fn lease(&self, claim: &Claim, old: Term, new: Term) -> Lease {
+    fn lease(&self, claim: &Claim, old: (Term, Retention), new: (Term, Retention)) -> Lease {
         let parts = self.parts(claim);
-        // Only a quorum reads the retention, and this store is never a member.
-        let (token, retention) = (parts.token(), Retention::Since(Duration::ZERO));
-        let (since, ttl) = old.common(new);
+        let retention = match (old.1, new.1) {
+            (Retention::Since(old), Retention::Since(new)) => Retention::Since(old.min(new)),
+            (Retention::Complete, other) | (other, Retention::Complete) => other,
+        };
+        let (token, (since, ttl)) = (parts.token(), old.0.common(new.0));
         if [OLD, NEW].iter().all(|side| parts.get(*side).session.is_none()) {
             return Lease::new(ttl, token, retention);
         }

@@ -85,7 +85,7 @@ fn main() -> ExitCode {
             ("memory_to_memory", [leases(), leases()], 400),
             ("sessions_to_memory", [sessions(), leases()], 400),
             ("memory_to_polled", [leases(), memory(|| MemoryStore::new().without_queue())], 400),
-            ("etcd_to_zk", [etcd, zk], 2000),
+            ("etcd_to_zk", [etcd, zk], 3000),
             ("sqlite_to_consul", [sqlite(), consul], 2000),
         ]);
     }
