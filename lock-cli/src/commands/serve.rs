@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 use std::convert::Infallible;
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use leasehold::{Error, ErrorKind, Locks, StoreUrl};
 use serde_json::Value;
-use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use super::doctor::Diagnosis;
@@ -36,7 +36,7 @@ pub(crate) async fn run(args: Serve, store_args: &StoreArgs) -> Result<(), Failu
     let (url, mut signals) = (profile.store_url()?, Signals::new()?);
     let cannot_listen =
         |error| Failure::system(format!("cannot listen on {}: {error}; choose another with --listen", args.listen));
-    let listener = TcpListener::bind(args.listen).await.map_err(cannot_listen)?;
+    let listener = TcpListener::bind(args.listen).map_err(cannot_listen)?;
     let address = listener.local_addr().map_err(cannot_listen)?;
     let monitor = Arc::new(Monitor::new(store::describe(&profile), args.interval));
     output::print_notice(&format!("serving {} at http://{address}/", monitor.store));
@@ -50,7 +50,9 @@ pub(crate) async fn run(args: Serve, store_args: &StoreArgs) -> Result<(), Failu
     };
     tokio::select! {
         result = scanning => result.map(|never| match never {}),
-        never = serve::listen(listener, access, monitor.clone()) => match never {},
+        result = serve::listen(listener, access, monitor.clone()) => {
+            result.map(|never| match never {}).map_err(|error| Failure::system(format!("cannot serve requests: {error}")))
+        }
         _ = signals.next_terminating() => Ok(()),
     }
 }

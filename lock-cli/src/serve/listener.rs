@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, net, thread};
 
 use hyper::Request;
 use hyper::body::Incoming;
@@ -10,7 +11,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::access::Access;
@@ -24,7 +25,23 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-pub(crate) async fn listen(listener: TcpListener, access: Access, monitor: Arc<Monitor>) -> Infallible {
+/// Serves requests on a dedicated thread. On the scanner's, each call to the store would queue behind every viewer.
+pub(crate) async fn listen(
+    listener: net::TcpListener,
+    access: Access,
+    monitor: Arc<Monitor>,
+) -> io::Result<Infallible> {
+    let (sender, ended) = oneshot::channel();
+    thread::Builder::new().name("leasehold-http".to_owned()).spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let _ = sender.send(runtime.and_then(|runtime| runtime.block_on(accept(listener, access, monitor))));
+    })?;
+    ended.await.map_err(io::Error::other)?
+}
+
+async fn accept(listener: net::TcpListener, access: Access, monitor: Arc<Monitor>) -> io::Result<Infallible> {
+    listener.set_nonblocking(true)?;
+    let listener = TcpListener::from_std(listener)?;
     let (access, slots) = (Arc::new(access), Arc::new(Semaphore::new(MAX_CONNECTIONS)));
     loop {
         let slot = slots.clone().acquire_owned().await;
