@@ -82,5 +82,22 @@ fn read_only_redis_user_sees_everything_but_secrets() {
         assert!(!text.contains("S3cret"), "{text}");
     }
     assert_eq!(server.get("/page.json?filter=S3cret").json()["scan"]["matching_locks"], 0);
-    assert_eq!(redis.cli(&["ACL", "LOG"]).trim(), "", "the server attempted a write");
+}
+
+#[test]
+fn privileged_redis_user_writes_nothing() {
+    // Without snapshots, the count of changes is never reset.
+    let redis = RedisServer::start(&["--save", ""]);
+    let store = Store::redis(&redis);
+    store.run_job("report", "true");
+    store.acquire("a");
+    let changes = || {
+        let info = redis.cli(&["INFO", "persistence"]);
+        info.lines().find_map(|line| line.strip_prefix("rdb_changes_since_last_save:")?.trim().parse::<u64>().ok())
+    };
+    let (before, server) = (changes(), store.serve(&[]));
+    server.wait_for_status("/healthz", 200);
+    assert_eq!(PATHS.map(|path| server.get(path).status), [200; PATHS.len()]);
+    assert!(before > Some(0));
+    assert_eq!(changes(), before);
 }
