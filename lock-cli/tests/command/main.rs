@@ -55,7 +55,6 @@ mod outages;
 mod periods;
 mod phases;
 mod place;
-#[cfg(feature = "postgres")]
 mod quorum;
 mod recipes;
 #[cfg(feature = "redis")]

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 
 use super::url::{StoreUrl, most_similar};
 use crate::contract::{LockStore, refusal};
-use crate::quorum::{Member, Quorum};
+use crate::quorum::{ListedMember, Member, Quorum};
 use crate::types::{Clock, Error, Guarantees, Result};
 
 /// Opens stores for a set of URL schemes. Each store crate provides one.
@@ -186,12 +186,15 @@ impl Registry {
     ) -> Result<Arc<dyn LockStore>> {
         let [longest_ttl, member_timeout] = Quorum::PARAMETERS.map(|key| url.duration(key));
         let (longest_ttl, member_timeout) = (longest_ttl?, member_timeout?);
-        let mut openers = Vec::new();
+        let (mut openers, is_listed) = (Vec::new(), !url.members().is_empty());
         for member in members {
             let (all, clock) = (self.clone(), clock.clone());
             openers.push(Member::opened_by(member.to_string(), move || {
                 let (all, member, clock) = (all.clone(), member.clone(), clock.clone());
-                async move { all.open_one(&member, &clock, existing).await }
+                async move {
+                    let opened = all.open_one(&member, &clock, existing).await;
+                    if is_listed { opened.map(ListedMember::wrap) } else { opened }
+                }
             }));
         }
         let quorum = longest_ttl.into_iter().fold(Quorum::open(openers).await?, Quorum::longest_ttl);
