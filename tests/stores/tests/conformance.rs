@@ -72,9 +72,11 @@ fn served<S: Send + Sync + 'static>(server: S, url: fn(&S, String) -> String) ->
 
 fn main() -> ExitCode {
     let (leases, sessions) = (|| memory(MemoryStore::new), || memory(|| MemoryStore::with_sessions(Clock::system())));
-    let redis = served(RedisServer::start(&[]), |redis, prefix| format!("{}?prefix={prefix}:&{TIMEOUTS}", redis.url()));
+    let redis =
+        || served(RedisServer::start(&[]), |redis, prefix| format!("{}?prefix={prefix}:&{TIMEOUTS}", redis.url()));
+    // A TTL is at least that of each store's own suite. SQLite's must be long compared with a sync of a shared disk.
     let mut pairs =
-        vec![("memory_to_sessions", [leases(), sessions()], 400), ("sqlite_to_redis", [sqlite(), redis], 1000)];
+        vec![("memory_to_sessions", [leases(), sessions()], 1000), ("redis_to_memory", [redis(), leases()], 1500)];
     if lock_testkit::is_full_tier() {
         let etcd = served(Etcd::start(1), |etcd, prefix| format!("etcd://{}/{prefix}?{TIMEOUTS}", etcd.endpoints()[0]));
         let zk = served(ZooKeeper::start(1), |zk, prefix| format!("zk://{}/{prefix}?tick=500ms", zk.endpoints()[0]));
@@ -82,11 +84,12 @@ fn main() -> ExitCode {
             format!("consul://{}/{prefix}?response_timeout=10s", consul.endpoints()[0])
         });
         pairs.extend([
-            ("memory_to_memory", [leases(), leases()], 400),
-            ("sessions_to_memory", [sessions(), leases()], 400),
-            ("memory_to_polled", [leases(), memory(|| MemoryStore::new().without_queue())], 400),
+            ("memory_to_memory", [leases(), leases()], 1000),
+            ("sessions_to_memory", [sessions(), leases()], 1000),
+            ("memory_to_polled", [leases(), memory(|| MemoryStore::new().without_queue())], 1000),
             ("etcd_to_zk", [etcd, zk], 3000),
-            ("sqlite_to_consul", [sqlite(), consul], 2000),
+            ("sqlite_to_redis", [sqlite(), redis()], 3000),
+            ("sqlite_to_consul", [sqlite(), consul], 3000),
         ]);
     }
     lock_conformance::run_each(pairs.into_iter().map(|(name, sides, millis)| {
