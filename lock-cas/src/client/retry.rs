@@ -19,8 +19,9 @@ use crate::backend::Backend;
 /// How long a failing call is repeated. With the default timeouts, its error arrives before the caller gives up.
 const MAX_RETRY_TIME: Duration = Duration::from_millis(3500);
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
-/// How long an attempt has before a holder's step can cause another one.
-const MIN_HURRIED_INTERVAL: Duration = Duration::from_millis(200);
+/// How long an attempt has before a holder's step can cause another one. Each costs a new connection, so a shorter
+/// interval would add load to a server that is only slow.
+const MIN_HURRIED_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Adds a response's `Retry-After` header to a backend's error, so that the store pauses for that long.
 ///
@@ -139,7 +140,7 @@ impl<B: Backend> Call<B> {
                 Some(ended) = attempts.next() => ended,
                 () = sleep_until(deadline) => return Err(Error::no_answer(&self.action, self.timeout, self.effect)),
                 () = sleep_until(next) => continue,
-                () = self.policy.hurried(last_sent + MIN_HURRIED_INTERVAL.max(latency * 2)) => {
+                () = self.policy.hurried(last_sent + MIN_HURRIED_INTERVAL.max(latency * 4)) => {
                     next = started;
                     continue;
                 }
