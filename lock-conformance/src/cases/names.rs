@@ -9,7 +9,7 @@ use lock_core::{Claim, LockName, LockStore, Space};
 use super::sample_names::{LOOKALIKES, UNICODE_LOOKALIKES};
 use crate::case::cases;
 use crate::context::{Context, name};
-use crate::ensure::{CaseResult, ensure};
+use crate::ensure::{CaseResult, check, ensure};
 use crate::factory::Failure;
 
 cases! { "names";
@@ -34,6 +34,9 @@ async fn expect_distinct(cx: &Context, texts: impl IntoIterator<Item = String>) 
     }
     let listed = b.list(Space::Locks, None, held.len() + 1).await?;
     let names: Vec<_> = listed.iter().map(|(name, _)| name).collect();
+    for (name, claim) in &held {
+        cx.while_valid(claim, check!(names.contains(&name), "{name:?} is held, but is not listed"))?;
+    }
     ensure!(names.len() == held.len(), "{} locks are held, and {} are listed", held.len(), names.len());
     for ((listed, by), (name, claim)) in listed.iter().zip(&held) {
         ensure!(listed == name, "{name:?} is listed as {listed:?}");

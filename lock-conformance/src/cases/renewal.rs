@@ -181,7 +181,9 @@ async fn of_a_thousand_entries_answers_all(cx: Context) -> CaseResult {
     let renewed = store.renew(&batch).await;
     for (i, entry) in batch.iter().enumerate() {
         let answer = entry.outcome().ok_or_else(|| format!("entry {i} was not answered: {renewed:?}"))?;
-        ensure!((answer != RenewalOutcome::NotHeld) == (i % 5 == 0), "entry {i} was answered with {answer:?}");
+        let is_right =
+            check!((answer != RenewalOutcome::NotHeld) == (i % 5 == 0), "entry {i} was answered with {answer:?}");
+        if i % 5 == 0 { cx.while_valid(&claims[i], is_right) } else { is_right }?;
     }
     Ok(())
 }
