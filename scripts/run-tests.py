@@ -34,6 +34,8 @@ SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "l
 # These load the whole machine, and run alone.
 EXCLUSIVE = {
     "stores/load", "stores/histories", "models/search", "models/places", "leasehold/hosts",
+    "lock-kubernetes/cloud-conformance", "lock-object-store/cloud-conformance", "lock-object-store/azure-conformance",
+    "lock-cli/crowd", "lock-cli/cloud_crowd",
     "semver", "install", "macos", "windows",
 }
 # The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
@@ -98,6 +100,11 @@ class Job:
     @property
     def threads(self) -> int:
         """Tests to run at a time. Conformance cases mostly wait for a TTL; load tests need the CPUs."""
+        if self.name.endswith("crowd"):
+            return 1
+        # Each call keeps these servers busy for milliseconds.
+        if self.name.endswith(("cloud-conformance", "azure-conformance")):
+            return 6
         if "conformance" in self.name:
             return 10
         return 2 if "--include-ignored" in self.command and self.name != "stores/semantics" else 4
@@ -284,7 +291,7 @@ def main() -> int:
     LOGS.mkdir(parents=True, exist_ok=True)
     try:
         # Most tests wait for a server or a TTL, so more programs run than there are CPUs.
-        run([job for job in jobs if job.name not in EXCLUSIVE], CPUS + (1 if arguments.full else 2))
+        run([job for job in jobs if job.name not in EXCLUSIVE], CPUS + (1 if arguments.full or arguments.all_stores else 2))
         run([job for job in jobs if job.name in EXCLUSIVE], 1)
     finally:
         leftovers = kill_leftovers(jobs)
