@@ -77,7 +77,9 @@ async fn minimal_privileges_allow_all_lock_operations() {
     assert!(a.guarantees().records_survive.is_empty());
     let warnings = warnings(&a).await;
     assert_eq!(codes(&warnings), ["role", "maxmemory-policy", "persistence", "replicas", "queue"]);
-    assert!(warnings.iter().all(|finding| finding.text.contains("may not run")), "{warnings:?}");
+    let (queue, probes) = warnings.split_last().unwrap();
+    assert!(probes.iter().all(|finding| finding.text.contains("may not run")), "{warnings:?}");
+    assert!(queue.text.contains("grant +time"), "{queue:?}");
     let (_with, url) = with_user(&["+info", "+config|get", "+role"]);
     assert_eq!(open(&url).await.guarantees().shortfalls(&lock_core::Guarantees::FOR_CORRECTNESS), []);
 }
