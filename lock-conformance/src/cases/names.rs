@@ -24,6 +24,13 @@ cases! { "names";
     }
 }
 
+/// Checks that no held name is missing from a listing. The leases are not renewed, so they may have expired.
+fn expect_listed(cx: &Context, held: &BTreeMap<LockName, Claim>, listed: &[LockName]) -> CaseResult {
+    held.iter().try_for_each(|(name, claim)| {
+        cx.while_valid(claim, check!(listed.contains(name), "{name:?} is held, but is not listed"))
+    })
+}
+
 /// Holds all these names at once, each by its own holder, and checks that each is shown with its
 /// holder.
 async fn expect_distinct(cx: &Context, texts: impl IntoIterator<Item = String>) -> CaseResult {
@@ -33,10 +40,8 @@ async fn expect_distinct(cx: &Context, texts: impl IntoIterator<Item = String>) 
         cx.expect_holder(&b, claim).await?;
     }
     let listed = b.list(Space::Locks, None, held.len() + 1).await?;
-    let names: Vec<_> = listed.iter().map(|(name, _)| name).collect();
-    for (name, claim) in &held {
-        cx.while_valid(claim, check!(names.contains(&name), "{name:?} is held, but is not listed"))?;
-    }
+    let names: Vec<_> = listed.iter().map(|(name, _)| name.clone()).collect();
+    expect_listed(cx, &held, &names)?;
     ensure!(names.len() == held.len(), "{} locks are held, and {} are listed", held.len(), names.len());
     for ((listed, by), (name, claim)) in listed.iter().zip(&held) {
         ensure!(listed == name, "{name:?} is listed as {listed:?}");
@@ -112,6 +117,7 @@ async fn are_listed_as_they_are_in_byte_order(cx: Context) -> CaseResult {
     let store = cx.open().await?;
     let held = hold(&cx, &store, owned(&texts)).await?;
     let listed: Vec<_> = store.list(Space::Locks, None, 100).await?.into_iter().map(|(name, _)| name).collect();
+    expect_listed(&cx, &held, &listed)?;
     let expected: Vec<_> = held.into_keys().collect();
     ensure!(listed == expected, "listed: {listed:?}, in byte order: {expected:?}");
     Ok(())
@@ -132,6 +138,7 @@ async fn are_listed_page_by_page(cx: Context) -> CaseResult {
             names.extend(page.into_iter().map(|(name, _)| name));
             ensure!(names.len() <= held.len(), "the pages have more locks than are held");
         }
+        expect_listed(&cx, &held, &names)?;
         ensure!(names.iter().eq(held.keys()), "pages of {size} give {names:?}");
     }
     let after = store.list(Space::Locks, Some(&name("job/b")), 100).await?;
