@@ -31,7 +31,8 @@ const MAX_CACHE_AGE: Duration = Duration::from_secs(60);
 const MIN_CYCLE: Duration = Duration::from_millis(1);
 const MAX_CYCLE: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
-/// Beside a moving queue, a pause lasts for at most one cycle per ticket, or this many.
+/// Beside a moving queue, a pause lasts for at most one cycle per four tickets, or this many. A newcomer can lose
+/// several races for its ticket, and its pauses together should stay within a round.
 const MIN_CYCLE_LIMIT: usize = 8;
 
 pub(super) struct Transaction<'a, B: Backend> {
@@ -167,7 +168,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
                 false => {
                     let longest = memory.backoff.get_or_insert(Backoff::new(cycle * 2, MAX_BACKOFF)).next_delay();
                     // While the queue moves, a long pause would let its members overtake a newcomer again and again.
-                    let turns = cycle * tickets.max(MIN_CYCLE_LIMIT) as u32;
+                    let turns = cycle * (tickets / 4).max(MIN_CYCLE_LIMIT) as u32;
                     match (has_late_renewal, tickets > 0 && memory.quiet_for(now) < turns) {
                         (true, _) => (longest * 4).min(MAX_BACKOFF),
                         (false, true) => longest.min(turns),

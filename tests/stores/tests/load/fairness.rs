@@ -4,7 +4,6 @@
 
 use leasehold::store::Contention;
 use libtest_mimic::Trial;
-use lock_testkit::{Inconclusive, conclude};
 use store_tests::fixture::{Deployment, Fixture, Needs};
 
 use crate::case::Case;
@@ -36,28 +35,16 @@ pub(crate) fn trials() -> Vec<Trial> {
         for (processes, rounds) in FLEETS {
             let title = format!("fairness on {deployment}: {processes} processes wait at most {MAX_ROUNDS} rounds");
             trials.push(Trial::test(title, move || {
-                conclude(|| {
-                    let deployment = Fixture::of(store).make(Needs::Nothing);
-                    let deployment = parameter.into_iter().fold(deployment, Deployment::with_parameter);
-                    let mut passed = 0;
-                    let result = Case::run(deployment, |case| passed = contend(case, processes, rounds));
-                    // The machine can stall a process before its request reaches the queue. A store that keeps
-                    // newcomers out of its queue does so in every attempt.
-                    if result.is_ok() && passed > MAX_ROUNDS * processes {
-                        return Err(Inconclusive(format!(
-                            "{passed} grants passed a request, most before it was queued"
-                        )));
-                    }
-                    Ok(result)
-                })
+                let deployment = Fixture::of(store).make(Needs::Nothing);
+                let deployment = parameter.into_iter().fold(deployment, Deployment::with_parameter);
+                Case::run(deployment, |case| contend(case, processes, rounds))
             }));
         }
     }
     trials
 }
 
-/// Checks the waits in the queue. Returns the most grants that passed a request from its start.
-fn contend(case: &mut Case, processes: u64, rounds: u64) -> u64 {
+fn contend(case: &mut Case, processes: u64, rounds: u64) {
     // The queue entries of a stalled process must not expire.
     let group = Contention::LONG_ENTRY_MARKER;
     let counter = tempfile::NamedTempFile::new().unwrap();
@@ -83,6 +70,5 @@ fn contend(case: &mut Case, processes: u64, rounds: u64) -> u64 {
     let in_queue = answers.iter().map(|answer| answer.passed_in_queue).max().unwrap();
     case.note(format!("{grants} grants; at most {passed} passed a request, and {in_queue} a queued one"));
     case.expect(grants as u64 >= rounds * processes, || format!("only {grants} grants"));
-    case.expect(in_queue <= MAX_ROUNDS * processes, || format!("{in_queue} grants passed a queued process"));
-    passed
+    case.expect(passed <= MAX_ROUNDS * processes, || format!("{passed} grants passed a request"));
 }
