@@ -89,7 +89,10 @@ async fn connect(order: &Order) -> Locks {
     loop {
         match leasehold::connect(&*order.url).ttl(order.ttl).await {
             Ok(locks) => return locks,
-            Err(error) if error.is_retryable() => tokio::time::sleep(order.ttl / PACE_PART_OF_TTL).await,
+            // The run has connected with this URL before. A restarting API server refuses everybody for a while.
+            Err(error) if error.is_retryable() || error.kind() == leasehold::ErrorKind::Denied => {
+                tokio::time::sleep(order.ttl / PACE_PART_OF_TTL).await;
+            }
             Err(error) => {
                 eprintln!("{error}");
                 std::process::exit(1);
