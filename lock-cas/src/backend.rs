@@ -139,7 +139,8 @@ pub struct Stamp {
     /// The server's clock, read at some time before the reply and rounded down to
     /// [`CasConfig::clock_resolution`](crate::CasConfig::clock_resolution). Never use the client's clock.
     ///
-    /// Without it, a dead holder's lease ends only for a process that watches it for a whole TTL.
+    /// Without it, a dead holder's lease ends only for a process that watches it for a whole TTL. Likewise, only a
+    /// process that keeps asking gets past a dead waiter.
     pub date: Option<SystemTime>,
     /// New tokens are greater than this, so that they keep rising after a record is deleted. Use a number that the
     /// server increases by at least [`MAX_TOKENS_PER_WRITE`] with each write, or zero if records are never deleted.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{BreakMode, Claim, Contention, ErrorKind, HeldBy, Locks, Offer, Share, Space};
+use lock_core::{BreakMode, Claim, ClockKind, Contention, ErrorKind, Expiry, HeldBy, Locks, Offer, Share, Space};
 use tokio::task::JoinHandle;
 
 use crate::case::cases;
@@ -173,8 +173,11 @@ async fn tries_alone_pass_a_dead_waiter(cx: Context) -> CaseResult {
     cx.expect_held(&store, &Claim::queueing(job.clone(), cx.ttl)).await?;
     cx.release_held(&store, &holder).await?;
     let until = cx.clock.now().after(cx.prompt_timeout());
+    // Without a server clock, only a process that keeps watching can see anything expire.
+    let guarantees = store.guarantees();
+    let has_clock = guarantees.holder_times || guarantees.expiry != Expiry::Ttl(ClockKind::BootTime);
     loop {
-        let (process, claim) = (cx.open().await?, cx.claim(&job));
+        let (process, claim) = (if has_clock { cx.open().await? } else { store.clone() }, cx.claim(&job));
         match cx.request(&process, &claim).await? {
             RequestOutcome::Granted(_) => return cx.release_held(&process, &claim).await,
             RequestOutcome::Held(held) => ensure!(cx.clock.now() < until, "a dead waiter stays: {:?}", held.by),
