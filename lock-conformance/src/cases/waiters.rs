@@ -175,7 +175,7 @@ async fn tries_alone_pass_a_dead_waiter(cx: Context) -> CaseResult {
     let until = cx.clock.now().after(cx.prompt_timeout());
     // Without a server clock, only a process that keeps watching can see anything expire.
     let guarantees = store.guarantees();
-    let has_clock = guarantees.holder_times || guarantees.expiry != Expiry::Ttl(ClockKind::BootTime);
+    let has_clock = guarantees.holder_times || guarantees.expiry != Some(Expiry::Ttl(ClockKind::BootTime));
     loop {
         let (process, claim) = (if has_clock { cx.open().await? } else { store.clone() }, cx.claim(&job));
         match cx.request(&process, &claim).await? {
