@@ -1,14 +1,8 @@
-//! What released programs still name.
+//! Deprecated items that released programs may use.
 
-use lock_core::{Claim, HandOver, Lease, Result, async_trait};
+use lock_core::HandOver;
 
 use crate::backend::Backend;
 use crate::store::CasStore;
 
-/// It always declines, because the queue decides who is next.
-#[async_trait]
-impl<B: Backend> HandOver for CasStore<B> {
-    async fn pass(&self, _from: &Claim, _to: &Claim) -> Result<Option<Lease>> {
-        Ok(None)
-    }
-}
+impl<B: Backend> HandOver for CasStore<B> {}

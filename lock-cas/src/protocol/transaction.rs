@@ -1,7 +1,7 @@
 //! [`Transaction`]: applies a slot's pending steps to its record with compare-and-swap.
 //!
 //! All processes that use a name compete for one record. After a conflict, holders retry soon and all others back off
-//! exponentially, so that a crowd of arrivals cannot starve renewals and releases.
+//! exponentially, so that many simultaneous requests cannot starve renewals and releases.
 
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
