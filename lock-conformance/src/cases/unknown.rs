@@ -1,8 +1,9 @@
 //! P5 and P6: an unknown outcome is resolved or cleaned up.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::Space;
+use lock_core::{Offer, Share, Space};
 
 use crate::case::cases;
 use crate::context::{Context, name, until};
@@ -10,10 +11,12 @@ use crate::ensure::{CaseResult, check, ensure};
 use crate::faults::{Call, Disturbance, Faulty};
 use crate::precondition::Missed;
 use crate::requirement::Requirement;
+use crate::sharing::permit_of;
 
 cases! { "unknown";
     [] {
         the_same_holder_asks_again_and_holds,
+        overlapping_requests_hold_one_lock,
         a_waiter_asks_again_and_keeps_its_place,
         an_acquire_whose_reply_was_lost_asks_again_and_holds,
         an_acquire_whose_reply_never_comes_asks_again_and_holds,
@@ -26,12 +29,14 @@ cases! { "unknown";
     }
     [Requirement::TimedExpiry] { a_request_that_is_applied_beside_other_locks_is_gone_within_one_ttl }
     [Requirement::Sessions] { the_same_holder_asks_again_late_and_stays_on_its_session }
+    [Requirement::Offers(Offer::Read)] { overlapping_requests_hold_one_read_lock }
+    [Requirement::Offers(Offer::Permits)] { overlapping_requests_hold_one_permit }
     [Requirement::Tokens] { the_token_after_a_lost_reply_is_that_of_the_lease }
 }
 
 const CALL_TIMEOUT: Duration = Duration::from_millis(400);
 
-fn locks_with_short_timeout(cx: &Context, faulty: &std::sync::Arc<Faulty>) -> lock_core::Locks {
+fn locks_with_short_timeout(cx: &Context, faulty: &Arc<Faulty>) -> lock_core::Locks {
     lock_core::Locks::builder_of(faulty.clone()).ttl(cx.long_ttl()).call_timeout(CALL_TIMEOUT.max(cx.ttl)).build()
 }
 
@@ -60,6 +65,32 @@ async fn the_same_holder_asks_again_late_and_stays_on_its_session(cx: Context) -
         return Err(Missed::Expired("the session had expired before the second request was answered".into()).into());
     }
     check!(stays, "the holder relies on {session:?}, but the lease moved to {moved_to:?}")
+}
+
+async fn overlapping_requests_hold_one_lock(cx: Context) -> CaseResult {
+    overlap_requests(cx, Share::Lock).await
+}
+
+async fn overlapping_requests_hold_one_read_lock(cx: Context) -> CaseResult {
+    overlap_requests(cx, Share::Read).await
+}
+
+async fn overlapping_requests_hold_one_permit(cx: Context) -> CaseResult {
+    overlap_requests(cx, permit_of(3)).await
+}
+
+/// A request that seemed to fail can still be under way when it is repeated, and both may join one batch.
+async fn overlap_requests(cx: Context, share: Share) -> CaseResult {
+    let (store, job, cx) = (cx.open().await?, name("job"), Arc::new(cx));
+    let claim = cx.claim_of(&job, share);
+    cx.request_at_once(std::slice::from_ref(&store), vec![claim.clone(); 6]).await?;
+    cx.expect_granted(&store, &claim).await?;
+    let holders = store.inspect(&job, share.space()).await?;
+    cx.while_valid(&claim, check!(holders.len() == 1, "one claim is shown as {holders:?}"))?;
+    cx.release_held(&store, &claim).await?;
+    let alone = cx.claim_of(&job, if share.space() == Space::Locks { Share::Lock } else { permit_of(1) });
+    cx.acquire_within(&store, &alone, cx.prompt_timeout()).await?;
+    cx.release_held(&store, &alone).await
 }
 
 async fn a_waiter_asks_again_and_keeps_its_place(cx: Context) -> CaseResult {

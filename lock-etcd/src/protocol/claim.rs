@@ -18,6 +18,8 @@ use crate::layout::record::{encode_candidate, encode_claim};
 /// The store's state of one claim.
 #[derive(Default)]
 pub(crate) struct ClaimState {
+    /// Held during a request, so that overlapping requests do not create two entries.
+    pub(crate) requesting: tokio::sync::Mutex<()>,
     entry: Mutex<Option<Entry>>,
     in_doubt: AtomicBool,
     released: AtomicBool,

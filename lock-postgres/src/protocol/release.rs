@@ -65,7 +65,9 @@ async fn release(
     is_single: bool,
     releases: Vec<Release>,
 ) -> Vec<Release> {
-    let (mut parts, mut rest) = (vec![releases], Vec::new());
+    // In one statement, a repeated release would leave a second placeholder.
+    let mut parts = PendingOp::split_by_key(releases, |(claim, linger)| (!linger.is_zero()).then(|| claim.holder()));
+    let mut rest = Vec::new();
     while let Some(part) = parts.pop() {
         let (statement, values) = prepare(&cx.statements, home, is_single, &part);
         match connection.run(statement, &values).await.and_then(|reply| Ok(outcomes(&reply, home, part.len())?)) {

@@ -25,7 +25,10 @@ const ENDED_SHARE_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     let mut requests = JoinSet::new();
     for equal in group_by(batch, |(claim, turn)| (row_name_of(claim), claim.share().limit(), *turn)) {
-        requests.spawn(request(cx.clone(), equal));
+        // A statement cannot write a row twice, so a repeated request gets another one.
+        for distinct in PendingOp::split_by_key(equal, |(claim, _)| Some(claim.holder())) {
+            requests.spawn(request(cx.clone(), distinct));
+        }
     }
     while requests.join_next().await.is_some() {}
 }
