@@ -111,7 +111,7 @@ impl Claim {
         let (name, info) = (inner.name.clone(), inner.info.clone());
         Claim::of(inner.holder, name, inner.ttl, inner.fixed, may_queue && inner.queues, info, ClassMeter::none())
             .with_share(self.share())
-            .described(|other| other.waits = inner.waits)
+            .described(|other| (other.waits, other.reuses_holder) = (inner.waits, inner.reuses_holder))
     }
 
     pub(crate) fn of(

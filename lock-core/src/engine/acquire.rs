@@ -71,7 +71,7 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
     let is_single_attempt = matches!(wanted.patience, WaitLimit::None | WaitLimit::For(Duration::ZERO));
     if is_single_attempt && engine.withdrawing.load(Ordering::Acquire) > 0 {
         // If the release hangs, the request reports what the store says.
-        let _ = Box::pin(tokio::time::timeout(engine.call_timeout, engine.dropped.attempted(&wanted.name))).await;
+        Box::pin(engine.finish_dropped(&wanted.name)).await;
     }
     let started = engine.clock.now();
     let waits = wanted.patience != WaitLimit::None;
@@ -193,6 +193,12 @@ impl<'e> WaitingAcquire<'e> {
                         // Dropping the old claim withdraws its queue entry.
                         pending = self.fresh_request();
                     }
+                }
+                Err(error) if error.is_eviction() => {
+                    // A request that raced with the eviction may have left an entry or a mark that blocks others.
+                    drop(pending);
+                    self.engine.finish_dropped(&self.wanted.name).await;
+                    return Err(error);
                 }
                 Err(error) => {
                     if let Some(ticket) = &ticket {

@@ -21,7 +21,7 @@ use crate::contract::{Attempt, Claim, LockStore, Session, StoreCall};
 use crate::observe::{Meter, Outage, Verb, store_kind};
 use crate::runtime;
 use crate::sync::locked;
-use crate::types::{Clock, Effect, Error, ErrorKind, Holder, HolderInfo, LossReason, Moment, Result};
+use crate::types::{Clock, Effect, Error, ErrorKind, Holder, HolderInfo, LockName, LossReason, Moment, Result};
 
 /// Maximum number of background releases in flight at once.
 const MAX_BACKGROUND_RELEASES: usize = 256;
@@ -254,6 +254,11 @@ impl Engine {
             state.first_attempt = Some(self.dropped.add(state.name()));
         }
         self.resume_withdrawal(state);
+    }
+
+    /// Waits, for at most the call timeout, until each background release of `name` has had its first attempt.
+    pub(super) async fn finish_dropped(&self, name: &LockName) {
+        let _ = tokio::time::timeout(self.call_timeout, self.dropped.attempted(name)).await;
     }
 
     /// Starts a withdrawal. Closing waits for it from now on.

@@ -8,6 +8,7 @@ pub use self::backoff::Backoff;
 pub use self::queue_poll::QueuePoll;
 pub use self::server_full::SERVER_FULL;
 pub(crate) use self::server_full::is_server_full;
+use crate::contract::Claim;
 pub use crate::kit::sql::pools::shared_pools;
 pub use crate::moving::moving_store;
 pub use crate::open::login::{CredentialHelper, Login, Renewal};
@@ -16,4 +17,9 @@ use crate::types::{Error, LockName};
 /// The error that a store returns to a waiter whose queue entry an operator has evicted. It is not retryable.
 pub fn evicted_waiter(name: &LockName) -> Error {
     Error::evicted(format!("the wait for \"{name}\" was ended by an operator, who evicted it from the queue"))
+}
+
+/// Returns true if the caller supplied the claim's holder, so that the store may have traces of earlier claims.
+pub fn reuses_holder(claim: &Claim) -> bool {
+    claim.reuses_holder()
 }

@@ -183,6 +183,11 @@ impl Error {
         Error::refused(ErrorKind::Contended, message).change(|inner| inner.is_eviction = true)
     }
 
+    /// Returns true if an operator has evicted the waiter.
+    pub(crate) fn is_eviction(&self) -> bool {
+        self.0.is_eviction
+    }
+
     /// Creates a [`Lost`](ErrorKind::Lost) error that names its lock.
     pub(crate) fn lost(name: &str, reason: LossReason, why: impl fmt::Display) -> Error {
         Error::refused(ErrorKind::Lost, format!("the lease was lost on {name:?}: {why}"))

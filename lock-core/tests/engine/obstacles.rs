@@ -48,3 +48,18 @@ async fn evicted_waiter_fails_at_once_and_admits_those_behind_it() {
         assert_eq!(locks.inspect("a").await.unwrap().len(), 2, "a former waiter keeps its lease");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn evicted_waiter_withdraws_before_it_fails() {
+    let store = Watched::new(MemoryStore::new());
+    let locks = store.locks();
+    let _holder = locks.lock("a").acquire().await.unwrap();
+    let waiter = tokio::spawn(store.locks().lock("a").acquire());
+    sleep(SECOND).await;
+    *store.seen.release_time.lock().unwrap() = SECOND;
+    let seen = locks.waiters_in(Space::Locks, "a").await.unwrap().remove(0);
+    locks.break_lock("a", &seen, BreakMode::Revoke).await.unwrap().unwrap();
+    let evicted = tokio::time::Instant::now();
+    assert_eq!(waiter.await.unwrap().unwrap_err().kind(), ErrorKind::Contended);
+    assert!(evicted.elapsed() >= SECOND, "the wait ended after {:?}, before its withdrawal", evicted.elapsed());
+}

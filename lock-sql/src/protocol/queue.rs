@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::internal::evicted_waiter;
+use lock_core::internal::{evicted_waiter, reuses_holder};
 use lock_core::kit::sql::row_name_of;
 use lock_core::{Claim, Error, ErrorKind, Result, Share};
 
@@ -68,7 +68,7 @@ pub(crate) async fn enter<D: Waits>(dialect: &D, claim: &Claim, ttl: Duration) -
     ];
     let statements = &dialect.queue().statements;
     let found = read_position(dialect, &statements.enter, &values, claim.share()).await?;
-    match (found.is_evicted, is_new) {
+    match (found.is_evicted, is_new && reuses_holder(claim)) {
         (false, _) => Ok(found),
         (true, false) => Err(evicted_waiter(claim.name())),
         // The marker was meant for an earlier wait of the same holder.

@@ -127,6 +127,29 @@ async fn evicted_waiter_is_refused_although_its_wait_saw_the_release<S: Server>(
     }
 }
 
+/// On MySQL, an operator can evict a waiter between the statement that queues it and the one that reads its position.
+async fn eviction_during_the_first_request_is_not_lost<S: Server>() {
+    let table = Table::<S>::new().await;
+    let (store, job) = (table.open().await, name(Contention::LONG_ENTRY_MARKER));
+    grant(&*store, &Claim::new(job.clone(), LONG)).await;
+    let fresh = Claim::queueing(job.clone(), LONG);
+    let reused = || locks(&store).lock(job.as_str()).as_holder(fresh.holder());
+    // This wait is not polled again, so its entry and then the marker stay, as if its process had died.
+    let (queued, mut is_queued) = tokio::sync::mpsc::unbounded_channel();
+    let earlier = reused().on_wait(move |_| _ = queued.send(()));
+    let mut earlier = Box::pin(earlier.acquire());
+    tokio::select! {
+        ended = &mut earlier => panic!("the wait ended: {ended:?}"),
+        _ = is_queued.recv() => {}
+    }
+    let seen = store.waiters(&job, Space::Locks).await.unwrap().remove(0);
+    store.break_lock(&job, &seen, BreakMode::Now).await.unwrap().unwrap();
+    assert!(store.request(&fresh).await.unwrap_err().to_string().contains("evicted"));
+    // A new wait of a holder that the caller supplies ignores the marker.
+    let error = reused().wait(Duration::from_millis(1)).acquire().await.unwrap_err();
+    assert!(error.held_by().is_some(), "{error}");
+}
+
 async fn distant_waiter_refreshes_rarely_and_the_first_does_not<S: Server>() {
     let table = Table::<S>::new().await;
     let (store, job) = (table.open().await, name(Contention::LONG_ENTRY_MARKER));
@@ -169,6 +192,7 @@ async fn statements_per_handover_do_not_grow_with_the_waiters<S: Server>() {
 on_both_servers! {
     read_only_user_sees_the_queue_or_gets_an_error,
     evicted_waiter_is_refused_although_its_wait_saw_the_release,
+    eviction_during_the_first_request_is_not_lost,
     distant_waiter_refreshes_rarely_and_the_first_does_not,
     locks_work_without_the_table_and_init_adds_it,
     unprivileged_client_skips_queue_but_is_excluded,
