@@ -1,10 +1,12 @@
 //! Helpers for the crates of this workspace. They are not part of the public API, and may change in any release.
 
 mod backoff;
+mod parameter_table;
 mod queue_poll;
 mod server_full;
 
 pub use self::backoff::Backoff;
+pub use self::parameter_table::{Meaning, ParameterTable};
 pub use self::queue_poll::QueuePoll;
 pub use self::server_full::SERVER_FULL;
 pub(crate) use self::server_full::is_server_full;

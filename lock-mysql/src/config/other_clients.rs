@@ -1,105 +1,104 @@
 //! [`translate`]: accepts the URL parameters of JDBC, Prisma, Rails, SQLAlchemy, and the Go and Node clients.
-//!
-//! The tables have names in lower case and without `-` or `_`, because each client spells them differently.
 
+use lock_core::internal::Meaning::{Custom, Ignored, Refused, Same};
+use lock_core::internal::ParameterTable;
+use lock_core::kit::sql::TlsMode::{Allow, Disable, Prefer, Require, VerifyCa, VerifyFull};
 use lock_core::kit::sql::{TlsMode, with_own_keys};
 use lock_core::{Error, Result, StoreUrl};
 
-/// Parameters with the same meaning as one of ours.
-const SYNONYMS: [(&str, &str); 10] = [
-    ("localsocket", "socket"),
-    ("serversslcert", "ca"),
-    ("socketpath", "socket"),
-    ("sslca", "ca"),
-    ("sslcert", "certificate"),
-    ("sslkey", "key"),
-    ("sslmode", "sslmode"),
-    ("sslrootcert", "ca"),
-    ("unixsocket", "socket"),
-    ("username", "user"),
-];
+/// How a parameter's value is translated.
+#[derive(Clone, Copy)]
+enum Rule {
+    /// Asks for this TLS mode.
+    Tls(TlsMode),
+    /// A boolean, with the TLS modes that true and false ask for.
+    TlsFlag(Option<TlsMode>, Option<TlsMode>),
+    /// A TLS parameter with a value that no earlier pattern matches.
+    UnknownValue,
+    ConnectTimeout,
+}
 
-/// Parameters for another client's pool, type conversions and sessions, which do not affect locks.
-const IGNORED: &str = "allowcleartextpasswords allowmultiqueries allownativepasswords autocommit autoreconnect \
-    binaryprefix cacheprepstmts characterencoding charactersetresults charset checkouttimeout clientfoundrows \
-    collation connectionattributes connectioncollation connectionlimit connectiontimezone createdatabaseifnotexist \
-    datestrings encoding idletimeout interpolateparams loc localinfile maxallowedpacket maxidleconnectionlifetime \
-    multiplestatements multistatements parsetime permitmysqlscheme pool pooltimeout preparedstatements \
-    prepstmtcachesize prepstmtcachesqllimit programname readtimeout reapingfrequency reconnect \
-    rewritebatchedstatements servertimezone sessionvariables sockettimeout sqlmode statementcachecapacity \
-    statementcachesize strict supportbignumbers tcpkeepalive timezone tinyint1isbit usecompression \
-    uselegacydatetimecode useserverprepstmts useunicode writetimeout zerodatetimebehavior";
+use Rule::{ConnectTimeout, Tls, TlsFlag, UnknownValue};
 
-/// The beginnings of security parameters that cannot be honoured, with the remedy.
-const UNSUPPORTED: [(&str, &str); 4] = [
-    ("sslcapath trustcertificatekeystore truststore", "export the CA to a PEM file, and name it with ca="),
-    (
-        "clientcertificatekeystore keystore sslidentity sslpassword",
-        "export the certificate and its key to unencrypted PEM files, and name them with certificate= and key=",
-    ),
-    (
-        "enabledssl enabledtls sslcipher sslcrl tlscipher tlsversion",
-        "only TLS 1.2 and 1.3 with modern ciphers are used, and revocation is not checked; remove it to accept that",
-    ),
-    ("serverpubkey serverrsapublickey", "remove it, and authenticate the server with sslmode=verify-full"),
-];
-
-/// Boolean parameters, with the TLS mode that true and false ask for.
-const TLS_FLAGS: [(&str, Option<TlsMode>, Option<TlsMode>); 12] = [
+/// Names are in lower case and without `-` or `_`, because each client spells them differently. Values are in lower
+/// case and without spaces.
+const PARAMETERS: ParameterTable<Rule> = ParameterTable(&[
+    (Custom(Tls(VerifyFull)), r#"sslaccept=strict ssl={} ssl={"rejectunauthorized":true}"#),
+    (Custom(Tls(Require)), r#"sslaccept=accept_invalid_certs ssl={"rejectunauthorized":false}"#),
+    (Custom(Tls(Require)), "sslmode=trust tls=skip-verify"),
+    (Custom(Tls(Prefer)), "tls=preferred"),
+    (Custom(UnknownValue), "sslaccept"),
+    (Custom(TlsFlag(Some(VerifyFull), Some(Disable))), "tls"),
+    (Custom(TlsFlag(Some(VerifyFull), None)), "sslcheckhostname sslverifyidentity sslverifyservercert"),
+    (Custom(TlsFlag(Some(VerifyCa), None)), "sslverifycert verifyservercertificate"),
+    (Custom(TlsFlag(Some(Require), Some(Disable))), "ssl usessl"),
+    (Custom(TlsFlag(Some(Require), None)), "requiressl"),
+    (Custom(TlsFlag(Some(Disable), None)), "ssldisabled"),
+    (Custom(TlsFlag(None, Some(VerifyFull))), "trustservercertificate"),
     // The key is only fetched on a connection without TLS.
-    ("allowpublickeyretrieval", None, Some(TlsMode::Require)),
-    ("requiressl", Some(TlsMode::Require), None),
-    ("ssl", Some(TlsMode::Require), Some(TlsMode::Disable)),
-    ("sslcheckhostname", Some(TlsMode::VerifyFull), None),
-    ("ssldisabled", Some(TlsMode::Disable), None),
-    ("sslverifycert", Some(TlsMode::VerifyCa), None),
-    ("sslverifyidentity", Some(TlsMode::VerifyFull), None),
-    ("sslverifyservercert", Some(TlsMode::VerifyFull), None),
-    ("tls", Some(TlsMode::VerifyFull), Some(TlsMode::Disable)),
-    ("trustservercertificate", None, Some(TlsMode::VerifyFull)),
-    ("usessl", Some(TlsMode::Require), Some(TlsMode::Disable)),
-    ("verifyservercertificate", Some(TlsMode::VerifyCa), None),
-];
-
-/// Other values that ask for a TLS mode.
-const TLS_VALUES: [(&str, &str, TlsMode); 8] = [
-    ("ssl", "{}", TlsMode::VerifyFull),
-    ("ssl", r#"{"rejectunauthorized":false}"#, TlsMode::Require),
-    ("ssl", r#"{"rejectunauthorized":true}"#, TlsMode::VerifyFull),
-    ("sslaccept", "accept_invalid_certs", TlsMode::Require),
-    ("sslaccept", "strict", TlsMode::VerifyFull),
-    ("sslmode", "trust", TlsMode::Require),
-    ("tls", "preferred", TlsMode::Prefer),
-    ("tls", "skip-verify", TlsMode::Require),
-];
+    (Custom(TlsFlag(None, Some(Require))), "allowpublickeyretrieval"),
+    (Custom(ConnectTimeout), "connecttimeout"),
+    (Same("socket"), "localsocket socketpath unixsocket"),
+    (Same("ca"), "serversslcert sslca sslrootcert"),
+    (Same("certificate"), "sslcert"),
+    (Same("key"), "sslkey"),
+    (Same("sslmode"), "sslmode"),
+    (Same("user"), "username"),
+    (
+        Ignored,
+        "allowcleartextpasswords allowmultiqueries allownativepasswords autocommit autoreconnect binaryprefix \
+         cacheprepstmts characterencoding charactersetresults charset checkouttimeout clientfoundrows collation \
+         connectionattributes connectioncollation connectionlimit connectiontimezone createdatabaseifnotexist \
+         datestrings encoding idletimeout interpolateparams loc localinfile maxallowedpacket \
+         maxidleconnectionlifetime multiplestatements multistatements parsetime permitmysqlscheme pool pooltimeout \
+         preparedstatements prepstmtcachesize prepstmtcachesqllimit programname readtimeout reapingfrequency \
+         reconnect rewritebatchedstatements servertimezone sessionvariables sockettimeout sqlmode \
+         statementcachecapacity statementcachesize strict supportbignumbers tcpkeepalive timezone tinyint1isbit \
+         usecompression uselegacydatetimecode useserverprepstmts useunicode writetimeout zerodatetimebehavior",
+    ),
+    (Refused("export the CA to a PEM file, and name it with ca="), "sslcapath* trustcertificatekeystore* truststore*"),
+    (
+        Refused(
+            "export the certificate and its key to unencrypted PEM files, and name them with certificate= and key=",
+        ),
+        "clientcertificatekeystore* keystore* sslidentity* sslpassword*",
+    ),
+    (
+        Refused(
+            "only TLS 1.2 and 1.3 with modern ciphers are used, and revocation is not checked; remove it to accept \
+             that",
+        ),
+        "enabledssl* enabledtls* sslcipher* sslcrl* tlscipher* tlsversion*",
+    ),
+    (Refused("remove it, and authenticate the server with sslmode=verify-full"), "serverpubkey* serverrsapublickey*"),
+]);
 
 /// Returns the URL with our parameters only, apart from unknown ones, and the TLS mode that it asks for.
 pub(crate) fn translate(url: &StoreUrl) -> Result<(StoreUrl, Option<TlsMode>)> {
     let (mut own, mut modes) = (url.clone().with_standard_scheme(), Vec::new());
     let has_key = url.parameters().any(|(key, _)| ["key", "sslkey"].contains(&&*folded(key)));
     for (key, value) in url.parameters() {
-        let name = folded(key);
-        let is_listed = |names: &str| names.split(' ').any(|start| name.starts_with(start));
-        if let Some((_, remedy)) = UNSUPPORTED.iter().find(|(names, _)| is_listed(names)) {
-            return Err(Error::invalid_config(format!("the parameter {key} is not supported: {remedy}")));
-        } else if let Some(mode) = tls_mode(&name, key, value)? {
-            modes.extend(mode.map(|mode| (mode, key)));
-            own = own.without_key(key);
-        } else if key == "sslcert" && !has_key {
+        let text = value.replace(' ', "").to_ascii_lowercase();
+        let Some(meaning) = PARAMETERS.find(&folded(key), &text) else { continue };
+        let mode = match (meaning, text.as_str()) {
+            (Custom(Tls(mode)), _) => Some(mode),
+            (Custom(TlsFlag(mode, _)), "true" | "1" | "yes" | "on") => mode,
+            (Custom(TlsFlag(_, mode)), "false" | "0" | "no" | "off") => mode,
+            (Custom(TlsFlag(..) | UnknownValue), _) => return Err(unsupported_value(key, value)),
+            _ => None,
+        };
+        modes.extend(mode.map(|mode| (mode, key)));
+        own = match meaning {
             // In Prisma it names the CA.
-            own = with_own_keys(&own, &[(key, "ca")])?;
-        } else if let Some((_, ours)) = SYNONYMS.iter().find(|(other, ours)| *other == name && *ours != key) {
-            own = with_own_keys(&own, &[(key, *ours)])?;
-        } else if let ("connecttimeout", Ok(number)) = (&*name, value.parse::<u64>()) {
-            // JDBC and Node count milliseconds, and the others seconds. Zero is their default.
-            let millis = if key == "connectTimeout" { number } else { number.saturating_mul(1_000) };
-            own = own.without_key(key);
-            if millis > 0 {
-                own = own.with_key("connect_timeout", format!("{}ms", millis.min(60_000)));
+            Same(_) if key == "sslcert" && !has_key => with_own_keys(&own, &[(key, "ca")])?,
+            Same(ours) if ours == key => own,
+            Same(ours) => with_own_keys(&own, &[(key, ours)])?,
+            Custom(ConnectTimeout) => with_connect_timeout(own, key, value),
+            Custom(_) | Ignored => own.without_key(key),
+            Refused(remedy) => {
+                return Err(Error::invalid_config(format!("the parameter {key} is not supported: {remedy}")));
             }
-        } else if IGNORED.split(' ').any(|ignored| ignored == name) {
-            own = own.without_key(key);
-        }
+        };
     }
     modes.extend(TlsMode::from_url(&own)?.map(|mode| (mode, "sslmode")));
     Ok((own, strictest(&modes)?))
@@ -109,35 +108,31 @@ fn folded(key: &str) -> String {
     key.replace(['-', '_'], "").to_ascii_lowercase()
 }
 
-/// The mode that another client's TLS parameter asks for, if any. The outer `None` is for other parameters.
-fn tls_mode(name: &str, key: &str, value: &str) -> Result<Option<Option<TlsMode>>> {
-    let text = value.replace(' ', "").to_ascii_lowercase();
-    if let Some((.., mode)) = TLS_VALUES.iter().find(|(known, value, _)| *known == name && *value == text) {
-        return Ok(Some(Some(*mode)));
-    }
-    match (TLS_FLAGS.iter().find(|(known, ..)| *known == name), &*text) {
-        (Some((_, mode, _)), "true" | "1" | "yes" | "on") => Ok(Some(*mode)),
-        (Some((_, _, mode)), "false" | "0" | "no" | "off") => Ok(Some(*mode)),
-        (None, _) if name != "sslaccept" => Ok(None),
-        _ => {
-            // Node's JSON can contain a private key.
-            let value = if text.starts_with('{') { "{...}" } else { value };
-            Err(Error::invalid_config(format!(
-                "{key}={value} is not supported; use sslmode=disable, prefer, require, verify-ca or verify-full, and \
-                 name PEM files with ca=, certificate= and key="
-            )))
-        }
-    }
+/// A bare number is milliseconds in JDBC and Node, and seconds in the other clients. Zero is their default.
+fn with_connect_timeout(url: StoreUrl, key: &str, value: &str) -> StoreUrl {
+    let Ok(number) = value.parse::<u64>() else { return url };
+    let millis = if key == "connectTimeout" { number } else { number.saturating_mul(1_000) };
+    let url = url.without_key(key);
+    if millis > 0 { url.with_key("connect_timeout", format!("{}ms", millis.min(60_000))) } else { url }
+}
+
+fn unsupported_value(key: &str, value: &str) -> Error {
+    // Node's JSON can contain a private key.
+    let value = if value.trim_start_matches(' ').starts_with('{') { "{...}" } else { value };
+    Error::invalid_config(format!(
+        "{key}={value} is not supported; use sslmode=disable, prefer, require, verify-ca or verify-full, and name PEM \
+         files with ca=, certificate= and key="
+    ))
 }
 
 /// The strictest of the modes that these parameters ask for.
 fn strictest(modes: &[(TlsMode, &str)]) -> Result<Option<TlsMode>> {
     let find = |wanted: &[TlsMode]| wanted.iter().find_map(|wanted| modes.iter().find(|(mode, _)| mode == wanted));
-    let required = find(&[TlsMode::VerifyFull, TlsMode::VerifyCa, TlsMode::Require]);
-    if let Some(((_, on), (_, off))) = required.zip(find(&[TlsMode::Disable])) {
+    let required = find(&[VerifyFull, VerifyCa, Require]);
+    if let Some(((_, on), (_, off))) = required.zip(find(&[Disable])) {
         return Err(Error::invalid_config(format!("{on}= requires TLS, but {off}= disables it; remove one of them")));
     }
-    Ok(required.or_else(|| find(&[TlsMode::Disable, TlsMode::Prefer, TlsMode::Allow])).map(|(mode, _)| *mode))
+    Ok(required.or_else(|| find(&[Disable, Prefer, Allow])).map(|(mode, _)| *mode))
 }
 
 #[cfg(test)]
@@ -168,7 +163,7 @@ mod tests {
 
     #[test]
     fn no_security_parameter_is_dropped() {
-        for (keys, says) in [
+        for (keys, expected_text) in [
             ("sslacept=strict", "did you mean sslaccept?"),
             ("sslaccept=strikt", "sslaccept=strikt is not supported"),
             ("tls=custom", "verify-full"),
@@ -180,7 +175,7 @@ mod tests {
             ("tlsVersions=TLSv1.3", "remove it"),
         ] {
             let error = read(keys).unwrap_err().to_string();
-            assert!(error.contains(says) && !error.contains("hunter2"), "{keys}: {error}");
+            assert!(error.contains(expected_text) && !error.contains("hunter2"), "{keys}: {error}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! [`RedisConfig`]: the settings of the store.
 
-mod dialects;
+mod other_clients;
 mod topology;
 
 use std::fmt;
@@ -129,7 +129,7 @@ impl RedisConfig {
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an unsupported URL part, an unknown
     /// parameter or a value out of range.
     pub fn from_url(url: &StoreUrl) -> Result<RedisConfig> {
-        let url = &dialects::translate(url)?;
+        let url = &other_clients::translate(url)?;
         Self::check_keys(url)?;
         let (topology, database) = Topology::from_url(url)?;
         let mut config = RedisConfig::new(topology);
@@ -167,7 +167,7 @@ impl RedisConfig {
                 )));
             }
         };
-        dialects::only_keys(url, &[&Self::KEYS[..], more].concat())
+        other_clients::only_keys(url, &[&Self::KEYS[..], more].concat())
     }
 
     fn set_tls(&mut self, url: &StoreUrl) -> Result<()> {

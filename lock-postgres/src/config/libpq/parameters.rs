@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use lock_core::internal::Meaning::{Ignored, Same};
+use lock_core::internal::ParameterTable;
 use lock_core::kit::{TIMEOUT_RANGE, sql};
 use lock_core::{Error, Result, StoreUrl};
 
@@ -41,24 +43,33 @@ pub(super) const IGNORED: &str = "client_encoding fallback_application_name keep
     ssl_max_protocol_version min_protocol_version max_protocol_version krbsrvname gsslib gssdelegation \
     load_balance_hosts replication target_session_attrs";
 
-/// The same for Prisma, Supabase, JDBC, ORMs and their pools. `schema` does not move the lock tables: programs
-/// with different schemas would no longer exclude each other.
-const IGNORED_OF_OTHERS: &str = "schema connection_limit pool_timeout socket_timeout statement_cache_size \
-    statement-cache-capacity supa workaround uselibpqcompat currentSchema search_path ApplicationName tcpKeepAlive \
-    connectTimeout socketTimeout loginTimeout prepareThreshold reWriteBatchedInserts stringtype \
-    assumeMinServerVersion defaultRowFetchSize targetServerType loadBalanceHosts pool encoding charset \
-    serverVersion timezone TimeZone prepared_statements pool_max_conns pool_min_conns default_query_exec_mode";
+/// The aliases and ignored parameters of libpq, Prisma, Supabase, JDBC, ORMs and their pools.
+const OTHER_CLIENTS: ParameterTable = ParameterTable(&[
+    (Same("sslmode"), "ssl-mode"),
+    (Same("channel_binding"), "channelBinding"),
+    (Same("gssencmode"), "gssEncMode"),
+    (Same("pooler"), "pgbouncer"),
+    (Same("ca"), "sslrootcert"),
+    (Same("certificate"), "sslcert"),
+    (Same("key"), "sslkey"),
+    (Ignored, IGNORED),
+    // `schema` does not move the lock tables: programs with different schemas would no longer exclude each other.
+    (
+        Ignored,
+        "schema connection_limit pool_timeout socket_timeout statement_cache_size statement-cache-capacity supa \
+         workaround uselibpqcompat currentSchema search_path ApplicationName tcpKeepAlive connectTimeout \
+         socketTimeout loginTimeout prepareThreshold reWriteBatchedInserts stringtype assumeMinServerVersion \
+         defaultRowFetchSize targetServerType loadBalanceHosts pool encoding charset serverVersion timezone TimeZone \
+         prepared_statements pool_max_conns pool_min_conns default_query_exec_mode",
+    ),
+]);
 
-/// Other names for a parameter.
-const SYNONYMS: [(&str, &str); 7] = [
-    ("ssl-mode", "sslmode"),
-    ("channelBinding", "channel_binding"),
-    ("gssEncMode", "gssencmode"),
-    ("pgbouncer", "pooler"),
-    ("sslrootcert", "ca"),
-    ("sslcert", "certificate"),
-    ("sslkey", "key"),
-];
+/// Each alias, with our name for the parameter.
+fn synonyms() -> impl Iterator<Item = (&'static str, &'static str)> {
+    OTHER_CLIENTS
+        .entries()
+        .filter_map(|(other, meaning)| if let Same(own) = meaning { Some((other, own)) } else { None })
+}
 
 /// The values of [`PARAMETERS`]. One of them may be a password.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -103,8 +114,9 @@ impl Parameters {
 
 /// The parameters to accept besides ours: libpq's, and the ignored ones that this URL has.
 pub(crate) fn known_keys(url: &StoreUrl) -> impl Iterator<Item = &'static str> {
-    let ignored = IGNORED.split(' ').chain(IGNORED_OF_OTHERS.split(' ')).filter(|key| url.value(key).is_some());
-    PARAMETERS.into_iter().map(|(key, _)| key).chain(ignored)
+    let ignored =
+        OTHER_CLIENTS.entries().filter(|(key, meaning)| matches!(meaning, Ignored) && url.value(key).is_some());
+    PARAMETERS.into_iter().map(|(key, _)| key).chain(ignored.map(|(key, _)| key))
 }
 
 /// The URL with our parameters in place of those of other clients.
@@ -123,8 +135,8 @@ pub(crate) fn with_own_keys(url: &StoreUrl) -> Result<StoreUrl> {
         "sslkey" => !has(["sslcert", "certificate"]),
         _ => false,
     };
-    let synonyms: Vec<_> = SYNONYMS.into_iter().filter(|(other, _)| !is_for_later(other)).collect();
-    let mut own = with_ssl_mode(sql::with_own_keys(&url, &synonyms)?)?;
+    let renamed: Vec<_> = synonyms().filter(|(other, _)| !is_for_later(other)).collect();
+    let mut own = with_ssl_mode(sql::with_own_keys(&url, &renamed)?)?;
     if let Some(seconds) = url.value("connect_timeout").and_then(seconds) {
         own = own.with_key("connect_timeout", format!("{seconds}s"));
     }
@@ -219,7 +231,7 @@ mod tests {
 
     #[test]
     fn duplicate_setting_under_a_synonym_is_refused() {
-        for (libpq, key) in SYNONYMS {
+        for (libpq, key) in synonyms() {
             let pair = match key {
                 "certificate" => "&key=k",
                 "key" => "&certificate=c",

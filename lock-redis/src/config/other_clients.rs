@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use lock_core::internal::Meaning::{Custom, Ignored, Refused, Same};
+use lock_core::internal::ParameterTable;
 use lock_core::kit::TIMEOUT_RANGE;
 use lock_core::{Error, Result, StoreUrl};
 
-/// What a parameter of another client means here.
+/// How a parameter's value is translated.
 #[derive(Clone, Copy)]
-enum Meaning {
-    /// An alias of this parameter.
-    Same(&'static str),
+enum Rule {
     /// An alias of this boolean parameter.
     Flag(&'static str),
     /// The opposite of `verify_certificate`.
@@ -18,19 +18,15 @@ enum Meaning {
     Verification,
     /// This timeout. A bare number counts in the unit, and is ignored if clients disagree about the unit.
     Timeout(&'static str, Option<Duration>),
-    /// Affects neither the choice of locks nor security.
-    Ignored,
-    /// Cannot be honoured, with the remedy.
-    Refused(&'static str),
 }
 
-use Meaning::{Flag, Ignored, Insecure, Refused, Same, Timeout, Verification};
+use Rule::{Flag, Insecure, Timeout, Verification};
 
 const SECONDS: Option<Duration> = Some(Duration::from_secs(1));
 const MILLIS: Option<Duration> = Some(Duration::from_millis(1));
 
 /// The parameters of redis-py, ioredis, go-redis, Lettuce, Predis and the `redis` crate.
-const PARAMETERS: &[(Meaning, &str)] = &[
+const PARAMETERS: ParameterTable<Rule> = ParameterTable(&[
     (Same("database"), "db"),
     (Same("user"), "username"),
     (Same("password"), "pass"),
@@ -40,15 +36,15 @@ const PARAMETERS: &[(Meaning, &str)] = &[
     (Same("service"), "sentinelMasterId master_name"),
     (Same("sentinel_user"), "sentinelUsername sentinel_username"),
     (Same("sentinel_password"), "sentinelPassword"),
-    (Flag("tls"), "ssl"),
-    (Flag("verify_hostname"), "ssl_check_hostname"),
-    (Insecure, "skip_verify insecure"),
-    (Verification, "ssl_cert_reqs verifyPeer"),
-    (Timeout("connect_timeout", SECONDS), "socket_connect_timeout dial_timeout"),
-    (Timeout("connect_timeout", MILLIS), "connectTimeout"),
-    (Timeout("response_timeout", SECONDS), "socket_timeout read_timeout read_write_timeout"),
-    (Timeout("response_timeout", MILLIS), "commandTimeout socketTimeout"),
-    (Timeout("response_timeout", None), "timeout"),
+    (Custom(Flag("tls")), "ssl"),
+    (Custom(Flag("verify_hostname")), "ssl_check_hostname"),
+    (Custom(Insecure), "skip_verify insecure"),
+    (Custom(Verification), "ssl_cert_reqs verifyPeer"),
+    (Custom(Timeout("connect_timeout", SECONDS)), "socket_connect_timeout dial_timeout"),
+    (Custom(Timeout("connect_timeout", MILLIS)), "connectTimeout"),
+    (Custom(Timeout("response_timeout", SECONDS)), "socket_timeout read_timeout read_write_timeout"),
+    (Custom(Timeout("response_timeout", MILLIS)), "commandTimeout socketTimeout"),
+    (Custom(Timeout("response_timeout", None)), "timeout"),
     (
         Ignored,
         "protocol family name client_name clientName connectionName lib_name lib_version libraryName libraryVersion \
@@ -66,18 +62,14 @@ const PARAMETERS: &[(Meaning, &str)] = &[
     (Refused("remove it to use TLS 1.2 or 1.3 with the default ciphers"), "ssl_ciphers ssl_min_version"),
     (Refused("remove it to connect without a revocation check"), "ssl_validate_ocsp ssl_validate_ocsp_stapled"),
     (Refused("use rediss:// with the server's TLS port"), "startTls"),
-];
-
-fn known() -> impl Iterator<Item = (&'static str, Meaning)> {
-    PARAMETERS.iter().flat_map(|(meaning, keys)| keys.split(' ').map(|key| (key, *meaning)))
-}
+]);
 
 /// Checks that a translated URL has only the `own` parameters.
 pub(crate) fn only_keys(url: &StoreUrl, own: &[&str]) -> Result<()> {
     let Some((unknown, _)) = url.parameters().find(|(key, _)| !own.contains(key)) else { return Ok(()) };
     // The whole table would bury the message, so only likely corrections are offered.
     let start: String = unknown.to_lowercase().chars().take(3).collect();
-    let others = known().filter(|(_, meaning)| !matches!(meaning, Refused(_))).map(|(key, _)| key);
+    let others = PARAMETERS.entries().filter(|(_, meaning)| !matches!(meaning, Refused(_))).map(|(key, _)| key);
     let related = others.chain(["user", "password"]).filter(|key| key.starts_with(&start));
     url.only_keys(&own.iter().copied().chain(related).collect::<Vec<_>>())
 }
@@ -87,19 +79,21 @@ pub(crate) fn translate(given: &StoreUrl) -> Result<StoreUrl> {
     let given = &given.clone().with_standard_scheme();
     let mut url = given.clone();
     for (key, value) in given.parameters() {
-        let Some((_, meaning)) = known().find(|(known, _)| *known == key) else { continue };
+        let Some(meaning) = PARAMETERS.find(key, value) else { continue };
         url = url.without_key(key);
         url = match meaning {
             Same(own) => set(url, key, own, value)?,
-            Flag(own) => set(url, key, own, &flag(key, value)?.to_string())?,
-            Insecure => set(url, key, "verify_certificate", &(!flag(key, value)?).to_string())?,
-            Verification => match value.to_ascii_lowercase().trim_start_matches("ssl.").trim_start_matches("cert_") {
-                "none" | "0" => set(url, key, "verify_certificate", "false")?,
-                "ca" => set(url, key, "verify_hostname", "false")?,
-                "required" | "optional" | "full" | "1" | "2" => set(url, key, "verify_certificate", "true")?,
-                _ => return Err(invalid(key, value, "required or none")),
-            },
-            Timeout(own, unit) => match timeout(given, key, unit)? {
+            Custom(Flag(own)) => set(url, key, own, &flag(key, value)?.to_string())?,
+            Custom(Insecure) => set(url, key, "verify_certificate", &(!flag(key, value)?).to_string())?,
+            Custom(Verification) => {
+                match value.to_ascii_lowercase().trim_start_matches("ssl.").trim_start_matches("cert_") {
+                    "none" | "0" => set(url, key, "verify_certificate", "false")?,
+                    "ca" => set(url, key, "verify_hostname", "false")?,
+                    "required" | "optional" | "full" | "1" | "2" => set(url, key, "verify_certificate", "true")?,
+                    _ => return Err(invalid(key, value, "required or none")),
+                }
+            }
+            Custom(Timeout(own, unit)) => match timeout(given, key, unit)? {
                 Some(time) if url.value(own).is_none() => url.with_key(own, format!("{}ms", time.as_millis())),
                 _ => url,
             },
