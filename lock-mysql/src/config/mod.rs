@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_gives_the_address_only_if_the_url_has_none() {
+    fn environment_is_used_only_without_an_address() {
         let all = [("MYSQL_HOST", "env"), ("MYSQL_TCP_PORT", "7"), ("MYSQL_UNIX_PORT", "/s")];
         for (url, variables, same) in [
             ("mysql://h/d", &all[..], "mysql://h:3306/d"),
@@ -347,7 +347,7 @@ mod tests {
 
     #[test]
     fn invalid_url_error_names_the_remedy() {
-        for (url, says) in [
+        for (url, expected_text) in [
             ("mysql://a/d?tpyo=1", "table, mode, failover"),
             ("mysql://a", "no database is given"),
             ("mysql:///d", "a host is missing"),
@@ -366,7 +366,7 @@ mod tests {
         ] {
             let error = read(url).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{url}");
-            assert!(error.to_string().contains(says), "{url}: {error}");
+            assert!(error.to_string().contains(expected_text), "{url}: {error}");
         }
     }
 

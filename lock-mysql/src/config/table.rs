@@ -70,7 +70,7 @@ impl Table {
 
     /// The names of the required tables within the database.
     pub(crate) fn names(&self) -> [String; 5] {
-        Self::TABLES.map(|(ending, _)| format!("{}{ending}", self.name))
+        Self::TABLES.map(|(suffix, _)| format!("{}{suffix}", self.name))
     }
 
     /// Inserts the table names and `{database}` into `sql`. `{far}` becomes the far-future expiry of a shared name's
@@ -79,16 +79,16 @@ impl Table {
         let mut text = String::with_capacity(sql.len() + 256);
         let mut rest = sql;
         while let Some((before, after)) = rest.split_once('{') {
-            let (mark, after) = after.split_once('}').expect("BUG: a placeholder is closed");
+            let (placeholder, after) = after.split_once('}').expect("BUG: a placeholder is closed");
             text.push_str(before);
-            match mark {
+            match placeholder {
                 "far" => text.push_str("'9999-12-31 00:00:00'"),
                 "database" => text.extend(["`", &self.database, "`"]),
                 "q" => text.extend(["`", &self.database, "`.`", &self.name, "_queue`"]),
                 _ => {
-                    let table = Self::TABLES.iter().find(|(_, known)| *known == mark);
-                    let (ending, _) = table.expect("BUG: a placeholder is known");
-                    text.extend(["`", &self.database, "`.`", &self.name, ending, "`"]);
+                    let table = Self::TABLES.iter().find(|(_, known)| *known == placeholder);
+                    let (suffix, _) = table.expect("BUG: a placeholder is known");
+                    text.extend(["`", &self.database, "`.`", &self.name, suffix, "`"]);
                 }
             }
             rest = after;
@@ -116,14 +116,14 @@ mod tests {
             table.with_names("{t} {s} {m}"),
             "`my-orders`.`lease` `my-orders`.`lease_shares` `my-orders`.`lease_meta`"
         );
-        for (name, database, says) in [
+        for (name, database, expected_text) in [
             ("lease", None, "no database is given"),
             ("a.b.c", None, "database.name"),
             ("x`; drop", Some("d"), "letters"),
             ("x", Some("d`d"), "without `"),
         ] {
             let error = Table::parse(name, database).unwrap_err().to_string();
-            assert!(error.contains(says), "{error}");
+            assert!(error.contains(expected_text), "{error}");
         }
     }
 }

@@ -27,7 +27,7 @@ pub(crate) fn assess(servers: &[ServerInfo], config: &RedisConfig, has_queue: bo
     };
     let waiting = match config.topology {
         _ if has_queue => WaitStyle::Queued,
-        // The application receives the messages to its connection.
+        // Push messages on the application's connection go to the application.
         Topology::OwnConnection => WaitStyle::Polled,
         _ => WaitStyle::Notified,
     };

@@ -52,7 +52,7 @@ impl Keys {
         }
     }
 
-    /// The key of the name that a claim wants.
+    /// The key of a claim's name.
     pub(crate) fn of_claim(&self, claim: &Claim) -> String {
         self.of_name(claim.share().space(), claim.name())
     }
@@ -63,7 +63,7 @@ impl Keys {
         self.auxiliary(self.lock_slot(name), what, name.as_str())
     }
 
-    /// The mark of the claim that waits until the sharers of a name have left.
+    /// The mark that blocks new sharers while an exclusive claim waits.
     pub(crate) fn mark(&self, space: Space, name: &LockName) -> String {
         let what = if space == Space::Locks { "waiting:" } else { "permit-waiting:" };
         self.auxiliary(self.lock_slot(name), what, name.as_str())
@@ -75,7 +75,7 @@ impl Keys {
         self.auxiliary(self.lock_slot(name), what, name.as_str())
     }
 
-    /// The queue of the name that a claim wants.
+    /// The queue of a claim's name.
     pub(crate) fn queue_of(&self, claim: &Claim) -> String {
         self.queue(claim.share().space(), claim.name())
     }

@@ -128,7 +128,7 @@ impl SlotBatcher {
             call.command.arg(self.queue.exclusive_place(claim));
         }
         call.command.arg(released().map(owner).collect::<Vec<_>>());
-        call.command.arg(released().map(|claim| self.queue.entry_left(claim)).collect::<Vec<_>>());
+        call.command.arg(released().map(|claim| self.queue.entry_to_delete(claim)).collect::<Vec<_>>());
         call.command.arg(of(Op::Withdraw).map(tombstone_ttl_ms).collect::<Vec<_>>());
         call
     }

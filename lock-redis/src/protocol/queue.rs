@@ -29,14 +29,14 @@ impl Queue {
         self.is_enabled.store(is_enabled, Ordering::Relaxed);
     }
 
-    fn takes(&self, claim: &Claim) -> bool {
+    fn is_used_by(&self, claim: &Claim) -> bool {
         claim.queues() && self.is_enabled.load(Ordering::Relaxed)
     }
 
     /// What a script needs to build an exclusive claim's entry on refusal; empty if the claim does not queue.
     pub(super) fn exclusive_place(&self, claim: &Claim) -> &str {
         match claim.share() {
-            _ if !self.takes(claim) => "",
+            _ if !self.is_used_by(claim) => "",
             Share::Write => &self.writer_place,
             _ => &self.lock_place,
         }
@@ -44,11 +44,11 @@ impl Queue {
 
     /// The claim's entry; empty if it does not queue.
     pub(super) fn entry(&self, claim: &Claim) -> String {
-        if self.takes(claim) { entry(claim, &self.id) } else { String::new() }
+        if self.is_used_by(claim) { entry(claim, &self.id) } else { String::new() }
     }
 
     /// The entry that a release has to delete; empty after a grant, which has deleted it.
-    pub(super) fn entry_left(&self, claim: &Claim) -> String {
+    pub(super) fn entry_to_delete(&self, claim: &Claim) -> String {
         if claim.token().is_none() { self.entry(claim) } else { String::new() }
     }
 }

@@ -26,7 +26,8 @@ pub(crate) async fn release(
     let (slot, batchers) = (cx.keys.lock_slot(claim.name()), cx.batchers.get()?);
     let reply = if linger.is_zero() && is_plain(claim) {
         let call = || {
-            let (key, queue, entry) = (cx.keys.of_claim(claim), cx.keys.queue_of(claim), cx.queue.entry_left(claim));
+            let (key, queue, entry) =
+                (cx.keys.of_claim(claim), cx.keys.queue_of(claim), cx.queue.entry_to_delete(claim));
             if !may_arrive_late {
                 return Call::new(&script::RELEASE, slot, &[key, queue], (owner(claim), entry));
             }
@@ -59,7 +60,7 @@ fn general_call(cx: &Context, claim: &Claim, linger: Duration, key_count: usize)
     let keys =
         [cx.keys.of_claim(claim), shares, mark, cx.keys.queue_of(claim), cx.keys.tombstone(slot, tombstone_id(claim))];
     let vacant = if linger.is_zero() { String::new() } else { Holder::fresh().into() };
-    let arguments = (owner(claim), vacant, millis(linger), tombstone_ttl_ms(claim), cx.queue.entry_left(claim));
+    let arguments = (owner(claim), vacant, millis(linger), tombstone_ttl_ms(claim), cx.queue.entry_to_delete(claim));
     Call::new(&script::RELEASE_SHARE, slot, &keys[..key_count], arguments)
 }
 

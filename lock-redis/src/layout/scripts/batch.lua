@@ -1,13 +1,12 @@
--- Releases and requests of the same time. In the common case each lock to release is held by its
--- releasing holder, and each requested lock is free: then one command does for all what would be
--- one command for each. Other cases are done one by one; where that fails, the answer is 'alone':
--- nothing was done, and the operation has to be sent alone.
+-- Runs concurrent releases and requests. In the common case each lock to release is held by the
+-- releasing holder and each requested lock is free, so one command serves all of them. Otherwise they
+-- run one by one. If one fails, its reply is 'alone': it had no effect, and must be sent separately.
 -- KEYS: counter; requested locks; their tombstones; their queues; locks to release; their queues;
--- tombstones of the first of these.
+-- tombstones of the leading releases.
 -- ARGV: highest token known, number of requests, number of releases that leave a tombstone; holder,
--- TTL, info suffix and place of each request, where '=' is the suffix of the one before; each
--- releasing owner; the queue entry of each; TTL of each tombstone in ms.
--- Answers for each request its token, or the answer of `request`; then 1 or 0 for each release.
+-- TTL, info suffix and place of each request, where '=' repeats the previous suffix; each releasing
+-- owner; the queue entry of each; TTL of each tombstone in ms.
+-- Returns a token or the reply of `request` for each request, then 1 or 0 for each release.
 local requested, withdrawn = tonumber(ARGV[2]), tonumber(ARGV[3])
 local locks, tombstones, queues, released = 1, 1 + requested, 1 + 2 * requested, 1 + 3 * requested
 local count, holders = (#KEYS - released - withdrawn) / 2, 3 + 4 * requested
@@ -78,9 +77,8 @@ local function request_one(at)
     ARGV[of], ARGV[of + 1], ARGV[of + 2], ARGV[1], '0', ARGV[of + 3])
 end
 
--- Takes all tokens at once and returns the one before them, if the counter is neither new nor too
--- low, and they are exact as numbers of a script. Otherwise the counter is left as it was, for the
--- requests one by one.
+-- Takes all tokens at once and returns the one before them. If the counter is new or too low, or Lua
+-- would round the tokens, the counter is left unchanged and the requests run one by one.
 local function tokens()
   if redis.call('EXISTS', unpack(KEYS, 2, released)) > 0 then
     return nil

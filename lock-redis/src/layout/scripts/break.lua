@@ -1,7 +1,7 @@
--- Ends the lease of the holder that was seen, and uses up a token.
--- KEYS: lock, counter, and the shares if the holder is a sharer. ARGV: holder, a holder that nobody
--- has or an empty text to free its place at once, highest token known, 1 if the counter may be new,
--- limit of the lead of a token over the counter.
+-- Ends the lease of the holder that was seen, and consumes a token.
+-- KEYS: lock, counter, and the shares if the holder is a sharer. ARGV: holder, a placeholder holder
+-- (empty to release at once), highest token known, 1 if the counter may be new, how far a token may be
+-- ahead of the counter.
 local value, limit, remaining = find_lease(KEYS[1], KEYS[3], string.sub(ARGV[1], 1, 32))
 if not value then
   return {'other'}
@@ -9,7 +9,7 @@ end
 if ARGV[2] ~= '' and remaining < 0 then
   return {'endless'}
 end
--- A token that the counter cannot have given was not written by this program, and is ignored.
+-- A token that the counter cannot have issued was written by another program, and is ignored.
 local known, counter = string.match(value, '^%x+%.(%d+)'), redis.call('GET', KEYS[2])
 local reached = math.max(tonumber(ARGV[3]), tonumber(counter or '0'))
 if tonumber(known) < tonumber(ARGV[3]) or tonumber(known) > reached + tonumber(ARGV[5]) then

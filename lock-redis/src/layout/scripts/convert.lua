@@ -1,7 +1,7 @@
--- Converts the lease of a holder to one of another limit, and keeps its end. Down it keeps its token
--- and lets nobody in between; up it must be alone, and takes a fresh token.
+-- Changes the limit of a lease, and keeps its expiry. A downgrade keeps the token and admits nobody in
+-- between. An upgrade requires that there is no other holder, and takes a new token.
 -- KEYS: lock, counter, shares, queue. ARGV: holder, limit, highest token known, 1 if the counter may be
--- new, TTL in ms for a lock whose expiry was removed, token of the lease that is to be converted.
+-- new, TTL in ms for a lock whose expiry was removed, token of the lease to convert.
 local lock, counter, shares, queue_key = unpack(KEYS)
 local holder, limit, known, new, ttl, expected = unpack(ARGV)
 local value, before, remaining = find_lease(lock, shares, holder)
@@ -11,7 +11,7 @@ end
 local token, ending = string.match(value, '^%x+%.(%d+)(.*)$')
 local raised = 0
 if (limit == '1') ~= (before == '1') and token ~= expected then
-  -- It comes late, after another conversion.
+  -- This call arrived late, after another conversion.
   return {'refused'}
 end
 if limit == '1' and before ~= '1' then
@@ -25,8 +25,8 @@ if limit == '1' and before ~= '1' then
   redis.call('SET', lock, holder .. '.' .. token .. ending, 'PX', remaining)
   redis.call('DEL', shares)
 elseif limit ~= '1' and before == '1' then
-  -- What may be denied, before the lock is deleted. On a text these do nothing but fail. After the
-  -- first of them no server refuses the others for want of memory.
+  -- Check the privileges before the lock is deleted. On a string, these commands only fail. After the
+  -- first of them, a server that is out of memory accepts the remaining writes.
   for _, call in ipairs({{'ZREM', lock, holder}, {'ZADD', lock, 0, holder}, {'ZRANGE', lock, 0, 0}}) do
     local failed = redis.pcall(unpack(call))
     if not string.find(failed.err, '^WRONGTYPE') then

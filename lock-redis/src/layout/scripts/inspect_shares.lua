@@ -1,9 +1,8 @@
--- The holders of a name that has sharers: for each the text of its lease, its remaining time in ms,
--- and its limit.
+-- Returns the value, the remaining time in ms and the limit of each sharer's lease.
 -- KEYS: lock, shares.
 local lock, shares = unpack(KEYS)
 if redis.call('TYPE', lock).ok ~= 'zset' or redis.call('EXISTS', shares) == 0 then
-  -- It is of another program, or has changed meanwhile.
+  -- The key belongs to another program, or has changed meanwhile.
   local value = read(lock)
   return value and {value, redis.call('PTTL', lock), '1'} or {}
 end

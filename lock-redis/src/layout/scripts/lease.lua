@@ -1,18 +1,18 @@
--- Leases of every share. One that excludes all others is the text of a lock at its key. Sharers are
--- a sorted set there: each holder with the end of its lease, in ms on the server's clock. Beside it
--- the hash `shares` has `<limit>.<token>[.<information>]` of each, and in the field '' a number that
--- is not greater than the smallest limit among them.
+-- Exclusive and shared leases. An exclusive lease is a string at the lock's key. Shared leases are a
+-- sorted set there: each holder is scored by its expiry, in ms on the server's clock. The hash `shares`
+-- maps each holder to `<limit>.<token>[.<information>]`, and the field '' to a lower bound of their
+-- limits.
 
--- The server's clock in ms: rounded down, for leases that have ended, and rounded up, for those that
--- are given. So no lease is shorter than its holder was told.
+-- The server's clock in ms: rounded down for checking expiry, and rounded up for granting, so that no
+-- lease is shorter than its TTL.
 local function clock()
   local time = redis.call('TIME')
   local ms = time[1] * 1000 + time[2] / 1000
   return math.floor(ms), math.ceil(ms)
 end
 
--- The lease of a holder as the text of a lock, its limit, and its remaining time in ms; nil if it
--- has none.
+-- Returns a holder's lease as a lock value, its limit, and its remaining time in ms; nil if it has
+-- none.
 local function find_lease(lock, shares, holder)
   -- A key that may not be read is read again, which raises the error.
   local value = read(lock) or redis.call('GET', lock)
@@ -32,20 +32,20 @@ local function find_lease(lock, shares, holder)
   end
 end
 
--- Gives a sharer, whose record is written, a lease of `ttl` ms from now on. Both keys end with the
--- last lease, so that a request for a lock need look at nothing else.
+-- Sets a sharer's lease to `ttl` ms from now; its record must exist. Both keys expire with the last
+-- lease, so an exclusive request only needs to check the lock's key.
 local function extend_share(lock, shares, holder, ttl)
   local now, from = clock()
   local last = tonumber(redis.call('ZRANGE', lock, -1, -1, 'WITHSCORES')[2] or 0)
   last = math.max(last, from + ttl)
-  -- First what takes no memory, since a server without memory refuses the rest otherwise; and the
-  -- set after all that may be denied, since it must not stay without an expiry.
+  -- Start with a write that allocates nothing, or a server that is out of memory refuses the rest.
+  -- Write the set after everything that may be denied, so that it is never left without an expiry.
   redis.call('PEXPIRE', shares, last - now)
   redis.call('ZADD', lock, from + ttl, holder)
   redis.call('PEXPIRE', lock, last - now)
 end
 
--- Renews the lease of a holder, and returns its text; nil if it has none.
+-- Renews a holder's lease, and returns its value; nil if it has none.
 local function renew_lease(lock, shares, holder, ttl)
   local value, limit = find_lease(lock, shares, holder)
   if value and limit == '1' then
@@ -56,7 +56,7 @@ local function renew_lease(lock, shares, holder, ttl)
   return value
 end
 
--- Replaces the text of a lease, and keeps its end.
+-- Replaces the value of a lease, and keeps its expiry.
 local function replace_text(lock, shares, limit, value)
   if limit == '1' then
     redis.call('SET', lock, value, 'KEEPTTL')
@@ -65,14 +65,14 @@ local function replace_text(lock, shares, limit, value)
   end
 end
 
--- Ends the lease with this text and limit. If `vacant` is not empty, it is a holder that nobody has,
--- which keeps the place taken for `ms`, with this token.
+-- Ends the lease with this value and limit. If `vacant` is not empty, it is a placeholder holder that
+-- takes over the lease for `ms`, with this token.
 --
 -- No key is used after its deletion, which a node refuses while the slot migrates.
 local function end_lease(lock, shares, value, limit, vacant, token, ms)
   local left = vacant ~= '' and '.' .. token .. '.!' .. (string.match(value, '^%x+%.%d+%.!?(.*)$') or '')
   if limit == '1' and left then
-    -- After a write that takes no memory, no server refuses a SET for want of it.
+    -- A server that is out of memory accepts a SET after a write that allocates nothing.
     redis.call('PEXPIRE', lock, ms)
     redis.call('SET', lock, vacant .. left, 'PX', ms)
     return
@@ -95,14 +95,13 @@ local function end_lease(lock, shares, value, limit, vacant, token, ms)
   redis.call('PEXPIRE', shares, remaining)
 end
 
--- The number of sharers, after those whose leases have ended were deleted; nil if something else is
--- at the key.
+-- Deletes expired sharers and counts the rest; nil if the key holds something else.
 local function count_sharers(lock, shares)
   local kind = redis.call('TYPE', lock).ok
   if kind ~= 'zset' then
     return kind == 'none' and 0 or nil
   end
-  -- Without the hash, the scores are not known to be lease ends.
+  -- Without the hash, the scores are not known to be expiry times.
   if redis.call('EXISTS', shares) == 0 then
     return nil
   end
@@ -117,7 +116,7 @@ local function count_sharers(lock, shares)
   return redis.call('ZCARD', lock)
 end
 
--- The answer to a claim that sharers keep out: the one of them whose lease ends first.
+-- The reply to a claim that sharers block. It names the sharer whose lease expires first.
 local function held_by_sharers(lock, shares, counter)
   local first = redis.call('ZRANGE', lock, 0, 0, 'WITHSCORES')
   local limit, rest = string.match(redis.call('HGET', shares, first[1]) or '', '^(%d+)(%..*)$')

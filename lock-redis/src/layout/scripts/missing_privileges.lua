@@ -1,6 +1,6 @@
--- The commands of shares and of the queue that this user may not use, whether it may use the inbox,
--- and whether the server is out of memory. On a text, those that change something do nothing but fail.
--- KEYS: a text. ARGV: the inbox.
+-- Returns the share and queue commands that this user may not run, whether it may use the inbox, and
+-- whether the server is out of memory. On a string key, the writing commands only fail.
+-- KEYS: a string key. ARGV: the inbox.
 local missing, text, is_full = {}, KEYS[1], 0
 if redis.call('EXISTS', text) == 0 then
   return redis.error_reply('ERR the realm key is missing')

@@ -1,6 +1,6 @@
--- Replaces the information after the token of the holder's lease, and tells those who observe it.
--- KEYS: lock, and the shares if the lease may be that of a sharer. ARGV: holder, information, channel.
--- Answers 1, or 0 if it holds nothing.
+-- Replaces the information after the token of the holder's lease, and notifies observers.
+-- KEYS: lock, and the shares if the lease may be shared. ARGV: holder, information, channel.
+-- Returns 1, or 0 if the holder has no lease.
 local value, limit = find_lease(KEYS[1], KEYS[2], ARGV[1])
 if not value then
   return 0

@@ -20,7 +20,7 @@ local function open_queue(key, entry)
     now = math.floor(arrival / 1000)
     position = entry ~= '' and tonumber(redis.call('ZSCORE', key, entry) or '')
   end)
-  -- What a walk has found: the members of lapsed entries, the first live entry, and the shortest
+  -- The results of `walk`: the members of lapsed entries, the first live entry, and the shortest
   -- remaining time of a live one.
   local lapsed, first, soonest = {}, nil, ENTRY_TTL
   -- The first entry with the smallest limit among those ahead of the claim.
@@ -178,8 +178,8 @@ local function open_queue(key, entry)
     return {'queued', answer, rank, soonest}
   end
 
-  -- Deletes the entry of a granted claim, and the lapsed ones that it has passed. A sharer gives
-  -- its `lock` and wakes the next few, since the release may not have reached them all.
+  -- Deletes the entry of a granted claim, and the lapsed ones that it has passed. A sharer passes
+  -- `lock` and wakes the next few waiters, since the release may not have reached them all.
   function queue.grant(lock)
     attempt(function()
       delete_lapsed()
@@ -190,7 +190,8 @@ local function open_queue(key, entry)
     end)
   end
 
-  -- Deletes the entry, and wakes those who gain by that, or by a lease that `has_ended`.
+  -- Deletes the entry, and wakes the waiters that this unblocks. `has_ended` means that a lease has
+  -- ended too.
   function queue.leave(lock, has_ended)
     attempt(function()
       delete_entry()
@@ -203,7 +204,7 @@ local function open_queue(key, entry)
     end)
   end
 
-  -- Replaces the entry by a marker, and wakes its waiter and those who gain.
+  -- Replaces the entry with a marker, and wakes its waiter and those that this unblocks.
   function queue.evict(lock)
     -- In this order, because a server without memory accepts a write only after a deletion.
     redis.call('ZREM', key, '-' .. entry)

@@ -1,7 +1,7 @@
--- Raises the token of the holder's lease, and the counter with it; never lowers either, and changes
+-- Raises the token of the holder's lease, and the counter with it. It never lowers either, and changes
 -- no expiry.
--- KEYS: lock, counter, and the shares if the lease may be that of a sharer. ARGV: holder, token, 1 if
--- the counter may be new.
+-- KEYS: lock, counter, and the shares if the lease may be shared. ARGV: holder, token, 1 if the counter
+-- may be new.
 local value, limit = find_lease(KEYS[1], KEYS[3], string.sub(ARGV[1], 1, 32))
 if not value then
   return {'refused'}

@@ -1,5 +1,5 @@
--- The id of the realm of the data. A new realm begins if there is none, or if it is wanted.
--- KEYS: realm. ARGV: id of a new realm, 1 if it is wanted.
+-- Returns the realm's id. Starts a new realm if there is none, or on request.
+-- KEYS: realm. ARGV: id of a new realm, 1 to replace an existing realm.
 local realm = redis.call('GET', KEYS[1])
 if realm and ARGV[2] ~= '1' then
   return realm

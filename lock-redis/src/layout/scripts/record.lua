@@ -1,7 +1,6 @@
--- The record of a quorum, with the realm that it belongs to. It is replaced if both are still as
--- expected.
--- KEYS: realm, record. ARGV: id of a new realm; to replace the record also the expected realm, the
--- expected text and the new text. A missing record is an empty text.
+-- Returns the realm and the quorum's record, after replacing the record if both are as expected.
+-- KEYS: realm, record. ARGV: id of a new realm; to replace the record, also the expected realm, the
+-- expected text and the new text. A missing record is an empty string.
 local realm = redis.call('GET', KEYS[1])
 if not realm then
   realm = ARGV[1]

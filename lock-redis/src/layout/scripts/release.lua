@@ -6,12 +6,12 @@ if failed then
   return failed
 end
 local held = owns(owner, value)
--- First the command that may be denied: then nothing was done.
+-- Start with the command that may be denied, so that a denial has no effect.
 if held then
   redis.call('PUBLISH', lock, '')
 end
 if tombstone then
-  -- A server without memory refuses a SET, except after a write that cannot take more memory.
+  -- A server that is out of memory accepts a SET only after a write that allocates nothing.
   redis.call('PEXPIRE', tombstone, ms)
   redis.call('SET', tombstone, '', 'PX', ms)
 end

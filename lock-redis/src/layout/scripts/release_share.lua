@@ -1,10 +1,9 @@
--- As `release`, for a lease of any share and for a claim that may have left a mark; and for a name
--- that is to stay blocked for a while.
+-- Like `release`, but also for a shared lease, a claim that may have left a mark, and a name that must
+-- stay blocked for a while.
 -- KEYS: lock, shares, mark, queue, and the tombstone if a request of the same holder may arrive late.
--- While the slot migrates, the last ones are left out; the answer is -1 if the shares are needed after
--- all.
--- ARGV: owner, a holder that nobody has or an empty text to free the place at once, time in ms for
--- which it stays taken, lifetime of the tombstone in ms, queue entry or an empty text.
+-- While the slot migrates, trailing keys are omitted; the reply is -1 if the shares are needed.
+-- ARGV: owner, a placeholder holder (empty to release at once), how long it blocks the name in ms, TTL
+-- of the tombstone in ms, queue entry or an empty string.
 local READERS = '4294967295'
 local lock, shares, mark, queue_key, tombstone = unpack(KEYS)
 local owner, vacant, linger, ms, entry = unpack(ARGV)
@@ -15,10 +14,10 @@ local holder = string.sub(owner, 1, 32)
 local value, limit = find_lease(lock, shares, holder)
 value = owns(owner, value) and value
 local waited = mark and redis.call('GET', mark) == holder
--- A reader that leaves others behind lets nobody in.
+-- A reader's release admits nobody while other readers remain.
 local makes_room = waited or value and (limit ~= READERS or count_sharers(lock, shares) == 1)
 if makes_room then
-  -- First the command that may be denied: then nothing was done.
+  -- Start with the command that may be denied, so that a denial has no effect.
   redis.call('PUBLISH', lock, '')
 end
 if tombstone then

@@ -1,6 +1,6 @@
--- Sets the expiry of the locks that are still held by these holders; never takes a lock.
--- KEYS: locks. ARGV: for each its holder, and its TTL in ms. Answers 1, 0, or -1 for a lock that
--- could not be read. A call for that lock alone returns the error.
+-- Sets the expiry of the locks that these holders still hold. It never acquires a lock.
+-- KEYS: locks. ARGV: the holder and the TTL in ms of each. Returns 1, 0, or -1 for a lock that could
+-- not be read. A call for that lock alone returns the error.
 local answers = {}
 for at = 1, #KEYS do
   local value, failed = read(KEYS[at])

@@ -1,5 +1,5 @@
--- As `renew`, for leases that may be those of sharers.
--- KEYS: for each lease its lock and its shares. ARGV: for each its holder and its TTL in ms.
+-- Like `renew`, for leases that may be shared.
+-- KEYS: the lock and the shares of each lease. ARGV: the holder and the TTL in ms of each.
 if #KEYS == 2 then
   return {renew_lease(KEYS[1], KEYS[2], ARGV[1], ARGV[2]) and 1 or 0}
 end

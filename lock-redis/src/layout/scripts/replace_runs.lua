@@ -1,6 +1,6 @@
--- Replaces the run records of a job by compare-and-swap. Answers 1, or 0 if nothing was changed.
+-- Replaces the run records of a job by compare-and-swap. Returns 1, or 0 if nothing was changed.
 -- KEYS: runs, and the lock if the writer must hold it. ARGV: the expected and the new text, each
--- after a `=` or else empty for none; the owner of the lock.
+-- prefixed with `=`, or empty for none; the owner of the lock.
 if KEYS[2] then
   local value, failed = read(KEYS[2])
   if failed then

@@ -1,4 +1,4 @@
--- Takes a free lock, renews the holder's own, or returns what is in the way.
+-- Acquires a free lock, renews it if this holder has it, or returns what blocks the request.
 -- Given: lock, counter, tombstone, queue_key, holder, ttl, ending (the info suffix after the token),
 -- known (the highest token seen), new ('1' if the counter may be new), place (the middle of the queue
 -- entry; empty for a claim that does not queue), and optionally the whole entry.
@@ -26,7 +26,7 @@ if redis.call('EXISTS', lock, tombstone, queue_key) > 0 then
   elseif queue and queue.is_evicted() then
     return {'evicted'}
   elseif value then
-    -- The counter is returned because it shows whether it can have given this token.
+    -- The caller uses the counter to check that this token is plausible.
     local reached = redis.pcall('GET', counter)
     local held = {'held', value, redis.call('PTTL', lock), type(reached) == 'string' and reached}
     return queue and queue.refuse(held) or held

@@ -1,8 +1,8 @@
--- Requests all of a name for a claim that shows a value, or that has met sharers: `request`, and the
--- mark of a claim that waits for sharers to leave. While it lives no other sharer is let in.
--- KEYS: lock, counter, tombstone, shares, mark, queue. ARGV: holder, TTL, information after the
--- token, highest token known, 1 if the counter may be new, queue entry or an empty text, lifetime of
--- the mark in ms or 0 for none, 1 if a value is shown.
+-- An exclusive request for a claim that publishes a value or has met sharers. It runs `request`, and
+-- sets a mark while the claim waits for sharers to leave. The mark blocks new sharers.
+-- KEYS: lock, counter, tombstone, shares, mark, queue. ARGV: holder, TTL, information after the token,
+-- highest token known, 1 if the counter may be new, queue entry or an empty string, TTL of the mark in
+-- ms or 0 for none, 1 if a value is published.
 local lock, counter, tombstone, shares, mark, queue_key = unpack(KEYS)
 local holder, ttl, ending, known, new, entry, mark_ms, shows = unpack(ARGV)
 local answer = request(lock, counter, tombstone, queue_key, holder .. '.', ttl, ending, known, new, entry, entry)
@@ -19,7 +19,7 @@ if type(answer) == 'number' or answer[1] == 'granted' then
 end
 local is_queued = answer[1] == 'queued'
 local refusal = is_queued and answer[2] or answer
--- Only the first waiter has a mark. That of a later one would keep out the sharers that it waits behind.
+-- Only the first waiter has a mark. A later waiter's mark would block the sharers queued ahead of it.
 if is_queued and answer[3] > 0 then
   mark_ms = '0'
   if waiting == holder then
@@ -29,10 +29,10 @@ end
 if refusal[1] ~= 'held' then
   return answer
 end
--- This holder may be one of the sharers, after a downgrade. That is no exclusive lease.
+-- After a downgrade this holder may be one of the sharers, which is not an exclusive lease.
 local count = refusal[2] == '' and count_sharers(lock, shares)
 if mark_ms ~= '0' and (waiting == holder or count and not waiting) and redis.call('EXISTS', tombstone) == 0 then
-  -- Without memory it is refused: then the claim waits without a mark.
+  -- If the server is out of memory, the claim waits without a mark.
   redis.pcall('SET', mark, holder, 'PX', mark_ms)
 end
 if count and count > 0 then

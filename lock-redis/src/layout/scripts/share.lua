@@ -1,7 +1,7 @@
--- Grants a share that others can hold too, if the holders of the name, this one counted, are no more
--- than the smallest limit among them, the queue admits it, and no mark keeps it out.
--- KEYS: lock, counter, tombstone, shares, mark, queue. ARGV: holder, TTL, information after the
--- token, highest token known, 1 if the counter may be new, queue entry or an empty text, limit.
+-- Grants a shared lease if the number of holders, including this one, is within the smallest of their
+-- limits, the queue admits it, and no mark blocks it.
+-- KEYS: lock, counter, tombstone, shares, mark, queue. ARGV: holder, TTL, information after the token,
+-- highest token known, 1 if the counter may be new, queue entry or an empty string, limit.
 local lock, counter, tombstone, shares, mark, queue_key = unpack(KEYS)
 local holder, ttl, ending, known, new, entry, limit = unpack(ARGV)
 local queue
@@ -33,8 +33,8 @@ if not count then
   return refuse({'held', read(lock) or '', redis.call('PTTL', lock), type(reached) == 'string' and reached})
 end
 
--- The smallest limit among this one and those of the sharers. They are read only where the number
--- that is kept of them is in the way.
+-- The smallest of this claim's limit and the sharers' limits. The sharers are read only if the stored
+-- lower bound would block the claim.
 local function smallest_limit(taken)
   local least = math.min(limit, redis.call('HGET', shares, '') or limit)
   if taken < least or taken >= tonumber(limit) then
@@ -54,7 +54,7 @@ if count >= tonumber(least) then
 elseif not ahead or count + ahead >= tonumber(least) then
   return refuse(count > 0 and queue.reserved() or nil)
 end
--- Also if nobody holds the name: sharers would else always be first, and keep the other out for ever.
+-- Even if nobody holds the name, or sharers would always win and starve the exclusive waiter.
 local waiting = redis.call('GET', mark)
 if waiting then
   return refuse({'marked', waiting, redis.call('PTTL', mark)})
