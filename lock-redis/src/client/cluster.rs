@@ -11,9 +11,8 @@ use lock_core::{Error, ErrorKind, Result};
 
 use super::connect::Connector;
 use super::connection::Reply;
-use super::detached::run_detached;
 use super::endpoint::Endpoint;
-use super::node::Node;
+use super::node::{Node, run_detached};
 use super::slot_map::SlotMap;
 use crate::layout::keys::SLOT_COUNT;
 use crate::layout::script::Call;

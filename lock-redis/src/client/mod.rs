@@ -6,7 +6,6 @@
 mod cluster;
 pub(crate) mod connect;
 pub(crate) mod connection;
-mod detached;
 mod endpoint;
 pub(crate) mod failover;
 mod node;
@@ -28,8 +27,7 @@ use lock_core::{Error, ErrorKind, Result};
 use self::cluster::Cluster;
 use self::connect::Connector;
 use self::connection::Reply;
-use self::detached::run_detached;
-use self::node::Node;
+use self::node::{Node, run_detached};
 use self::replicas::Replicas;
 use crate::config::Topology;
 use crate::error::{self, CallError};

@@ -9,10 +9,10 @@ use lock_core::kit::{Batcher, locked};
 use lock_core::{Effect, Error, ErrorKind, Result, Retention};
 use redis::{Pipeline, RedisResult, Value};
 use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 
 use super::connect::Connector;
 use super::connection::{Connection, Reply};
-use super::detached::run_detached;
 use super::watch::{Channel, Subscriptions};
 use crate::error::{self, CallError};
 use crate::layout::script::{AT_CONNECT, Call};
@@ -240,5 +240,32 @@ impl Node {
     fn retire(&self, connection: &Arc<Connection>) {
         locked(&self.current).take_if(|current| Arc::ptr_eq(current, connection));
         connection.subscriptions.close();
+    }
+}
+
+/// Runs `work` in a task of the current runtime, so that it finishes even if the caller is dropped or not polled.
+/// With a `started` flag, dropping the caller aborts the work until the work has set that flag.
+pub(super) async fn run_detached<T: Send + 'static>(
+    action: &'static str,
+    started: Option<Arc<AtomicBool>>,
+    work: impl Future<Output = Result<T>> + Send + 'static,
+) -> Result<T> {
+    let mut task = Task { handle: tokio::spawn(work), started };
+    (&mut task.handle).await.unwrap_or_else(|_| {
+        let text = format!("redis: the runtime shut down while {action}; the outcome is unknown");
+        Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+    })
+}
+
+struct Task<T> {
+    handle: JoinHandle<T>,
+    started: Option<Arc<AtomicBool>>,
+}
+
+impl<T> Drop for Task<T> {
+    fn drop(&mut self) {
+        if self.started.as_ref().is_some_and(|started| !started.load(Ordering::Acquire)) {
+            self.handle.abort();
+        }
     }
 }
