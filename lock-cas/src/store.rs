@@ -12,7 +12,7 @@ use lock_core::{
 };
 use tokio::sync::OnceCell;
 
-use crate::admin::{break_lock, diagnose, guarantees, inspect, list, new_realm, probe, prune};
+use crate::admin::{break_lock, diagnose, guarantees, inspect, list, new_realm, prune};
 use crate::backend::Backend;
 use crate::client::{Client, Policy};
 use crate::config::CasConfig;
@@ -55,7 +55,7 @@ impl<B: Backend> CasStore<B> {
     /// Dropping the future leaves at most the records `lh-probe` and `lh-realm`.
     pub async fn open(backend: B, config: CasConfig, clock: &Clock) -> Result<CasStore<B>> {
         let client = Client::new(backend, config.response_timeout);
-        let fact = probe::at_connect(&client, &config).await?;
+        let fact = guarantees::probe_at_connect(&client, &config).await?;
         let (realm, stamp) = realm::load(&client, config.kind, &Policy::SETUP).await?;
         Ok(CasStore::new(Records::new(client, config, clock.clone(), realm), stamp.date.is_some(), Some(fact)))
     }
@@ -90,7 +90,7 @@ impl<B: Backend> CasStore<B> {
     }
 
     async fn prepare(&self) -> Result<()> {
-        let fact = self.note(probe::at_connect(&self.records.client, &self.records.config).await?);
+        let fact = self.note(guarantees::probe_at_connect(&self.records.client, &self.records.config).await?);
         // The caller may have checked the guarantees already.
         match self.guarantees.given([&fact]) == self.guarantees {
             true => Ok(()),
@@ -199,7 +199,7 @@ impl<B: Backend> LockStore for CasStore<B> {
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
         let (records, may_create) = (&self.records, self.prepared.initialized());
-        let fact = probe::in_diagnosis(&records.client, &records.config, may_create).await?;
+        let fact = guarantees::probe_in_diagnosis(&records.client, &records.config, may_create).await?;
         diagnose::diagnose(records, &self.note(fact)).await
     }
 }

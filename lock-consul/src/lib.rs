@@ -43,12 +43,11 @@ mod client;
 mod config;
 mod driver;
 mod error;
-mod fence;
 mod layout;
 mod protocol;
 mod store;
 
+pub use self::admin::inspect::FenceCondition;
 pub use self::config::ConsulConfig;
 pub use self::driver::ConsulDriver;
-pub use self::fence::FenceCondition;
 pub use self::store::ConsulStore;

@@ -12,9 +12,9 @@ use lock_core::{
 };
 
 use crate::admin::guarantees::Facts;
+use crate::admin::inspect::FenceCondition;
 use crate::admin::{break_lock, diagnose, init, inspect, list, waiters};
 use crate::config::ConsulConfig;
-use crate::fence::FenceCondition;
 use crate::protocol::{Context, acquire, publish, release, renew, runs, wait};
 
 /// The Consul store. See the crate documentation for the key layout.

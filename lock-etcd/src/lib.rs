@@ -48,7 +48,6 @@ mod compat;
 mod config;
 mod driver;
 mod error;
-mod fence;
 mod layout;
 mod protocol;
 mod store;
@@ -57,9 +56,9 @@ mod store;
 #[cfg(feature = "etcd-client")]
 pub use etcd_client;
 
+pub use self::admin::inspect::FenceCondition;
 #[doc(hidden)]
 pub use self::compat::*;
 pub use self::config::EtcdConfig;
 pub use self::driver::EtcdDriver;
-pub use self::fence::FenceCondition;
 pub use self::store::EtcdStore;

@@ -13,10 +13,10 @@ use lock_core::{
 };
 
 use crate::admin::guarantees::{self, ClusterFacts};
-use crate::admin::{break_lock, diagnose, evict, inspect, list};
+use crate::admin::inspect::FenceCondition;
+use crate::admin::{break_lock, diagnose, inspect, list};
 use crate::client::Client;
 use crate::config::EtcdConfig;
-use crate::fence::FenceCondition;
 use crate::layout::keys::Keys;
 use crate::protocol::{Context, acquire, convert, publish, realm, release, runs};
 
@@ -185,7 +185,7 @@ impl LockStore for EtcdStore {
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
         if seen.waiting {
-            return evict::evict_waiter(&self.cx, name, seen).await;
+            return break_lock::evict_waiter(&self.cx, name, seen).await;
         }
         break_lock::break_lock(&self.cx, name, seen, mode).await
     }

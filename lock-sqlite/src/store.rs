@@ -13,7 +13,7 @@ use lock_core::{
 use crate::admin::{break_lock, diagnose, guarantees, inspect, list};
 use crate::client::{Client, OpKind};
 use crate::config::SqliteConfig;
-use crate::protocol::{acquire, convert, publish, raise, realm, release, renew, runs, wait};
+use crate::protocol::{acquire, convert, publish, realm, release, renew, runs, wait};
 
 /// The SQLite store, which locks across the processes of one machine.
 ///
@@ -168,7 +168,7 @@ impl LockStore for SqliteStore {
 #[async_trait]
 impl TokenRaiser for SqliteStore {
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
-        raise::raise(&self.client, claim, number).await
+        convert::raise(&self.client, claim, number).await
     }
 
     fn record_store(&self) -> Option<&dyn RecordStore> {

@@ -6,7 +6,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 #[doc(hidden)]
 pub use lock_core::Tls;
 
-use crate::fence::FenceCondition;
+use crate::admin::inspect::FenceCondition;
 use crate::store::ZkStore;
 
 #[doc(hidden)]

@@ -52,14 +52,13 @@ mod compat;
 mod config;
 mod driver;
 mod error;
-mod fence;
 mod layout;
 mod protocol;
 mod store;
 
+pub use self::admin::inspect::FenceCondition;
 #[doc(hidden)]
 pub use self::compat::*;
 pub use self::config::{Login, ZkConfig};
 pub use self::driver::ZkDriver;
-pub use self::fence::FenceCondition;
 pub use self::store::ZkStore;

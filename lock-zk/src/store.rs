@@ -11,9 +11,9 @@ use lock_core::{
 };
 
 use crate::admin::guarantees::Ensemble;
-use crate::admin::{break_lock, diagnose, evict, init, inspect, list};
+use crate::admin::inspect::FenceCondition;
+use crate::admin::{break_lock, diagnose, init, inspect, list};
 use crate::config::ZkConfig;
-use crate::fence::FenceCondition;
 use crate::protocol::{Context, acquire, convert, publish, release, runs, wait};
 
 /// The ZooKeeper store. See the crate documentation for the node layout.
@@ -141,7 +141,7 @@ impl LockStore for ZkStore {
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
         if seen.waiting {
-            return evict::evict_waiter(&self.cx, name, seen).await;
+            return break_lock::evict_waiter(&self.cx, name, seen).await;
         }
         break_lock::break_lock(&self.cx, name, seen, mode).await
     }

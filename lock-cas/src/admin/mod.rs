@@ -6,6 +6,4 @@ pub(crate) mod guarantees;
 pub(crate) mod inspect;
 pub(crate) mod list;
 pub(crate) mod new_realm;
-pub(crate) mod probe;
 pub(crate) mod prune;
-mod race;

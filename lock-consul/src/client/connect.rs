@@ -1,9 +1,10 @@
-//! HTTP connections to an agent.
+//! HTTP connections to an agent, with or without TLS.
 //!
 //! The pooled clients of hyper and reqwest do not report whether a failed request was sent, which decides whether
 //! it may be repeated. They also cannot tie an ACL token to a connection.
 
 use std::io;
+use std::sync::Arc;
 
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Bytes;
@@ -11,11 +12,13 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::HeaderValue;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
+use lock_core::{Error, Result, Tls};
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-
-use super::tls::Connector;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 /// A connection for one request at a time. Dropping a request's future drops its connection, so a late reply is
 /// never mistaken for the next one.
@@ -78,4 +81,33 @@ impl Connection {
         let (head, body) = response?.into_parts();
         Ok(Response::from_parts(head, body.collect().await.map_err(SendError::Broken)?.to_bytes()))
     }
+}
+
+/// Opens TLS connections to the agents.
+pub(crate) struct Connector {
+    connector: TlsConnector,
+    /// The name to verify instead of an agent's host.
+    server_name: Option<ServerName<'static>>,
+}
+
+impl Connector {
+    /// Loads the files, and trusts the system's CAs if none is given.
+    pub(crate) fn new(tls: &Tls, server_name: Option<&str>) -> Result<Connector> {
+        let config = tls.load_files()?.client_config()?;
+        let server_name = server_name.map(parse_name).transpose()?;
+        Ok(Connector { connector: TlsConnector::from(Arc::new(config)), server_name })
+    }
+
+    pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        let name = self.server_name.clone().map_or_else(|| ServerName::try_from(host.to_owned()), Ok);
+        self.connector.connect(name.map_err(io::Error::other)?, stream).await
+    }
+}
+
+/// Consul's own client ignores a port after the name.
+fn parse_name(name: &str) -> Result<ServerName<'static>> {
+    let parse = |name: &str| ServerName::try_from(name.to_owned()).ok();
+    parse(name).or_else(|| parse(name.rsplit_once(':')?.0)).ok_or_else(|| {
+        Error::invalid_config(format!("invalid TLS server name {name:?}; use a host name such as server.dc1.consul"))
+    })
 }

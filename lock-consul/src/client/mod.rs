@@ -4,7 +4,6 @@ mod batch;
 mod connect;
 mod kv;
 mod session;
-mod tls;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -23,9 +22,8 @@ use lock_core::{Effect, Error, ErrorKind, Result};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::batch::Batches;
-use self::connect::{Connection, SendError};
+use self::connect::{Connection, Connector, SendError};
 pub(crate) use self::session::{NODE, NewSession, REMEDY, SessionInfo};
-use self::tls::Connector;
 pub(crate) use self::watch::SeenKey;
 use crate::config::ConsulConfig;
 use crate::error::{Failure, classify_reply, classify_transport, with_effect};

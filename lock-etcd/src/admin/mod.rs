@@ -2,7 +2,6 @@
 
 pub(crate) mod break_lock;
 pub(crate) mod diagnose;
-pub(crate) mod evict;
 pub(crate) mod guarantees;
 pub(crate) mod inspect;
 pub(crate) mod list;

@@ -3,8 +3,6 @@
 #[cfg(feature = "kubeconfig")]
 mod connect;
 #[cfg(feature = "kubeconfig")]
-mod kubeconfig;
-#[cfg(feature = "kubeconfig")]
 mod login;
 mod transport;
 

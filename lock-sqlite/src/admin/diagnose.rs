@@ -5,7 +5,7 @@ use std::path::Path;
 use lock_core::{Fact, Finding, Result};
 
 use crate::client::file::presence::{Users, users_of};
-use crate::client::library;
+use crate::client::setup::version_finding;
 use crate::client::{Client, OpKind, Transaction};
 use crate::error::{OpResult, with_suffix};
 use crate::layout::queue;
@@ -35,7 +35,7 @@ pub(crate) async fn diagnose(client: &Client, facts: &[Fact; 2]) -> Result<Vec<F
         }
     });
     findings.push(queue);
-    findings.extend(library::finding(rusqlite::version_number()));
+    findings.extend(version_finding(rusqlite::version_number()));
     Ok(findings)
 }
 

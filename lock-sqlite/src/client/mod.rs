@@ -2,10 +2,9 @@
 
 mod batch;
 pub(crate) mod file;
-pub(crate) mod library;
 mod machine;
 mod op;
-mod setup;
+pub(crate) mod setup;
 mod shared;
 mod thread;
 mod transaction;

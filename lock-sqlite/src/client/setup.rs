@@ -1,15 +1,45 @@
-//! Prepares a new connection: enables the write-ahead log, creates the tables and records the machine.
+//! Prepares a new connection: checks the version of SQLite, enables the write-ahead log, creates the tables and records
+//! the machine.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use lock_core::internal::Backoff;
-use lock_core::{Error, ErrorKind, Filesystem, Realm, Result};
+use lock_core::{Error, ErrorKind, Filesystem, Finding, Realm, Result};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 
 use super::machine::Machine;
 use crate::error::OpResult;
 use crate::layout::schema::{self, FileKind};
+
+/// The first version with `strict` tables.
+const OLDEST_VERSION: i32 = 3_037_000;
+/// The first version in which a checkpoint cannot lose a commit that restarts the log at the same moment.
+const WAL_RESET_FIX: i32 = 3_051_003;
+
+/// Refuses a library that would report every lock file as damaged. The application or the system may supply it.
+pub(super) fn check_version(version: i32) -> Result<()> {
+    if version >= OLDEST_VERSION {
+        return Ok(());
+    }
+    let text = format!(
+        "SQLite {} is too old; use {} or later, or the feature `sqlite`",
+        dotted(version),
+        dotted(OLDEST_VERSION)
+    );
+    Err(Error::invalid_config(text))
+}
+
+/// Returns a warning for a library that can lose a commit.
+pub(crate) fn version_finding(version: i32) -> Option<Finding> {
+    let (found, fixed) = (dotted(version), dotted(WAL_RESET_FIX));
+    let text = format!("unless patched, SQLite {found} can lose a commit in a rare race; use {fixed} or later");
+    (version < WAL_RESET_FIX).then(|| Finding::warning("library", text))
+}
+
+fn dotted(version: i32) -> String {
+    format!("{}.{}.{}", version / 1_000_000, version / 1000 % 1000, version % 1000)
+}
 
 /// Checks that the file is a lock file or empty, and opens its write-ahead log. With that log, readers and the
 /// writer do not block each other, and a commit is one write and one sync.
@@ -128,5 +158,18 @@ pub(super) fn retry_while_busy<T>(path: &Path, deadline: Instant, mut step: impl
             Err(error) if error.is_busy() && Instant::now() < deadline => std::thread::sleep(backoff.next_delay()),
             result => return result.map_err(|error| error.into_open_error(path)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_libraries_are_refused_or_reported() {
+        assert!(check_version(3_036_000).unwrap_err().to_string().contains("SQLite 3.36.0 is too old; use 3.37.0"));
+        check_version(3_037_000).unwrap();
+        assert!(version_finding(3_051_002).unwrap().text.contains("SQLite 3.51.2"));
+        assert!(version_finding(3_051_003).is_none());
     }
 }

@@ -1,6 +1,6 @@
-//! Downgrades a writer, which keeps its token, or upgrades the only reader, which gets a new one.
+//! Changes the mode or the token of a held lease.
 
-use lock_core::{Claim, Lease, Result, Share};
+use lock_core::{Claim, Error, ErrorKind, Lease, RaiseOutcome, Result, Share};
 use rusqlite::params;
 
 use super::leases;
@@ -9,6 +9,7 @@ use crate::layout::keys::Key;
 use crate::layout::record::{Row, bytes_of};
 use crate::layout::statements::Sql;
 
+/// Downgrades a writer, which keeps its token, or upgrades the only reader, which gets a new one.
 pub(crate) async fn convert(client: &Client, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
     // A greater token was never granted.
     let token = i64::try_from(token).unwrap_or(i64::MAX);
@@ -40,4 +41,26 @@ pub(crate) async fn convert(client: &Client, claim: &Claim, token: u64, to: Shar
         Ok(Some(leases::granted(tx, ttl, token)))
     });
     conversion.await
+}
+
+/// Raises the token of the claim's lease to `number`.
+pub(crate) async fn raise(client: &Client, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
+    let number = i64::try_from(number).ok().filter(|number| *number < i64::MAX).ok_or_else(|| {
+        let text = format!("{}: token {number} is too large for a lock file", client.path.display());
+        Error::refused(ErrorKind::Protocol, text)
+    })?;
+    let (key, holder) = (Key::of(claim), claim.holder());
+    let raise = client.run(OpKind::Write, move |tx| {
+        // The lease's own token is compared, because other sharers raise the name's last token too.
+        let held = leases::find_held(tx, &key, holder)?.filter(|(_, lease)| lease.token <= number);
+        let Some((row, lease)) = held else { return Ok(RaiseOutcome::Refused) };
+        if lease.is_sharer {
+            tx.execute(Sql::RaiseSharer, &key, params![bytes_of(holder), number])?;
+        }
+        if row.token < number {
+            tx.execute(Sql::Raise, &key, params![number])?;
+        }
+        Ok(RaiseOutcome::Raised)
+    });
+    raise.await
 }

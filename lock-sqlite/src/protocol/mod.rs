@@ -5,7 +5,6 @@ pub(crate) mod convert;
 pub(crate) mod leases;
 pub(crate) mod publish;
 pub(crate) mod queue;
-pub(crate) mod raise;
 pub(crate) mod realm;
 pub(crate) mod release;
 pub(crate) mod renew;

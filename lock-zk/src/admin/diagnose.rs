@@ -8,7 +8,7 @@ use lock_core::{Effect, Error, Evidence, Fact, Finding, Realm, Result, Severity}
 use zookeeper_client::Acls;
 
 use super::guarantees::{Ensemble, read_voters};
-use crate::client::login::is_open_to_all;
+use crate::client::nodes::is_open_to_all;
 use crate::client::{RETRY_INTERVAL, retry_unavailable};
 use crate::config::ZkConfig;
 use crate::protocol::Context;

@@ -7,8 +7,10 @@ use lock_core::{Clock, Error, ErrorKind, Result};
 use zookeeper_client::{Acls, Client as ZkClient};
 
 use super::guarantees::Ensemble;
+use crate::client::connect::is_authenticated;
+use crate::client::nodes::is_open_to_all;
 use crate::client::server_time::ServerTime;
-use crate::client::{Client, login, tls};
+use crate::client::{Client, tls};
 use crate::config::ZkConfig;
 use crate::error::Reply as _;
 use crate::layout::keys::Layout;
@@ -50,17 +52,17 @@ pub(crate) async fn connect(config: ZkConfig, clock: &Clock) -> Result<(Context,
 /// Returns the ACL for new nodes: the connection's user if it is authenticated, and otherwise everyone.
 async fn node_acls(client: &Arc<Client>, path: &str) -> Result<Acls<'static>> {
     let has_login = client.config().login.is_some();
-    let is_authenticated = (has_login || client.config().tls.is_some())
-        && client.read_retrying(move |client| login::is_authenticated(client, has_login)).await?;
-    if has_login && !is_authenticated {
+    let is_logged_in = (has_login || client.config().tls.is_some())
+        && client.read_retrying(move |client| is_authenticated(client, has_login)).await?;
+    if has_login && !is_logged_in {
         return Err(Error::refused(ErrorKind::Denied, "ZooKeeper did not authenticate this user"));
     }
-    if !is_authenticated {
+    if !is_logged_in {
         tracing::warn!(path, "not logged in to ZooKeeper: any client can delete these locks");
         return Ok(Acls::anyone_all());
     }
     let own = path.to_owned();
-    if matches!(client.read_retrying(|client| login::is_open_to_all(client, own)).await, Ok(Some(true))) {
+    if matches!(client.read_retrying(|client| is_open_to_all(client, own)).await, Ok(Some(true))) {
         tracing::warn!(path, "any client can delete nodes under this ZooKeeper path, regardless of their own ACLs");
     }
     Ok(Acls::creator_all())

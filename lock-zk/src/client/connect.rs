@@ -1,13 +1,13 @@
-//! Connecting to the servers.
+//! Connecting to the servers, and logging in.
 
 use std::time::{Duration, Instant};
 
 use lock_core::{Clock, Error, ErrorKind, PendingSession, Result, Session};
-use zookeeper_client::{Client as ZkClient, Connector};
+use zookeeper_client::{Client as ZkClient, Connector, Error as ZkError, SaslOptions};
 
 use super::resolve::ServerResolver;
-use super::{login, tls};
-use crate::config::ZkConfig;
+use super::tls;
+use crate::config::{Login, ZkConfig};
 use crate::error::{CallError, CallResult, Reply as _};
 
 /// The longest TTL that the protocol can express.
@@ -36,7 +36,7 @@ pub(super) struct Dialer {
 impl Dialer {
     pub(super) fn new(config: ZkConfig, clock: &Clock) -> Result<Dialer> {
         let resolver = ServerResolver::new(&config)?;
-        let mut connector = login::with_login(ZkClient::connector().with_fail_eagerly(), config.login.as_ref());
+        let mut connector = with_login(ZkClient::connector().with_fail_eagerly(), config.login.as_ref());
         if let Some(tls) = &config.tls {
             connector = tls::configure(connector, tls)?;
         }
@@ -96,5 +96,22 @@ impl Dialer {
         let failures: String = failures.iter().map(|failure| format!("; {failure}")).collect();
         let text = format!("cannot open a ZooKeeper session at {servers}: {why}{failures}");
         Error::refused(ErrorKind::Unavailable, text).into()
+    }
+}
+
+fn with_login(connector: Connector, login: Option<&Login>) -> Connector {
+    match login.cloned() {
+        None => connector,
+        Some(Login::Digest(user, password)) => connector.with_auth("digest", format!("{user}:{password}").as_bytes()),
+        Some(Login::Sasl(user, password)) => connector.with_sasl(SaslOptions::digest_md5(user, password)),
+    }
+}
+
+/// Returns `true` if the servers have authenticated this connection's user.
+pub(crate) async fn is_authenticated(client: ZkClient, has_login: bool) -> CallResult<bool> {
+    match client.list_auth_users().await {
+        // Servers before 3.7 have no such request, and close the connection after it.
+        Err(ZkError::Unimplemented) => Ok(has_login),
+        users => Ok(users.reading("connecting")?.iter().any(|user| !["ip", "world"].contains(&user.scheme()))),
     }
 }

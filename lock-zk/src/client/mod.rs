@@ -3,7 +3,6 @@
 pub(crate) mod batch;
 pub(crate) mod connect;
 pub(crate) mod heartbeat;
-pub(crate) mod login;
 pub(crate) mod nodes;
 mod resolve;
 pub(crate) mod server_time;

@@ -1,7 +1,9 @@
 //! Operations on single nodes.
 
 use lock_core::{Error, ErrorKind};
-use zookeeper_client::{Acls, Client as ZkClient, CreateMode, CreateOptions, Error as ZkError, MultiWriteError};
+use zookeeper_client::{
+    Acl, Acls, Client as ZkClient, CreateMode, CreateOptions, Error as ZkError, MultiWriteError, Permission,
+};
 
 use crate::error::{CallError, CallResult, Reply as _, classify};
 
@@ -98,4 +100,13 @@ pub(crate) async fn children(
         client.sync(&path).await.reading(action)?;
     }
     Ok(client.list_children(&path).await.or_missing().reading(action)?.unwrap_or_default())
+}
+
+/// Returns whether anyone may delete this node's children, or `None` if its ACL cannot be read.
+pub(crate) async fn is_open_to_all(client: ZkClient, path: String) -> CallResult<Option<bool>> {
+    let is_open = |acl: &Acl| acl.scheme() == "world" && acl.permission().has(Permission::DELETE);
+    match client.get_acl(&path).await {
+        Err(ZkError::NoNode | ZkError::NoAuth) => Ok(None),
+        acl => Ok(Some(acl.reading("reading the ACL")?.0.iter().any(is_open))),
+    }
 }

@@ -17,7 +17,7 @@ use self::identity::{Inode, WalFiles};
 use self::path::{LockFile, gone};
 use self::presence::{Presence, SharedLock};
 use super::machine::Machine;
-use super::{library, setup};
+use super::setup;
 use crate::config::SqliteConfig;
 use crate::error::{self, OpenError};
 
@@ -39,7 +39,7 @@ pub(crate) struct OpenFile {
 impl OpenFile {
     /// Opens the file. With `known`, fails unless the file has that inode.
     pub(crate) fn open(config: &SqliteConfig, known: Option<Inode>) -> Result<OpenFile, OpenError> {
-        library::check(rusqlite::version_number())?;
+        setup::check_version(rusqlite::version_number())?;
         let deadline = Instant::now() + config.busy_timeout;
         loop {
             match OpenFile::try_open(config, known, deadline) {
