@@ -140,7 +140,7 @@ pub struct Stamp {
     /// [`CasConfig::clock_resolution`](crate::CasConfig::clock_resolution). Never use the client's clock.
     ///
     /// Without it, a dead holder's lease ends only for a process that watches it for a whole TTL. Likewise, only a
-    /// process that keeps asking gets past a dead waiter.
+    /// process that keeps polling gets past a dead waiter.
     pub date: Option<SystemTime>,
     /// New tokens are greater than this, so that they keep rising after a record is deleted. Use a number that the
     /// server increases by at least [`MAX_TOKENS_PER_WRITE`] with each write, or zero if records are never deleted.
@@ -164,7 +164,7 @@ impl Update {
     }
 }
 
-/// Who has a name.
+/// Who holds a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Occupancy {
     /// Nobody.
@@ -176,6 +176,6 @@ pub enum Occupancy {
         /// An upper bound on the time until the last lease ends.
         remaining: Duration,
     },
-    /// The [`Rival`] still has it, and its lease must be left as it is.
+    /// The [`Rival`] still holds it, and its lease must be left as it is.
     Rival,
 }

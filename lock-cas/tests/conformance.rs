@@ -12,17 +12,17 @@ use std::time::Duration;
 use lock_conformance::{Deployment, Factory, Failure, Random, async_trait};
 use lock_core::LockStore;
 
-use self::memory::{Memory, Mishap};
+use self::memory::{Memory, WriteFault};
 
 struct Backends {
-    is_rich: bool,
+    is_full_featured: bool,
 }
 
 #[async_trait]
 impl Factory for Backends {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
-        let memory = Memory::new(self.is_rich);
-        memory.state().drawn = self.is_rich.then(|| (Random::new(1), &[Mishap::Duplicated][..]));
+        let memory = Memory::new(self.is_full_featured);
+        memory.state().random_faults = self.is_full_featured.then(|| (Random::new(1), &[WriteFault::Duplicated][..]));
         Ok(Arc::new(memory))
     }
 
@@ -46,6 +46,6 @@ fn main() -> ExitCode {
     let minimal = lock_testkit::is_full_tier().then_some(("minimal", false));
     let backends = [("duplicating", true)].into_iter().chain(minimal);
     lock_conformance::run_each(
-        backends.map(|(name, is_rich)| (name, Arc::new(Backends { is_rich }) as Arc<dyn Factory>)),
+        backends.map(|(name, is_full_featured)| (name, Arc::new(Backends { is_full_featured }) as Arc<dyn Factory>)),
     )
 }

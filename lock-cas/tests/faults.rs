@@ -15,7 +15,7 @@ use lock_conformance::steps::{grant, grant_eventually, name};
 use lock_core::{Attempt, BreakMode, Claim, ErrorKind, Guarantees, LockStore, Locks, ReleaseOutcome, Share, Space};
 use tokio::task::JoinSet;
 
-use self::memory::{Memory, Mishap};
+use self::memory::{Memory, WriteFault};
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -24,7 +24,7 @@ fn claim() -> Claim {
 }
 
 /// Returns a backend on which "job" has a record already, and locks on it.
-async fn used() -> (Memory, Locks) {
+async fn with_existing_record() -> (Memory, Locks) {
     let memory = Memory::new(true);
     let locks = Locks::builder(memory.open().await.unwrap()).ttl(LONG).build();
     locks.lock("job").run(async |_| ()).await.unwrap();
@@ -37,8 +37,8 @@ fn deliver_late_write(memory: &Memory) -> bool {
 }
 
 #[tokio::test]
-async fn an_uncontended_cycle_costs_one_read_and_two_writes() {
-    let (memory, locks) = used().await;
+async fn uncontended_cycle_costs_one_read_and_two_writes() {
+    let (memory, locks) = with_existing_record().await;
     let calls = || Some(memory.state()).map(|state| (state.reads, state.writes)).unwrap();
     let before = calls();
     locks.lock("job").run(async |_| ()).await.unwrap();
@@ -46,9 +46,9 @@ async fn an_uncontended_cycle_costs_one_read_and_two_writes() {
 }
 
 #[tokio::test]
-async fn a_late_grant_fails_after_its_withdrawal() {
-    let (memory, locks) = used().await;
-    memory.state().planned.push_back(Mishap::Late);
+async fn late_grant_fails_after_its_withdrawal() {
+    let (memory, locks) = with_existing_record().await;
+    memory.state().planned_faults.push_back(WriteFault::Late);
     assert!(locks.lock("job").try_acquire().await.unwrap_err().may_have_taken_effect());
     locks.close().await;
     assert_eq!(memory.state().late.len(), 1);
@@ -57,9 +57,9 @@ async fn a_late_grant_fails_after_its_withdrawal() {
 }
 
 #[tokio::test]
-async fn a_late_create_grants_nothing() {
-    let (memory, locks) = used().await;
-    memory.state().planned.push_back(Mishap::Late);
+async fn late_create_grants_nothing() {
+    let (memory, locks) = with_existing_record().await;
+    memory.state().planned_faults.push_back(WriteFault::Late);
     locks.lock("new").try_acquire().await.unwrap_err();
     locks.close().await;
     assert!(deliver_late_write(&memory));
@@ -67,25 +67,30 @@ async fn a_late_create_grants_nothing() {
 }
 
 #[tokio::test]
-async fn a_duplicated_release_reports_that_the_lock_was_held() {
+async fn duplicated_release_reports_held() {
     let (memory, claim) = (Memory::new(true), claim());
     let store = memory.open().await.unwrap();
     grant(&store, &claim).await;
-    memory.state().planned.push_back(Mishap::Duplicated);
+    memory.state().planned_faults.push_back(WriteFault::Duplicated);
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exclusion_and_token_order_survive_write_faults() {
-    const ALL: &[Mishap] =
-        &[Mishap::LostRequest, Mishap::LostReply, Mishap::Late, Mishap::Duplicated, Mishap::AppliedWithError];
+    const ALL: &[WriteFault] = &[
+        WriteFault::LostRequest,
+        WriteFault::LostReply,
+        WriteFault::Late,
+        WriteFault::Duplicated,
+        WriteFault::AppliedWithError,
+    ];
     for seed in 0..4 {
         let memory = Memory::new(true);
         let mut handles = Vec::new();
         for _ in 0..3 {
             handles.push(Locks::builder(memory.open().await.unwrap()).ttl(LONG).build());
         }
-        memory.state().drawn = Some((Random::new(seed), ALL));
+        memory.state().random_faults = Some((Random::new(seed), ALL));
         // The readers inside, whether a writer is, and the last writer's token.
         let inside = Arc::new(Mutex::new((0, false, 0)));
         let mut tasks = JoinSet::new();
@@ -118,7 +123,7 @@ async fn exclusion_and_token_order_survive_write_faults() {
 }
 
 #[tokio::test]
-async fn a_new_process_takes_over_from_a_dead_holder_with_one_try() {
+async fn new_handle_takes_over_from_a_dead_holder_in_one_try() {
     let (memory, ttl, started) = (Memory::new(true), Duration::from_millis(300), Instant::now());
     grant(&memory.open().await.unwrap(), &Claim::new(name("job"), ttl)).await;
     while let Attempt::Held(_) = memory.open().await.unwrap().request(&claim()).await.unwrap() {
@@ -129,7 +134,7 @@ async fn a_new_process_takes_over_from_a_dead_holder_with_one_try() {
 }
 
 #[tokio::test]
-async fn tokens_rise_after_pruning_a_record_that_granted_many_at_once() {
+async fn tokens_rise_after_pruning_a_batch_of_grants() {
     let memory = Memory::new(true);
     let store = memory.open().await.unwrap();
     let readers: Vec<_> = (0..100).map(|_| claim().with_share(Share::Read)).collect();
@@ -144,14 +149,14 @@ async fn tokens_rise_after_pruning_a_record_that_granted_many_at_once() {
 
 #[tokio::test]
 async fn losing_all_records_starts_a_new_realm() {
-    let (memory, locks) = used().await;
+    let (memory, locks) = with_existing_record().await;
     let realm = locks.realm();
     memory.state().records.clear();
     assert_ne!(locks.lock("job").acquire().await.unwrap().token_if_any().unwrap().realm(), &realm);
 }
 
 #[tokio::test]
-async fn a_smaller_limit_is_not_starved() {
+async fn smaller_limit_is_not_starved() {
     let store = Memory::new(true).open().await.unwrap();
     let permit = |limit| Claim::queueing(name("job"), LONG).with_share(Share::Permit(NonZeroU32::new(limit).unwrap()));
     let (first, small) = (permit(4), permit(2));
@@ -164,13 +169,14 @@ async fn a_smaller_limit_is_not_starved() {
 }
 
 #[tokio::test]
-async fn a_record_that_cannot_be_parsed_is_an_error_and_stays() {
-    let (memory, locks) = used().await;
+async fn unparsable_record_is_an_error_and_is_kept() {
+    let (memory, locks) = with_existing_record().await;
     let other = memory.state().records["job"].1.clone();
-    for (body, says) in [("", "damaged"), ("{}", "damaged"), (r#"{"leasehold":2}"#, "upgrade"), (&other, "damaged")] {
+    for (body, expected) in [("", "damaged"), ("{}", "damaged"), (r#"{"leasehold":2}"#, "upgrade"), (&other, "damaged")]
+    {
         memory.state().records.insert("bad".to_owned(), (1, body.to_owned()));
         let error = locks.lock("bad").try_acquire().await.unwrap_err();
-        assert!(error.kind() == ErrorKind::Protocol && error.to_string().contains(says), "{error}");
+        assert!(error.kind() == ErrorKind::Protocol && error.to_string().contains(expected), "{error}");
         assert_eq!(memory.state().records["bad"].1, body);
     }
 }
@@ -184,8 +190,8 @@ async fn open_requires_conditions_and_assumes_no_durability() {
 }
 
 #[tokio::test]
-async fn a_rival_keeps_the_lock_for_its_ttl_and_is_not_broken() {
-    let (memory, _) = used().await;
+async fn rival_keeps_the_lock_for_its_ttl_and_cannot_be_broken() {
+    let (memory, _) = with_existing_record().await;
     let (store, ttl) = (memory.open().await.unwrap(), Duration::from_millis(300));
     let rival = |beat, ttl| Some(("job".to_owned(), Rival { name: "scheduler".to_owned(), beat, ttl, ends: None }));
     memory.state().rival = rival(1, LONG);

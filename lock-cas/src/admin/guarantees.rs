@@ -25,8 +25,9 @@ const ALL_FAULTS: Faults = Faults::of(&Fault::ALL);
 const CONDITIONS_HOLD: &str = "the server refuses a second create, and a write on an old version";
 const RACES_AT_CONNECT: u32 = 2;
 const RACES_IN_DIAGNOSIS: u32 = 8;
+/// The number of writers in a race.
 const WRITERS: usize = 4;
-/// A thread stops at either limit. They span many of the scheduler's time slices, so one CPU is enough.
+/// A racing thread stops at either limit. They span many of the scheduler's time slices, so one CPU is enough.
 const THREAD_TIME: Duration = Duration::from_millis(250);
 const THREAD_WRITES: usize = 1000;
 
@@ -46,8 +47,8 @@ pub(crate) fn guarantees(config: &CasConfig, has_clock: bool) -> Guarantees {
     at_best(config.survived_faults()).expiry(Expiry::Ttl(clock)).holder_times(has_clock)
 }
 
-/// Returns the fact that conditions are honoured, and fails if the server cannot hold locks at all. Only a store that
-/// can serve for correctness pays for a race.
+/// Returns the fact that conditions are honoured, and fails if the server cannot hold locks at all. The race is skipped
+/// for a store that promises no durability, because it cannot hold correctness locks.
 pub(crate) async fn probe_at_connect<B: Backend>(client: &Client<B>, config: &CasConfig) -> Result<Fact> {
     conclude(config, async {
         check_conditions(client, config.kind).await?;

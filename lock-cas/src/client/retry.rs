@@ -51,7 +51,7 @@ impl fmt::Display for RetryAfter {
 
 impl std::error::Error for RetryAfter {}
 
-/// The circumstances of a call.
+/// How a call is retried.
 #[derive(Clone)]
 pub(crate) struct Policy {
     /// The handle has worked, so a refusal may come from a server that is starting or a front end without a route.
@@ -108,7 +108,7 @@ pub(super) struct Call<B> {
 }
 
 impl<B: Backend> Call<B> {
-    /// Repeats the attempt after a temporary failure. An attempt without a reply is not abandoned, but gets company,
+    /// Repeats the attempt after a temporary failure. An unanswered attempt keeps running while another is sent,
     /// because its connection may be dead.
     pub(super) async fn run<T, F: Future<Output = Result<T>>>(self, attempt: impl Fn(Arc<B>) -> F) -> Result<T> {
         let started = Instant::now();
@@ -122,7 +122,7 @@ impl<B: Backend> Call<B> {
             Some((until, _)) => until,
             None => started,
         };
-        let silence = (self.timeout / 5).max(latency * 4).min(self.timeout / 2);
+        let resend_after = (self.timeout / 5).max(latency * 4).min(self.timeout / 2);
         let (mut attempts, mut last_sent) = (FuturesUnordered::new(), started);
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
         let (mut first_failure, mut is_in_doubt) = (None, false);
@@ -133,7 +133,7 @@ impl<B: Backend> Call<B> {
                 }
                 let (sent, reply) = (Instant::now(), attempt(self.backend.clone()));
                 attempts.push(async move { (reply.await, sent.elapsed()) });
-                (last_sent, next) = (sent, sent + silence);
+                (last_sent, next) = (sent, sent + resend_after);
             }
             let (reply, took) = tokio::select! {
                 biased;
@@ -154,19 +154,19 @@ impl<B: Backend> Call<B> {
                 Err(error) => error,
             };
             is_in_doubt |= error.may_have_taken_effect();
-            let (now, asked, temporary) = (Instant::now(), RetryAfter::of(&error), self.policy.temporary(&error));
-            if let Some((pause, error)) = asked.zip(temporary.as_ref()) {
+            let (now, retry_after, temporary) = (Instant::now(), RetryAfter::of(&error), self.policy.temporary(&error));
+            if let Some((pause, error)) = retry_after.zip(temporary.as_ref()) {
                 locked(&self.health).throttled = Some((now + pause, Error::refused(error.kind(), error.to_string())));
             }
-            next = now + backoff.next_jittered().max(asked.unwrap_or_default());
-            let limit = match asked {
+            next = now + backoff.next_jittered().max(retry_after.unwrap_or_default());
+            let limit = match retry_after {
                 Some(_) => last_start,
                 None => last_start.min(*first_failure.get_or_insert(now) + MAX_RETRY_TIME),
             };
             if temporary.is_none() || next + took > limit {
-                let is_open = is_in_doubt || !attempts.is_empty();
+                let may_be_applied = is_in_doubt || !attempts.is_empty();
                 let error = temporary.unwrap_or(error);
-                return Err(if is_open && self.effect == Effect::Unknown { in_doubt(error) } else { error });
+                return Err(if may_be_applied && self.effect == Effect::Unknown { in_doubt(error) } else { error });
             }
         }
     }

@@ -51,17 +51,17 @@ impl Queue {
     }
 }
 
-/// A waiter's place in the queue.
+/// A waiter's entry in the queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Ticket {
     pub(crate) holder: Holder,
     pub(crate) info: HolderInfo,
     pub(crate) share: Share,
-    /// When the waiter arrived, raised to follow the tickets that were there.
+    /// When the waiter arrived, raised so that it sorts after the existing tickets.
     pub(crate) since: u64,
     /// The TTL of its claim.
     pub(crate) ttl_ms: u64,
-    /// The ticket lapses at the end of this term. It has none while it keeps nobody out.
+    /// The ticket lapses at the end of this term. It has none while it blocks no other claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) term: Option<Term>,
     /// The term is that of a roll call, which the waiter answers by removing it.

@@ -23,7 +23,7 @@ enum Outcome {
     Granted(Lease),
     /// The claim has this many tickets before it.
     Refused(Contention, usize),
-    /// The record is congested, so the claim has changed nothing and stays away for `retry_after`.
+    /// The record is congested, so the claim has changed nothing and backs off for `retry_after`.
     Yielded(Contention),
 }
 
@@ -81,7 +81,7 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim) -> Result<Outcome> {
         return grant(draft, claim).map(Outcome::Granted);
     }
     let mut by = obstacle(draft, limit, position);
-    // The terms of dead waiters start only when they are stored, and tries alone must get past them too.
+    // The terms of dead waiters start only when they are stored, so a try that they block must write too.
     draft.must_write |= draft.is_queue_stale && (claim.queues() || by.waiting);
     if let Some(since) = since {
         queue::enter(draft, claim, since);
@@ -90,7 +90,7 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim) -> Result<Outcome> {
     Ok(Outcome::Refused(Contention::new(by, retry_after(draft, claim, position)), position))
 }
 
-/// An error changes nothing.
+/// Adds the claim's lease. On an error, the draft is unchanged.
 fn grant(draft: &mut Draft<'_>, claim: &Claim) -> Result<Lease> {
     let value = claim.value().map(|value| encode_value(&value));
     draft.check_room(value.as_deref())?;
@@ -103,11 +103,11 @@ fn grant(draft: &mut Draft<'_>, claim: &Claim) -> Result<Lease> {
 /// Describes a holder if the holders alone keep the claim out, and otherwise a waiter.
 fn obstacle(draft: &Draft<'_>, limit: u32, position: usize) -> HeldBy {
     let is_held = !queue::fits(limit, draft.holders().map(|entry| entry.share.limit()));
-    let is_in_way = |entry: &&Entry| match entry.kind {
+    let is_blocking = |entry: &&Entry| match entry.kind {
         Kind::Mark => !is_held && entry.share.limit() < limit,
         _ => is_held,
     };
-    if let Some(entry) = draft.record.entries.iter().find(is_in_way) {
+    if let Some(entry) = draft.record.entries.iter().find(is_blocking) {
         return draft.held_by(entry);
     }
     let strictest = (0..position).min_by_key(|at| draft.record.queue.tickets[*at].share.limit());

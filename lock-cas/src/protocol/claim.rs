@@ -15,7 +15,7 @@ pub(crate) struct ClaimState<V> {
 
 /// The progress of a claim through the queue.
 pub(crate) struct Waiter<V> {
-    /// Its ticket's sort key, with which it gets its place back if the ticket is lost.
+    /// Its ticket's sort key, which restores its position if the ticket is lost.
     pub(crate) since: Option<u64>,
     pub(crate) poll: QueuePoll,
     /// How to wait after its last refused request.
@@ -30,7 +30,7 @@ impl<V> Default for Waiter<V> {
 
 #[derive(Clone)]
 pub(crate) enum Plan<V> {
-    /// Stay away from a congested record.
+    /// Back off from a congested record.
     Yield(Duration),
     /// Watch this version if there is one, and otherwise pause.
     Await(Option<V>, Duration),

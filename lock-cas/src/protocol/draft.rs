@@ -24,11 +24,11 @@ pub(crate) struct Draft<'a> {
     pub(crate) must_write: bool,
     /// The write is a holder's or the first waiter's, so it is retried sooner than others after a conflict.
     pub(crate) is_urgent: bool,
-    /// The least time that is left to a lease that the write renews.
+    /// The shortest remaining time of the leases that the write renews.
     pub(crate) renews_within: Option<Duration>,
     /// After repeated conflicts: a waiter should change nothing, and return after this pause.
     pub(crate) yield_for: Option<Duration>,
-    /// The stored tickets lack changes that the passing of time has caused.
+    /// Expiry has changed the tickets, and that change is not stored yet.
     pub(crate) is_queue_stale: bool,
 }
 
@@ -68,7 +68,7 @@ impl Draft<'_> {
         self.record.entries.iter().map(size).sum()
     }
 
-    /// Checks that the record has room for one more entry with this encoded value. Tickets make way for entries.
+    /// Checks that the record has room for one more entry with this encoded value. Tickets are dropped if needed.
     pub(crate) fn check_room(&self, value: Option<&str>) -> Result<()> {
         if self.entry_bytes() + value.map_or(0, str::len) <= MAX_ENTRY_BYTES {
             return Ok(());

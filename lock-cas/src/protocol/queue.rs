@@ -1,12 +1,12 @@
 //! The queue of tickets. It only orders claims: exclusion never depends on it.
 //!
-//! A ticket has no heartbeat. It gets a term only while it is in somebody's way:
+//! A ticket has no heartbeat. It gets a term only while it may block another claim:
 //!
 //! - **Its turn has come.** The waiter must take the lock before the term ends.
 //! - **It is first, and keeps out claims that the holders would admit.** The waiter renews the term.
 //! - **A roll call.** A ticket has lapsed, so other waiters may be dead too. Each must remove its term.
 //!
-//! A waiter that was passed wrongly puts its ticket back in its old place.
+//! A live waiter whose ticket was removed restores it at its old position.
 
 use std::time::Duration;
 
@@ -148,7 +148,7 @@ pub(super) fn expire(draft: &mut Draft<'_>) {
     draft.is_queue_stale = draft.record.queue.tickets != stored;
 }
 
-/// Cuts the queue to its room, and gives a term to exactly the tickets that are in somebody's way.
+/// Truncates the queue to its size limits, and gives a term to exactly the tickets that may block another claim.
 pub(super) fn settle(draft: &mut Draft<'_>) {
     let mut bytes = draft.entry_bytes();
     let has_room = |ticket: &&Ticket| {

@@ -12,7 +12,7 @@ pub(crate) fn fresh_record(kind: &str) -> Update {
     Update::new(encode(&RealmRecord { realm: Realm::fresh(kind) }))
 }
 
-/// Stands for the realm of a store that has not been used. No token belongs to it.
+/// A placeholder for the realm of a store that has not been used. No token belongs to it.
 pub(crate) fn unused(kind: &str) -> Realm {
     Realm::new(format!("{kind}:unused"))
 }

@@ -19,7 +19,7 @@ pub(crate) async fn renew<B: Backend>(records: &Arc<Records<B>>, batch: &Renewal
 
 fn extend(draft: &mut Draft<'_>, claim: &Claim) -> Result<RenewalOutcome> {
     let Some(old) = draft.lease_of(claim.holder()).map(|lease| lease.term) else { return Ok(RenewalOutcome::NotHeld) };
-    // A long lease that is extended by hand must not get long pauses.
+    // Capped, so that the manual extension of a long lease does not back off for long.
     let time_left = draft.times.remaining(&old).min(draft.times.config.response_timeout * 4);
     draft.renews_within = Some(draft.renews_within.map_or(time_left, |least| least.min(time_left)));
     // A caller that extends a detached lease knows its remaining time only roughly, and must not shorten it.

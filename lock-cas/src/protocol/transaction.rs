@@ -31,8 +31,8 @@ const MAX_CACHE_AGE: Duration = Duration::from_secs(60);
 const MIN_CYCLE: Duration = Duration::from_millis(1);
 const MAX_CYCLE: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
-/// Beside a moving queue, a pause lasts for at most one cycle per four tickets, or this many. A newcomer can lose
-/// several races for its ticket, and its pauses together should stay within a round.
+/// While the queue moves, a pause is limited to one cycle per four tickets, or to this many cycles if that is more. A
+/// newcomer can lose several races for its ticket, and its total pause should stay within one round of the queue.
 const MIN_CYCLE_LIMIT: usize = 8;
 
 pub(super) struct Transaction<'a, B: Backend> {

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 const CLOCK_RESOLUTION: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Mishap {
+pub(crate) enum WriteFault {
     LostRequest,
     LostReply,
     /// The caller gets an error, and the write stays in `State::late`.
@@ -31,7 +31,7 @@ pub(crate) struct Memory {
     state: Arc<Mutex<State>>,
     changes: watch::Sender<()>,
     /// The server has a clock and notifies waiters.
-    is_rich: bool,
+    is_full_featured: bool,
 }
 
 #[derive(Debug, Default)]
@@ -47,10 +47,10 @@ pub(crate) struct State {
     pub(crate) clock_step: Duration,
     /// Every call fails with this error until this time.
     pub(crate) outage: Option<(Error, Instant)>,
-    /// What happens to the next writes.
-    pub(crate) planned: VecDeque<Mishap>,
-    /// After those, one write in four meets one of these.
-    pub(crate) drawn: Option<(Random, &'static [Mishap])>,
+    /// The faults of the next writes, in order.
+    pub(crate) planned_faults: VecDeque<WriteFault>,
+    /// After the planned faults, one write in four gets one of these.
+    pub(crate) random_faults: Option<(Random, &'static [WriteFault])>,
     pub(crate) late: VecDeque<(String, Option<u64>, String)>,
     pub(crate) reads: usize,
     pub(crate) writes: usize,
@@ -75,17 +75,17 @@ impl State {
         self.revision
     }
 
-    fn mishap(&mut self) -> Option<Mishap> {
-        self.planned.pop_front().or_else(|| {
-            let (random, mishaps) = self.drawn.as_mut()?;
-            mishaps.get(random.below(4 * mishaps.len() as u64) as usize).copied()
+    fn next_fault(&mut self) -> Option<WriteFault> {
+        self.planned_faults.pop_front().or_else(|| {
+            let (random, faults) = self.random_faults.as_mut()?;
+            faults.get(random.below(4 * faults.len() as u64) as usize).copied()
         })
     }
 }
 
 impl Memory {
-    pub(crate) fn new(is_rich: bool) -> Memory {
-        Memory { state: Arc::default(), changes: watch::Sender::new(()), is_rich }
+    pub(crate) fn new(is_full_featured: bool) -> Memory {
+        Memory { state: Arc::default(), changes: watch::Sender::new(()), is_full_featured }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -100,7 +100,7 @@ impl Memory {
         let mut config = CasConfig::new("test");
         config.poll_interval = PollInterval::new(Duration::from_millis(5), Duration::from_millis(50));
         (config.is_notified, config.clock_resolution, config.clock_skew) =
-            (self.is_rich, CLOCK_RESOLUTION, CLOCK_RESOLUTION);
+            (self.is_full_featured, CLOCK_RESOLUTION, CLOCK_RESOLUTION);
         config
     }
 
@@ -132,7 +132,7 @@ impl Memory {
     fn stamp(&self, state: &State) -> Stamp {
         let now = SystemTime::now() + state.clock_step;
         let excess = now.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos() % CLOCK_RESOLUTION.as_nanos();
-        let date = self.is_rich.then(|| now - Duration::from_nanos(excess as u64));
+        let date = self.is_full_featured.then(|| now - Duration::from_nanos(excess as u64));
         Stamp { date, token_floor: state.revision * MAX_TOKENS_PER_WRITE }
     }
 }
@@ -160,21 +160,21 @@ impl Backend for Memory {
         if let Some(gap) = gap {
             return Ok(self.write_in_two_steps(key, before, &update.body, gap).await);
         }
-        let mishap = self.state().mishap();
-        if mishap == Some(Mishap::Silent) {
+        let fault = self.state().next_fault();
+        if fault == Some(WriteFault::Silent) {
             return std::future::pending().await;
         }
         let (mut state, mut version) = (self.state(), None);
-        match mishap {
-            Some(Mishap::LostRequest) => {}
-            Some(Mishap::Late) => state.late.push_back((key.to_owned(), before, update.body.clone())),
+        match fault {
+            Some(WriteFault::LostRequest) => {}
+            Some(WriteFault::Late) => state.late.push_back((key.to_owned(), before, update.body.clone())),
             _ => version = state.apply(key, before, &update.body),
         }
         self.changes.send_replace(());
-        match mishap {
+        match fault {
             None => Ok(version.map(|version| (version, self.stamp(&state)))),
-            Some(Mishap::Duplicated) => Ok(None),
-            Some(Mishap::AppliedWithError) => Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, "500")),
+            Some(WriteFault::Duplicated) => Ok(None),
+            Some(WriteFault::AppliedWithError) => Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, "500")),
             Some(_) => Err(Error::new(ErrorKind::TimedOut, Effect::Unknown, "the write timed out")),
         }
     }

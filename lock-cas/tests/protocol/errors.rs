@@ -7,7 +7,7 @@ use lock_conformance::steps::{grant, name};
 use lock_core::{Claim, Clock, Error, ErrorKind, LockStore, ReleaseOutcome, RenewalBatch, Space};
 use lock_testkit::{bounded, eventually};
 
-use crate::memory::{Memory, Mishap};
+use crate::memory::{Memory, WriteFault};
 use crate::{LONG, claim};
 
 async fn open(memory: &Memory, timeout: Duration) -> CasStore<Memory> {
@@ -44,7 +44,7 @@ async fn refusal_at_connect_is_final() {
 }
 
 #[tokio::test]
-async fn lasting_refusal_is_an_outage_only_for_a_name_that_has_worked() {
+async fn lasting_denial_is_an_outage_only_for_a_written_name() {
     let (memory, claim) = (Memory::new(true), claim());
     let store = open(&memory, LONG).await;
     grant(&store, &claim).await;
@@ -56,11 +56,11 @@ async fn lasting_refusal_is_an_outage_only_for_a_name_that_has_worked() {
 }
 
 #[tokio::test]
-async fn release_that_was_applied_before_an_error_reports_the_lease() {
+async fn release_applied_before_an_error_reports_held() {
     let (memory, claim) = (Memory::new(true), claim());
     let store = open(&memory, LONG).await;
     grant(&store, &claim).await;
-    memory.state().planned.push_back(Mishap::AppliedWithError);
+    memory.state().planned_faults.push_back(WriteFault::AppliedWithError);
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
@@ -102,7 +102,7 @@ async fn silent_write_is_sent_again_on_a_new_connection() {
     let (memory, claim) = (Memory::new(true), claim());
     let store = memory.open().await.unwrap();
     grant(&store, &claim).await;
-    memory.state().planned.push_back(Mishap::Silent);
+    memory.state().planned_faults.push_back(WriteFault::Silent);
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     assert!(memory.state().resets > 0);
 }
@@ -112,7 +112,7 @@ async fn next_renewal_does_not_wait_for_a_silent_one() {
     let (memory, claim, clock) = (Memory::new(true), claim(), Clock::system());
     let store = open(&memory, LONG * 10).await;
     grant(&store, &claim).await;
-    memory.state().planned.push_back(Mishap::Silent);
+    memory.state().planned_faults.push_back(WriteFault::Silent);
     let renew = async || store.renew(&RenewalBatch::new(&clock, [claim.clone()])).await;
     let later_renewals = async {
         loop {

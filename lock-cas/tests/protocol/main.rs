@@ -1,4 +1,4 @@
-//! The queue, the error policy, expiry and the tests of a server, on an in-memory backend.
+//! The queue, the error policy, expiry and the server probes, on an in-memory backend.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 

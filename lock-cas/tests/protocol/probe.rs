@@ -26,7 +26,7 @@ fn not_atomic() -> Memory {
 }
 
 #[tokio::test]
-async fn server_that_loses_the_race_is_not_used_for_correctness() {
+async fn non_atomic_server_is_not_used_for_correctness() {
     for (memory, is_atomic) in [(Memory::new(true), true), (not_atomic(), false)] {
         let locks = Locks::new(CasStore::open(memory.clone(), durable(&memory), &Clock::system()).await.unwrap());
         let refusal = locks.for_correctness().err().map(|error| error.to_string());
@@ -50,7 +50,7 @@ async fn server_that_refuses_every_replacement_is_refused() {
 }
 
 #[tokio::test]
-async fn simultaneous_tests_do_not_fail_each_other() {
+async fn simultaneous_probes_do_not_fail_each_other() {
     let (memory, clock) = (Memory::new(true), Clock::system());
     memory.state().latency = Duration::from_millis(1);
     let opening = (0..16).map(|_| CasStore::open(memory.clone(), durable(&memory), &clock));
@@ -74,7 +74,7 @@ async fn lazy_handle_writes_nothing_before_its_first_request() {
 }
 
 #[tokio::test]
-async fn lazy_handle_grants_nothing_after_losing_the_race() {
+async fn lazy_handle_grants_nothing_on_a_non_atomic_server() {
     let memory = not_atomic();
     let store = CasStore::open_lazy(memory.clone(), durable(&memory), &Clock::system()).await.unwrap();
     for _ in 0..2 {
@@ -128,7 +128,7 @@ impl Factory for Blocking {
 }
 
 #[test]
-fn conformance_suite_rejects_a_blocking_backend_that_is_not_atomic() {
+fn conformance_suite_rejects_a_non_atomic_blocking_backend() {
     let report = Suite::new(Blocking::default()).only("diagnosis::of_a_healthy_store").run().unwrap();
     assert!(format!("{report:?}").contains("not atomic"), "{report:?}");
     assert_eq!(report.failed().len(), 1);

@@ -1,4 +1,4 @@
-//! What the conformance suite cannot see of the queue: its cost, its bounds and its recovery.
+//! The queue's cost, limits and recovery, which the conformance suite cannot observe.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use crate::memory::Memory;
 use crate::{LONG, claim, refusal};
 
-/// A name whose waiters are not passed on a slow machine.
-fn patient_name() -> LockName {
+/// A name whose tickets last long enough for a slow machine.
+fn long_entry_name() -> LockName {
     name(Contention::LONG_ENTRY_MARKER)
 }
 
@@ -50,8 +50,8 @@ async fn polls_only_read() {
 }
 
 #[tokio::test]
-async fn waiters_beyond_the_limit_write_nothing_and_enter_when_there_is_room() {
-    let (memory, job) = (Memory::new(true), patient_name());
+async fn excess_waiters_write_nothing_until_there_is_room() {
+    let (memory, job) = (Memory::new(true), long_entry_name());
     let store = memory.open().await.unwrap();
     let (_, waiters) = fill(&store, &job, 128).await;
     let (late, writes) = (Claim::queueing(job.clone(), LONG), memory.state().writes);
@@ -63,7 +63,7 @@ async fn waiters_beyond_the_limit_write_nothing_and_enter_when_there_is_room() {
 }
 
 #[tokio::test]
-async fn waiters_restore_their_order_after_an_older_version_dropped_the_queue() {
+async fn waiters_restore_a_queue_dropped_by_an_older_version() {
     let (memory, job) = (Memory::new(true), name("job"));
     let store = memory.open().await.unwrap();
     let (_, waiters) = fill(&store, &job, 4).await;
@@ -77,8 +77,8 @@ async fn waiters_restore_their_order_after_an_older_version_dropped_the_queue() 
 }
 
 #[tokio::test]
-async fn one_roll_call_removes_all_dead_waiters_and_keeps_the_order_of_the_others() {
-    let (memory, job) = (Memory::new(true), patient_name());
+async fn roll_call_removes_all_dead_waiters_and_keeps_the_order() {
+    let (memory, job) = (Memory::new(true), long_entry_name());
     let store = memory.open().await.unwrap();
     let (holder, waiters) = fill(&store, &job, 20).await;
     store.release(&holder, Duration::ZERO).await.unwrap();
@@ -95,7 +95,7 @@ async fn one_roll_call_removes_all_dead_waiters_and_keeps_the_order_of_the_other
 }
 
 #[tokio::test]
-async fn single_try_succeeds_long_after_the_holder_and_its_waiters_died() {
+async fn single_try_passes_long_dead_holder_and_waiters() {
     let memory = Memory::new(true);
     fill(&memory.open().await.unwrap(), &name("job"), 5).await;
     memory.state().clock_step = LONG * 2;
@@ -129,7 +129,7 @@ async fn live_writer_keeps_readers_out_beyond_its_ttl() {
 #[tokio::test(flavor = "multi_thread")]
 async fn arrivals_back_off_instead_of_flooding_the_record() {
     const ARRIVALS: usize = 64;
-    let (memory, job) = (Memory::new(false), patient_name());
+    let (memory, job) = (Memory::new(false), long_entry_name());
     let (store, mut handles) = (memory.open().await.unwrap(), Vec::new());
     fill(&store, &job, 0).await;
     for _ in 0..ARRIVALS {
@@ -139,7 +139,7 @@ async fn arrivals_back_off_instead_of_flooding_the_record() {
     let writes = memory.state().writes;
     let mut waiters: JoinSet<_> = handles.iter().map(|locks| locks.lock(&job).acquire()).collect();
     eventually("every ticket", async || queued(&store, &job).await.len() == ARRIVALS).await;
-    // Retrying at once would take half of the square of their number.
+    // Retrying at once would take about ARRIVALS * ARRIVALS / 2 writes.
     let writes = memory.state().writes - writes;
     assert!(writes < ARRIVALS * 10, "{writes} writes");
     bounded("the end of the waiters", waiters.shutdown()).await;
