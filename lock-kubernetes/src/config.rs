@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_names_only_a_namespace() {
+    fn url_names_only_a_namespace() {
         let parse = |url: &str| KubernetesConfig::from_url(&url.parse().unwrap());
         let config = parse("kubernetes://locks?context=eu&clock_skew=3s").unwrap();
         assert_eq!((&*config.namespace, config.context.as_deref()), ("locks", Some("eu")));

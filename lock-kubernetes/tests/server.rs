@@ -41,42 +41,42 @@ fn patch(namespace: &str, patch: &str) {
     assert_eq!(CLUSTER.request("PATCH", &Kubernetes::lease_path(namespace, "job"), patch).unwrap().0, 200);
 }
 
-fn is_the_schedulers(namespace: &str) -> bool {
+fn is_held_by_scheduler(namespace: &str) -> bool {
     let lease = lease(namespace);
     lease["spec"]["holderIdentity"]
         .as_str()
         .is_some_and(|holder| !holder.is_empty() && !holder.starts_with("leasehold-"))
 }
 
-async fn assert_refused(url: &str, kind: ErrorKind, says: &str, secret: &str) {
+async fn assert_refused(url: &str, kind: ErrorKind, expected: &str, secret: &str) {
     let error = open(url).await.unwrap_err();
     let text = error.to_string();
     assert_eq!(error.kind(), kind, "{text}");
-    assert!(text.contains(says) && !text.contains('\n'), "{text}");
+    assert!(text.contains(expected) && !text.contains('\n'), "{text}");
     assert!(!format!("{error:?}").contains(secret), "{error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_scheduler_waits_for_our_lock() {
+async fn scheduler_waits_for_our_lock() {
     let locks = Locks::builder(deployed("ours").await).ttl(Duration::from_secs(9)).build();
     let guard = locks.lock("job").acquire().await.unwrap();
     let scheduler = CLUSTER.start_scheduler("ours", "job");
     // Its attempts are at least 500 ms apart, so these outlast the TTL and only renewals keep it out.
     until("the scheduler's attempts", || (scheduler.refusals() > 24).then_some(()));
-    assert!(!is_the_schedulers("ours"));
+    assert!(!is_held_by_scheduler("ours"));
     guard.release().await.unwrap();
-    until("the scheduler's election", || is_the_schedulers("ours").then_some(()));
+    until("the scheduler's election", || is_held_by_scheduler("ours").then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn we_wait_for_the_scheduler_and_take_over_when_it_dies() {
+async fn lock_waits_for_the_scheduler_until_it_dies() {
     let (url, _) = CLUSTER.deploy("theirs", ROLE);
     let scheduler = CLUSTER.start_scheduler("theirs", "job");
-    until("the scheduler's election", || is_the_schedulers("theirs").then_some(()));
+    until("the scheduler's election", || is_held_by_scheduler("theirs").then_some(()));
     let locks = Locks::new(open(&url).await.unwrap());
     // This outlasts its lease of 15 s, so only its renewals keep us out.
     assert!(tokio::time::timeout(Duration::from_secs(20), locks.lock("job").acquire()).await.is_err());
-    assert!(is_the_schedulers("theirs"));
+    assert!(is_held_by_scheduler("theirs"));
     drop(scheduler);
     // A new handle has observed nothing, and must rely on the server's clock.
     let fresh_tries = async {
@@ -88,7 +88,7 @@ async fn we_wait_for_the_scheduler_and_take_over_when_it_dies() {
 }
 
 #[tokio::test]
-async fn a_takeover_voids_our_lease_although_the_annotation_stays() {
+async fn takeover_voids_the_lease_despite_its_annotation() {
     let (store, first) = (deployed("takeover").await, claim());
     grant(&store, &first).await;
     patch("takeover", r#"{"spec": {"holderIdentity": "other"}, "metadata": {"labels": {"team": "a"}}}"#);
@@ -100,7 +100,7 @@ async fn a_takeover_voids_our_lease_although_the_annotation_stays() {
 }
 
 #[tokio::test]
-async fn a_missing_namespace_or_privilege_is_one_line_without_secrets() {
+async fn missing_namespace_or_privilege_error_hides_secrets() {
     let missing = CLUSTER.admin_url("missing");
     assert_refused(&missing, ErrorKind::InvalidConfig, "\"missing\": it does not exist", "admin-token").await;
     let (url, token) = CLUSTER.deploy("read-only", &ROLE.replace(VERBS, "verbs: [get]"));
@@ -109,25 +109,25 @@ async fn a_missing_namespace_or_privilege_is_one_line_without_secrets() {
 }
 
 #[tokio::test]
-async fn an_unusable_kubeconfig_is_one_line_without_secrets() {
+async fn unusable_kubeconfig_error_hides_secrets() {
     let (url, token) = CLUSTER.deploy("kubeconfig", ROLE);
     let file = KubernetesConfig::from_url(&url.parse().unwrap()).unwrap().kubeconfig.unwrap();
     let good = fs::read_to_string(&file).unwrap();
     let plugin =
         "exec: { apiVersion: client.authentication.k8s.io/v1, command: sh, args: [-c, 'echo s3cret; exit 3'] }";
-    for (text, kind, says) in [
+    for (text, kind, expected) in [
         (good.replace(&token, "s3cret"), ErrorKind::Denied, "credentials were rejected"),
         (good.replace(&format!("token: {token}"), plugin), ErrorKind::Denied, "credential plugin"),
         (good.replace("current-context: test", "current-context: other"), ErrorKind::InvalidConfig, "other"),
         ("users: s3cret".to_owned(), ErrorKind::InvalidConfig, "not a valid kubeconfig"),
     ] {
         fs::write(&file, text).unwrap();
-        assert_refused(&url, kind, says, "s3cret").await;
+        assert_refused(&url, kind, expected, "s3cret").await;
     }
 }
 
 #[tokio::test]
-async fn a_role_for_named_leases_without_watch_is_enough() {
+async fn role_for_named_leases_without_watch_is_enough() {
     let role = ROLE.replace(VERBS, "verbs: [get, create, update]\n    resourceNames: [lh-realm, job]");
     let store = open(&CLUSTER.deploy("named", &role).0).await.unwrap();
     grant(&store, &claim()).await;
@@ -158,7 +158,7 @@ async fn watch_of_an_unchanged_lease_works_after_a_restart() {
 }
 
 #[tokio::test]
-async fn an_unparsable_record_is_an_error_and_is_kept() {
+async fn unparsable_record_is_an_error_and_is_kept() {
     let store = deployed("damaged").await;
     grant(&store, &claim()).await;
     patch("damaged", r#"{"metadata": {"annotations": {"leasehold/record": "junk"}}}"#);
@@ -185,7 +185,7 @@ async fn tokens_rise_after_a_lease_is_deleted_or_pruned() {
 }
 
 #[tokio::test]
-async fn an_uncontended_cycle_costs_one_read_and_two_writes() {
+async fn uncontended_cycle_costs_one_read_and_two_writes() {
     // On a dedicated server, only this store calls as a service account.
     let cluster = Kubernetes::start();
     let calls = || -> u32 {
@@ -202,7 +202,7 @@ async fn an_uncontended_cycle_costs_one_read_and_two_writes() {
 
 /// The test runs itself again in a private mount namespace that has the files and variables of a pod.
 #[tokio::test]
-async fn a_pod_uses_its_service_account() {
+async fn pod_uses_its_service_account() {
     if env::var_os("LEASEHOLD_TEST_POD").is_some() {
         let mut config = KubernetesConfig::new("pod");
         config.response_timeout = Duration::from_secs(30);
@@ -212,7 +212,7 @@ async fn a_pod_uses_its_service_account() {
     let (_, token) = CLUSTER.deploy("pod", ROLE);
     let script = r#"set -e; mount -t tmpfs tmpfs /var/run; at=/var/run/secrets/kubernetes.io/serviceaccount; mkdir -p $at
         cp "$1" $at/ca.crt; printf %s "$2" >$at/token; printf pod >$at/namespace
-        exec "$0" --exact a_pod_uses_its_service_account"#;
+        exec "$0" --exact pod_uses_its_service_account"#;
     let mut pod = Command::new("unshare");
     pod.args(["--map-root-user", "--mount", "sh", "-c", script]).arg(env::current_exe().unwrap());
     pod.arg(CLUSTER.ca()).arg(token).env_remove("KUBECONFIG").envs([("LEASEHOLD_TEST_POD", "1"), ("HOME", "/var/run")]);

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_names_a_bucket_and_hides_its_key() {
+    fn url_names_a_bucket_and_hides_its_key() {
         let parse = |url: &str| S3Config::from_url(&url.parse().unwrap());
         let config = parse("s3://id:s3cret@data/app/locks/?session_token=s3cret").unwrap();
         assert_eq!((&*config.bucket, &*config.prefix), ("data", "app/locks"));

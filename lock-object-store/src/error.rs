@@ -1,12 +1,12 @@
-//! Turns failures into one line each. Of a response they show only the error code, since the rest may quote a key.
+//! Maps failures to one-line errors. They show only a response's error code, since the rest may quote a key.
 
 use http::StatusCode;
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
 /// A request that was never sent, because it could not be signed.
-pub(crate) fn of_signing(place: &str, error: &object_store::Error) -> Error {
-    let text = || format!("cannot sign a request to {place} ({})", summary(error));
+pub(crate) fn of_signing(target: &str, error: &object_store::Error) -> Error {
+    let text = || format!("cannot sign a request to {target} ({})", summary(error));
     own_error(error).unwrap_or_else(|| Error::refused(ErrorKind::Unavailable, text()))
 }
 
@@ -27,16 +27,16 @@ pub(crate) fn rejects_credentials(status: StatusCode, code: &str) -> bool {
 }
 
 /// A request without a complete response.
-pub(crate) fn of_transport(place: &str, error: &object_store::Error, effect: Effect) -> Error {
+pub(crate) fn of_transport(target: &str, error: &object_store::Error, effect: Effect) -> Error {
     let why = root_cause(error);
     match certificate_refusal(&why) {
-        Some(why) => Error::refused(ErrorKind::Denied, format!("cannot connect to {place}: {why}; check ca=")),
-        None => Error::new(ErrorKind::Unavailable, effect, format!("no response from {place}: {why}")),
+        Some(why) => Error::refused(ErrorKind::Denied, format!("cannot connect to {target}: {why}; check ca=")),
+        None => Error::new(ErrorKind::Unavailable, effect, format!("no response from {target}: {why}")),
     }
 }
 
 /// A response that the client did not accept. `code` is the server's error code, or empty.
-pub(crate) fn of_status(place: &str, status: StatusCode, code: &str, effect: Effect) -> Error {
+pub(crate) fn of_status(target: &str, status: StatusCode, code: &str, effect: Effect) -> Error {
     use ErrorKind::{Denied, InvalidConfig, Protocol, Unavailable};
     let (kind, effect, remedy) = match (status.as_u16(), code) {
         (_, "NoSuchBucket") => (InvalidConfig, Effect::None, "create the bucket first"),
@@ -63,7 +63,7 @@ pub(crate) fn of_status(place: &str, status: StatusCode, code: &str, effect: Eff
         _ => (Protocol, effect, "look up that code in the server's documentation"),
     };
     let answer = if code.is_empty() { status.to_string() } else { code.to_owned() };
-    Error::new(kind, effect, format!("{place} answered {answer}; {remedy}"))
+    Error::new(kind, effect, format!("{target} answered {answer}; {remedy}"))
 }
 
 fn root_cause(mut error: &dyn std::error::Error) -> String {

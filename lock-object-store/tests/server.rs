@@ -23,11 +23,11 @@ async fn open(url: &str) -> Result<S3Store> {
     lock_object_store::connect(config, &Clock::system()).await
 }
 
-async fn assert_refused(url: &str, kind: ErrorKind, says: &str) {
+async fn assert_refused(url: &str, kind: ErrorKind, expected: &str) {
     let error = open(url).await.unwrap_err();
     let text = error.to_string();
     assert_eq!(error.kind(), kind, "{text}");
-    assert!(text.contains(says) && !text.contains('\n'), "{text}");
+    assert!(text.contains(expected) && !text.contains('\n'), "{text}");
     let secret = url.split([':', '@']).nth(2).unwrap();
     assert!(!format!("{error:?}").contains(secret), "{error:?}");
 }
@@ -58,7 +58,7 @@ fn proxied(bucket: &str, dropped: &'static str) -> (String, Arc<Mutex<Vec<String
 }
 
 #[tokio::test]
-async fn a_missing_bucket_or_privilege_is_one_line_without_secrets() {
+async fn missing_bucket_or_privilege_error_hides_secrets() {
     let url = MINIO.url("app/mistakes");
     let missing = url.replace("@locks", "@missing");
     assert_refused(&missing, ErrorKind::InvalidConfig, "NoSuchBucket; create the bucket").await;
@@ -69,28 +69,29 @@ async fn a_missing_bucket_or_privilege_is_one_line_without_secrets() {
 }
 
 #[tokio::test]
-async fn values_that_fit_no_request_are_refused() {
+async fn invalid_url_values_are_refused() {
     let url = MINIO.url("app/values");
-    for (url, says) in [
+    for (url, expected) in [
         (url.replace("http://", ""), "invalid endpoint"),
         (url.replace("http://", "http://user:testsecret%40"), "invalid endpoint"),
         (url.replace("testuser", "test%0Auser"), "control character"),
         (url.replace("app/", "app/../"), "invalid prefix"),
         (format!("{url}&region=eu%20west"), "invalid region"),
     ] {
-        assert_refused(&url, ErrorKind::InvalidConfig, says).await;
+        assert_refused(&url, ErrorKind::InvalidConfig, expected).await;
     }
 }
 
 #[tokio::test]
-async fn a_server_that_ignores_a_condition_is_refused() {
-    for (header, says) in [("if-match", "a write on an old version"), ("if-none-match", "a create of an existing")] {
-        assert_refused(&proxied(header, header).0, ErrorKind::InvalidConfig, says).await;
+async fn server_that_ignores_a_condition_is_refused() {
+    for (header, expected) in [("if-match", "a write on an old version"), ("if-none-match", "a create of an existing")]
+    {
+        assert_refused(&proxied(header, header).0, ErrorKind::InvalidConfig, expected).await;
     }
 }
 
 #[tokio::test]
-async fn a_custom_endpoint_needs_a_declaration_for_correctness() {
+async fn custom_endpoint_needs_a_declaration_for_correctness() {
     let url = MINIO.url("app/durable");
     let error = Locks::new(open(&url).await.unwrap()).for_correctness().unwrap_err().to_string();
     assert!(error.contains("durable=true"), "{error}");
@@ -98,7 +99,7 @@ async fn a_custom_endpoint_needs_a_declaration_for_correctness() {
 }
 
 #[tokio::test]
-async fn an_unparsable_record_is_an_error_and_is_kept() {
+async fn unparsable_record_is_an_error_and_is_kept() {
     let locks = Locks::new(open(&MINIO.url("app/damaged")).await.unwrap());
     assert_eq!(MINIO.request("PUT", "/locks/app/damaged/job", "not a record").unwrap().0, 200);
     assert_eq!(locks.lock("job").try_acquire().await.unwrap_err().kind(), ErrorKind::Protocol);
@@ -117,7 +118,7 @@ async fn tokens_rise_after_a_record_is_deleted() {
 }
 
 #[tokio::test]
-async fn an_uncontended_cycle_costs_one_read_and_two_writes() {
+async fn uncontended_cycle_costs_one_read_and_two_writes() {
     let (url, methods) = proxied("counted", "no-such-header");
     let locks = Locks::builder(open(&url).await.unwrap()).ttl(LONG).build();
     locks.lock("job").run(async |_| ()).await.unwrap();

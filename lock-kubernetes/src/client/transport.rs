@@ -1,4 +1,4 @@
-//! [`Transport`]: any client of the API server, without its types.
+//! [`Transport`]: a type-erased client of the API server.
 
 use std::pin::Pin;
 

@@ -1,4 +1,4 @@
-//! Turns the client's failures and the server's refusals into one line each.
+//! Maps client failures and HTTP statuses to one-line errors.
 
 #[cfg(feature = "kubeconfig")]
 pub(crate) mod kube;
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_clients_error_shows_no_plugin_output() {
+    fn application_client_error_hides_plugin_output() {
         let text = |error: BoxError| of_client("here", &error, Effect::None).to_string();
         assert!(text("auth error: plugin printed s3cret".into()).ends_with("here: auth error"));
         assert!(text(std::io::Error::other("refused: by peer").into()).ends_with("refused: by peer"));

@@ -1,4 +1,4 @@
-//! A record as a Lease. An annotation holds the record, and `spec` mirrors it for other clients.
+//! How a record is stored in a Lease. An annotation holds the record, and `spec` mirrors it for other clients.
 //!
 //! client-go keeps annotations when it takes a Lease over. So a second annotation repeats the `holderIdentity` that was
 //! written with the record, and the record's leases are void once the two differ.

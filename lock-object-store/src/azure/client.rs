@@ -56,7 +56,7 @@ pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
     Ok(Client {
         objects: Box::new(build(builder.with_credentials(login.clone()).with_retry(no_retries()))?),
         directory,
-        place: format!("the container {:?} at {endpoint}", config.container),
+        target: format!("the container {:?} at {endpoint}", config.container),
         // A secondary endpoint is a lagging replica.
         is_vendor: AZURE_HOSTS.iter().any(|host| endpoint.ends_with(host)) && !endpoint.contains("-secondary."),
         // A leased, archived or immutable blob is refused with the same statuses.

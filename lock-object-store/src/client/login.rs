@@ -1,4 +1,4 @@
-//! [`Credentials`]: what signs the requests, renewed in the background so that no request waits for their source.
+//! [`Credentials`]: the signing credentials, renewed in the background so that no request waits for their source.
 
 use std::fmt;
 use std::sync::Arc;

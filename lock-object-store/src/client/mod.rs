@@ -28,7 +28,7 @@ pub(crate) struct Client {
     pub(crate) objects: Box<dyn Objects>,
     pub(crate) directory: Path,
     /// The bucket and its server, for messages.
-    pub(crate) place: String,
+    pub(crate) target: String,
     /// True for Amazon's or Azure's own servers, whose guarantees are documented.
     pub(crate) is_vendor: bool,
     /// Whether a write that was refused with 409 or 412 and this error code has lost to another write.
@@ -104,18 +104,21 @@ impl Client {
     }
 
     fn lacks(&self, header: &str) -> Error {
-        Error::unexpected_reply(format!("{} sent no {header} header, which locks need; use another server", self.place))
+        Error::unexpected_reply(format!(
+            "{} sent no {header} header, which locks need; use another server",
+            self.target
+        ))
     }
 
     fn failure(&self, trace: &Trace, error: &object_store::Error, effect: Effect) -> Error {
         match (trace.sent.get(), trace.reply.get()) {
-            (None, _) => error::of_signing(&self.place, error),
-            (_, None) => error::of_transport(&self.place, error, effect),
+            (None, _) => error::of_signing(&self.target, error),
+            (_, None) => error::of_transport(&self.target, error, effect),
             (_, Some(reply)) => {
                 if error::rejects_credentials(reply.status, &reply.code) {
                     (self.refresh_login)();
                 }
-                let error = error::of_status(&self.place, reply.status, &reply.code, effect);
+                let error = error::of_status(&self.target, reply.status, &reply.code, effect);
                 with_retry_after(error, reply.retry_after.as_deref())
             }
         }
@@ -135,6 +138,6 @@ fn is_missing_object(reply: &Reply) -> bool {
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} in {}", self.directory, self.place)
+        write!(f, "{} in {}", self.directory, self.target)
     }
 }

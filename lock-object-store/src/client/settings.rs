@@ -1,4 +1,4 @@
-//! What the builders of the S3 and Azure clients share.
+//! Settings and checks that the S3 and Azure clients share.
 
 use std::env;
 use std::str::FromStr;

@@ -22,7 +22,7 @@ const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// Shorter than the time after which servers close an idle connection, which could fail a write.
 const MAX_IDLE: Duration = Duration::from_secs(15);
 
-/// An extension of a request, in which the transport notes what became of it.
+/// A request extension in which the transport records whether the request was sent, and its reply.
 #[derive(Debug, Default)]
 pub(super) struct Trace {
     pub(super) sent: OnceLock<()>,

@@ -123,7 +123,7 @@ impl Source {
             Source::Container(url) => {
                 let client = transport.connect(&ClientOptions::new().with_allow_http(url.starts_with("http://")));
                 let client = client.map_err(|error| setup_error("AWS_", &error))?;
-                Login::start(move |_| ask_container(client.clone(), url.clone(), timeout)).await
+                Login::start(move |_| fetch_from_container(client.clone(), url.clone(), timeout)).await
             }
             Source::Builtin(service) => {
                 let mut builder = builder.clone().with_retry(service_retries());
@@ -155,7 +155,7 @@ async fn run_process(words: Vec<String>, is_first: bool, timeout: Duration) -> R
 }
 
 /// `object_store` would ignore a token in a variable, and panic on a token file that ends in a newline.
-async fn ask_container(client: HttpClient, url: String, timeout: Duration) -> Result<Issued> {
+async fn fetch_from_container(client: HttpClient, url: String, timeout: Duration) -> Result<Issued> {
     let ask = async {
         let token = match variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
             Some(path) => Some(std::fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?),

@@ -59,7 +59,7 @@ impl Client {
         Ok(Client {
             objects: Box::new(s3.map_err(|error| setup_error("AWS_", &error))?),
             directory,
-            place: format!("the bucket {:?} at {}", config.bucket, endpoint.as_deref().unwrap_or("Amazon S3")),
+            target: format!("the bucket {:?} at {}", config.bucket, endpoint.as_deref().unwrap_or("Amazon S3")),
             is_vendor: endpoint.is_none(),
             is_conflict: |_| true,
             refresh_login: Box::new(move || login.refresh()),
