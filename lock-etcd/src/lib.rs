@@ -19,7 +19,7 @@
 //! # Layout
 //!
 //! The key layout follows etcd's own lock, so these locks share a queue with `etcdctl lock` and Go's
-//! `concurrency.Mutex` when they use the same key prefix; see `docs/stores/etcd.md`. Each holder and waiter
+//! `concurrency.Mutex` when they use the same key prefix. Each holder and waiter
 //! has a key `<prefix><name>/<number in hex>` on an etcd lease, and the key with the lowest create revision
 //! holds the lock. In a name, `/` is encoded as `%2F` and `%` as `%25`, so that no name is a prefix of
 //! another.

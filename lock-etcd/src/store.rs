@@ -33,7 +33,7 @@ pub struct EtcdStore {
 }
 
 impl EtcdStore {
-    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    /// The finding codes that every diagnosis includes. The store's page in the manual explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
     /// Connects and lists the members. `clock` timestamps the sessions, and must be the clock that the locks

@@ -112,9 +112,9 @@ mod tests {
 
     #[test]
     fn transient_errors_are_retryable() {
-        let not_now = [ZkError::Throttled, ZkError::QuotaExceeded, ZkError::ConnectionLoss, ZkError::NotReadOnly];
+        let transient = [ZkError::Throttled, ZkError::QuotaExceeded, ZkError::ConnectionLoss, ZkError::NotReadOnly];
         let codes = [-4, -7, -122].map(ZkError::UnexpectedErrorCode);
-        for failure in not_now.into_iter().chain(codes) {
+        for failure in transient.into_iter().chain(codes) {
             let failed = classify("asking", failure.clone(), true);
             assert!(failed.error.is_retryable() && !failed.session_is_gone, "{failure:?}");
         }

@@ -28,7 +28,7 @@ pub struct ZkStore {
 }
 
 impl ZkStore {
-    /// The finding codes that every diagnosis includes. The store's page in `docs/stores/` explains them.
+    /// The finding codes that every diagnosis includes. The store's page in the manual explains them.
     pub const FINDING_CODES: &'static [&'static str] = &[
         "server",
         "version",

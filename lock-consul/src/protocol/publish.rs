@@ -14,7 +14,7 @@ use crate::layout::kv::{KvOp, LOCK_FLAGS};
 pub(crate) async fn publish(cx: &Context, claim: &Claim, value: &[u8]) -> Result<bool> {
     let Some((carrier, _)) = holding(claim) else { return Ok(false) };
     let Carrier::Dedicated(session) = carrier else {
-        // On a shared session, only the record in the key tells whose lock it is.
+        // On a shared session, only the record in the key identifies the holder.
         return Err(Error::invalid_config("on Consul, a lock can publish a value only if it was acquired with one"));
     };
     let key = cx.keys.lock_key(claim.name());

@@ -164,7 +164,7 @@ async fn write_ticket(cx: &Context, claim: &Claim, queue: &Queue, position: Opti
             Err(error)
         }
         Err(error) => {
-            tracing::debug!(%error, "waiting without a place in the queue");
+            tracing::debug!(%error, "could not write the queue ticket; waiting without one");
             Ok(false)
         }
     }

@@ -98,14 +98,14 @@ mod tests {
 
     #[test]
     fn key_is_reused_only_after_confirmed_deletion() {
-        let slots = KeyPool::new();
-        let (first, second) = (slots.take(b"a/"), slots.take(b"a/"));
+        let pool = KeyPool::new();
+        let (first, second) = (pool.take(b"a/"), pool.take(b"a/"));
         let key = first.key_in("");
         assert_ne!(key, second.key_in(""));
         first.set_reusable(true);
         drop(first);
-        assert_eq!(slots.take(b"a/").key_in(""), key, "a deleted key was not reused");
-        assert_ne!(slots.take(b"a/").key_in(""), key);
-        assert_ne!(slots.take(b"b/").key_in(""), key);
+        assert_eq!(pool.take(b"a/").key_in(""), key, "a deleted key was not reused");
+        assert_ne!(pool.take(b"a/").key_in(""), key);
+        assert_ne!(pool.take(b"b/").key_in(""), key);
     }
 }

@@ -1,4 +1,4 @@
-//! Ends the lease of a holder, or the wait of a waiter, that an operator has seen.
+//! Breaking a lock: an operator evicts a holder or a waiter.
 
 use std::time::Duration;
 

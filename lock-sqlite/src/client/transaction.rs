@@ -205,6 +205,6 @@ impl<'c> Transaction<'c> {
     ) -> OpResult<()> {
         let key: [&dyn ToSql; 2] = [&key.name.as_str(), &space_number(key.space)];
         let mut visits = self.statement(sql)?.query_and_then(params_from_iter(key.iter().chain(rest)), visit)?;
-        visits.find(|goes_on| !matches!(goes_on, Ok(true))).transpose().map(drop)
+        visits.find(|continues| !matches!(continues, Ok(true))).transpose().map(drop)
     }
 }

@@ -14,7 +14,7 @@ use crate::layout::queue::{self, Entry};
 use crate::layout::record::{bytes_of, elapsed};
 use crate::layout::statements::Sql;
 
-/// How long a stalled waiter that nobody overtakes keeps its place, and how often a connection prunes the table.
+/// How long a stalled waiter that nobody overtakes stays queued, and how often a connection prunes the table.
 const PRUNE_NANOS: i64 = 60_000_000_000;
 
 /// The TTL of an entry with a heartbeat. Only earlier releases, which cannot see heartbeats, wait this long for a dead

@@ -66,7 +66,7 @@ pub(super) struct QueueEntry {
     pub(super) dir: QueueDir,
     pub(super) session: Arc<ZkSession>,
     pub(super) reservation: Arc<Reservation>,
-    /// The entry only keeps a place, on a shorter session than the claim needs.
+    /// The entry only keeps a queue position, on a shorter session than the claim needs.
     pub(super) is_placeholder: bool,
     /// The deletion of its node may have been sent, although the claim still waits.
     pub(super) is_abandoned: bool,

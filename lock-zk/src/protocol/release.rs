@@ -1,4 +1,4 @@
-//! Releasing a lease or a place in the queue.
+//! Releasing a lease, or withdrawing a waiter.
 
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ const WATCH_DELAY: Duration = Duration::from_millis(100);
 /// Waits until the claim may be admitted.
 pub(crate) async fn wait(claim: &Claim, held: &Contention) -> Result<()> {
     let Some(entry) = QueueEntry::of(claim) else { return Ok(()) };
-    // Without a place in the queue, it retries after a pause.
+    // Without a node in the queue, it retries after a pause.
     let Some(node) = &entry.node else { return pending().await };
     Ok(match entry.dir.space {
         Space::Locks => wait_for_predecessor(&entry).await,

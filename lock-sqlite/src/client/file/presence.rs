@@ -87,19 +87,19 @@ impl Presence {
         Ok(Presence { inode: file.inode, announced: false })
     }
 
-    /// True if any process uses the file with a log other than `mine`, or with any log if `mine` is `None`.
-    pub(crate) fn is_used_with_other_log(&self, file: &LockFile, mine: Option<&WalFiles>) -> Result<bool> {
+    /// True if any process uses the file with a log other than `own_log`, or with any log if `own_log` is `None`.
+    pub(crate) fn is_used_with_other_log(&self, file: &LockFile, own_log: Option<&WalFiles>) -> Result<bool> {
         let uses = locked(&IN_USE);
         let others =
-            uses.get(&self.inode).map_or(Ok(false), |file_use| file_use.is_used_with_other_log(mine.map(byte)));
+            uses.get(&self.inode).map_or(Ok(false), |file_use| file_use.is_used_with_other_log(own_log.map(byte)));
         others.map_err(|failed| unknown_users(file, &failed))
     }
 
     /// Announces that the file is used with this log; returns false if another process announces
     /// another one. Two processes with different logs always see each other, since each announces
     /// its own before it checks.
-    pub(crate) fn announce(&mut self, file: &LockFile, mine: &WalFiles) -> Result<bool> {
-        let (mut uses, byte) = (locked(&IN_USE), byte(mine));
+    pub(crate) fn announce(&mut self, file: &LockFile, own_log: &WalFiles) -> Result<bool> {
+        let (mut uses, byte) = (locked(&IN_USE), byte(own_log));
         let Some(file_use) = uses.get_mut(&self.inode) else { return Ok(false) };
         let announced = file_use.announce(byte).map_err(|failed| unknown_users(file, &failed))?;
         self.announced |= announced;
@@ -166,11 +166,11 @@ impl Drop for Presence {
 }
 
 impl FileUse {
-    fn is_used_with_other_log(&self, mine: Option<i64>) -> io::Result<bool> {
-        let here = self.announced.is_some_and(|(byte, _)| Some(byte) != mine);
-        let mine = mine.unwrap_or(LAST_BYTE + 1);
+    fn is_used_with_other_log(&self, own_log: Option<i64>) -> io::Result<bool> {
+        let here = self.announced.is_some_and(|(byte, _)| Some(byte) != own_log);
+        let own_log = own_log.unwrap_or(LAST_BYTE + 1);
         let is_locked = |from, to| self.owner.is_locked(&self.file, from, to);
-        Ok(here || is_locked(FIRST_BYTE, mine)? || is_locked(mine + 1, LAST_BYTE + 1)?)
+        Ok(here || is_locked(FIRST_BYTE, own_log)? || is_locked(own_log + 1, LAST_BYTE + 1)?)
     }
 
     fn announce(&mut self, byte: i64) -> io::Result<bool> {

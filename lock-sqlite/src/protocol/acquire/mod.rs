@@ -25,8 +25,8 @@ pub(crate) async fn request(client: &Client, claim: &Claim) -> Result<Attempt> {
     let is_blocked =
         claim.store_state_if_any::<IsBlocked>().is_some_and(|state| state.0.swap(false, Ordering::Relaxed));
     let kind = if is_blocked { OpKind::UnsyncedRequest } else { OpKind::Request };
-    let (key, asked, gives_up_at) = (Key::of(claim), claim.clone(), Instant::now() + client.busy_timeout / 2);
-    Ok(match client.try_run(kind, move |tx| attempt(tx, &key, &asked, gives_up_at)).await? {
+    let (key, owned, gives_up_at) = (Key::of(claim), claim.clone(), Instant::now() + client.busy_timeout / 2);
+    Ok(match client.try_run(kind, move |tx| attempt(tx, &key, &owned, gives_up_at)).await? {
         Attempt::Held(held) => {
             claim.store_state(|| IsBlocked(AtomicBool::new(true))).0.store(true, Ordering::Relaxed);
             Attempt::Held(held.polled_every(client.poll_interval))
