@@ -1,4 +1,4 @@
-//! [`Hashes`]: SHA-256 and HMAC for request signatures, so that `object_store` does not have to choose a crypto library.
+//! [`Hashes`]: SHA-256 and HMAC for request signatures, so that `object_store` need not choose a crypto library.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use object_store::client::{CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, Signer, SigningAlgorithm};
