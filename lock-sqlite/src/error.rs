@@ -200,6 +200,7 @@ pub(crate) fn worker_ended(path: &Path, effect: Effect) -> Error {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::os::unix::fs::MetadataExt;
 
