@@ -55,7 +55,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     assert_eq!(orders.list, ["slow"]);
 
     let mut orders = Orders { list: Vec::new(), fence: Some(Fence::open(folder.path().join("orders.fence"))?) };
-    let refused = race(&locks, &mut orders).await.expect_err("a later holder was here");
+    let refused = race(&locks, &mut orders).await.expect_err("the token is stale");
     println!("With a fence they are {:?}, and the late write was rejected: {refused}.", orders.list);
     assert_eq!((orders.list, refused.kind()), (vec!["quick"], ErrorKind::Fenced));
     Ok(())

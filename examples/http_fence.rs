@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 
 /// Only the latest holder of the lock "ledger" reaches this handler.
 async fn write(State(ledger): State<Arc<Mutex<String>>>, text: String) {
-    *ledger.lock().expect("nobody panics") = text;
+    *ledger.lock().expect("the mutex is not poisoned") = text;
 }
 
 fn service(fence: Fence, ledger: Arc<Mutex<String>>) -> Router {
@@ -49,14 +49,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
 
     let locks = leasehold::connect(format!("sqlite:{}/locks.db", folder.path().display())).for_correctness().await?;
     let first = locks.lock("ledger").acquire().await?;
-    let slow = request(&first, &url, "of the first"); // delayed in transit
+    let slow = request(&first, &url, "from the first holder"); // delayed in transit
     first.release().await?;
     let second = locks.lock("ledger").acquire().await?;
-    assert_eq!(request(&second, &url, "of the second").send().await?.status(), StatusCode::OK);
+    assert_eq!(request(&second, &url, "from the second holder").send().await?.status(), StatusCode::OK);
 
     let late = slow.send().await?; // the delayed request arrives
     assert_eq!(late.status(), StatusCode::PRECONDITION_FAILED, "the late write was admitted");
     println!("The late write was rejected: {}", late.text().await?.trim_end());
-    println!("The ledger is {}.", ledger.lock().expect("nobody panics"));
+    println!("The ledger is {}.", ledger.lock().expect("the mutex is not poisoned"));
     Ok(second.release().await?)
 }

@@ -18,7 +18,7 @@ type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Resu
 /// Adds to the account, in one transaction with the check that this holder still has the lock.
 async fn pay(pool: &PgPool, fence: &FenceCondition, holder: impl Into<Sequencer>, amount: i64) -> Result<()> {
     let mut transaction = pool.begin().await?;
-    fence.admit(&mut transaction, holder).await?; // until the commit nobody else gets the lock
+    fence.admit(&mut transaction, holder).await?; // blocks the next holder until the commit
     sqlx::query("update own_pool_account set balance = balance + $1").bind(amount).execute(&mut *transaction).await?;
     Ok(transaction.commit().await?)
 }
@@ -51,7 +51,7 @@ async fn main() -> Result<()> {
     let late = guard.sequencer();
     guard.release().await?;
     let guard = locks.lock("account").acquire().await?;
-    let refusal = pay(&pool, &fence, late, 100).await.expect_err("it is late");
+    let refusal = pay(&pool, &fence, late, 100).await.expect_err("the sequencer is stale");
     assert_eq!(refusal.downcast_ref().map(Error::kind), Some(ErrorKind::Fenced), "{refusal}");
     println!("A late payment was rejected: {refusal}");
     pay(&pool, &fence, &guard, 10).await?;

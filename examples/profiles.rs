@@ -51,7 +51,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     book(&ledger.lock("invoice/42").acquire().await?);
 
     // A store that is too weak for the profile's purpose is rejected before any lock is acquired.
-    let refused = stores.connect(&registry, "wish")?.await.expect_err("memory keeps nothing");
+    let refused = stores.connect(&registry, "wish")?.await.expect_err("the memory store is not durable");
     assert_eq!(refused.kind(), ErrorKind::TooWeak);
     println!("The profile \"wish\" was rejected: {refused}.");
     Ok(())

@@ -76,7 +76,7 @@ async fn postgres_deposit_outlives_its_client_and_delays_the_shutdown() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn postgres_balance_matches_the_deposits_when_most_clients_hang_up() -> Result {
+async fn postgres_balance_is_exact_when_clients_hang_up() -> Result {
     let server = PostgresServer::start(&[]);
     let (first, locks) = (Instance::start(&server).await?, leasehold::connect(server.url()).await?);
     eventually("a leader", async || leader(&locks).await).await;

@@ -7,8 +7,8 @@ async fn refused(url: &str) -> leasehold::Error {
 }
 
 #[tokio::test]
-async fn a_url_chooses_the_store() {
-    let folder = tempfile::tempdir().expect("a folder for the test");
+async fn url_selects_the_store() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let mut urls = vec!["memory:".to_owned()];
     if cfg!(feature = "sqlite") {
         urls.push(format!("sqlite:{}/locks.db", folder.path().display()));
@@ -24,7 +24,7 @@ async fn a_url_chooses_the_store() {
 }
 
 #[test]
-fn the_pages_show_code_that_runs() {
+fn guides_quote_the_tested_code() {
     let (page, tests) = (include_str!("../docs/guides/testing.md"), include_str!("testing.rs"));
     let (_, tests) = tests.split_once("\n\n").expect("a first line, and the tests");
     assert!(page.contains(tests), "docs/guides/testing.md and tests/testing.rs differ");
@@ -35,7 +35,7 @@ fn the_pages_show_code_that_runs() {
 }
 
 #[test]
-fn the_feature_reference_lists_every_feature() {
+fn feature_reference_lists_every_feature() {
     let manifest: toml::Table = include_str!("../Cargo.toml").parse().expect("the manifest");
     let features = manifest["features"].as_table().expect("features").keys().filter(|feature| *feature != "default");
     let page = include_str!("../docs/reference/features.md");
@@ -55,14 +55,14 @@ async fn unknown_scheme_lists_the_available_stores() {
 
 #[cfg(not(feature = "sqlite"))]
 #[tokio::test]
-async fn a_store_that_was_not_compiled_in_is_refused_with_its_feature() {
+async fn disabled_store_error_names_its_feature() {
     let error = refused("sqlite:locks.db").await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("feature `sqlite`"), "{error}");
 }
 
 #[tokio::test]
-async fn an_unknown_key_is_refused_by_name() {
+async fn unknown_parameter_is_refused_by_name() {
     let error = refused("memory:?colour=blue").await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
     assert!(error.to_string().contains("\"colour\""), "{error}");
@@ -70,11 +70,11 @@ async fn an_unknown_key_is_refused_by_name() {
 
 #[tokio::test]
 async fn weak_store_error_lists_shortfalls_and_alternatives() {
-    let error = leasehold::connect("memory:").for_correctness().await.expect_err("memory forgets");
+    let error = leasehold::connect("memory:").for_correctness().await.expect_err("the memory store is not durable");
     assert_eq!(error.kind(), ErrorKind::TooWeak);
     let text = error.to_string();
     assert!(text.contains("its fencing tokens do not survive: crash, power loss, fail-over"), "{text}");
-    let able = text.split("suitable stores: ").nth(1).expect("who has it");
+    let able = text.split("suitable stores: ").nth(1).expect("a list of suitable stores");
     assert_eq!(able.contains("sqlite:"), cfg!(feature = "sqlite"), "{text}");
 }
 
@@ -83,7 +83,7 @@ async fn more_than_correctness_can_be_required() {
     let least = Guarantees::NONE.waiting(WaitStyle::Queued);
     assert!(leasehold::connect("memory:").require(least).await.is_ok());
     if cfg!(feature = "sqlite") {
-        let folder = tempfile::tempdir().expect("a folder for the test");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let url = format!("sqlite:{}/locks.db", folder.path().display());
         assert!(leasehold::connect(&url).require(least).await.is_ok());
         let replicated = least.records_survive(Fault::MinorityLoss.into());
@@ -95,7 +95,7 @@ async fn more_than_correctness_can_be_required() {
 #[cfg(feature = "sqlite")]
 #[tokio::test]
 async fn fenced_guards_have_increasing_tokens() {
-    let folder = tempfile::tempdir().expect("a folder for the test");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let url = format!("sqlite:{}/locks.db", folder.path().display());
     let locks = leasehold::connect(url).for_correctness().await.expect("SQLite keeps its tokens");
     let first = locks.lock("invoice/42").acquire().await.expect("it is free");
@@ -108,7 +108,7 @@ async fn fenced_guards_have_increasing_tokens() {
 #[cfg(feature = "sqlite")]
 #[tokio::test]
 async fn dropped_writer_cannot_overwrite_the_next_holders_file() {
-    let folder = tempfile::tempdir().expect("a folder for the test");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let url = format!("sqlite:{}/locks.db", folder.path().display());
     let locks = leasehold::connect(url).for_correctness().await.expect("SQLite keeps its tokens");
     let (ledger, fence_file) = (folder.path().join("ledger"), folder.path().join("ledger.fence"));

@@ -67,7 +67,7 @@ fn each_row_has_severities_a_meaning_and_a_remedy() {
 }
 
 #[test]
-fn a_code_is_listed_once_for_a_store() {
+fn codes_are_unique_per_store() {
     for (page, _, codes) in PAGES {
         assert_eq!(codes.iter().collect::<BTreeSet<_>>().len(), codes.len(), "{page}");
     }

@@ -19,14 +19,14 @@ pub(crate) const TOKEN: &str = "LEASEHOLD_TOKEN";
 pub(crate) const REALM: &str = "LEASEHOLD_REALM";
 /// The sequencer, which combines the name, token and holder.
 pub(crate) const SEQUENCER: &str = "LEASEHOLD_SEQUENCER";
-/// The URL of its store, without secrets. It selects nothing: a nested command only warns if it falls back to
-/// another store.
+/// The store's URL, without secrets. It does not select the store: a nested command uses it only to warn when it falls
+/// back to a different one.
 pub(crate) const OUTER_STORE: &str = "LEASEHOLD_OUTER_STORE";
 /// The period of a scheduled job, its planned time and the number of its attempt. Nested commands inherit them.
 const PERIOD: &str = "LEASEHOLD_PERIOD";
 const SCHEDULED_TIME: &str = "LEASEHOLD_SCHEDULED_TIME";
 const ATTEMPT: &str = "LEASEHOLD_ATTEMPT";
-/// The previous holder, if it ended without a release; of several names the first that has one.
+/// The previous holder, if it ended without a release. With several names, the first abandoned one is used.
 const ABANDONED_BY: &str = "LEASEHOLD_ABANDONED_BY";
 /// The space-separated sequencers of all leases that the command runs under, including those of enclosing runs.
 const HELD: &str = "LEASEHOLD_HELD";

@@ -28,7 +28,7 @@ pub(crate) mod status {
     pub(crate) const LOST: u8 = 76;
     /// A fence refused the token.
     pub(crate) const FENCED: u8 = 77;
-    /// The configuration is wrong, or the store too weak for what was asked.
+    /// The configuration is invalid, or the store lacks a required guarantee.
     pub(crate) const CONFIG: u8 = 78;
     /// The command was found, but cannot be executed.
     pub(crate) const NOT_EXECUTABLE: u8 = 126;

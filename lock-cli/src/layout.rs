@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_cut_before_it_would_wrap() {
+    fn truncate_counts_display_columns() {
         assert_eq!(
             [truncate("waiting", 79), truncate("waiting", 4), truncate("日本語", 5)],
             ["waiting", "wait", "日本"]

@@ -1,4 +1,4 @@
-//! `leasehold`: holds a distributed lock around a command, and shows and breaks locks.
+//! `leasehold`: runs commands under a distributed lock, and inspects or breaks locks.
 //!
 //! | file | content |
 //! |---|---|
@@ -6,10 +6,10 @@
 //! | `commands/` | one file for each command |
 //! | `supervise/` | running a command under a lease: supervisor and watchdog |
 //! | `serve/` | the HTTP server and page of `leasehold serve` |
-//! | `holding.rs`, `environment.rs` | what a command holds, and how it knows |
-//! | `store.rs` | the URL of the store, and lock names |
-//! | `waiting_line.rs`, `live_line.rs` | the line that shows the holder during a wait; lines that are kept up to date |
-//! | `output.rs`, `failure.rs` | results, notices, exit statuses |
+//! | `holding.rs`, `environment.rs` | a command's locks, and the variables that describe them |
+//! | `store.rs` | store selection and lock names |
+//! | `wait_progress.rs` | the progress line during a wait |
+//! | `output.rs`, `failure.rs` | results, notices, exit codes |
 //! | `layout.rs`, `secrets.rs` | tables that fit the terminal; redaction of all output |
 //! | `logs.rs` | logging |
 
@@ -34,7 +34,7 @@ use std::process::ExitCode;
 
 use crate::failure::Failure;
 
-/// Number of file descriptors needed before any store is open. With fewer the runtime would panic.
+/// The number of free file descriptors needed at startup. With fewer, the runtime would panic.
 const MIN_FREE_DESCRIPTORS: usize = 16;
 
 fn main() -> ExitCode {
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
             Err(result) => result,
         }
     };
-    // A thread of a store may hang in an abandoned call: it is not awaited.
+    // Do not wait for a store's threads, which may be stuck in an abandoned call.
     runtime.shutdown_background();
     match result {
         Ok(code) => code,

@@ -16,21 +16,20 @@ use serde_json::{Value, json};
 use crate::failure::Failure;
 use crate::{layout, secrets};
 
-/// `--quiet`, which is for all of this process.
+/// Whether `--quiet` was given.
 static QUIET: AtomicBool = AtomicBool::new(false);
 
-/// Leaves out notices from now on.
+/// Suppresses notices from now on.
 pub(crate) fn be_quiet() {
     QUIET.store(true, Ordering::Relaxed);
 }
 
-/// True if notices are left out.
+/// Returns true if notices are suppressed.
 pub(crate) fn is_quiet() -> bool {
     QUIET.load(Ordering::Relaxed)
 }
 
-/// Makes text of others safe for a terminal: escapes control characters, and those that change the
-/// direction of writing.
+/// Makes untrusted text safe for a terminal by escaping control and bidirectional formatting characters.
 pub(crate) fn escape(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
@@ -52,7 +51,7 @@ pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A duration for people: whole seconds, or milliseconds below one second.
+/// Formats a duration in whole seconds, or in milliseconds if it is below one second.
 pub(crate) fn format_duration(time: Duration) -> String {
     let whole = if time < Duration::from_secs(1) {
         Duration::from_millis(time.as_millis() as u64)
@@ -62,19 +61,20 @@ pub(crate) fn format_duration(time: Duration) -> String {
     humantime::format_duration(whole).to_string()
 }
 
-/// A time in RFC 3339, with the offset of this zone or else of the host's.
+/// Formats a time in RFC 3339, in this time zone or by default the host's.
 pub(crate) fn format_time(time: SystemTime, zone: Option<&str>) -> String {
     let zone = zone.and_then(|name| TimeZone::get(name).ok()).unwrap_or_else(TimeZone::system);
     let time = Timestamp::try_from(time).unwrap_or(Timestamp::MAX).to_zoned_datetime(zone);
     time.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string()
 }
 
-/// These names, quoted, for a sentence, with this word between them.
+/// Quotes the names and joins them with `conjunction`.
 pub(crate) fn quote(names: &[LockName], conjunction: &str) -> String {
     names.iter().map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(&format!(" {conjunction} "))
 }
 
-/// The holders of a name, or the waiter that it is reserved for, for a sentence after the name: the first, and the number of the others.
+/// Returns the phrase that follows a lock's name, such as "is held by X, and 2 others". For a waiter, it says that the
+/// lock is reserved.
 pub(crate) fn held_by(holders: &[HeldBy]) -> String {
     let is = if holders.iter().all(|by| by.vacant) { "was" } else { "is" };
     match holders {
@@ -85,7 +85,7 @@ pub(crate) fn held_by(holders: &[HeldBy]) -> String {
     }
 }
 
-/// A leader's value, else its host, else its ID.
+/// Returns a leader's value, falling back to its host and then its ID.
 pub(crate) fn leader_value(by: &HeldBy) -> String {
     let value = by.value.as_deref().map(|value| String::from_utf8_lossy(value).into_owned());
     let host = || by.info.as_ref().map(|info| info.host.clone());
@@ -139,7 +139,7 @@ pub(crate) fn print_mistake(mistake: &Mistake) {
     }
 }
 
-/// Prints a failure on standard error, and returns its exit status.
+/// Prints a failure on standard error, and returns its exit code.
 pub(crate) fn report(failure: &Failure) -> ExitCode {
     match failure.message() {
         "" => {}
@@ -155,7 +155,7 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
     print_verbatim(&json.map_or_else(|| secrets::in_result(text), json_text))
 }
 
-/// JSON without its secrets, and safe for a terminal.
+/// Serializes JSON, redacted and escaped for a terminal.
 pub(crate) fn json_text(mut json: Value) -> String {
     secrets::in_json(&mut json);
     let text = json.to_string();
@@ -170,7 +170,7 @@ pub(crate) fn json_text(mut json: Value) -> String {
     escaped
 }
 
-/// Writes text to standard output without redacting it; its colours only to a terminal that has them.
+/// Writes text to standard output without redacting it. Colours are stripped unless the terminal supports them.
 pub(crate) fn print_verbatim(text: &str) -> Result<(), Failure> {
     let mut out = anstream::stdout().lock();
     writeln!(out, "{text}").and_then(|()| out.flush()).map_err(|error| Failure::output(&error))
@@ -187,7 +187,7 @@ pub(crate) fn json_of_waiters(name: &LockName, waiters: Option<&[HeldBy]>) -> Va
     waiters.map_or(Value::Null, |waiters| waiters.iter().map(|by| json_of(name, Some(by))).collect())
 }
 
-/// A holder or waiter of a name as JSON. The fields are documented in `docs/reference/command.md`, and stay.
+/// A holder or waiter as JSON. The fields are stable, and documented in `docs/reference/command.md`.
 pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
     let info = by.and_then(|by| by.info.as_ref());
     let text = |value: &Vec<u8>| String::from_utf8_lossy(value).into_owned();
@@ -199,7 +199,7 @@ pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
         "name": name.as_str(),
         "held": by.is_some_and(|by| !by.vacant && !by.waiting),
         "vacant": by.is_some_and(|by| by.vacant),
-        // Deprecated. Scripts read it as "not held, but still blocked", and `HeldBy` does not say why a name is.
+        // Deprecated. Scripts read it as "not held, but still blocked", and `HeldBy` does not give the reason.
         "revoked": by.is_some_and(|by| by.vacant),
         "share": share,
         "slots": slots,
@@ -212,7 +212,7 @@ pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
         "realm": by.and_then(|by| by.token.as_ref()).map(|token| token.realm().as_str()),
         "new_token": by.and_then(|by| by.token.as_ref()?.in_new_store()).map(|token| token.to_string()),
         "waiting_for_ms": by.filter(|by| by.waiting).and_then(|by| by.held_for).map(millis),
-        // For a waiter, earlier releases had its waiting time only here.
+        // Earlier releases reported a waiter's waiting time only in this field.
         "held_for_ms": by.and_then(|by| by.held_for).map(millis),
         "remaining_ms": by.and_then(|by| by.remaining).map(millis),
     })
@@ -223,13 +223,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_others_cannot_steer_a_terminal() {
+    fn escape_neutralizes_control_characters() {
         assert_eq!(escape("a\x1b[2Jb\nc\u{202e}d\u{9b}e"), r"a\u{1b}[2Jb\nc\u{202e}d\u{9b}e");
         assert_eq!(escape("é e\u{301} ☃ 'x' \"y\" \\"), "é e\u{301} ☃ 'x' \"y\" \\");
     }
 
     #[test]
-    fn holders_are_one_phrase() {
+    fn held_by_counts_the_other_holders() {
         let by = |number| HeldBy::holder(leasehold::Holder::from_u128(number));
         let text = |number| held_by(&(1..=number).map(by).collect::<Vec<_>>());
         let first = "is held by holder 00000000000000000000000000000001";
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn revoked_is_true_only_for_a_blocked_name_without_a_holder() {
+    fn revoked_is_true_only_for_a_vacant_lock() {
         let name = LockName::new("demo").unwrap();
         let mut blocked = HeldBy::default();
         blocked.vacant = true;
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_free_lock_has_all_fields_too() {
+    fn free_lock_has_all_json_fields() {
         let name = LockName::new("demo").unwrap();
         let free = json_of(&name, None);
         let held = json_of(&name, Some(&HeldBy::default()));

@@ -22,7 +22,7 @@ pub(crate) struct WaitingLine {
     warning: Option<String>,
 }
 
-/// The current holder, and when it was reported.
+/// The holder or waiter that blocks the request, and when it was reported.
 #[derive(Clone, Default)]
 pub(crate) struct Ahead(Arc<Mutex<Option<(HeldBy, Instant)>>>);
 
@@ -38,12 +38,12 @@ impl Ahead {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((by.clone(), Instant::now()));
     }
 
-    /// True if the store has named a holder.
+    /// Returns true if the store has reported a blocker.
     pub(crate) fn is_known(&self) -> bool {
         self.now().is_some()
     }
 
-    /// The current holder, with its times brought up to date.
+    /// The current blocker, with its times brought up to date.
     fn now(&self) -> Option<HeldBy> {
         let (mut by, at) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
         by.held_for = by.held_for.map(|time| time + at.elapsed());
@@ -76,7 +76,7 @@ impl WaitingLine {
         }
     }
 
-    /// Uses this cell, for a lock that is waited for repeatedly, and forgets its holder.
+    /// Reuses `blocker` for another wait on the same lock, and clears it.
     pub(crate) fn reusing(mut self, ahead: &Ahead) -> WaitingLine {
         *ahead.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
         self.ahead = ahead.clone();
@@ -108,7 +108,7 @@ impl WaitingLine {
         self.warning.take()
     }
 
-    /// The cell that the waiting acquire sets.
+    /// The cell that the `on_wait` callback sets.
     pub(crate) fn ahead(&self) -> Ahead {
         self.ahead.clone()
     }

@@ -1,7 +1,7 @@
 //! More waiting commands than a SQL server with default settings has connections.
 
 #![cfg(all(feature = "mysql", feature = "postgres"))]
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};

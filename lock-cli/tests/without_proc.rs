@@ -27,7 +27,7 @@ fn run(script: &str) -> String {
 
 #[test]
 #[ignore = "needs root"]
-fn the_lock_is_kept_until_a_signalled_group_has_ended() {
+fn lock_is_kept_until_a_signalled_group_exits() {
     let output = run(r#"
         member='trap "sleep 1; echo member ended; exit" TERM; echo >ready; while :; do sleep 0.02; done'
         "$LEASEHOLD" run job -- sh -c 'sh -c "$0" & wait' "$member" &
@@ -38,7 +38,7 @@ fn the_lock_is_kept_until_a_signalled_group_has_ended() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_group_member_that_ignores_sigterm_is_killed_after_a_loss() {
+fn member_ignoring_sigterm_is_killed_after_a_loss() {
     let output = run(r#"
         member='trap "" TERM; echo $$ >member; while :; do sleep 0.02; done'
         "$LEASEHOLD" run --ttl 10s --grace 1s job -- sh -c 'sh -c "$0" & wait' "$member" &
@@ -51,14 +51,14 @@ fn a_group_member_that_ignores_sigterm_is_killed_after_a_loss() {
 
 #[test]
 #[ignore = "needs root"]
-fn an_ignored_signal_stays_ignored() {
+fn ignored_signal_stays_ignored() {
     let output = run(r#"trap '' HUP; "$LEASEHOLD" run job -- sh -c 'kill -HUP $$; echo survived'"#);
     assert_eq!(output, "survived\n");
 }
 
 #[test]
 #[ignore = "needs root"]
-fn the_deadline_file_lasts_as_long_as_the_command() {
+fn deadline_file_lasts_as_long_as_the_command() {
     let output = run(r#"
         "$LEASEHOLD" run job -- sh -c 'wc -w <"$LEASEHOLD_DEADLINE"; echo "$LEASEHOLD_DEADLINE" >path'
         while [ -e "$(cat path)" ]; do sleep 0.02; done

@@ -6,26 +6,26 @@ use std::time::Duration;
 use async_trait::async_trait;
 use lock_core::{Fault, Faults, LockStore};
 
-/// The reason why a case failed, or why a deployment could not be made.
+/// The reason why a case failed, or why a deployment could not be created.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Makes deployments of the store under test.
+/// Creates deployments of the store under test.
 #[async_trait]
 pub trait Factory: Send + Sync + 'static {
-    /// Makes a deployment with its own data: a directory, a database, or a key prefix that no other
-    /// case uses. Cases run at the same time, use the same names, and begin new realms.
+    /// Creates a deployment with dedicated data: a directory, a database, or a key prefix that no other case uses.
+    /// Cases run concurrently, use the same names, and start new realms.
     ///
     /// # Errors
     ///
-    /// Any; the case then fails with it.
+    /// Any error fails the case.
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure>;
 
-    /// Makes a deployment on which `fault` will be [inflicted](Deployment::inflict). It must share
-    /// nothing with other deployments that the fault would disturb.
+    /// Creates a deployment on which `fault` will be [inflicted](Deployment::inflict). It must share nothing with other
+    /// deployments that the fault would disturb.
     ///
     /// # Errors
     ///
-    /// Any; the case then fails with it.
+    /// Any error fails the case.
     async fn deploy_for(&self, _fault: Fault) -> Result<Arc<dyn Deployment>, Failure> {
         self.deploy().await
     }
@@ -34,8 +34,8 @@ pub trait Factory: Send + Sync + 'static {
     /// enough to wait for. All times of the suite are multiples of it.
     fn ttl(&self) -> Duration;
 
-    /// The codes of the findings that the store documents; empty if they are not to be compared.
-    /// The answer of a healthy store has each of them, and no other.
+    /// The finding codes that the store documents, or none to skip the comparison. The diagnosis of a healthy store
+    /// must have exactly these.
     fn finding_codes(&self) -> &'static [&'static str] {
         &[]
     }
@@ -60,7 +60,7 @@ pub trait Deployment: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Any; the case then fails with it.
+    /// Any error fails the case.
     async fn open(&self) -> Result<Arc<dyn LockStore>, Failure>;
 
     /// Inflicts `fault` and waits until the store can be used again. Handles that were opened
@@ -68,17 +68,17 @@ pub trait Deployment: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Any; the case then fails with it.
+    /// Any error fails the case.
     async fn inflict(&self, fault: Fault) -> Result<(), Failure> {
         Err(format!("this deployment cannot inflict the fault: {fault}").into())
     }
 
-    /// Ends every session at the server, as if it had lost their heartbeats. Their handles learn it
-    /// before their deadlines.
+    /// Ends every session at the server, as if its heartbeats had stopped. The handles must detect this before their
+    /// deadlines.
     ///
     /// # Errors
     ///
-    /// Any; the case then fails with it.
+    /// Any error fails the case.
     async fn end_sessions(&self) -> Result<(), Failure> {
         Err("this deployment cannot end sessions".into())
     }

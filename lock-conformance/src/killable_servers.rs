@@ -16,13 +16,13 @@ use crate::suite::Suite;
 /// How to start one kind of server and inject faults into it.
 #[derive(Debug)]
 pub struct ServerControls<S> {
-    /// Starts one.
+    /// Starts a server.
     pub start: fn() -> S,
-    /// Kills it, and starts it again on its data.
+    /// Kills the server and restarts it with its data.
     pub restart: fn(&mut S),
-    /// Suspends it.
+    /// Suspends the server.
     pub pause: fn(&S),
-    /// Resumes it.
+    /// Resumes the server.
     pub resume: fn(&S),
     /// The URL of the deployment with this unique number.
     pub url: fn(&S, u32) -> String,
@@ -47,7 +47,7 @@ struct KillableServer<S: Send + 'static> {
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl<S: Send + 'static> KillableServers<S> {
-    /// Servers whose data this registry opens.
+    /// Creates a factory whose URLs `registry` opens.
     pub fn new(registry: Registry, controls: ServerControls<S>) -> KillableServers<S> {
         KillableServers { registry, controls: Arc::new(controls), idle: Arc::default(), deployments: Arc::default() }
     }

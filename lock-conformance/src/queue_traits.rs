@@ -21,7 +21,7 @@ pub(crate) struct QueueTraits {
 }
 
 impl QueueTraits {
-    /// Queues some waiters and looks at the answers. A failed call counts as no.
+    /// Queues some waiters and inspects the responses. A failed call counts as false.
     pub(crate) async fn probe(store: &dyn LockStore, limit: Duration) -> QueueTraits {
         let guarantees = store.guarantees();
         if guarantees.waiting != WaitStyle::Queued {
@@ -35,7 +35,7 @@ impl QueueTraits {
         };
         QueueTraits {
             has_leased_entries: retry_after.is_some(),
-            // A first waiter that is told to ask so rarely could not keep a short lease alive.
+            // A first waiter with such a long retry interval could not keep a short lease alive.
             has_tickets: describes_waiters && retry_after.is_some_and(|time| time > Contention::ENTRY_TTL / 2),
             describes_waiters,
         }

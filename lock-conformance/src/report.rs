@@ -35,12 +35,11 @@ impl Outcome {
 /// The verdict of a case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The store keeps the promise.
+    /// The store passed the case.
     Passed,
-    /// It does not; the text says why.
+    /// The store failed the case, for this reason.
     Failed(String),
-    /// The guarantees of the store, or the abilities of its deployments, rule the case out; the
-    /// text says which.
+    /// The case does not apply to the store's guarantees or its deployments, for this reason.
     Ignored(String),
 }
 

@@ -11,7 +11,7 @@ use lock_core::{Clock, Fault, Faults, LockStore, Registry, async_trait};
 use crate::factory::{Deployment, Factory, Failure};
 use crate::killable_servers::ServerControls;
 
-/// A [`Factory`] for a server that is slow to start. All cases share one, except that each crash gets its own.
+/// A [`Factory`] for a server that is slow to start. All cases share one, but each crash case gets a dedicated server.
 pub struct SharedServer<S> {
     registry: Registry,
     controls: ServerControls<S>,

@@ -1,4 +1,4 @@
-//! Steps of tests on real servers, where any call may fail for a moment.
+//! Helpers for tests on real servers, where any call may fail transiently.
 
 use std::time::{Duration, Instant};
 
@@ -66,7 +66,7 @@ pub async fn grant_eventually(store: &dyn LockStore, claim: &Claim) -> FencingTo
         if let Attempt::Granted(lease) = request(store, claim).await {
             return lease.token.expect("a token");
         }
-        assert!(started.elapsed() < MAX_DURATION, "\"{}\" does not become free", claim.name());
+        assert!(started.elapsed() < MAX_DURATION, "\"{}\" did not become free within {MAX_DURATION:?}", claim.name());
         tokio::time::sleep(RETRY_INTERVAL / 10).await;
     }
 }

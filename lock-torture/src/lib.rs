@@ -23,8 +23,6 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | file | content |
-//! |---|---|
 //! | `plan.rs` | the parameters of a run |
 //! | `served_store.rs`, `deployment.rs`, `servers.rs` | stores that this program starts |
 //! | `run.rs` | a whole run, and its outcome |

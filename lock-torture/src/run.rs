@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_falling_token_alone_is_not_called_a_double_hold() {
+    fn falling_token_alone_is_not_a_double_hold() {
         let run = run_with([[9, 100, 150, 200], [8, 300, 350, 400]]);
         let text = summary(&run);
         assert_eq!((run.verdict(), run.figures().double_holds), (Verdict::Broken, 0));
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_bug_of_the_server_is_named() {
+    fn known_server_bug_is_named() {
         let mut bug = Finding::info("version", "3.4.23 revokes leases early");
         bug.evidence = Some(Evidence::Refuted);
         let known_bug = known_bug(vec![Finding::warning("version", "untested"), bug]);

@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use crate::resource_client::ResourceClient;
 use crate::time::now;
 
-/// The variable that makes a program a worker: an [`Order`] as JSON.
+/// The variable that makes a program a worker. It contains a [`WorkerConfig`] as JSON.
 pub(crate) const ORDER: &str = "LEASEHOLD_TORTURE_WORKER";
 
 /// Number of clients in one process, which share its connections.

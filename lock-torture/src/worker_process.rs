@@ -24,14 +24,14 @@ impl WorkerProcess {
     /// Starts a worker, optionally with an adjustable wall clock.
     pub(crate) fn start(order: &Order, clock: Option<&WallClock>, journal: &Arc<Mutex<Journal>>) -> WorkerProcess {
         let program = std::env::current_exe().expect("cannot find the current executable");
-        let order_text = serde_json::to_string(order).expect("BUG: an order is plain data");
+        let order_text = serde_json::to_string(order).expect("BUG: a worker's configuration is plain data");
         let mut command = Command::new(program);
         command.env(ORDER, order_text).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         if let Some(clock) = clock {
             clock.preload_into(&mut command);
         }
         let mut process = Process::start(&mut command);
-        let stdout = BufReader::new(process.child().stdout.take().expect("it has a pipe"));
+        let stdout = BufReader::new(process.child().stdout.take().expect("BUG: stdout is piped"));
         let (journal, worker) = (journal.clone(), order.number);
         let reading = std::thread::spawn(move || read(stdout, worker, &journal));
         WorkerProcess { process, reading: Some(reading) }

@@ -45,7 +45,7 @@ fn clients_with_different_views_form_one_quorum() {
 
 #[test]
 fn no_seat_is_reassigned_after_data_loss() {
-    holds("forming anew", Model { losses: 1, lasting: false, ..NEW });
+    holds("forming again", Model { losses: 1, lasting: false, ..NEW });
 }
 
 #[test]

@@ -60,7 +60,7 @@ fn tokens_of_three_clients_rise() {
 
 #[test]
 fn tokens_rise_when_a_holder_retries() {
-    holds("asking again", Model { copies: 1, asks_again: true, ..TWO_CLIENTS });
+    holds("retry", Model { copies: 1, asks_again: true, ..TWO_CLIENTS });
 }
 
 #[test]

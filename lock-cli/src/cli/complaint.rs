@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_build_without_torture_names_the_feature() {
+    fn build_without_torture_names_the_feature() {
         let cli = clap::Command::new("leasehold").subcommand(clap::Command::new("stores"));
         let words = ["leasehold", "torture", "--serve", "redis"].map(OsString::from);
         let line = describe(&cli.clone().try_get_matches_from(&words).unwrap_err(), &cli, &words);

@@ -1,4 +1,4 @@
-//! Tests that the documentation and the files for deployments name commands and options that there are.
+//! Tests that the documentation and the deployment files use only existing commands and options.
 
 use std::ffi::OsString;
 use std::fs;
@@ -8,12 +8,12 @@ use clap::Parser as _;
 
 use super::{Cli, remove_second_dashes};
 
-/// The command lines of `leasehold` in a text: after a prompt, in a script, in a unit, in a crontab.
+/// Extracts the `leasehold` command lines from a console session, script, systemd unit or crontab.
 fn in_text(text: &str) -> Vec<Vec<String>> {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', '|', '*'])).filter_map(|line| {
         let (before, command) = line.split_at(line.find("leasehold ")?);
         let is_command = before.is_empty() || before.ends_with(['/', ' ', '(', '"']);
-        // In a script the command may stand in `$(…)`.
+        // A script may wrap the command in `$(…)`.
         let command = if before.ends_with('(') { command.trim_end_matches(')') } else { command };
         let command = command.split(" | ").next()?;
         shlex::split(command).filter(|_| is_command)
@@ -21,13 +21,13 @@ fn in_text(text: &str) -> Vec<Vec<String>> {
     lines.collect()
 }
 
-/// Those in a list of YAML.
+/// Extracts the command lines from YAML `command: [...]` lists.
 fn in_lists(text: &str) -> Vec<Vec<String>> {
     let lists = text.split("command: [").skip(1).filter_map(|list| list.split_once(']'));
     lists.map(|(list, _)| serde_json::from_str(&format!("[{list}]")).unwrap()).collect()
 }
 
-/// The code of a page that a shell reads.
+/// Returns the shell code blocks of a Markdown page.
 fn code(page: &str) -> String {
     let blocks = page.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
     blocks
@@ -47,8 +47,7 @@ fn files(folder: impl AsRef<Path>) -> Vec<PathBuf> {
     entries(folder).into_iter().flat_map(|path| if path.is_dir() { files(path) } else { vec![path] }).collect()
 }
 
-/// What is wrong with this line, if something is. What a variable stands for is a holder, and a word may be
-/// cut short.
+/// Returns the parse error of a command line, if any. Variables are replaced by a holder ID, and ellipses are removed.
 fn refusal(file: &Path, words: &[String]) -> Option<String> {
     let plain = words.iter().map(|word| match word.starts_with('$') {
         true => OsString::from("00000000000000000000000000000001"),
@@ -61,7 +60,7 @@ fn refusal(file: &Path, words: &[String]) -> Option<String> {
 }
 
 #[test]
-fn the_files_for_deployments_have_commands_that_there_are() {
+fn deployment_files_use_valid_commands() {
     let is_without = |file: &PathBuf| {
         ["Dockerfile", "kubernetes-role.yaml", "s3-policy.json"].iter().any(|name| file.ends_with(name))
             || file.extension().is_some_and(|of| of == "timer")
@@ -75,12 +74,12 @@ fn the_files_for_deployments_have_commands_that_there_are() {
 }
 
 #[test]
-fn the_pages_have_commands_that_there_are() {
+fn documentation_uses_valid_commands() {
     let pages = [entries(""), files("docs")].concat();
     let (mut commands, mut refusals) = (0, Vec::new());
     for page in pages.into_iter().filter(|file| file.extension().is_some_and(|ending| ending == "md")) {
         let lines = in_text(&code(&fs::read_to_string(&page).unwrap()));
-        // `[OPTIONS]` describes a line, and is none.
+        // Skip synopses, which contain `[OPTIONS]`.
         for words in lines.iter().filter(|words| !words.iter().any(|word| word.starts_with('['))) {
             let optional = [("serve", cfg!(feature = "serve")), ("torture", cfg!(feature = "torture"))];
             if optional.iter().all(|(name, is_built)| *is_built || words.get(1).is_none_or(|verb| verb != name)) {

@@ -60,7 +60,7 @@ pub(crate) struct Cli {
 }
 
 #[derive(Debug, Subcommand)]
-#[allow(clippy::large_enum_variant, reason = "a process has one value of it")]
+#[allow(clippy::large_enum_variant, reason = "there is only one value per process")]
 pub(crate) enum Command {
     /// Run a command while holding a lock, and stop it if the lease is lost
     #[command(after_help = format!("{RUN_EXAMPLES}\n\n{RUN_NOTES}"))]
@@ -133,7 +133,7 @@ Examples:
   source <(leasehold completions bash)   complete in this shell
   leasehold generate DIRECTORY           write the scripts and the man pages";
 
-/// What stands below the options of a command that runs another one.
+/// The help text below the options of `run` and `elect`.
 const RUN_NOTES: &str = "\
 TIME is a number with a unit, such as 500ms, 30s, 5m, 1h30m or 2d.
 
@@ -152,7 +152,7 @@ Exit codes:
   76  the lease was lost, and the command was stopped
   78  the configuration is invalid, or the store lacks a required guarantee";
 
-/// Reads the command line; `Err` if there is nothing more to do.
+/// Parses the command line. Returns `Err` with the final result after a usage error, `--help` or `--version`.
 pub(crate) fn parse() -> Result<Cli, Result<ExitCode, Failure>> {
     parse_from(std::env::args_os().collect())
 }
@@ -181,8 +181,8 @@ fn parse_from(mut words: Vec<OsString>) -> Result<Cli, Result<ExitCode, Failure>
     })
 }
 
-/// Of `run -- NAME -- COMMAND` the second `--` is none of the command's; the same for `elect`. With
-/// one `--` only, the name was forgotten: the command's first word is not taken for it.
+/// Removes the second `--` from `run -- NAME -- COMMAND`, and likewise for `elect`. A single `--` without a name before
+/// it is an error, so that the command's first word is not mistaken for the name.
 fn remove_second_dashes(words: &mut Vec<OsString>) -> Result<(), Failure> {
     let Some(dashes) = words.iter().position(|word| word == "--") else { return Ok(()) };
     let optional = |command: clap::Command| command.mut_args(|arg| arg.required(false));
@@ -208,18 +208,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_well_formed() {
+    fn cli_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn a_complaint_of_the_parser_is_one_line() {
+    fn parse_error_is_one_line() {
         let line = run(&["run", "demo", "--ttl", "0", "--", "true"]).unwrap_err();
         assert!(line.contains("'0'") && line.contains("10ms to 30days") && !line.contains('\n'), "{line}");
     }
 
     #[test]
-    fn a_tip_is_part_of_the_complaint() {
+    fn parse_error_includes_the_tip() {
         let line = run(&["run", "--tri", "demo", "--", "true"]).unwrap_err();
         assert!(
             line.starts_with("unexpected argument '--tri' found; tip: a similar argument exists: '--try'; "),
@@ -231,7 +231,7 @@ mod tests {
     fn run(words: &[&str]) -> Result<Run, String> {
         match parse(words)?.command {
             Command::Run(run) => Ok(run),
-            _ => panic!("not run"),
+            _ => panic!("expected the `run` subcommand"),
         }
     }
 
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_over_the_limit_is_refused_without_being_quoted() {
+    fn oversized_value_is_refused_without_quoting_it() {
         let value = "x".repeat(128 * 1024 + 1);
         let Command::Elect(elect) = parse(&["elect", "--value", &value, "a", "true"]).unwrap().command else {
             panic!()
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn no_argument_shows_a_secret_in_a_complaint_or_warning() {
+    fn parse_errors_and_warnings_hide_secrets() {
         let mut cli = Cli::command();
         cli.build();
         let fence = cli.find_subcommand("fence").unwrap().get_subcommands().map(|sub| (vec!["fence"], sub));
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_keeps_its_options_to_itself() {
+    fn options_after_the_command_belong_to_it() {
         for words in [
             &["run", "demo", "--", "ls", "--try", "-q"][..],
             &["run", "demo", "ls", "--try", "-q"],
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_may_begin_with_a_dash_and_a_command_is_never_taken_for_one() {
+    fn name_may_start_with_a_dash_but_not_be_omitted() {
         let dashed = run(&["run", "--try", "--", "-x", "--", "ls", "-l"]).unwrap();
         assert_eq!((dashed.name.to_str(), dashed.command.len()), (Some("-x"), 2));
         assert!(dashed.try_once);

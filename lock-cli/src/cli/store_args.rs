@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-/// The heading of the options that every command has.
+/// The help heading of the global options.
 pub(super) const GLOBAL: &str = "Global options";
 
 #[derive(Clone, Debug, Default, Args)]

@@ -1,4 +1,4 @@
-//! `leasehold doctor`: shows what a deployment promises, and what weakens it.
+//! `leasehold doctor`: reports a deployment's guarantees and weaknesses.
 
 use std::cmp::Reverse;
 use std::process::ExitCode;
@@ -12,31 +12,30 @@ use crate::cli::{Doctor, StoreArgs};
 use crate::failure::{self, Failure};
 use crate::{layout, output, secrets, store};
 
-/// Number of round trips that are measured. The shortest counts: all else that the machines do only
-/// adds to it.
+/// The number of round trips to measure. The shortest is used, because other load can only add to it.
 const ROUND_TRIPS: usize = 5;
-/// Part of the TTL that a round trip may take. A renewal is due each third of a TTL, and must have
-/// time to fail and to be repeated.
+/// The TTL must be at least this many round trips. A renewal is due after each third of the TTL, and needs time to fail
+/// and be retried.
 const MAX_PART_OF_TTL: u32 = 20;
 
-/// The name that is inspected and locked.
+/// The name of the test lock.
 const RESERVED_NAME: &str = "leasehold doctor";
-/// The same for a store whose names are numbers: the bytes of "leasehol".
+/// The name of the test lock on a store with numeric names: the bytes of "leasehol".
 const RESERVED_NUMBER: &str = "7810756276994469740";
 /// The TTL of the test lock. It is not the user's, so that a killed `doctor` blocks the next one only briefly.
 const TEST_TTL: Duration = Duration::from_secs(15);
 
-/// What a store promises, and what was found, the worst first.
+/// A store's guarantees and findings, most severe first.
 pub(super) struct Diagnosis {
     promises: Option<Guarantees>,
-    /// What it lacks for correctness.
+    /// The guarantees that correctness needs and the store lacks.
     shortfalls: Vec<String>,
     findings: Vec<Finding>,
 }
 
-/// Shows what the store promises and what its diagnosis finds. The exit status is 1 if it is not good
-/// enough for correctness, or if anything is worse than a plain fact. A store that cannot be opened
-/// has one finding, for programs, and its own exit status.
+/// Prints the store's guarantees and findings. Exits with 1 if the store is too weak for correctness, or if there is a
+/// warning or an error. If the store cannot be opened, the JSON has a single finding, and the exit code is that of the
+/// failure.
 pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let store_args = store_args.or_at(args.url.as_ref());
     let store = store::chosen(&store_args)?;
@@ -62,7 +61,7 @@ pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode
 }
 
 impl Diagnosis {
-    /// Opens the store, and looks at it for leases of this TTL.
+    /// Opens the store and diagnoses it for this TTL.
     async fn make(store_args: &StoreArgs, ttl: Duration, is_read_only: bool) -> Result<Diagnosis, Failure> {
         let locks =
             if is_read_only { super::locks(store_args).await? } else { super::prepared_locks(store_args).await? };

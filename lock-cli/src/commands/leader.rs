@@ -1,4 +1,4 @@
-//! `leasehold leader`: shows who leads an election.
+//! `leasehold leader`: shows the leader of an election.
 
 use std::process::ExitCode;
 
@@ -8,7 +8,7 @@ use crate::cli::{Leader, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::{output, store};
 
-/// Shows the leader; with `--watch` also each that follows.
+/// Prints the leader, and with `--watch` each later one.
 pub(crate) async fn run(args: Leader, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let name = store::name(&args.name)?;
     let election = super::locks(store_args).await?.election(&name);
@@ -33,7 +33,7 @@ pub(crate) async fn run(args: Leader, store_args: &StoreArgs) -> Result<ExitCode
     }
 }
 
-/// The leader on one line: its value, else its host, else its identity; empty if there is none.
+/// Formats the leader's value, host or ID, whichever is known first. The line is empty if there is no leader.
 fn line(name: &LockName, by: Option<&HeldBy>, json: bool) -> String {
     if json {
         return output::json_of(name, by).to_string();
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_is_one_line_whatever_it_shows() {
+    fn leader_is_printed_on_one_line() {
         let name = LockName::new("demo").unwrap();
         let mut by = HeldBy::holder(Holder::from_u128(1));
         assert_eq!(line(&name, None, false), "");

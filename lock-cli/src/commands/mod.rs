@@ -1,5 +1,5 @@
-//! The commands, one file each. `acquire`, `lifecycle` and `held_command` have what `run` and `elect`
-//! share, `holders` what `status`, `list` and `break` do, and `changes` what `status` and `wait` do.
+//! One file per command, and shared code: `acquire`, `lifecycle` and `held_command` for `run` and `elect`, `holders`
+//! for `status`, `list` and `break`, and `changes` for `status` and `wait`.
 
 mod acquire;
 mod break_lock;
@@ -42,14 +42,14 @@ use crate::cli::{Cli, Command, StoreArgs};
 use crate::failure::Failure;
 use crate::{logs, output, store};
 
-/// The locks that an operator's command has opened.
+/// The store that an administrative command has opened.
 static OPENED: OnceLock<Locks> = OnceLock::new();
 
-/// Does what the command line asks.
+/// Runs the subcommand, and closes its store.
 pub(crate) async fn run(cli: Cli) -> Result<ExitCode, Failure> {
     let ended = dispatch(cli).await;
     if let Some(locks) = OPENED.get() {
-        // A file is left whole by itself.
+        // Closing leaves an SQLite store complete in its main file.
         locks.close().await;
     }
     ended
@@ -91,14 +91,14 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The locks of the store that the command line names, for operators.
+/// Opens the selected store for an administrative command.
 async fn locks(store: &StoreArgs) -> Result<Locks, Failure> {
     locks_within(store, &mut Some(Duration::ZERO)).await
 }
 
 /// Like [`locks`], but waits for a store that is unavailable.
 async fn locks_within(store: &StoreArgs, wait: &mut Option<Duration>) -> Result<Locks, Failure> {
-    // A mistyped path would make an empty store, where every lock is free. The default one cannot be mistyped.
+    // A mistyped path would create an empty store, where every lock is free. The default path cannot be mistyped.
     open(store, wait, store::named(store)?.is_some()).await
 }
 

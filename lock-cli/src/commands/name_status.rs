@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_fits_on_one_line() {
+    fn status_fits_on_one_line() {
         assert_eq!(status(&[], &[]).line(), "\"demo\" is free");
         let line = status(&[1, 2], &[3, 4]).line();
         assert!(line.starts_with("\"demo\" is held by holder ") && line.ends_with(", and 1 other; 2 wait"), "{line}");

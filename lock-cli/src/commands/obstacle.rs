@@ -44,7 +44,8 @@ async fn read(locks: &Locks, name: &LockName, share: Share) -> Option<Vec<HeldBy
     blocking_waiter(holders, waiters, share).map(|waiter| vec![waiter])
 }
 
-/// The first waiter with which no room is left, or else the first of all: some stores let nobody overtake.
+/// Returns the first waiter that leaves no room for `share`. Falls back to the first waiter, because some stores allow
+/// no overtaking.
 fn blocking_waiter(mut ahead: Vec<HeldBy>, waiters: Vec<HeldBy>, share: Share) -> Option<HeldBy> {
     let first = waiters.first().cloned();
     let mut blocking = waiters.into_iter().find(|waiter| {

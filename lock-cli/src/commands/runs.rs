@@ -60,7 +60,7 @@ pub(super) async fn read(locks: &Locks, name: &LockName) -> Result<Vec<RunRecord
     }
 }
 
-/// The same run as `status` shows it, which tells a running one from an abandoned one.
+/// Reads the run again as `status` does, which distinguishes running from abandoned.
 pub(super) async fn refreshed(locks: &Locks, name: &LockName, run: RunRecord) -> RunRecord {
     if run.outcome != RunOutcome::Running {
         return run;

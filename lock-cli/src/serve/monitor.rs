@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn idle_monitor_discards_its_verdict_and_waits_for_a_request() {
+    async fn idle_monitor_discards_its_scan_until_a_request() {
         let monitor = Monitor::new(String::new(), Duration::from_secs(1));
         monitor.publish(Err("old".to_owned()));
         assert!(timeout(Duration::ZERO, monitor.wanted()).await.is_err());

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_temporary_file_behaves_like_one_in_memory() {
+    fn temporary_file_behaves_like_a_memfd() {
         check(temporary().unwrap());
     }
 

@@ -46,8 +46,8 @@ impl Forwarded {
         self.cause(end).is_some() || self.signals.iter().any(|signal| STOP_SIGNALS.contains(signal))
     }
 
-    /// True if this process keeps the lock. After an exit of the command's own, only those that were asked to
-    /// stop do: a helper that was started later, or that handled a reload signal, may never end.
+    /// Returns true if the lock is kept until this process exits. If the command exited by itself, that applies only to
+    /// processes that were asked to stop: a helper that started later, or handled a reload signal, may never exit.
     pub(super) fn awaits(&self, member: &Member, end: Report) -> bool {
         self.stopping.contains(&member.id) || self.cause(end).is_some_and(|signal| must_end(member, signal))
     }

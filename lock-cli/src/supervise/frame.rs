@@ -24,7 +24,7 @@ pub(crate) enum Order {
 /// A message from the watchdog to the supervisor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Report {
-    /// The command runs; its process id is the group's id.
+    /// The command has started with this process ID, which is also its group ID.
     Started(i32),
     /// The command could not be started, with the system's error number.
     NotStarted(i32),

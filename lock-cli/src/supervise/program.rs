@@ -1,4 +1,4 @@
-//! Finds the program of a command, and tells whether it can be started.
+//! Finds a command's program, and checks that it can be started.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;

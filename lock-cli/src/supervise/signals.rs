@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_reports_the_signals_that_it_inherits_as_ignored() {
+    fn shell_reports_inherited_ignored_signals() {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", r#"trap '' HUP USR2; exec /bin/sh "$@""#, "sh"]);
         let set = ignored_by_shell(shell).unwrap();

@@ -200,9 +200,8 @@ impl Supervisor {
         }
     }
 
-    /// Reaps our children except the watchdog: as the first process of a container we inherit all
-    /// orphans. The command stays unreaped even if its watchdog was killed, so that the id of its
-    /// group is not reused.
+    /// Reaps our children except the watchdog, because the first process of a container inherits all orphans. The
+    /// command stays unreaped even if its watchdog was killed, so that its group ID is not reused.
     fn reap(&self) {
         let spared: Vec<_> = self.group.into_iter().chain([self.watchdog]).collect();
         descendants::reap(&spared);

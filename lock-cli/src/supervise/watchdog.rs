@@ -46,8 +46,7 @@ pub(crate) async fn watch(order: WatchdogOrder) -> Result<ExitCode, Failure> {
     serve(watch, link, &mut children).await
 }
 
-/// Executes the orders of the supervisor until the command has ended and the supervisor lets the
-/// watchdog exit.
+/// Executes the supervisor's instructions until the command has ended and the supervisor lets the watchdog exit.
 async fn serve(
     mut watch: WatchedCommand,
     mut link: FrameSocket,

@@ -175,8 +175,7 @@ impl WatchedCommand {
         if is_draining && !descendants::are_visible() { GROUP_POLL_INTERVAL } else { POLL_INTERVAL }
     }
 
-    /// Polls the state of the command. It stays unreaped, so that the id of the group is not
-    /// reused.
+    /// Polls the state of the command. It stays unreaped, so that the group ID is not reused.
     pub(super) fn poll(&mut self, link: &FrameSocket) {
         descendants::reap(&[self.group]);
         if self.has_reported {
@@ -259,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stopped_process_has_not_ended() {
+    fn stopped_process_has_not_ended() {
         let mut child = std::process::Command::new("sh").args(["-c", "kill -STOP $$"]).spawn().unwrap();
         let pid = Pid::from_child(&child);
         let wait = |options| waitid(WaitId::Pid(pid), options | WaitIdOptions::NOWAIT).unwrap().unwrap();

@@ -92,7 +92,7 @@ fn s3_without_credentials_names_their_sources() {
 }
 
 #[test]
-fn s3_runs_a_credential_process_once_and_again_before_its_key_expires() {
+fn s3_reruns_a_credential_process_only_near_expiry() {
     let host = host("process");
     let script = host.write(
         "print key",

@@ -46,7 +46,7 @@ fn kubernetes_plugin_runs_once() {
 }
 
 #[test]
-fn kubernetes_plugin_has_its_own_time_limit() {
+fn kubernetes_plugin_has_a_separate_timeout() {
     let host =
         Host::new(&format!("kubernetes://slow?server=https://127.0.0.1:{}&login_timeout=1s", CLUSTER.ports()[0]));
     write_plugin(&host, "exec sleep 600");
@@ -75,7 +75,7 @@ fn kubernetes_certificate_is_renewed_before_it_expires() {
 }
 
 #[test]
-fn kubernetes_credentials_without_an_expiry_are_renewed_when_rejected() {
+fn kubernetes_credentials_are_renewed_after_rejection() {
     outlives_its_certificate("unannounced", "");
 }
 
@@ -101,7 +101,7 @@ fn kubernetes_accepts_the_files_that_kubectl_accepts() {
 }
 
 #[test]
-fn kubernetes_status_creates_nothing_and_an_empty_realm_is_filled() {
+fn kubernetes_status_is_read_only_and_empty_realm_is_filled() {
     let (host, token) = host("unused");
     write_kubeconfig(&host, &format!("token: {token}"));
     let status = host.leasehold(&[], &["status", "job"]).output().unwrap();

@@ -1,4 +1,4 @@
-//! `run --on-abandoned`: the next holder learns of one that was killed.
+//! `run --on-abandoned`: the next holder detects a killed predecessor.
 
 use rustix::process::Signal;
 

@@ -43,7 +43,7 @@ fn profile_sets_the_store_and_ttl() {
 }
 
 #[test]
-fn the_only_profile_need_not_be_named() {
+fn single_profile_is_the_default() {
     let place = configured();
     std::fs::write(place.path("one.toml"), "[locks.a]\nurl = 'sqlite:reports.db'\n").unwrap();
     let said = say(&mut leasehold(&place, &["--config", "one.toml", "run", "job", "--", "echo", "held"]));
@@ -77,7 +77,7 @@ fn incomplete_settings_never_select_the_default_store() {
 }
 
 #[test]
-fn the_file_may_be_a_pipe() {
+fn config_file_may_be_a_pipe() {
     let place = Place::used();
     let script = format!("echo 'locks.a.url = {:?}' | $LEASEHOLD --config /dev/stdin status job", place.store());
     assert_eq!(place.say(&["run", "outer", "sh", "-c", &script]).out, "free\n");

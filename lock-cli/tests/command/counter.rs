@@ -3,7 +3,7 @@
 use crate::place::Place;
 
 #[test]
-fn no_increment_of_eight_processes_is_lost() {
+fn concurrent_processes_lose_no_increment() {
     const PROCESSES: usize = 8;
     let times = if lock_testkit::is_full_tier() { 200 } else { 10 };
     let place = Place::new();

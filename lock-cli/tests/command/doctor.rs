@@ -45,7 +45,7 @@ fn redlock(members: &[&RedisServer]) -> String {
 }
 
 #[test]
-fn a_sound_deployment_has_no_weakness() {
+fn sound_deployment_has_no_weakness() {
     let members = [(); 3].map(|()| RedisServer::start(SOUND_REDIS));
     assert_eq!(found(&patient(members[0].url())), [""; 0]);
     assert_eq!(found(&redlock(&members.each_ref())), [""; 0]);
@@ -69,7 +69,7 @@ fn eviction_and_missing_persistence_are_reported() {
     for says in ["for efficiency only: ", "allkeys-lru may evict held locks", "set it to noeviction", "appendonly no"] {
         assert!(said.out.contains(says), "{says}: {said:?}");
     }
-    assert!(said.out.lines().nth(3).unwrap().starts_with("warning  "), "the worst comes first: {said:?}");
+    assert!(said.out.lines().nth(3).unwrap().starts_with("warning  "), "findings are not sorted by severity: {said:?}");
     assert_eq!(found(&redis.url()), ["maxmemory-policy", "persistence"]);
 }
 
@@ -83,7 +83,7 @@ fn unsafe_redis_settings_are_found_on_any_member() {
     let said = Place::at(redlock(&members.each_ref())).say(&["doctor", "--ttl", TTL, "--json"]);
     let json = said.json();
     let evicting = json["findings"].as_array().unwrap().iter().find(|finding| finding["code"] == "maxmemory-policy");
-    assert_eq!(evicting.unwrap()["severity"], "warning", "the worst comes first: {json}");
+    assert_eq!(evicting.unwrap()["severity"], "warning", "findings are not sorted by severity: {json}");
     assert!(evicting.unwrap()["subject"].as_str().unwrap().contains(&members[1].port().to_string()), "{json}");
     for setting in [["appendfsync", "everysec"], ["appendfsync", "no"], ["appendonly", "no"]] {
         members[0].cli(&[&["CONFIG", "SET"], &setting[..]].concat());
@@ -139,7 +139,7 @@ fn asynchronous_replica_is_found() {
 
 #[test]
 #[ignore = "full tier"]
-fn an_even_number_of_voters_is_found() {
+fn even_voter_count_is_found() {
     // Two servers tolerate no failure, like one, but are more likely to have one.
     let (etcd, consul, zk) = (Etcd::start(2), Consul::start(2), ZooKeeper::start(2));
     // Debian's etcd may also end a lease early.
@@ -187,7 +187,7 @@ fn server_clock_offset_is_found() {
 }
 
 #[test]
-fn a_ttl_that_the_servers_change_or_refuse_is_found() {
+fn adjusted_or_refused_ttl_is_found() {
     let (etcd, zk) = (Etcd::start(1), ZooKeeper::start(1));
     let members = [(); 3].map(|()| RedisServer::start(SOUND_REDIS));
     let zk = format!("zk://me:secret@{}/app", zk.endpoints()[0]);
@@ -203,7 +203,7 @@ fn a_ttl_that_the_servers_change_or_refuse_is_found() {
 }
 
 #[test]
-fn an_etcd_that_may_end_leases_early_is_found() {
+fn etcd_with_early_lease_expiry_is_found() {
     // Debian's version, 3.4.23, has this bug.
     let etcd = Etcd::start(1);
     assert_eq!(found(&patient(url_of("etcd", &etcd.endpoints()))), ["version"]);
@@ -244,7 +244,7 @@ fn test_lock_finds_a_redis_that_rejects_writes() {
 }
 
 #[test]
-fn postgres_advisory_locks_with_numeric_names_are_tested_too() {
+fn postgres_advisory_mode_gets_a_test_lock() {
     let postgres = PostgresServer::start(&[]);
     assert_eq!(found_for(&(patient(postgres.url()) + "&mode=advisory"), TTL), [""; 0]);
 }

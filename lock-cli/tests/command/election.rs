@@ -39,7 +39,7 @@ impl Watch {
     }
 
     fn next(&self) -> String {
-        self.lines.recv_timeout(WAIT_TIMEOUT).expect("a change is shown")
+        self.lines.recv_timeout(WAIT_TIMEOUT).expect("`leader --watch` prints a line")
     }
 
     /// Returns the next leader, skipping the gaps between leaders.
@@ -59,7 +59,7 @@ impl Drop for Watch {
 fn standby_takes_over_and_watch_shows_each_change_once() {
     let place = Place::used();
     let watch = Watch::begin(&place);
-    assert_eq!(watch.next(), "", "nobody leads yet");
+    assert_eq!(watch.next(), "", "expected no leader yet");
     let first = candidate(&place, "one", "6s", "exec sleep 600");
     assert_eq!(watch.next_leader(), "one");
     place.line("one");
@@ -71,12 +71,12 @@ fn standby_takes_over_and_watch_shows_each_change_once() {
     assert_eq!(watch.next_leader(), "other");
     place.line("other");
     assert!(!runs(command), "the old leader is still running");
-    assert!(term(&place, "other").0 > token, "epochs rise");
+    assert!(term(&place, "other").0 > token, "the token did not increase");
 
     std::fs::write(place.path("go"), "").unwrap();
     let second = second.end();
-    assert_eq!(second.code, Some(4), "it ends as its command does: {second:?}");
-    assert_eq!(watch.next(), "", "it has resigned");
+    assert_eq!(second.code, Some(4), "expected the command's exit code: {second:?}");
+    assert_eq!(watch.next(), "", "the leader did not resign");
     let nobody = place.say(&["leader", "scheduler"]);
     assert_eq!((nobody.code, nobody.out.as_str()), (Some(1), ""), "{nobody:?}");
     let _third = candidate(&place, "third", "1h", "exec sleep 600");
@@ -100,7 +100,7 @@ fn evicted_leader_campaigns_again_until_sigterm() {
         leader.err.contains("was lost, and the command was stopped") && leader.err.contains("campaigning again"),
         "{leader:?}"
     );
-    assert_eq!(place.say(&["status", "scheduler"]).out, "free\n", "it has resigned");
+    assert_eq!(place.say(&["status", "scheduler"]).out, "free\n", "the leader did not resign");
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn holder_survives_the_loss_of_one_etcd_member() {
 }
 
 #[test]
-fn an_acquire_that_gave_up_leaves_the_queue() {
+fn timed_out_acquire_leaves_the_queue() {
     let etcd = Etcd::start(1);
     let place = Place::at(crate::place::patient(format!("etcd://{}", etcd.endpoints().join(","))));
     assert_eq!(place.say(&["acquire", "p", "--ttl", "30m"]).code, Some(0));

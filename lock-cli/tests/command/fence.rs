@@ -3,10 +3,10 @@
 use crate::place::Place;
 
 #[test]
-fn a_fence_admits_the_newest_holder_and_refuses_a_late_one() {
+fn fence_admits_the_newest_holder_only() {
     let place = Place::new();
     let write = "\"$LEASEHOLD\" fence run --file f -- sh -c 'echo $LEASEHOLD_TOKEN >> written; exit 4'";
-    assert_eq!(place.run(&["demo"], write).end().code, Some(4), "the write's own status");
+    assert_eq!(place.run(&["demo"], write).end().code, Some(4), "expected the writer's exit code");
     assert_eq!(place.run(&["demo"], write).end().code, Some(4));
     let realm = place.say(&["realm"]).out.trim().to_owned();
     for late in [&["--token", "1", "--realm", &realm][..], &["--token", &format!("x.1.{realm}")]] {
@@ -22,13 +22,13 @@ fn a_fence_admits_the_newest_holder_and_refuses_a_late_one() {
 }
 
 #[test]
-fn a_fence_that_was_raised_refuses_the_evicted_holder() {
+fn raised_fence_refuses_the_evicted_holder() {
     let place = Place::new();
     let script = "\"$LEASEHOLD\" fence run --file f -- true; echo > entered; while ! test -e go; do sleep 0.02; done; \"$LEASEHOLD\" fence run --file f -- touch bad; echo $? > status";
     let holder = place.run(&["--ttl", "1h", "demo"], script);
     place.line("entered");
     let broken = place.say(&["break", "demo", "--now"]).out;
-    let token = broken.split_whitespace().find(|word| word.starts_with("x.")).expect("the token that was used up");
+    let token = broken.split_whitespace().find(|word| word.starts_with("x.")).expect("`break` prints the consumed token");
     let raised = place.say(&["fence", "raise", "--file", "f", "demo", token]);
     assert_eq!(raised.code, Some(0), "{raised:?}");
     std::fs::write(place.path("go"), "").unwrap();
@@ -38,7 +38,7 @@ fn a_fence_that_was_raised_refuses_the_evicted_holder() {
 }
 
 #[test]
-fn a_foreign_realm_is_refused_until_it_is_adopted() {
+fn foreign_realm_is_refused_until_adopted() {
     let place = Place::new();
     let enter = |realm: &str, token: &str| {
         place

@@ -20,7 +20,7 @@ fn options_behave_as_in_flock() {
 }
 
 #[test]
-fn the_command_keeps_its_own_short_options() {
+fn command_keeps_its_short_options() {
     let said = Place::new().say(&["run", "job", "echo", "a", "-n", "-c", "-w", "-x"]);
     assert_eq!(said.out, "a -n -c -w -x\n", "{said:?}");
 }

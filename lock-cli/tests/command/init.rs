@@ -27,7 +27,7 @@ fn init_creates_postgresql_tables_idempotently() {
     assert!(refused.err.contains("leasehold init"), "{refused:?}");
     let printed = place.say(&["init", "--print", &url]);
     assert!(printed.out.contains("create table if not exists \"locks\".\"lease\""), "{printed:?}");
-    assert_eq!(run(&place).code, Some(78), "printing makes nothing");
+    assert_eq!(run(&place).code, Some(78), "--print created the tables");
     for _ in 0..2 {
         let made = place.say(&["init", &url]);
         assert_eq!((made.code, made.out.as_str(), made.err.as_str()), (Some(0), "", ""));

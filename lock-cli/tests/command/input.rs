@@ -81,7 +81,7 @@ fn non_utf8_home_is_rejected_with_a_remedy() {
 }
 
 #[test]
-fn a_store_of_a_newer_version_is_refused() {
+fn newer_store_format_is_refused() {
     let place = Place::new();
     assert_eq!(place.say(&["run", "demo", "--", "true"]).code, Some(0));
     let file = rusqlite::Connection::open(place.path("locks.db")).unwrap();
@@ -93,7 +93,7 @@ fn a_store_of_a_newer_version_is_refused() {
 }
 
 #[test]
-fn an_unwritable_state_folder_is_refused() {
+fn unwritable_state_directory_is_refused() {
     let place = Place::new();
     std::fs::write(place.path("file"), "").unwrap();
     let mut command = place.leasehold(&["list"]);

@@ -51,7 +51,7 @@ fn paused_leasehold_stops_its_command_before_takeover() {
     let waiter = waiter.end();
     assert_eq!(waiter.code, Some(0), "{waiter:?}");
     nobody_wrote_late(&place, pids);
-    assert_eq!(state(holder.pid().as_raw_nonzero().get()), Some('T'), "it was stopped all the time");
+    assert_eq!(state(holder.pid().as_raw_nonzero().get()), Some('T'), "leasehold did not stay stopped");
     holder.signal(Signal::CONT);
     let holder = holder.end();
     assert_eq!(holder.code, Some(76), "{holder:?}");
@@ -79,7 +79,7 @@ fn store_outage_stops_the_command_before_expiry() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_full_disk_is_named_as_the_reason_of_the_loss() {
+fn full_disk_is_reported_as_the_cause_of_a_loss() {
     let full = Place::new();
     let disk = full.path("disk");
     std::fs::create_dir(&disk).unwrap();
@@ -114,7 +114,7 @@ fn command_gets_sigterm_before_sigkill() {
 }
 
 #[test]
-fn a_broken_lock_ends_its_command() {
+fn broken_lock_stops_its_command() {
     let place = Place::new();
     let (holder, pids) = stubborn(&place, &["--ttl", "3s", "--grace", "200ms", "demo"]);
     let broken = place.say(&["break", "demo", "--json"]).json();
@@ -138,11 +138,11 @@ fn break_now_frees_the_lock_immediately() {
     assert!(said.out.contains("is free now") && said.out.contains("only a fence can stop"), "{said:?}");
     assert_eq!(place.say(&["run", "--try", "demo", "--", "true"]).code, Some(0));
     holder.signal(Signal::TERM);
-    assert_eq!(holder.end().code, Some(76), "it ended after the lock was taken away");
+    assert_eq!(holder.end().code, Some(76), "expected the exit code for a lost lease");
 }
 
 #[test]
-fn a_killed_watchdog_ends_the_command_at_once() {
+fn killed_watchdog_stops_the_command_immediately() {
     let place = Place::new();
     // The watchdog is the parent of the command.
     let holder = place.run(
@@ -159,7 +159,7 @@ fn a_killed_watchdog_ends_the_command_at_once() {
 }
 
 #[test]
-fn a_stopped_watchdog_is_continued() {
+fn stopped_watchdog_is_resumed() {
     let place = Place::new();
     let script = "echo $PPID > watchdog; while ! test -e go; do sleep 0.02; done";
     let holder = place.run(&["--ttl", "1h", "demo"], script);
@@ -173,5 +173,5 @@ fn a_stopped_watchdog_is_continued() {
 fn leasehold_and_its_watchdog_have_different_names() {
     let place = Place::new();
     let holder = place.run(&["demo"], "cat /proc/$PPID/comm");
-    assert_eq!(holder.end().out, "lock-watchdog\n", "so that `pkill leasehold` spares the watchdog");
+    assert_eq!(holder.end().out, "lock-watchdog\n", "`pkill leasehold` must not match the watchdog");
 }

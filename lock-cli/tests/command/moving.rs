@@ -2,7 +2,7 @@
 
 use crate::place::{Place, Said, UNTIL_GO};
 
-/// A place whose store is the new one, and the URL of the old one.
+/// Returns a sandbox that uses the new store, and the URL of the old store.
 fn place() -> (Place, String) {
     let place = Place::used();
     let old = format!("sqlite:{}", place.path("old.db").display());
@@ -48,7 +48,7 @@ fn status_and_doctor_show_both_stores() {
 }
 
 #[test]
-fn doctor_carries_over_jobs_and_holds_that_the_middle_step_never_starts() {
+fn doctor_carries_over_idle_jobs_and_holds() {
     let (place, old) = place();
     let (job, report) = (["run", "--once-for", "monday", "job"], ["run", "--try", "--hold-at-least", "1h", "report"]);
     for args in [&job[..], &report] {

@@ -10,7 +10,7 @@ fn last_run(place: &Place) -> Value {
 }
 
 #[test]
-fn a_period_runs_once_until_it_is_cleared() {
+fn period_runs_once_until_cleared() {
     let place = Place::new();
     let options = ["--once-per", "100y", "--time-zone", "Europe/Berlin", "job"];
     let start = || place.run(&options, "echo $LEASEHOLD_PERIOD >> log").end();
@@ -31,7 +31,7 @@ fn a_period_runs_once_until_it_is_cleared() {
 }
 
 #[test]
-fn only_retry_repeats_a_run_that_failed_timed_out_or_was_killed() {
+fn only_retry_repeats_an_unsuccessful_run() {
     let place = Place::new();
     let start = |id, options: &[&str], script| place.run(&[&["--once-for", id], options, &["job"]].concat(), script);
     let check = |id, outcome: &str, reason: Option<&str>| {
@@ -56,7 +56,7 @@ fn only_retry_repeats_a_run_that_failed_timed_out_or_was_killed() {
 }
 
 #[test]
-fn a_command_that_cannot_start_leaves_the_period_to_other_hosts() {
+fn spawn_failure_leaves_the_period_to_other_hosts() {
     let place = Place::new();
     assert_eq!(place.say(&["run", "--once-for", "a", "job", "./missing"]).code, Some(127));
     assert_eq!(place.say(&["run", "--once-for", "a", "job", "true"]).code, Some(0));

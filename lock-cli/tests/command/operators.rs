@@ -88,13 +88,13 @@ fn break_evicts_the_given_holder_and_reports_the_result() {
     let again = place.say(&["break", "demo"]);
     assert_eq!(again.code, Some(1), "{again:?}");
     assert!(again.err.contains("already vacant"), "{again:?}");
-    assert_eq!(place.say(&["run", "--try", "demo", "--", "true"]).code, Some(75), "it stays blocked");
+    assert_eq!(place.say(&["run", "--try", "demo", "--", "true"]).code, Some(75), "a revoked lock must stay blocked");
     running.signal(Signal::TERM);
     running.end();
 }
 
 #[test]
-fn stores_are_shown_with_what_they_guarantee() {
+fn stores_lists_the_guarantees() {
     let place = Place::new();
     let shown = place.say(&["stores"]);
     assert_eq!(shown.code, Some(0));

@@ -12,7 +12,7 @@ fn start(place: &Place, log: &str, args: &[&str]) -> Running {
 }
 
 #[test]
-fn waiters_without_a_limit_outlast_an_outage_of_several_ttls() {
+fn unlimited_waiters_outlast_a_long_outage() {
     let place = Place::used();
     let blocker = place.block_store();
     let commands = [
@@ -47,7 +47,7 @@ fn job_keeps_its_exit_code_if_recording_fails() {
 }
 
 #[test]
-fn a_signal_cuts_the_retries_short() {
+fn signal_cuts_the_release_retries_short() {
     let place = Place::used();
     let script = format!("echo > started; {UNTIL_GO}");
     let job = start(&place, "log", &["-v", "run", "--ttl", "1h", "--once-for", "today", "job", "sh", "-c", &script]);

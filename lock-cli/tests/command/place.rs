@@ -1,11 +1,11 @@
-//! [`Place`]: a test's working directory and store.
+//! [`Sandbox`]: a test's working directory and store.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 pub(crate) use lock_testkit::{WAIT_TIMEOUT, until};
 
-/// A script that ends after [`Place::go`].
+/// A script that ends after [`Sandbox::go`].
 pub(crate) const UNTIL_GO: &str = "while ! test -e go; do sleep 0.02; done";
 
 /// A temporary directory with a dedicated store.
@@ -145,7 +145,7 @@ impl Running {
         Running::begin_saying(command, Stdio::piped())
     }
 
-    /// Like `begin`, but redirects standard error.
+    /// Like `spawn`, but redirects standard error.
     pub(crate) fn begin_saying(command: &mut Command, there: Stdio) -> Running {
         Running(Some(command.stdout(Stdio::piped()).stderr(there).spawn().unwrap()))
     }
@@ -164,7 +164,7 @@ impl Running {
         until("a stopped leasehold", || (state(self.pid().as_raw_nonzero().get()) == Some('T')).then_some(()));
     }
 
-    /// Waits until it has ended.
+    /// Waits for the command to exit.
     pub(crate) fn end(mut self) -> Said {
         let child = self.0.as_mut().unwrap();
         until("the end of the command", || child.try_wait().unwrap());

@@ -3,7 +3,7 @@
 use crate::place::Place;
 
 #[test]
-fn membership_record_of_a_sqlite_member_is_no_job_and_is_not_pruned() {
+fn sqlite_membership_record_is_not_listed_or_pruned() {
     let place = Place::new();
     let members = ["locks", "b", "c"].map(|name| format!("sqlite:{}.db", place.path(name).display()));
     let profile = format!("[locks.ledger]\nmembers = {members:?}\nurl = \"quorum:?member_timeout=20s\"");
@@ -24,7 +24,7 @@ fn membership_record_of_a_sqlite_member_is_no_job_and_is_not_pruned() {
 #[test]
 #[cfg(feature = "postgres")]
 #[ignore = "full tier"]
-fn three_postgres_servers_grant_with_one_down_and_not_with_two() {
+fn postgres_quorum_of_three_tolerates_one_failure() {
     let (place, mut servers) = (Place::new(), [(); 3].map(|()| lock_testkit::PostgresServer::start(&[])));
     let members = servers.each_ref().map(|server| crate::place::patient(server.url()));
     let profile = format!("members = {members:?}\nurl = \"quorum:?member_timeout=20s\"\npurpose = \"correctness\"");

@@ -30,9 +30,9 @@ fn minimum_hold_runs_a_job_once_on_two_hosts() {
     let shown = place.say(&["status", "nightly"]).out;
     assert!(shown.starts_with("vacant: nobody holds it") && shown.contains("free in    22h 5"), "{shown}");
 
-    assert_eq!(place.say(&["break", "nightly"]).code, Some(1), "nobody is there to evict");
+    assert_eq!(place.say(&["break", "nightly"]).code, Some(1), "a vacant lock has no holder to evict");
     let freed = place.say(&["break", "--now", "nightly"]);
-    assert_eq!((freed.code, start().end().code), (Some(0), Some(0)), "it runs again on purpose: {freed:?}");
+    assert_eq!((freed.code, start().end().code), (Some(0), Some(0)), "the job must run again after `break --now`: {freed:?}");
 }
 
 #[test]
@@ -44,9 +44,9 @@ fn failed_job_keeps_its_hold_unless_on_failure_is_free() {
     assert_eq!([start("kept", &[], "exit 3"), start("kept", &[], "true")], [Some(3), Some(75)]);
     let free = ["--on-failure", "free"];
     assert_eq!([start("freed", &free, "exit 3"), start("freed", &free, "true")], [Some(3), Some(0)]);
-    assert_eq!(start("freed", &free, "true"), Some(75), "success is kept");
+    assert_eq!(start("freed", &free, "true"), Some(75), "a successful run must keep its hold");
     let missing = place.say(&["run", "--hold-at-least", "1h", "missing", "--", "/no/such/command"]);
-    assert_eq!((missing.code, start("missing", &[], "true")), (Some(127), Some(0)), "nothing had begun: {missing:?}");
+    assert_eq!((missing.code, start("missing", &[], "true")), (Some(127), Some(0)), "a command that never started must waive the hold: {missing:?}");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn readers_run_together_and_a_writer_alone() {
 }
 
 #[test]
-fn no_more_commands_run_than_there_are_slots() {
+fn slots_limit_concurrent_commands() {
     let place = Place::used();
     let both = ["one", "other"].map(|file| held(&place, &["--slots", "2", "render"], file));
     let third = ["run", "--try", "--slots", "2", "render", "--", "true"];
@@ -97,7 +97,7 @@ fn no_more_commands_run_than_there_are_slots() {
 }
 
 #[test]
-fn several_names_are_held_together_or_none_is() {
+fn also_acquires_all_names_or_none() {
     let place = Place::used();
     let script = "echo $LEASEHOLD_NAME; \"$LEASEHOLD\" list | cut -f1";
     let said = place.run(&["c", "--also", "a", "--also", "b"], script).end();
@@ -147,7 +147,7 @@ fn or_acquires_one_lock_and_exports_its_name() {
 }
 
 #[test]
-fn each_name_of_several_has_its_own_token_for_a_fence() {
+fn each_held_name_has_a_fence_token() {
     let place = Place::new();
     assert_eq!(place.say(&["run", "b", "--", "true"]).code, Some(0));
     let fence = "\"$LEASEHOLD\" fence run --file f";
@@ -180,7 +180,7 @@ fn reader_token_is_not_treated_as_exclusive() {
 }
 
 #[test]
-fn nested_stores_give_each_fence_its_own_token() {
+fn nested_stores_give_each_fence_the_right_token() {
     let place = Place::new();
     let new = format!("sqlite:{}", place.path("new.db").display());
     let [old_fence, new_fence] = ["old", "new"].map(|fence| format!("\"$LEASEHOLD\" fence run --file {fence}.fence"));
@@ -247,7 +247,7 @@ fn lock_delay_applies_after_a_crash() {
 }
 
 #[test]
-fn one_of_several_holders_is_evicted_and_the_others_stay() {
+fn evicting_one_reader_keeps_the_others() {
     let place = Place::used();
     let [one, other] = ["one", "other"].map(|file| held(&place, &["--ttl", "6s", "--read", "data"], file));
     let refused = place.say(&["break", "data"]);

@@ -64,7 +64,7 @@ fn quorum_of_five_tolerates_two_failures_but_not_three() {
 }
 
 #[test]
-fn the_wait_covers_a_store_that_is_down_at_the_start() {
+fn wait_covers_a_store_that_is_down_at_startup() {
     let mut redis = RedisServer::start(&[]);
     let place = Place::at(redis.url());
     redis.kill();
@@ -86,7 +86,7 @@ fn the_wait_covers_a_store_that_is_down_at_the_start() {
 }
 
 #[test]
-fn waiters_and_candidates_outlast_a_restart_and_a_refused_login() {
+fn waiters_outlast_a_restart_and_a_refused_login() {
     let mut redis =
         RedisServer::start(&[PERSISTENT, &["--user", "app", "on", ">secret", "~*", "&*", "+@all"]].concat());
     let place = Place::at(url(&redis).replace("redis://", "redis://app:secret@"));

@@ -29,7 +29,7 @@ fn spawn_failure_is_reported_and_releases_the_lock() {
 }
 
 #[test]
-fn a_script_that_names_no_interpreter_is_run_by_the_shell() {
+fn script_without_a_shebang_runs_in_the_shell() {
     use std::os::unix::fs::PermissionsExt as _;
     let place = Place::new();
     std::fs::create_dir(place.path("bin")).unwrap();
@@ -46,7 +46,7 @@ fn a_script_that_names_no_interpreter_is_run_by_the_shell() {
 }
 
 #[test]
-fn the_command_sees_its_lock() {
+fn command_gets_the_lock_variables() {
     let place = Place::new();
     let script = "echo $LEASEHOLD_NAME; echo $LEASEHOLD_HOLDER; echo $LEASEHOLD_TOKEN; echo $LEASEHOLD_REALM";
     let first = place.say(&["run", "demo 1/x", "--", "sh", "-c", script]);
@@ -61,7 +61,7 @@ fn the_command_sees_its_lock() {
 }
 
 #[test]
-fn the_command_has_our_standard_streams_and_folder() {
+fn command_inherits_streams_and_directory() {
     let place = Place::new();
     let said = place.run(&["demo"], "pwd; echo to-err >&2; cat").end();
     assert_eq!(said.out.trim(), place.path("").canonicalize().unwrap().display().to_string());
@@ -69,7 +69,7 @@ fn the_command_has_our_standard_streams_and_folder() {
 }
 
 #[test]
-fn a_held_lock_is_not_entered() {
+fn held_lock_excludes_other_commands() {
     let place = Place::new();
     let holder = place.run(
         &["demo", "--info", "nightly build"],
@@ -105,7 +105,7 @@ fn quiet_suppresses_the_waiting_notice() {
     let said = place.say(&["run", "-q", "--wait", "100ms", "demo", "--", "true"]);
     assert_eq!((said.code, said.err.lines().count()), (Some(75), 1), "{said:?}");
     let said = place.say(&["run", "--wait", "3s", "demo", "--", "true"]);
-    assert_eq!(said.err.lines().count(), 2, "one line while it waits, one at its end: {said:?}");
+    assert_eq!(said.err.lines().count(), 2, "expected a waiting notice and an error: {said:?}");
     // `--conflict-exit-code 0` treats a job that runs on another host as a success.
     let tries = ["run", "--try", "--conflict-exit-code", "0", "demo", "--", "touch", "bad"];
     let said = place.say(&tries);
@@ -124,7 +124,7 @@ fn weak_store_is_rejected_for_correctness() {
 }
 
 #[test]
-fn a_run_inside_a_run_sees_its_own_lock() {
+fn nested_run_gets_the_inner_lock_variables() {
     let place = Place::new();
     let said = place
         .run(

@@ -97,7 +97,7 @@ fn default_store_fails_a_schedule_and_warns_other_jobs() {
 }
 
 #[test]
-fn night_behind_a_hung_run_is_an_error_and_fails_the_check() {
+fn run_blocked_by_a_hung_run_fails_the_check() {
     let place = Place::new();
     let (hung_host, host) = (Host::new(&place, "UTC"), Host::new(&place, "UTC"));
     // SQLite's leases do not follow the wall clock, so the hosts can be a day apart.
@@ -134,7 +134,7 @@ fn failed_run_is_retried_up_to_its_limit() {
 }
 
 #[test]
-fn job_holds_its_further_names() {
+fn job_also_holds_additional_names() {
     let place = Place::new();
     let script = "$LEASEHOLD run --try database true; echo $? $LEASEHOLD_NAME $(echo $LEASEHOLD_HELD | wc -w) > log";
     for once in [["--schedule", "@yearly"], ["--once-per", "100y"]] {
@@ -146,7 +146,7 @@ fn job_holds_its_further_names() {
 }
 
 #[test]
-fn program_that_cannot_start_is_refused_before_the_store_is_used() {
+fn unstartable_program_is_refused_before_connecting() {
     let place = Place::new();
     for (name, text, mode) in
         [("no-interpreter", "#!/missing/sh\n", 0o755), ("crlf", "#!/bin/sh\r\n", 0o755), ("plain", "", 0o644)]
@@ -229,7 +229,7 @@ fn jobs_lists_each_schedule_and_check_needs_a_known_job() {
 
 #[test]
 #[cfg(feature = "redis")]
-fn outage_fails_the_check_and_ends_a_start_at_the_next_planned_time() {
+fn outage_fails_the_check_and_the_planned_run() {
     use lock_testkit::Server as _;
 
     let mut redis = lock_testkit::RedisServer::start(&[]);

@@ -48,7 +48,7 @@ const FILES: [&str; 16] = [
     "[locks.a]\nrequire = { offers = [URL] }",
 ];
 
-/// The URL for a seed. Each form is refused before connecting, or names a missing socket of this place.
+/// The URL for a seed. Each form is refused before connecting, or names a missing socket in the sandbox.
 fn url(place: &Place, seed: usize) -> String {
     let socket = place.path("none").display().to_string();
     let password = format!("S3c{}S3c", ["", " ", "@", "\"", "#", ":", "\\"][seed % 7]);
@@ -91,13 +91,13 @@ fn try_all_positions(seed: usize) {
 }
 
 #[test]
-fn a_secret_url_is_hidden_in_every_position() {
+fn secret_url_is_hidden_in_every_position() {
     try_all_positions(0);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn every_form_of_a_secret_url_is_hidden_in_every_position() {
+fn every_secret_url_form_is_hidden_in_every_position() {
     (1..35).for_each(try_all_positions);
 }
 

@@ -46,16 +46,16 @@ pub(crate) fn share(place: &Place) {
 
     let script = "\"$LEASEHOLD\" run --try --slots 2 pool -- \"$LEASEHOLD\" run --try --slots 2 pool true";
     let slots = place.run(&["--slots", "2", "pool"], script).end();
-    assert_eq!((slots.code, tries(&["--slots", "2", "pool"])), (Some(75), Some(0)), "two fit, and no third: {slots:?}");
+    assert_eq!((slots.code, tries(&["--slots", "2", "pool"])), (Some(75), Some(0)), "expected exactly two slots: {slots:?}");
 
     let job = ["--hold-at-least", "1h", "job"];
     let first = place.say(&[&["run", "--try"][..], &job, &["true"]].concat());
-    assert_eq!((first.code, first.err.as_str(), tries(&job)), (Some(0), "", Some(75)), "cron mails any output");
+    assert_eq!((first.code, first.err.as_str(), tries(&job)), (Some(0), "", Some(75)), "expected a silent run that keeps its hold");
 
     let script = "\"$LEASEHOLD\" leader scheduler; exit 3";
     let leader = place.say(&["elect", "--value", "10.0.0.7", "scheduler", "--", "sh", "-c", script]);
     assert_eq!((leader.code, leader.out.as_str()), (Some(3), "10.0.0.7\n"), "{leader:?}");
-    assert_eq!(place.say(&["leader", "scheduler"]).code, Some(1), "it has resigned");
+    assert_eq!(place.say(&["leader", "scheduler"]).code, Some(1), "the leader did not resign");
 }
 
 /// Checks `status`, `list` and `break`.

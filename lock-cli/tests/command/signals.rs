@@ -29,7 +29,7 @@ fn signals_reach_the_command() {
 }
 
 #[test]
-fn a_signal_that_ends_the_command_shows_in_the_status() {
+fn fatal_signal_sets_the_exit_code() {
     let place = Place::new();
     let running = place.run(&["demo"], "echo > ready; exec sleep 60");
     place.line("ready");
@@ -58,7 +58,7 @@ fn signalled_waiter_withdraws() {
     }
     std::fs::write(place.path("go"), "").unwrap();
     holder.end();
-    assert_eq!(place.say(&["run", "--try", "demo", "--", "true"]).code, Some(0), "nothing was left behind");
+    assert_eq!(place.say(&["run", "--try", "demo", "--", "true"]).code, Some(0), "a withdrawn waiter still blocks the lock");
     assert!(!place.path("bad").exists());
 }
 
@@ -71,7 +71,7 @@ fn sigtstp_suspends_the_command_first_and_sigcont_resumes() {
     let leasehold = running.pid().as_raw_nonzero().get();
     running.signal(Signal::TSTP);
     until("a stopped leasehold", || (state(leasehold) == Some('T')).then_some(()));
-    assert_eq!(state(child), Some('T'), "the command was stopped before");
+    assert_eq!(state(child), Some('T'), "the command must stop before leasehold");
     running.signal(Signal::CONT);
     until("the command to resume", || (state(child) != Some('T')).then_some(()));
     std::fs::write(place.path("go"), "\n").unwrap();
@@ -79,7 +79,7 @@ fn sigtstp_suspends_the_command_first_and_sigcont_resumes() {
 }
 
 #[test]
-fn a_signal_that_was_ignored_stays_ignored() {
+fn ignored_signal_stays_ignored() {
     let place = Place::new();
     let script = "trap '' HUP; exec \"$LEASEHOLD\" run demo -- sh -c 'echo $PPID > watchdog; echo > ready; while ! test -e go; do sleep 0.01; done'";
     let mut command = std::process::Command::new("sh");
@@ -104,7 +104,7 @@ fn second_sigterm_is_forwarded_without_escalation() {
     running.signal(Signal::TERM);
     place.line("told");
     running.signal(Signal::TERM);
-    until("a second one", || (place.read("told").lines().count() == 2).then_some(()));
+    until("a second SIGTERM", || (place.read("told").lines().count() == 2).then_some(()));
     assert_eq!(
         place.say(&["run", "--try", "demo", "--", "true"]).code,
         Some(75),
@@ -135,7 +135,7 @@ const START_SCRIPT: &str = "sh -c 'trap \"echo > stopping; until test -e go; do 
     echo $$ > server; echo $PPID > script; while :; do sleep 0.02; done' 2>/dev/null; true";
 
 #[test]
-fn the_lock_is_kept_until_the_signalled_processes_have_ended() {
+fn lock_is_kept_until_signalled_processes_exit() {
     for signal in [Signal::TERM, Signal::HUP].into_iter().filter(|signal| !is_ignored(*signal)) {
         let place = Place::new();
         let running = place.run(&["demo"], START_SCRIPT);
@@ -145,7 +145,7 @@ fn the_lock_is_kept_until_the_signalled_processes_have_ended() {
         until("the end of the script", || (!runs(script)).then_some(()));
         let next = place.say(&["run", "--wait", "1s", "demo", "--", "true"]);
         std::fs::write(place.path("go"), "").unwrap();
-        assert_eq!(next.code, Some(75), "the server still works");
+        assert_eq!(next.code, Some(75), "the lock was released while the server ran");
         assert_eq!(running.end().code, Some(128 + signal.as_raw()));
         assert_eq!(place.say(&["status", "demo"]).out, "free\n");
     }
@@ -187,7 +187,7 @@ fn signal_racing_with_the_exit_still_releases() {
 }
 
 #[test]
-fn helpers_of_a_command_that_survived_a_signal_do_not_keep_the_lock() {
+fn surviving_helpers_do_not_keep_the_lock() {
     // The helper reports whether the lock was released while it lived.
     let helper = "sh -c 'echo > helper; \"$LEASEHOLD\" wait -q --wait 1m demo; echo $? > freed' &";
     for (signal, before, after) in [
@@ -209,7 +209,7 @@ fn helpers_of_a_command_that_survived_a_signal_do_not_keep_the_lock() {
 }
 
 #[test]
-fn a_script_that_exits_on_sigterm_keeps_the_lock_for_its_server() {
+fn exited_script_keeps_the_lock_for_its_server() {
     let place = Place::new();
     let running =
         place.run(&["demo"], &format!("trap 'exit 0' TERM; {} & wait", START_SCRIPT.trim_end_matches("; true")));
@@ -223,7 +223,7 @@ fn a_script_that_exits_on_sigterm_keeps_the_lock_for_its_server() {
 }
 
 #[test]
-fn a_job_that_ignores_sigterm_succeeds() {
+fn job_that_ignores_sigterm_succeeds() {
     let place = Place::new();
     let log = std::fs::File::create(place.path("log")).unwrap();
     let script = format!("trap '' TERM; echo > ready; {UNTIL_GO}");

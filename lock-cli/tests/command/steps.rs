@@ -25,7 +25,7 @@ fn acquire_and_release_work_across_processes() {
 }
 
 #[test]
-fn only_the_holder_extends_a_lock_and_only_while_it_holds_it() {
+fn only_the_current_holder_can_extend() {
     let place = Place::new();
     let holder = place.say(&["acquire", "deploy", "--ttl", "1h"]).out;
     let extend = |holder: &str| place.say(&["extend", "deploy", "--holder", holder.trim(), "--ttl", "3h"]);
@@ -82,7 +82,7 @@ fn list_has_six_columns_and_filters_by_prefix() {
 }
 
 #[test]
-fn man_pages_and_completions_are_written_into_a_folder() {
+fn generate_writes_man_pages_and_completions() {
     let place = Place::new();
     assert_eq!(place.say(&["generate", "shipped"]).code, Some(0));
     let read = |name: &str| place.read(&format!("shipped/{name}"));
@@ -94,7 +94,7 @@ fn man_pages_and_completions_are_written_into_a_folder() {
 }
 
 #[test]
-fn man_pages_have_their_sections_and_none_is_about_help() {
+fn man_pages_have_sections_and_omit_help() {
     let place = Place::new();
     assert_eq!(place.say(&["generate", "."]).code, Some(0));
     let page = place.read("leasehold-run.1").replace('"', "");
@@ -105,7 +105,7 @@ fn man_pages_have_their_sections_and_none_is_about_help() {
 }
 
 #[test]
-fn bash_completes_options_and_the_command_but_no_file_as_a_period() {
+fn bash_completes_options_values_and_the_command() {
     let place = Place::new();
     std::fs::write(place.path("script"), place.say(&["completions", "bash"]).out).unwrap();
     let complete = |words: &str| {

@@ -78,7 +78,7 @@ impl Screen {
 }
 
 #[test]
-fn a_waiter_sees_who_holds_the_lock_and_its_line_is_erased() {
+fn waiter_shows_the_holder_and_erases_its_line() {
     let place = Place::new();
     let holder = place.run(&["--info", "nightly", "demo"], "echo > held; while ! test -e go; do sleep 0.02; done");
     place.line("held");
@@ -126,7 +126,7 @@ fn doctor_uses_colour_only_on_a_terminal() {
 }
 
 #[test]
-fn the_command_reads_the_terminal_and_ctrl_c_ends_it() {
+fn command_reads_the_terminal_until_ctrl_c() {
     let place = Place::new();
     let mut screen =
         Screen::leasehold(&place, &["run", "demo", "--", "sh", "-c", "read line; echo \"read $line\"; exec cat"]);
@@ -167,7 +167,7 @@ fn ctrl_z_suspends_and_fg_resumes() {
 }
 
 #[test]
-fn a_hang_up_ends_the_command() {
+fn hangup_ends_the_command() {
     let place = Place::new();
     let screen = Screen::leasehold(&place, &["run", "demo", "--", "sh", "-c", "echo $$ > pid; exec sleep 600"]);
     let pid: i32 = place.line("pid").parse().unwrap();

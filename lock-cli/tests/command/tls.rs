@@ -96,7 +96,7 @@ fn each(place: &Place, cases: &[(&str, String, Outcome)]) {
 }
 
 #[test]
-fn a_key_that_does_not_match_its_certificate_is_named() {
+fn mismatched_key_and_certificate_are_reported() {
     let (place, ours) = (Place::new(), Authority::new());
     let (certificate, key) = (ours.file("client.pem"), ours.file("server.key"));
     for scheme in ["rediss", "consuls"] {

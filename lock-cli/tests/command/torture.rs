@@ -35,7 +35,7 @@ fn sound_store_passes_and_the_report_shows_the_faults() {
     for shown in ["No lock violations found", "Faults: workers paused", "seed 7"] {
         assert!(page.contains(shown), "{shown}");
     }
-    assert!(!page.contains("http://") || page.matches("http://").count() == 1, "the page needs nothing else");
+    assert!(!page.contains("http://") || page.matches("http://").count() == 1, "the report is not self-contained");
     let lines = std::fs::read_to_string(history).unwrap();
     for kind in ["lease", "write", "fault"] {
         assert!(lines.contains(&format!("{{\"{kind}\":")), "{kind}");

@@ -1,4 +1,4 @@
-//! What the command says about waiters, and their eviction.
+//! How the command reports and evicts waiters.
 
 use serde_json::Value;
 
@@ -27,7 +27,7 @@ fn assert_reserved(place: &Place, args: &[&str]) {
 }
 
 #[test]
-fn refusals_by_a_free_lock_name_its_waiter() {
+fn refusal_by_a_free_lock_names_its_waiter() {
     let place = Place::used();
     let holder = hold(&place, &[], NAME);
     let first = place.run(&["--info", "the waiter", NAME], "true");
@@ -52,7 +52,7 @@ fn refusals_by_a_free_lock_name_its_waiter() {
 }
 
 #[test]
-fn refusals_of_a_share_name_the_waiter_and_not_the_holder() {
+fn refused_share_names_the_waiter_not_the_holder() {
     for (shared, exclusive) in [(&["--read"][..], &["--write"][..]), (&["--slots", "4"], &["--slots", "1"])] {
         let place = Place::used();
         let _holder = hold(&place, shared, NAME);
@@ -131,7 +131,7 @@ fn nested_run_is_warned_only_if_it_must_wait() {
 
 #[test]
 #[cfg(feature = "redis")]
-fn redis_user_who_cannot_read_the_queue_is_not_shown_an_empty_one() {
+fn unreadable_redis_queue_is_not_shown_as_empty() {
     let user = ["--user", "watcher", "on", ">secret", "~*", "&*", "+@all", "-@sortedset"];
     let redis = lock_testkit::RedisServer::start(&user);
     let place = Place::at(crate::place::patient(redis.url()));

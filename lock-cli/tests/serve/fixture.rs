@@ -31,7 +31,7 @@ impl Store {
         store
     }
 
-    /// With timeouts that a busy machine keeps.
+    /// Raises the timeouts for a busy machine.
     pub(crate) fn redis(server: &RedisServer) -> Store {
         Store::at(server.url() + "?connect_timeout=30s&response_timeout=30s")
     }

@@ -28,7 +28,7 @@ fn view(server: &Server, scans: u64) {
 
 #[test]
 #[ignore = "full tier"]
-fn twenty_viewers_of_10_000_redis_locks_share_one_scan_per_interval() {
+fn viewers_of_10_000_redis_locks_share_each_scan() {
     let redis = RedisServer::start(&[]);
     let store = Store::redis(&redis);
     hold_many(&redis, &store);

@@ -1,6 +1,6 @@
 //! `leasehold serve` on real stores: its routes, its load on the store, and its page in a browser.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
 mod access;
 mod browser;

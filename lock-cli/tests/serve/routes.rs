@@ -98,7 +98,7 @@ fn leader_route_is_ready_only_for_the_leader() {
 }
 
 #[test]
-fn redis_outage_is_reported_and_never_looks_like_an_empty_store() {
+fn redis_outage_is_not_shown_as_an_empty_store() {
     let mut redis = RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]);
     let store = Store::redis(&redis);
     store.acquire("deploy");

@@ -55,7 +55,7 @@ async fn a_waiting_writer_gets_in_although_readers_overlap_for_ever(cx: Context)
     let mut late = 0;
     while !writer.is_finished() {
         match readers.try_read().await? {
-            // A reader leaves only when the next one is there.
+            // A reader releases only after the next one has acquired.
             Some(next) => {
                 late += 1;
                 ensure!(late <= MAX_LATE_READERS, "{late} readers overtook a waiting writer");
@@ -93,7 +93,7 @@ async fn a_waiting_writer_keeps_new_readers_out_also_when_nobody_holds(cx: Conte
     cx.expect_granted(&a, &reader).await?;
     let asked = cx.clock.now();
     let retry_after = cx.expect_held(&b, &writer).await?.retry_after;
-    // The holder of a ticket must take a free lock sooner than it would otherwise ask.
+    // A waiter with a ticket must take a free lock sooner than its retry interval.
     let retry_after = if cx.queue.has_tickets { retry_after.min(Contention::ENTRY_TTL) } else { retry_after };
     let beside = cx.request(&a, &late).await?;
     cx.release_held(&a, &reader).await?;
@@ -109,7 +109,7 @@ async fn a_waiting_writer_keeps_new_readers_out_also_when_nobody_holds(cx: Conte
         took >= retry_after,
         "a reader overtook a writer after {took:?}, within its retry interval of {retry_after:?}"
     );
-    Err(Missed::Expired(format!("two requests took {took:.0?}, and the writer was to ask again in {retry_after:?}"))
+    Err(Missed::Expired(format!("two requests took {took:.0?}, and the writer's retry interval is {retry_after:?}"))
         .into())
 }
 

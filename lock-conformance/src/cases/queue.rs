@@ -129,7 +129,7 @@ async fn serves_permits_in_order(cx: Context) -> CaseResult {
     order.check(cx.expect_held(&a, &fourth).await)?;
     order.check(cx.expect_held(&a, &cx.claim_of(&job, permit_of(2))).await)?;
     cx.release_held(&a, &holders[1]).await?;
-    // There is room for both now, so the later one need not wait for the earlier one to ask.
+    // There is room for both now, so the later one need not wait for the earlier one to retry.
     cx.acquire_within(&a, &fourth, cx.prompt_timeout()).await?;
     cx.acquire_within(&b, &third, cx.prompt_timeout()).await?;
     cx.release_held(&a, &fourth).await?;

@@ -16,7 +16,7 @@ use super::{Client, Held, Observation, Observations, Witness};
 pub struct Crowd {
     /// Number of clients.
     pub clients: usize,
-    /// The shares that they ask for.
+    /// The shares that they request.
     pub shares: &'static [Share],
     /// The TTL of their leases, and their call timeout.
     pub ttl: Duration,

@@ -30,7 +30,7 @@ use crate::history::History;
 pub const ALL_SHARES: &[Share] =
     &[Share::Lock, Share::Write, Share::Read, Share::Read, Share::Read, permit_of(2), permit_of(3), permit_of(3)];
 
-/// What a client knows of one of its leases.
+/// A client's record of one of its leases.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Observation {
     /// The name that is held.

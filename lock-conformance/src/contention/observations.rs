@@ -33,7 +33,7 @@ impl Observations {
         self.0.len()
     }
 
-    /// True if there is none.
+    /// Returns true if there are no leases.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

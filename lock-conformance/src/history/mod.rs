@@ -52,7 +52,7 @@ pub struct ObservedLease {
     pub expires: Duration,
     /// When its release, or its break by an operator, began.
     pub released: Option<Duration>,
-    /// When it stopped being valid: the earliest of release, deadline and loss.
+    /// When the holder stopped considering the lease valid: the earliest of its release, deadline and loss.
     pub believed_until: Duration,
     /// The start times of the renewals and the release that the store answered with "held".
     pub confirmed: Vec<Duration>,
@@ -93,7 +93,7 @@ impl History {
         laws::check_fence(&self.admitted)
     }
 
-    /// The greatest number of leases that were valid at the same time.
+    /// The greatest number of holders that considered their leases valid at the same time.
     pub fn most_believers(&self) -> usize {
         let count_valid = |then| self.leases.iter().filter(|lease| lease.is_valid_at(then)).count();
         self.leases.iter().map(|lease| count_valid(lease.returned)).max().unwrap_or_default()

@@ -1,6 +1,6 @@
 //! Bugs that other lock libraries had, and the tests that would find them here.
 
-/// The repository, the number of the issue there, what went wrong, and the test that would fail.
+/// The repository, its issue number, the bug, and the test that would catch it.
 pub(crate) const KNOWN_BUGS: &[(&str, u32, &str, &str)] = &[
     (
         "etcd-io/etcd",
@@ -30,7 +30,7 @@ pub(crate) const KNOWN_BUGS: &[(&str, u32, &str, &str)] = &[
     (
         "apache/curator",
         727,
-        "a holder was never told that it had lost the lock",
+        "a holder was not notified of its lost lock",
         "comes_to_all_guards_when_the_sessions_end",
     ),
     (
@@ -45,7 +45,7 @@ pub(crate) const KNOWN_BUGS: &[(&str, u32, &str, &str)] = &[
         "a node was leaked when the reply to its creation was lost",
         "a_lost_reply_of_a_try_is_given_back_soon",
     ),
-    ("python-zk/kazoo", 732, "a waiter that gave up left its place behind", "a_lost_reply_to_a_waiter_leaves_no_place"),
+    ("python-zk/kazoo", 732, "a waiter that gave up stayed in the queue", "a_lost_reply_to_a_waiter_leaves_no_place"),
     ("redisson/redisson", 775, "renewals stopped after one error", "is_averted_when_the_store_answers_again_in_time"),
     ("redisson/redisson", 1626, "a lock was renewed after its release", "of_a_released_guard_does_not_take_it_back"),
     ("redisson/redisson", 5698, "some of many locks were renewed too late", "keeps_many_guards_beyond_their_ttl"),

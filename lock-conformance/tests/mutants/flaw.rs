@@ -1,8 +1,8 @@
-//! [`Flaw`]: a way to break a store, the promise that it breaks, and the case that finds it.
+//! [`Flaw`]: a deliberate bug in a store, the promise that it breaks, and the case that finds it.
 
 macro_rules! flaws {
     ($($promise:ident $flaw:ident $case:literal)+) => {
-        /// A way to break a store.
+        /// A deliberate bug in a store.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Flaw {
             /// No flaw: the wrapper itself must pass the suite.

@@ -5,9 +5,9 @@
 //! | `flaw.rs`, `session_flaw.rs` | the flaws, each with its promise and the case that must find it |
 //! | `mutant.rs` | the memory store with one flaw, and the translation of names, claims and holders |
 //! | `request.rs`, `renewal.rs`, `release.rs`, `lock_store.rs`, `token_raiser.rs`, `converter.rs`, `publisher.rs` | its operations |
-//! | `sharing.rs` | the limit rule and the marks, broken |
-//! | `factory.rs` | its deployment |
-//! | `sessions.rs`, `session_mutants.rs` | a store with sessions and one flaw |
+//! | `sharing.rs` | flaws in share limits and writers' marks |
+//! | `factory.rs` | the factories of both kinds of mutant |
+//! | `sessions.rs` | a store with sessions and one flaw |
 //! | `under_load.rs` | a store that is only broken while the machine is loaded |
 //! | `trial.rs` | runs the suite against one mutant |
 

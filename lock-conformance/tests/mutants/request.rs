@@ -31,7 +31,7 @@ impl Mutant {
             }
             Flaw::SaysNoEffectThoughApplied if self.state.count.fetch_add(1, Ordering::SeqCst) % 4 == 3 => {
                 self.request_inner(claim).await?;
-                return Err(Error::new(ErrorKind::Unavailable, Effect::None, "it says that nothing changed"));
+                return Err(Error::new(ErrorKind::Unavailable, Effect::None, "falsely reported as not applied"));
             }
             _ => self.flawed_share(claim, is_repeated).await?,
         })

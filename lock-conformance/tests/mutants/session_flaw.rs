@@ -1,8 +1,8 @@
-//! [`SessionFlaw`]: a way to break the protocol of sessions, and the case that finds it.
+//! [`SessionFlaw`]: a deliberate bug in the session protocol, and the case that finds it.
 
 macro_rules! flaws {
     ($($promise:ident $flaw:ident $case:literal)+) => {
-        /// A way to break the protocol of sessions.
+        /// A deliberate bug in the session protocol.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum SessionFlaw {
             /// No flaw: the store itself must pass the suite.

@@ -1,4 +1,4 @@
-//! [`Sessions`]: a store whose sessions carry the leases, with one flaw in the protocol of sessions.
+//! [`Sessions`]: a store with session-based leases and one flaw in its session protocol.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
@@ -18,7 +18,7 @@ use super::session_flaw::SessionFlaw;
 /// Latency of an answer.
 const LATENCY: Duration = Duration::from_millis(30);
 
-/// An in-memory store with session-based leases. Each handle has its own sessions, and all share the server.
+/// An in-memory store with session-based leases. Handles share the server, but not their sessions.
 #[derive(Clone, Debug)]
 pub(crate) struct Sessions {
     flaw: SessionFlaw,
@@ -72,7 +72,7 @@ impl Sessions {
         Sessions { flaw, clock: Clock::system(), server: Arc::new(Mutex::new(server)), sessions: Arc::default() }
     }
 
-    /// Opens a handle with its own sessions, as another process would.
+    /// Opens a handle with separate sessions, as another process would.
     pub(crate) fn open(&self) -> Sessions {
         Sessions { sessions: Arc::default(), ..self.clone() }
     }

@@ -14,7 +14,7 @@ pub(crate) struct Stores {
     members: Vec<MemoryStore>,
     /// Members lose their data at random moments.
     pub(crate) forgetful: bool,
-    /// The shares that the clients ask for.
+    /// The shares that the clients request.
     pub(crate) shares: &'static [Share],
 }
 
@@ -28,7 +28,7 @@ impl Stores {
         Stores { members, forgetful: false, shares: &[Share::Lock] }
     }
 
-    /// These stores, with clients that ask for these shares.
+    /// Sets the shares that the clients request.
     pub(crate) fn shared_by(self, shares: &'static [Share]) -> Stores {
         Stores { shares, ..self }
     }

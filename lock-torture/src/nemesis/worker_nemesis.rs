@@ -37,7 +37,7 @@ impl WorkerNemesis {
         (0..count).map(|_| WallClock::new()).collect()
     }
 
-    /// Starts a worker for each of these orders.
+    /// Starts a worker for each configuration.
     pub(crate) fn start(
         orders: Vec<Order>,
         clocks: Vec<WallClock>,

@@ -43,7 +43,8 @@ pub fn page(run: &Run) -> String {
     fill(PAGE, &parts)
 }
 
-/// Replaces each mark of the template with its part. A mark inside a part, such as in a store's path, stays text.
+/// Replaces each placeholder in the template with its part. A placeholder inside a part, such as in a store's path,
+/// stays text.
 fn fill(template: &str, parts: &[(&str, String)]) -> String {
     let Some(((mark, part), others)) = parts.split_first() else { return template.to_owned() };
     template.split(mark).map(|piece| fill(piece, others)).collect::<Vec<_>>().join(part)
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_inside_a_part_stays_text() {
+    fn placeholder_inside_a_part_stays_text() {
         assert_eq!(fill("{{a}} {{b}}", &[("{{a}}", "{{b}}".into()), ("{{b}}", "{{a}}".into())]), "{{b}} {{a}}");
     }
 

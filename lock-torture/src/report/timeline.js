@@ -8,7 +8,7 @@ const told = document.getElementById("told");
 const GUTTER = 66, ROW = 36, AXIS = 24;
 const SHORTEST = 5; // milliseconds that the whole width can show
 
-// A subject is a name, with its locks or its permits: these do not exclude each other.
+// A subject is a name's locks or its permits, which do not exclude each other.
 const subjects = run.names.flatMap((name, number) => [
   { name, number, permits: false, title: name },
   { name, number, permits: true, title: `${name}, permits` },
@@ -16,7 +16,7 @@ const subjects = run.names.flatMap((name, number) => [
 let subject = subjects[0];
 let view = [0, run.end];
 
-// Grants beside a holder that follow each other are one moment for whoever looks.
+// Merge consecutive overlaps into one event.
 const overlaps = [];
 for (const [name, permits, from, until, workers] of run.overlaps) {
   const last = overlaps.findLast(overlap => overlap.name === name && overlap.permits === permits);
@@ -48,7 +48,7 @@ function label(svg, x, y, text, anchor = "start") {
   add(svg, "text", { x, y, "text-anchor": anchor }).textContent = text;
 }
 
-// Draws spans of time as bars. Those that are thinner than a pixel become one.
+// Draws time spans as bars, and merges adjacent ones that are about a pixel wide.
 function bars(svg, x, width, y, height, spans) {
   let last;
   for (const [from, until, kind, text] of spans) {
@@ -118,7 +118,7 @@ function drawWrites(x, width) {
   let last = -9;
   for (const [worker, name, time, outcome, token] of run.writes) {
     if (name !== subject.number || time < view[0] || time > view[1]) continue;
-    // From afar only what is remarkable can be seen.
+    // When zoomed out, thin out the ordinary writes.
     if (outcome === "admitted" && x(time) - last < 7) continue;
     last = x(time);
     const [kind, text] = outcomes[outcome];
@@ -176,7 +176,7 @@ function overlapText(workers, from, until) {
 }
 
 function offerMoments() {
-  // The longest first: nobody overlooks that.
+  // The longest overlaps come first.
   const longest = [...overlaps].sort((a, b) => b.until - b.from - (a.until - a.from));
   const moments = longest.slice(0, 6).map(({ name, permits, from, until }) =>
     [`held twice at ${(from / 1000).toFixed(1)} s`, name, permits, from, until]);
@@ -192,7 +192,7 @@ function offerMoments() {
     };
     document.querySelector("#moments .buttons").append(button);
   }
-  // Who opens the page sees the first of them at once.
+  // Show the first event when the page opens.
   if (moments.length > 0) showMoment(...moments[0].slice(1));
 }
 

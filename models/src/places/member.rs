@@ -1,4 +1,4 @@
-//! [`Member`] and its stored state: [`Roll`] and [`Acceptor`].
+//! [`Member`] and its stored state: [`SeatMap`] and [`Acceptor`].
 
 /// A bit set of data identities. A member gets a new identity when it loses its data.
 pub(crate) type Data = u16;

@@ -36,7 +36,7 @@ pub struct State {
     losses: u8,
     next_data: u8,
     next_realm: u8,
-    /// For each realm, the data identities that have a seat in any published roll.
+    /// For each realm, the data identities that have a seat in any published seat map.
     places: [Data; 8],
     /// The bit set of opened realms.
     opened: u8,
@@ -54,7 +54,7 @@ struct Client {
     seen: [Data; MAX_MEMBERS],
     /// The bit set of members that have promised.
     promised: u8,
-    /// The latest roll that one of them had accepted.
+    /// The latest seat map that one of them had accepted.
     latest: Option<((u8, u8), Roll)>,
     roll: Option<Roll>,
     /// The members that have accepted.
@@ -120,7 +120,7 @@ impl Model {
         }
     }
 
-    /// Evaluates the visible members. Returns the roll that has a majority among them, and the proposal that is needed.
+    /// Evaluates the visible members. Returns the seat map that has a majority among them, and the proposal that is needed.
     fn evaluate(&self, seen: &[Member]) -> (Option<Roll>, Option<Goal>) {
         let data = seen.iter().fold(0, |data, member| data | member.data);
         let form = |generation| (seen.len() as u32 >= self.majority()).then_some(Goal::Form(generation));
@@ -209,7 +209,7 @@ impl Model {
 }
 
 impl State {
-    /// Publishes a roll.
+    /// Publishes a seat map.
     fn publish(&mut self, roll: Roll) {
         self.places[usize::from(roll.realm)] |= roll.places;
         self.joined |= roll.places != roll.founders;
