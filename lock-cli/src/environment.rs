@@ -64,7 +64,7 @@ fn join<'a>(sequencers: impl Iterator<Item = &'a Sequencer>) -> String {
 /// Returns the sequencers of the leases that this process runs under, innermost first.
 fn held() -> Vec<Sequencer> {
     let held = std::env::var(HELD).unwrap_or_default();
-    held.split_whitespace().filter_map(|proof| proof.parse().ok()).collect()
+    held.split_whitespace().filter_map(|sequencer| sequencer.parse().ok()).collect()
 }
 
 /// Returns the sequencers for `name` that this process runs under, innermost first. The default name is that of the
@@ -96,14 +96,14 @@ pub(crate) fn sequencers(name: Option<LockName>) -> Result<Vec<Sequencer>, Failu
         }
         _ => {}
     }
-    Ok(first.into_iter().chain(held).filter(|proof| *proof.name() == name).collect())
+    Ok(first.into_iter().chain(held).filter(|sequencer| *sequencer.name() == name).collect())
 }
 
 /// True if [`NAME`], [`TOKEN`] and [`REALM`], as far as they are set, describe this lease.
-fn agrees_with_parts(proof: &Sequencer) -> bool {
-    is_unset_or(NAME, proof.name().as_str())
-        && is_unset_or(TOKEN, &proof.token().number().to_string())
-        && is_unset_or(REALM, proof.token().realm().as_str())
+fn agrees_with_parts(sequencer: &Sequencer) -> bool {
+    is_unset_or(NAME, sequencer.name().as_str())
+        && is_unset_or(TOKEN, &sequencer.token().number().to_string())
+        && is_unset_or(REALM, sequencer.token().realm().as_str())
 }
 
 fn is_unset_or(variable: &str, value: &str) -> bool {
@@ -115,6 +115,6 @@ pub(crate) fn holders(name: &LockName) -> Vec<Holder> {
     // A store without tokens has no sequencers, so only the innermost holder is known.
     let innermost = std::env::var(NAME).is_ok_and(|innermost| innermost == name.as_str());
     let innermost = innermost.then(|| std::env::var(HOLDER).ok()?.parse().ok()).flatten();
-    let others = held().into_iter().filter(|proof| proof.name() == name).map(|proof| proof.holder());
+    let others = held().into_iter().filter(|sequencer| sequencer.name() == name).map(|sequencer| sequencer.holder());
     innermost.into_iter().chain(others).collect()
 }

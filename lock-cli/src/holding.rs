@@ -29,7 +29,7 @@ pub(crate) trait AnyGuard {
     fn fencing_token(&self) -> Option<&FencingToken>;
 
     /// Waives the minimum hold time.
-    fn free_at_once(&self);
+    fn waive_minimum_hold(&self);
 
     /// The previous holder, if it ended without a release and the lock detects that.
     fn dead_holder(&self) -> Option<&HeldBy> {
@@ -60,7 +60,7 @@ macro_rules! any_guard {
                 self.token_if_any()
             }
 
-            fn free_at_once(&self) {
+            fn waive_minimum_hold(&self) {
                 self.waive_hold();
             }
 
@@ -82,8 +82,8 @@ impl AnyGuard for Run {
         self.guard().fencing_token()
     }
 
-    fn free_at_once(&self) {
-        self.guard().free_at_once();
+    fn waive_minimum_hold(&self) {
+        self.guard().waive_minimum_hold();
     }
 
     fn dead_holder(&self) -> Option<&HeldBy> {
@@ -153,7 +153,7 @@ impl Holding {
 
     /// Waives the minimum hold time of all locks.
     pub(crate) fn waive_hold(&self) {
-        self.guards().for_each(AnyGuard::free_at_once);
+        self.guards().for_each(AnyGuard::waive_minimum_hold);
     }
 
     /// Records the outcome and releases all names concurrently. Returns `None` if `deadline` completes first; the

@@ -19,7 +19,6 @@ mod environment;
 mod failure;
 mod holding;
 mod layout;
-mod live_line;
 mod logs;
 mod output;
 mod secrets;
@@ -27,7 +26,7 @@ mod secrets;
 mod serve;
 mod store;
 mod supervise;
-mod waiting_line;
+mod wait_progress;
 
 use std::os::fd::AsFd as _;
 use std::process::ExitCode;
@@ -50,8 +49,8 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return output::report(&Failure::system(format!("cannot start the async runtime: {error}"))),
     };
-    let result = if let Some(order) = supervise::WatchdogOrder::from_args(std::env::args_os()) {
-        runtime.block_on(supervise::watch(order))
+    let result = if let Some(args) = supervise::WatchdogArgs::from_args(std::env::args_os()) {
+        runtime.block_on(supervise::watch(args))
     } else {
         match cli::parse() {
             Ok(cli) => runtime.block_on(commands::run(cli)),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _, Write};
+use std::os::fd::AsFd;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +21,7 @@ use crate::{layout, secrets};
 static QUIET: AtomicBool = AtomicBool::new(false);
 
 /// Suppresses notices from now on.
-pub(crate) fn be_quiet() {
+pub(crate) fn set_quiet() {
     QUIET.store(true, Ordering::Relaxed);
 }
 
@@ -35,14 +36,14 @@ pub(crate) fn escape(text: &str) -> String {
     for c in text.chars() {
         match c {
             '\n' | '\r' | '\t' | '\0' => shown.extend(c.escape_debug()),
-            c if steers_terminal(c) => shown.extend(c.escape_unicode()),
+            c if is_terminal_control(c) => shown.extend(c.escape_unicode()),
             c => shown.push(c),
         }
     }
     shown
 }
 
-fn steers_terminal(c: char) -> bool {
+fn is_terminal_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
@@ -162,7 +163,7 @@ pub(crate) fn json_text(mut json: Value) -> String {
     // serde_json escapes only the control characters below U+0020.
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        match steers_terminal(c) {
+        match is_terminal_control(c) {
             true => escaped += &format!("\\u{:04x}", u32::from(c)),
             false => escaped.push(c),
         }
@@ -174,6 +175,14 @@ pub(crate) fn json_text(mut json: Value) -> String {
 pub(crate) fn print_verbatim(text: &str) -> Result<(), Failure> {
     let mut out = anstream::stdout().lock();
     writeln!(out, "{text}").and_then(|()| out.flush()).map_err(|error| Failure::output(&error))
+}
+
+/// Writes `before`, then redraws the current terminal line. The text is truncated to the terminal's width, because a
+/// wrapped line cannot be erased.
+pub(crate) fn redraw_line(mut out: impl Write + AsFd, before: &str, text: &str) -> io::Result<()> {
+    let text = secrets::in_message(text);
+    let text = layout::truncate(&text, layout::columns(&out).unwrap_or(80) - 1);
+    write!(out, "{before}\r\x1b[K{text}").and_then(|()| out.flush())
 }
 
 /// A table for standard output. Cells are redacted first, because wrapping could split a secret.

@@ -183,17 +183,17 @@ fn read_config(file: &Path) -> Result<Config, String> {
 }
 
 fn default_url() -> Result<String, Failure> {
-    let folder = state_directory()?.join("leasehold");
-    let file = folder.join("locks.db");
+    let directory = state_directory()?.join("leasehold");
+    let file = directory.join("locks.db");
     let Some(path) = file.to_str() else {
         return Err(Failure::config(format!(
-            "the state directory {folder:?} is not valid UTF-8; set --store or LEASEHOLD_STORE"
+            "the state directory {directory:?} is not valid UTF-8; set --store or LEASEHOLD_STORE"
         )));
     };
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(|error| {
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(|error| {
         Failure::config(format!(
             "cannot create the state directory {}: {error}; set --store or LEASEHOLD_STORE",
-            folder.display()
+            directory.display()
         ))
     })?;
     Ok(StoreUrl::new("sqlite").with_path(path).reveal())

@@ -9,7 +9,7 @@ use clap::Parser as _;
 use super::{Cli, remove_second_dashes};
 
 /// Extracts the `leasehold` command lines from a console session, script, systemd unit or crontab.
-fn in_text(text: &str) -> Vec<Vec<String>> {
+fn commands_in_text(text: &str) -> Vec<Vec<String>> {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', '|', '*'])).filter_map(|line| {
         let (before, command) = line.split_at(line.find("leasehold ")?);
         let is_command = before.is_empty() || before.ends_with(['/', ' ', '(', '"']);
@@ -22,13 +22,13 @@ fn in_text(text: &str) -> Vec<Vec<String>> {
 }
 
 /// Extracts the command lines from YAML `command: [...]` lists.
-fn in_lists(text: &str) -> Vec<Vec<String>> {
+fn commands_in_yaml(text: &str) -> Vec<Vec<String>> {
     let lists = text.split("command: [").skip(1).filter_map(|list| list.split_once(']'));
     lists.map(|(list, _)| serde_json::from_str(&format!("[{list}]")).unwrap()).collect()
 }
 
 /// Returns the shell code blocks of a Markdown page.
-fn code(page: &str) -> String {
+fn shell_blocks(page: &str) -> String {
     let blocks = page.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
     blocks
         .filter(|(language, _)| ["", "console", "sh"].contains(language))
@@ -37,56 +37,56 @@ fn code(page: &str) -> String {
 }
 
 /// The files and directories in a directory, which is absolute or relative to the repository.
-fn entries(folder: impl AsRef<Path>) -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder);
-    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
+fn entries(directory: impl AsRef<Path>) -> Vec<PathBuf> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(directory);
+    fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect()
 }
 
 /// The files in a directory and all its subdirectories.
-fn files(folder: impl AsRef<Path>) -> Vec<PathBuf> {
-    entries(folder).into_iter().flat_map(|path| if path.is_dir() { files(path) } else { vec![path] }).collect()
+fn files(directory: impl AsRef<Path>) -> Vec<PathBuf> {
+    entries(directory).into_iter().flat_map(|path| if path.is_dir() { files(path) } else { vec![path] }).collect()
 }
 
 /// Returns the parse error of a command line, if any. Variables are replaced by a holder ID, and ellipses are removed.
-fn refusal(file: &Path, words: &[String]) -> Option<String> {
-    let plain = words.iter().map(|word| match word.starts_with('$') {
+fn parse_error(file: &Path, words: &[String]) -> Option<String> {
+    let args = words.iter().map(|word| match word.starts_with('$') {
         true => OsString::from("00000000000000000000000000000001"),
         false => word.replace('…', "").into(),
     });
-    let mut plain: Vec<_> = plain.collect();
-    let parsed = remove_second_dashes(&mut plain).map_err(|failure| format!("{failure:?}"));
-    let parsed = parsed.and_then(|()| Cli::try_parse_from(plain).map_err(|error| error.to_string()));
+    let mut args: Vec<_> = args.collect();
+    let parsed = remove_second_dashes(&mut args).map_err(|failure| format!("{failure:?}"));
+    let parsed = parsed.and_then(|()| Cli::try_parse_from(args).map_err(|error| error.to_string()));
     parsed.err().map(|error| format!("{}: {words:?}: {error}", file.display()))
 }
 
 #[test]
 fn deployment_files_use_valid_commands() {
-    let is_without = |file: &PathBuf| {
+    let has_no_commands = |file: &PathBuf| {
         ["Dockerfile", "kubernetes-role.yaml", "s3-policy.json"].iter().any(|name| file.ends_with(name))
             || file.extension().is_some_and(|of| of == "timer")
     };
-    for file in files("docs/deploy").into_iter().filter(|file| !is_without(file)) {
+    for file in files("docs/deploy").into_iter().filter(|file| !has_no_commands(file)) {
         let text = fs::read_to_string(&file).unwrap();
-        let commands = [in_text(&text), in_lists(&text)].concat();
+        let commands = [commands_in_text(&text), commands_in_yaml(&text)].concat();
         assert!(!commands.is_empty(), "{}", file.display());
-        assert_eq!(commands.iter().find_map(|words| refusal(&file, words)), None);
+        assert_eq!(commands.iter().find_map(|words| parse_error(&file, words)), None);
     }
 }
 
 #[test]
 fn documentation_uses_valid_commands() {
     let pages = [entries(""), files("docs")].concat();
-    let (mut commands, mut refusals) = (0, Vec::new());
+    let (mut commands, mut errors) = (0, Vec::new());
     for page in pages.into_iter().filter(|file| file.extension().is_some_and(|ending| ending == "md")) {
-        let lines = in_text(&code(&fs::read_to_string(&page).unwrap()));
+        let lines = commands_in_text(&shell_blocks(&fs::read_to_string(&page).unwrap()));
         // Skip synopses, which contain `[OPTIONS]`.
         for words in lines.iter().filter(|words| !words.iter().any(|word| word.starts_with('['))) {
             let optional = [("serve", cfg!(feature = "serve")), ("torture", cfg!(feature = "torture"))];
             if optional.iter().all(|(name, is_built)| *is_built || words.get(1).is_none_or(|verb| verb != name)) {
-                refusals.extend(refusal(&page, words));
+                errors.extend(parse_error(&page, words));
             }
             commands += 1;
         }
     }
-    assert!(refusals.is_empty() && commands > 40, "{commands} commands: {}", refusals.join("\n"));
+    assert!(errors.is_empty() && commands > 40, "{commands} commands: {}", errors.join("\n"));
 }

@@ -60,7 +60,7 @@ pub(crate) struct Run {
     #[arg(short = 'E', long, value_name = "STATUS")]
     pub(crate) conflict_exit_code: Option<u8>,
     #[command(flatten)]
-    pub(crate) terms: HoldOptions,
+    pub(crate) options: HoldOptions,
     /// Take a read lock, which is shared with other readers and excludes writers
     #[arg(short = 's', long, alias = "shared", conflicts_with_all = ["write", "slots"])]
     pub(crate) read: bool,
@@ -144,7 +144,7 @@ impl Run {
 
     /// Translates the options of flock(1) into our own.
     pub(super) fn apply_flock_options(&mut self) {
-        self.terms.wait = self.terms.wait.or(self.flock.timeout);
+        self.options.wait = self.options.wait.or(self.flock.timeout);
         if let Some(line) = self.flock.shell_line.take() {
             let shell = std::env::var_os("SHELL").filter(|shell| !shell.is_empty());
             self.command = vec![shell.unwrap_or_else(|| "/bin/sh".into()), "-c".into(), line];
@@ -176,7 +176,7 @@ pub(crate) struct Elect {
     #[arg(long, value_name = "TEXT")]
     pub(crate) value: Option<String>,
     #[command(flatten)]
-    pub(crate) terms: HoldOptions,
+    pub(crate) options: HoldOptions,
     /// Election name; if it starts with -, write `-- NAME -- COMMAND`
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,

@@ -1,6 +1,5 @@
 //! The command line.
 
-mod complaint;
 #[cfg(test)]
 mod documented;
 mod fence;
@@ -9,6 +8,7 @@ mod hold;
 mod likely_mistakes;
 mod once;
 mod operators;
+mod parse_error;
 #[cfg(feature = "serve")]
 mod serve;
 mod steps;
@@ -177,7 +177,7 @@ fn parse_from(mut words: Vec<OsString>) -> Result<Cli, Result<ExitCode, Failure>
             let _ = error.print();
             Err(Failure::new(crate::failure::status::USAGE, ""))
         }
-        _ => Err(Failure::usage(complaint::describe(&error, &command, &words))),
+        _ => Err(Failure::usage(parse_error::describe(&error, &command, &words))),
     })
 }
 
@@ -276,8 +276,8 @@ mod tests {
                 let words: Vec<_> = line.split(' ').map(|word| word.replace("URL", &url)).collect();
                 words.iter().for_each(|word| crate::secrets::remember(word));
                 let words: Vec<_> = path.iter().copied().chain(words.iter().map(String::as_str)).collect();
-                let said = parse(&words).map_or_else(|complaint| complaint, |cli| format!("{:?}", cli.likely_mistakes));
-                assert!(!crate::secrets::in_message(&said).contains("S3c"), "{words:?}: {said}");
+                let message = parse(&words).map_or_else(|error| error, |cli| format!("{:?}", cli.likely_mistakes));
+                assert!(!crate::secrets::in_message(&message).contains("S3c"), "{words:?}: {message}");
             }
         }
     }

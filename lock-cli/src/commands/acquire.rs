@@ -7,57 +7,57 @@ use leasehold::Lock;
 use crate::cli::{HoldOptions, Run};
 use crate::failure::Failure;
 use crate::output;
-use crate::waiting_line::Ahead;
+use crate::wait_progress::Blocker;
 
 /// Sets the TTL, wait limit and lock delay on a lock, semaphore or election builder.
-macro_rules! with_terms {
+macro_rules! with_hold_options {
     // Without any limit, the library gives up on a store that has been unavailable for one TTL.
-    ($description:expr, $terms:expr, $ahead:expr) => {
-        crate::commands::acquire::with_terms!($description, $terms, $ahead, Some(std::time::Duration::MAX))
+    ($builder:expr, $options:expr, $blocker:expr) => {
+        crate::commands::acquire::with_hold_options!($builder, $options, $blocker, Some(std::time::Duration::MAX))
     };
-    ($description:expr, $terms:expr, $ahead:expr, $unlimited:expr) => {{
-        let (terms, ahead) = ($terms, $ahead.clone());
-        let mut description = $description.ttl(terms.ttl()).on_wait(move |by| ahead.set(by));
-        if let Some(limit) = terms.wait.or($unlimited) {
-            description = description.wait(limit);
+    ($builder:expr, $options:expr, $blocker:expr, $unlimited:expr) => {{
+        let (options, blocker) = ($options, $blocker.clone());
+        let mut builder = $builder.ttl(options.ttl()).on_wait(move |by| blocker.set(by));
+        if let Some(limit) = options.wait.or($unlimited) {
+            builder = builder.wait(limit);
         }
-        if let Some(delay) = terms.lock_delay {
-            description = description.lock_delay(delay);
+        if let Some(delay) = options.lock_delay {
+            builder = builder.lock_delay(delay);
         }
-        description
+        builder
     }};
 }
 
-/// Like `with_terms`, and also sets the minimum and maximum hold times.
-macro_rules! with_times {
-    ($description:expr, $args:expr, $ahead:expr) => {{
-        let mut description = crate::commands::acquire::with_terms!($description, &$args.terms, $ahead);
+/// Like `with_hold_options`, and also sets the minimum and maximum hold times.
+macro_rules! with_hold_times {
+    ($builder:expr, $args:expr, $blocker:expr) => {{
+        let mut builder = crate::commands::acquire::with_hold_options!($builder, &$args.options, $blocker);
         if let Some(time) = $args.hold_at_least {
-            description = description.hold_at_least(time);
+            builder = builder.hold_at_least(time);
         }
         if let Some(limit) = $args.at_most {
-            description = description.at_most(limit);
+            builder = builder.at_most(limit);
         }
-        description
+        builder
     }};
 }
 
-pub(super) use {with_terms, with_times};
+pub(super) use {with_hold_options, with_hold_times};
 
 /// Sets all options of `run` on a plain lock.
-pub(super) fn with_options(lock: Lock, args: &Run, ahead: &Ahead) -> Lock {
-    let lock = with_times!(lock, args, ahead);
+pub(super) fn with_run_options(lock: Lock, args: &Run, blocker: &Blocker) -> Lock {
+    let lock = with_hold_times!(lock, args, blocker);
     if args.on_abandoned.is_some() { lock.detect_abandonment() } else { lock }
 }
 
 /// Returns the time between SIGTERM and SIGKILL. It is limited to half of the TTL, or the command would get SIGTERM
 /// while the first renewals could still succeed.
-pub(super) fn grace(terms: &HoldOptions, at_most: Option<Duration>) -> Result<Duration, Failure> {
-    let (option, longest) = match at_most.filter(|limit| *limit < terms.ttl()) {
+pub(super) fn grace(options: &HoldOptions, at_most: Option<Duration>) -> Result<Duration, Failure> {
+    let (option, longest) = match at_most.filter(|limit| *limit < options.ttl()) {
         Some(limit) => ("--at-most", limit),
-        None => ("--ttl", terms.ttl()),
+        None => ("--ttl", options.ttl()),
     };
-    match terms.grace {
+    match options.grace {
         Some(grace) if grace > longest / 2 => Err(Failure::usage(format!(
             "--grace {} is too long: it must be at most half of {option}",
             output::format_duration(grace)

@@ -186,7 +186,7 @@ mod tests {
             by
         };
         let seconds = Duration::from_secs;
-        for (free_in, now, says) in [
+        for (free_in, now, expected) in [
             (Duration::ZERO, vec![], "is free now"),
             (seconds(5), vec![revoked(Some(seconds(4)))], "becomes free in 4s"),
             (seconds(5), vec![], "becomes free in 5s"),
@@ -200,7 +200,7 @@ mod tests {
             ),
         ] {
             let text = describe_after(&name, free_in, &now);
-            assert!(text.contains(says), "{text}");
+            assert!(text.contains(expected), "{text}");
         }
     }
 
@@ -213,18 +213,18 @@ mod tests {
         };
         assert_eq!(choose(&[1], None).unwrap(), 1);
         assert_eq!(choose(&[1, 2], Some(2)).unwrap(), 2);
-        for (held, named, says) in
+        for (held, named, expected) in
             [(&[][..], None, "is free"), (&[1, 2], None, "has 2 holders"), (&[1], Some(2), "not by the given holder")]
         {
             let failure = choose(held, named).unwrap_err();
-            assert!(failure.message().contains(says), "{failure:?}");
+            assert!(failure.message().contains(expected), "{failure:?}");
         }
     }
 
     #[test]
     fn describe_refusal_matches_the_lock_state() {
         let name = LockName::new("demo").unwrap();
-        for (now, says) in [
+        for (now, expected) in [
             (vec![], "is free"),
             (vec![held_by(1)], "this store lets only the holder end that lease"),
             (
@@ -233,7 +233,7 @@ mod tests {
             ),
         ] {
             let text = describe_refusal(&name, &held_by(1), &now);
-            assert!(text.contains(says), "{text}");
+            assert!(text.contains(expected), "{text}");
         }
     }
 }

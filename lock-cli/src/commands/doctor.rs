@@ -16,7 +16,7 @@ use crate::{layout, output, secrets, store};
 const ROUND_TRIPS: usize = 5;
 /// The TTL must be at least this many round trips. A renewal is due after each third of the TTL, and needs time to fail
 /// and be retried.
-const MAX_PART_OF_TTL: u32 = 20;
+const MIN_ROUND_TRIPS_PER_TTL: u32 = 20;
 
 /// The name of the test lock.
 const RESERVED_NAME: &str = "leasehold doctor";
@@ -27,7 +27,7 @@ const TEST_TTL: Duration = Duration::from_secs(15);
 
 /// A store's guarantees and findings, most severe first.
 pub(super) struct Diagnosis {
-    promises: Option<Guarantees>,
+    guarantees: Option<Guarantees>,
     /// The guarantees that correctness needs and the store lacks.
     shortfalls: Vec<String>,
     findings: Vec<Finding>,
@@ -41,7 +41,7 @@ pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode
     let store = store::chosen(&store_args)?;
     let (url, old_url) = (store.store_url()?, store::describe_old(&store));
     let old_url = old_url.as_deref();
-    let diagnosis = match Diagnosis::make(&store_args, args.ttl, args.read_only).await {
+    let diagnosis = match Diagnosis::open(&store_args, args.ttl, args.read_only).await {
         Ok(diagnosis) => diagnosis,
         Err(failure) => {
             if args.json {
@@ -62,7 +62,7 @@ pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode
 
 impl Diagnosis {
     /// Opens the store and diagnoses it for this TTL.
-    async fn make(store_args: &StoreArgs, ttl: Duration, is_read_only: bool) -> Result<Diagnosis, Failure> {
+    async fn open(store_args: &StoreArgs, ttl: Duration, is_read_only: bool) -> Result<Diagnosis, Failure> {
         let locks =
             if is_read_only { super::locks(store_args).await? } else { super::prepared_locks(store_args).await? };
         Diagnosis::of(&locks, ttl, is_read_only).await
@@ -80,19 +80,19 @@ impl Diagnosis {
             findings.push(test_lock(locks, name).await);
         }
         findings.sort_by_key(|finding| Reverse(finding.severity));
-        let promises = locks.guarantees();
-        let shortfalls = promises.shortfalls(&Guarantees::FOR_CORRECTNESS).iter().map(ToString::to_string).collect();
-        Ok(Diagnosis { promises: Some(promises), shortfalls, findings })
+        let guarantees = locks.guarantees();
+        let shortfalls = guarantees.shortfalls(&Guarantees::FOR_CORRECTNESS).iter().map(ToString::to_string).collect();
+        Ok(Diagnosis { guarantees: Some(guarantees), shortfalls, findings })
     }
 
     /// The diagnosis of a store that could not be opened.
     fn unopened(failure: &Failure) -> Diagnosis {
         let findings = vec![Finding::error("connection", secrets::in_message(failure.message()))];
-        Diagnosis { promises: None, shortfalls: Vec::new(), findings }
+        Diagnosis { guarantees: None, shortfalls: Vec::new(), findings }
     }
 
     fn is_for_correctness(&self) -> bool {
-        self.promises.is_some() && self.shortfalls.is_empty()
+        self.guarantees.is_some() && self.shortfalls.is_empty()
     }
 
     fn is_sound(&self) -> bool {
@@ -130,7 +130,7 @@ impl Diagnosis {
         json!({
             "store": url.to_string(),
             "move_from": old_url,
-            "guarantees": self.promises,
+            "guarantees": self.guarantees,
             "for_correctness": self.is_for_correctness(),
             "shortfalls": self.shortfalls,
             "findings": self.findings.iter().map(finding).collect::<Vec<_>>(),
@@ -190,11 +190,11 @@ async fn test_lock(locks: &Locks, name: &str) -> Finding {
 async fn round_trip(locks: &Locks, name: &str, ttl: Duration) -> Result<Finding, Failure> {
     let mut shortest = Duration::MAX;
     for _ in 0..ROUND_TRIPS {
-        let asked = Instant::now();
+        let started = Instant::now();
         locks.inspect(name).await?;
-        shortest = shortest.min(asked.elapsed());
+        shortest = shortest.min(started.elapsed());
     }
-    let (trip, needed) = (format!("{shortest:.1?}"), shortest * MAX_PART_OF_TTL);
+    let (trip, needed) = (format!("{shortest:.1?}"), shortest * MIN_ROUND_TRIPS_PER_TTL);
     Ok(match needed <= ttl {
         true => Finding::info("round-trip", format!("{trip}, fast enough to renew a TTL of {ttl:?}")),
         false => {

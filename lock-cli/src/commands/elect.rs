@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use leasehold::{Error, ErrorKind, HolderInfo, Leader, LockName, Locks, Share};
 
-use super::acquire::{grace, with_terms};
+use super::acquire::{grace, with_hold_options};
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
 use super::obstacle;
 use crate::cli::{Elect, OnFailure, StoreArgs};
 use crate::failure::{self, Failure};
 use crate::holding::Holding;
-use crate::waiting_line::WaitingLine;
+use crate::wait_progress::WaitProgress;
 use crate::{output, store};
 
 /// Delay before retrying a failed campaign.
@@ -26,21 +26,21 @@ pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitC
     let name = store::name(&args.name)?;
     args.check_value()?;
     let store = store::chosen_for_hosts(store_args, "every host elects its own leader")?;
-    let has_own_wait = args.terms.wait.is_some();
-    args.terms.complete(&store);
+    let has_own_wait = args.options.wait.is_some();
+    args.options.complete(&store);
     let command = HeldCommand {
         command: &args.command,
         store: store::describe(&store),
-        grace: grace(&args.terms, None)?,
+        grace: grace(&args.options, None)?,
         at_most: None,
         on_failure: OnFailure::Keep,
         on_abandoned: None,
     };
-    let (mut lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await?;
+    let (mut lifecycle, locks) = Lifecycle::connect(&mut args.options, &store).await?;
     // Ignore the profile's wait limit: a standby that timed out could not take over.
-    args.terms.wait = args.terms.wait.filter(|_| has_own_wait);
+    args.options.wait = args.options.wait.filter(|_| has_own_wait);
     let ended = lead(&locks, &name, &args, &command, &mut lifecycle).await;
-    lifecycle.close(&locks, &name, args.terms.ttl()).await;
+    lifecycle.close(&locks, &name, args.options.ttl()).await;
     ended
 }
 
@@ -53,20 +53,20 @@ async fn lead(
 ) -> Result<ExitCode, Failure> {
     let mut has_led = false;
     loop {
-        let mut line = WaitingLine::new(format!("\"{name}\"")).up_to(args.terms.wait);
+        let mut progress = WaitProgress::new(format!("\"{name}\"")).up_to(args.options.wait);
         // Without a wait, an outage of one TTL is an error, which `campaign` reports and retries.
-        let election = with_terms!(locks.election(name), &args.terms, line.ahead(), None);
+        let election = with_hold_options!(locks.election(name), &args.options, progress.blocker(), None);
         let value = args.value.clone().unwrap_or_else(|| HolderInfo::of_this_process("").host);
-        let ahead = line.ahead();
-        let was_admitted = move || has_led || ahead.is_known();
-        let leader = match lifecycle.wait(campaign(&election, &value, was_admitted), &mut line).await? {
+        let blocker = progress.blocker();
+        let was_admitted = move || has_led || blocker.is_known();
+        let leader = match lifecycle.wait(campaign(&election, &value, was_admitted), &mut progress).await? {
             Ok(leader) => leader,
             Err(error) => {
                 return Err(obstacle::identify(locks, std::slice::from_ref(name), Share::Lock, error).await.into());
             }
         };
         has_led = true;
-        drop(line);
+        drop(progress);
         match command.run(Holding::one(leader), lifecycle).await {
             Outcome::Ended(ended) => return ended,
             Outcome::Lost(failure) => output::print_warning(&format!("{}; campaigning again", failure.message())),

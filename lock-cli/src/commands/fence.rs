@@ -59,7 +59,7 @@ fn leases(args: &FenceRun) -> Result<Vec<(LockName, FencingToken)>, Failure> {
         None => Vec::new(),
     };
     if !sequencers.is_empty() {
-        return Ok(sequencers.iter().map(|proof| (proof.name().clone(), proof.token().clone())).collect());
+        return Ok(sequencers.iter().map(|sequencer| (sequencer.name().clone(), sequencer.token().clone())).collect());
     }
     let name = match name {
         Some(name) => name,

@@ -12,7 +12,7 @@ use crate::cli::HoldOptions;
 use crate::failure::Failure;
 use crate::holding::{Holding, Work};
 use crate::supervise::{Ending, Job, Leases, Signals, StopPolicy, supervise};
-use crate::waiting_line::WaitingLine;
+use crate::wait_progress::WaitProgress;
 use crate::{output, store};
 
 /// Time limit for the outcome and the release after a signal. With [`CLOSE_TIMEOUT`] it stays within the 10 s that
@@ -52,24 +52,24 @@ pub(super) struct Lifecycle {
 
 impl Lifecycle {
     /// Opens the store. Time spent waiting for it is taken off the wait.
-    pub(super) async fn connect(terms: &mut HoldOptions, store: &Profile) -> Result<(Lifecycle, Locks), Failure> {
+    pub(super) async fn connect(options: &mut HoldOptions, store: &Profile) -> Result<(Lifecycle, Locks), Failure> {
         let mut lifecycle =
             Lifecycle { signals: Signals::new()?, call_timeout: store.call_timeout.unwrap_or_default() };
         Phase::Connecting.enter();
-        // Only `terms` limits a wait, so that a standby can have no limit.
+        // Only `options` limits a wait, so that a standby can have no limit.
         let mut store = store.clone();
         store.wait = None;
         let attempt = async || {
             let mut connect = store.connect(&leasehold::registry())?;
-            if let Some(info) = &terms.info {
+            if let Some(info) = &options.info {
                 connect = connect.holder_info(info);
             }
-            if terms.correctness {
+            if options.correctness {
                 connect = connect.require(Guarantees::FOR_CORRECTNESS);
             }
             connect.await
         };
-        let locks = lifecycle.or_signal(outage::retry(&mut terms.wait, attempt)).await??;
+        let locks = lifecycle.or_signal(outage::retry(&mut options.wait, attempt)).await??;
         store::require_persistent(&store)?;
         Ok((lifecycle, locks))
     }
@@ -92,18 +92,18 @@ impl Lifecycle {
     pub(super) async fn wait<T>(
         &mut self,
         acquiring: impl Future<Output = T>,
-        line: &mut WaitingLine,
+        progress: &mut WaitProgress,
     ) -> Result<T, Failure> {
         Phase::Waiting.enter();
         let mut acquiring = pin!(acquiring);
-        let mut ticks = interval(WaitingLine::REDRAW_INTERVAL);
+        let mut ticks = interval(WaitProgress::REDRAW_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.or_signal(async {
             loop {
                 tokio::select! {
                     biased;
                     output = &mut acquiring => return output,
-                    _ = ticks.tick() => line.draw(),
+                    _ = ticks.tick() => progress.draw(),
                 }
             }
         })
@@ -116,10 +116,10 @@ impl Lifecycle {
         &mut self,
         starting: impl Future<Output = Result<Option<Start>, Error>>,
         (locks, name): (&Locks, &LockName),
-        line: &mut WaitingLine,
+        progress: &mut WaitProgress,
     ) -> Result<Option<Start>, Failure> {
         let mut starting = pin!(starting);
-        let interrupted = match self.wait(starting.as_mut(), line).await {
+        let interrupted = match self.wait(starting.as_mut(), progress).await {
             Ok(start) => return Ok(start?),
             Err(interrupted) => interrupted,
         };

@@ -58,7 +58,7 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, Failure> {
 async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
     logs::init(cli.verbose)?;
     if cli.quiet {
-        output::be_quiet();
+        output::set_quiet();
     }
     cli.likely_mistakes.iter().for_each(output::print_mistake);
     let store = &cli.store;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leasehold::{Error, LockName, Locks, Share, Space};
 
-use super::acquire::{grace, with_options, with_times};
+use super::acquire::{grace, with_hold_times, with_run_options};
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
 use super::obstacle;
@@ -15,7 +15,7 @@ use crate::cli::{Run, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::holding::Holding;
 use crate::supervise::{Job, Leases, StopPolicy};
-use crate::waiting_line::{Ahead, WaitingLine};
+use crate::wait_progress::{Blocker, WaitProgress};
 use crate::{environment, output, store};
 
 pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
@@ -25,16 +25,16 @@ pub(crate) async fn run(mut args: Run, store_args: &StoreArgs) -> Result<ExitCod
         return super::run_job::run(args, &names, store_args).await;
     }
     let store = store::chosen(store_args)?;
-    args.terms.complete(&store);
+    args.options.complete(&store);
     if args.try_once {
         // The profile's wait would apply to connecting.
-        args.terms.wait = Some(Duration::ZERO);
+        args.options.wait = Some(Duration::ZERO);
     }
-    let grace = grace(&args.terms, args.at_most)?;
-    let (mut lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await?;
+    let grace = grace(&args.options, args.at_most)?;
+    let (mut lifecycle, locks) = Lifecycle::connect(&mut args.options, &store).await?;
     let held = HeldCommand::of_run(&args, &store, grace);
     let ended = hold(&locks, &names, &args, &held, &mut lifecycle).await;
-    lifecycle.close(&locks, &names[0], args.terms.ttl()).await;
+    lifecycle.close(&locks, &names[0], args.options.ttl()).await;
     ended.map_err(|failure| failure.with_conflict_status(args.conflict_exit_code()))
 }
 
@@ -47,7 +47,7 @@ async fn hold(
 ) -> Result<ExitCode, Failure> {
     if args.reentrant && is_held_by_enclosing_run(locks, &names[0], args.share(), lifecycle).await? {
         // The command inherits the variables and the deadline of the enclosing run.
-        let policy = StopPolicy::new(args.terms.ttl(), held.grace);
+        let policy = StopPolicy::new(args.options.ttl(), held.grace);
         return lifecycle.run(Job::new(&args.command), &Leases::default(), policy).await?.code();
     }
     if args.hold_at_least.is_some() && locks.guarantees().limits.stretches_hold {
@@ -57,10 +57,10 @@ async fn hold(
         );
     }
     let warning = lifecycle.or_signal(nesting_warning(locks, names, args)).await?;
-    let line = WaitingLine::new(output::quote(names, args.conjunction()));
-    let mut line = line.up_to(args.terms.wait).with_warning(warning);
-    let acquired = lifecycle.wait(acquire(locks, names, args, &line.ahead()), &mut line).await?;
-    let warning = line.finish();
+    let progress = WaitProgress::new(output::quote(names, args.conjunction()));
+    let mut progress = progress.up_to(args.options.wait).with_warning(warning);
+    let acquired = lifecycle.wait(acquire(locks, names, args, &progress.blocker()), &mut progress).await?;
+    let warning = progress.finish();
     let acquired = match acquired {
         Ok(Some(holding)) => Ok(holding),
         Ok(None) => Err(obstacle::of_try(locks, names, args).await),
@@ -80,12 +80,12 @@ async fn hold(
 
 /// The share with which an enclosing run holds this name. It may hold the same name in another store instead.
 async fn enclosing_share(locks: &Locks, name: &LockName, space: Space) -> Result<Option<Share>, Error> {
-    let around = environment::holders(name);
-    if around.is_empty() {
+    let enclosing = environment::holders(name);
+    if enclosing.is_empty() {
         return Ok(None);
     }
     let holders = locks.inspect_in(space, name).await?;
-    let is_enclosing = |holder| around.contains(&holder);
+    let is_enclosing = |holder| enclosing.contains(&holder);
     Ok(holders.iter().find(|by| !by.vacant && by.holder.is_some_and(is_enclosing)).map(|by| by.share))
 }
 
@@ -127,32 +127,35 @@ async fn is_held_by_enclosing_run(
 type Acquiring = Pin<Box<dyn Future<Output = Result<Option<Holding>, Error>> + Send>>;
 
 /// Acquires the requested locks. Yields `None` if `--try` finds them held.
-fn acquire(locks: &Locks, names: &[LockName], args: &Run, ahead: &Ahead) -> Acquiring {
+fn acquire(locks: &Locks, names: &[LockName], args: &Run, blocker: &Blocker) -> Acquiring {
     macro_rules! acquire {
-        ($description:expr, $acquire:ident or $try_acquire:ident, $holding:expr) => {{
-            let (description, holding) = ($description, $holding);
+        ($builder:expr, $acquire:ident or $try_acquire:ident, $holding:expr) => {{
+            let (builder, holding) = ($builder, $holding);
             match args.try_once {
-                true => Box::pin(async move { Ok(description.$try_acquire().await?.map(holding)) }),
-                false => Box::pin(async move { Ok(Some(holding(description.$acquire().await?))) }),
+                true => Box::pin(async move { Ok(builder.$try_acquire().await?.map(holding)) }),
+                false => Box::pin(async move { Ok(Some(holding(builder.$acquire().await?))) }),
             }
         }};
     }
     let name = names[0].as_str();
     match args.share() {
         Share::Permit(slots) => {
-            acquire!(with_times!(locks.semaphore(name, slots.get()), args, ahead), acquire or try_acquire, Holding::one)
+            let semaphore = with_hold_times!(locks.semaphore(name, slots.get()), args, blocker);
+            acquire!(semaphore, acquire or try_acquire, Holding::one)
         }
-        Share::Read => acquire!(with_times!(locks.rw_lock(name), args, ahead), read or try_read, Holding::one),
-        Share::Write => acquire!(with_times!(locks.rw_lock(name), args, ahead), write or try_write, Holding::one),
+        Share::Read => acquire!(with_hold_times!(locks.rw_lock(name), args, blocker), read or try_read, Holding::one),
+        Share::Write => {
+            acquire!(with_hold_times!(locks.rw_lock(name), args, blocker), write or try_write, Holding::one)
+        }
         _ if names.len() == 1 => {
-            acquire!(with_options(locks.lock(name), args, ahead), acquire or try_acquire, Holding::one)
+            acquire!(with_run_options(locks.lock(name), args, blocker), acquire or try_acquire, Holding::one)
         }
         _ if !args.or.is_empty() => {
-            let any = locks.any_of(names).each(|lock| with_options(lock, args, ahead));
+            let any = locks.any_of(names).each(|lock| with_run_options(lock, args, blocker));
             acquire!(any, acquire or try_acquire, Holding::one)
         }
         _ => {
-            let all = locks.all(names).each(|lock| with_options(lock, args, ahead));
+            let all = locks.all(names).each(|lock| with_run_options(lock, args, blocker));
             let name = name.to_owned();
             let several = move |all: leasehold::MultiGuard| Holding::several(all.into_guards(), &name);
             acquire!(all, acquire or try_acquire, several)

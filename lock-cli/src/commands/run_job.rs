@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Share, Start};
 
-use super::acquire::with_options;
+use super::acquire::with_run_options;
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
 use super::{obstacle, runs};
@@ -13,7 +13,7 @@ use crate::cli::{Once, Run, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::holding::Holding;
 use crate::output::{self, Mistake};
-use crate::waiting_line::{Ahead, WaitingLine};
+use crate::wait_progress::{Blocker, WaitProgress};
 use crate::{store, supervise};
 
 /// A job on its store.
@@ -24,7 +24,7 @@ struct Runner<'a> {
     schedule: Option<Schedule>,
     locks: Locks,
     lifecycle: Lifecycle,
-    ahead: Ahead,
+    blocker: Blocker,
     /// Whether `--repeat` must end, because the job is misconfigured or an operator evicted it from the queue.
     must_end: bool,
 }
@@ -35,22 +35,22 @@ pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArg
     let started = SystemTime::now();
     let schedule = in_zone(args.once.schedule.clone(), &args.once, Schedule::in_time_zone)?;
     let store = shared_store(store_args, schedule.is_some())?;
-    let own_wait = if args.try_once { Some(Duration::ZERO) } else { args.terms.wait };
-    args.terms.complete(&store);
-    let grace = super::acquire::grace(&args.terms, args.at_most)?;
+    let own_wait = if args.try_once { Some(Duration::ZERO) } else { args.options.wait };
+    args.options.complete(&store);
+    let grace = super::acquire::grace(&args.options, args.at_most)?;
     // A host that records a run and then withdraws it may have made the others skip the period.
     supervise::check_program(&args.command)?;
 
     // The profile's wait is meant for locks: it would end a standby, or give up on a run that still has time.
     let uses_profile_wait = schedule.is_none() && !args.once.retries();
-    args.terms.wait = match &schedule {
-        None => own_wait.or(args.terms.wait),
+    args.options.wait = match &schedule {
+        None => own_wait.or(args.options.wait),
         Some(schedule) => {
             let left = schedule.period_of_start(started)?.end.duration_since(started).unwrap_or_default();
             Some(if args.once.repeat { Duration::MAX } else { own_wait.unwrap_or(left).min(left) })
         }
     };
-    let (lifecycle, locks) = Lifecycle::connect(&mut args.terms, &store).await.map_err(|failure| {
+    let (lifecycle, locks) = Lifecycle::connect(&mut args.options, &store).await.map_err(|failure| {
         match schedule.is_some() && failure.code() == status::UNAVAILABLE {
             true => {
                 Failure::new(failure.code(), format!("\"{}\" may have missed its run: {}", names[0], failure.message()))
@@ -59,13 +59,13 @@ pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArg
         }
     })?;
     if args.once.repeat || (own_wait.is_none() && !uses_profile_wait) {
-        args.terms.wait = own_wait;
+        args.options.wait = own_wait;
     }
     let command = HeldCommand::of_run(&args, &store, grace);
-    let (args, ahead) = (&args, Ahead::default());
-    let mut runner = Runner { args, names, command, schedule, locks, lifecycle, ahead, must_end: false };
+    let (args, blocker) = (&args, Blocker::default());
+    let mut runner = Runner { args, names, command, schedule, locks, lifecycle, blocker, must_end: false };
     let ended = runner.run(started).await;
-    runner.lifecycle.close(&runner.locks, &names[0], args.terms.ttl()).await;
+    runner.lifecycle.close(&runner.locks, &names[0], args.options.ttl()).await;
     ended
 }
 
@@ -108,7 +108,7 @@ impl Runner<'_> {
 
     fn job(&self) -> Result<Job, Error> {
         let (args, once) = (self.args, &self.args.once);
-        let lock = |name: &LockName| with_options(self.locks.lock(name), args, &self.ahead);
+        let lock = |name: &LockName| with_run_options(self.locks.lock(name), args, &self.blocker);
         let own = lock(&self.names[0]);
         let mut job =
             match (self.schedule.clone(), in_zone(once.once_per.clone(), once, leasehold::Period::in_time_zone)?) {
@@ -189,8 +189,9 @@ impl Runner<'_> {
     }
 
     async fn start(&mut self, job: &Job, is_try: bool) -> Result<Option<Start>, Failure> {
-        let line = WaitingLine::new(output::quote(self.names, "and")).reusing(&self.ahead).up_to(self.args.terms.wait);
-        let mut line = if self.schedule.is_some() { line.only_on_terminal() } else { line };
+        let progress =
+            WaitProgress::new(output::quote(self.names, "and")).reusing(&self.blocker).up_to(self.args.options.wait);
+        let mut progress = if self.schedule.is_some() { progress.only_on_terminal() } else { progress };
         let starting = async {
             let start = if is_try { job.try_start().await } else { job.start().await.map(Some) };
             let Err(error) = start else { return start };
@@ -198,7 +199,7 @@ impl Runner<'_> {
             self.must_end = is_evicted || matches!(error.kind(), ErrorKind::InvalidConfig | ErrorKind::TooWeak);
             Err(obstacle::identify(&self.locks, self.names, Share::Lock, error).await)
         };
-        self.lifecycle.wait_for_start(starting, (&self.locks, &self.names[0]), &mut line).await
+        self.lifecycle.wait_for_start(starting, (&self.locks, &self.names[0]), &mut progress).await
     }
 
     async fn execute(&mut self, run: leasehold::Run) -> Result<ExitCode, Failure> {

@@ -8,7 +8,7 @@ use super::changes::Changes;
 use super::name_status::NameStatus;
 use crate::cli::{Status, StoreArgs};
 use crate::failure::{self, Failure};
-use crate::{live_line, output, store};
+use crate::{output, store};
 
 /// Prints the status. The exit code is 0 whether or not the lock is free, because the result may already be stale.
 /// Scripts that need to act on it should use `run --try`.
@@ -55,7 +55,7 @@ async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Resul
                 match is_live {
                     true => {
                         let before = if is_new && seen.is_some() { "\n" } else { "" };
-                        live_line::redraw(io::stdout(), before, &format!("{}; store {store}", status.line()))
+                        output::redraw_line(io::stdout(), before, &format!("{}; store {store}", status.line()))
                             .map_err(|error| Failure::output(&error))?;
                     }
                     false if is_new => output::print(&if json { status.json().to_string() } else { status.line() })?,

@@ -2,12 +2,12 @@
 
 use leasehold::{BreakMode, ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockName, Locks, LossReason, Share};
 
-use super::acquire::with_terms;
+use super::acquire::with_hold_options;
 use super::lifecycle::Lifecycle;
 use super::{holders, obstacle};
 use crate::cli::{Acquire, Extend, HoldOptions, Release, StoreArgs};
 use crate::failure::{Failure, status};
-use crate::waiting_line::WaitingLine;
+use crate::wait_progress::WaitProgress;
 use crate::{output, store};
 
 /// Acquires the lock for a fixed TTL, and prints the holder ID.
@@ -15,9 +15,9 @@ pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(),
     let (name, store) = (store::name(&args.name)?, store::chosen(store_args)?);
     store::require_persistent(&store)?;
     let (ttl, wait) = (Some(args.ttl), args.wait.or(store.wait));
-    let mut terms = HoldOptions { ttl, wait, info: args.info, lock_delay: None, correctness: false, grace: None };
-    let (mut lifecycle, locks) = Lifecycle::connect(&mut terms, &store).await?;
-    let acquired = detach(&locks, &name, &terms, args.json, &mut lifecycle).await;
+    let mut options = HoldOptions { ttl, wait, info: args.info, lock_delay: None, correctness: false, grace: None };
+    let (mut lifecycle, locks) = Lifecycle::connect(&mut options, &store).await?;
+    let acquired = detach(&locks, &name, &options, args.json, &mut lifecycle).await;
     if acquired.is_err() {
         // An entry left in the store's queue would be granted later, for the whole TTL.
         lifecycle.close(&locks, &name, args.ttl).await;
@@ -28,22 +28,22 @@ pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(),
 async fn detach(
     locks: &Locks,
     name: &LockName,
-    terms: &HoldOptions,
+    options: &HoldOptions,
     json: bool,
     lifecycle: &mut Lifecycle,
 ) -> Result<(), Failure> {
     if locks.require(&Guarantees::NONE.leases(LeaseNeeds::NONE.outlives_process())).is_err() {
         return Err(Failure::config("this store releases locks when the process exits; use `leasehold run` instead"));
     }
-    let mut line = WaitingLine::new(format!("\"{name}\""));
-    let lock = with_terms!(locks.lock(name), terms, line.ahead()).fixed();
-    let guard = match lifecycle.wait(lock.acquire(), &mut line).await? {
+    let mut progress = WaitProgress::new(format!("\"{name}\""));
+    let lock = with_hold_options!(locks.lock(name), options, progress.blocker()).fixed();
+    let guard = match lifecycle.wait(lock.acquire(), &mut progress).await? {
         Ok(guard) => guard,
         Err(error) => {
             return Err(obstacle::identify(locks, std::slice::from_ref(name), Share::Lock, error).await.into());
         }
     };
-    drop(line);
+    drop(progress);
     let printed = print(locks, &guard, json).await;
     match printed {
         Ok(()) => _ = guard.detach()?,

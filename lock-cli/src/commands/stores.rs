@@ -11,12 +11,12 @@ use crate::{layout, output};
 pub(crate) fn run(args: Stores) -> Result<(), Failure> {
     let registry = leasehold::registry();
     if args.json {
-        let there = registry.kinds().map(|kind| json_of(&kind));
+        let compiled_in = registry.kinds().map(|kind| json_of(&kind));
         let missing = registry
             .missing()
             .iter()
             .map(|missing| json!({ "schemes": missing.schemes, "compiled_in": false, "feature": missing.feature }));
-        return output::print(&Value::Array(there.chain(missing).collect()).to_string());
+        return output::print(&Value::Array(compiled_in.chain(missing).collect()).to_string());
     }
     let kinds: Vec<_> = registry.kinds().collect();
     let mut notes = vec!["both: records and tokens".to_owned()];
@@ -55,7 +55,7 @@ fn rows(kinds: &[StoreKind]) -> Vec<Vec<String>> {
     rows.push(row("by the clock", &|guarantees| clock(guarantees.expiry)));
     rows.push(row("waiters", &|guarantees| guarantees.waiting.to_string()));
     let offers = |guarantees: &Guarantees, offer: Offer| guarantees.offers.contains(offer.into());
-    let mark = |there| if there { "yes" } else { "–" }.to_owned();
+    let mark = |is_present| if is_present { "yes" } else { "–" }.to_owned();
     rows.extend(Offer::ALL.map(|offer| row(&offer.to_string(), &|guarantees| mark(offers(guarantees, offer)))));
     rows.push(row("run records", &|guarantees| mark(guarantees.run_records)));
     let purpose = |guarantees: &Guarantees| if is_for_correctness(guarantees) { "yes" } else { "no" }.to_owned();

@@ -60,13 +60,13 @@ fn random_seed() -> u32 {
 /// Prints which store and lock names the test will use.
 fn announce(args: &Torture, plan: &Plan, url: Option<&StoreUrl>) {
     let time = output::format_duration(plan.duration);
-    let place = match args.serve {
+    let target = match args.serve {
         Some(store) => format!("a temporary store ({store})"),
         // `Display` redacts secrets.
         None => url.map(StoreUrl::to_string).unwrap_or_default(),
     };
     output::print_notice(&format!(
-        "testing {place} for {time} with {} workers; lock names start with \"leasehold torture/{}/\"",
+        "testing {target} for {time} with {} workers; lock names start with \"leasehold torture/{}/\"",
         plan.workers, plan.seed
     ));
 }

@@ -18,7 +18,7 @@ const MAX_KILL_ROUNDS: usize = 100;
 
 /// Returns true if processes can be listed. Otherwise an empty walk proves nothing.
 pub(crate) fn are_visible() -> bool {
-    static ARE_VISIBLE: LazyLock<bool> = LazyLock::new(|| Process::look(getpid()).is_some());
+    static ARE_VISIBLE: LazyLock<bool> = LazyLock::new(|| Process::snapshot(getpid()).is_some());
     *ARE_VISIBLE
 }
 
@@ -94,12 +94,12 @@ pub(crate) fn members(root: Pid, group: Pid) -> Vec<Member> {
 
 /// True if this process has ended and its children have a new parent.
 pub(crate) fn is_dead(pid: Pid) -> bool {
-    Process::look(pid).is_none_or(|process| process.is_dead)
+    Process::snapshot(pid).is_none_or(|process| process.is_dead)
 }
 
 /// The children of this process.
 pub(crate) fn children() -> Vec<Pid> {
-    process::Children::look().of(getpid())
+    process::Children::snapshot().of(getpid())
 }
 
 /// Reaps exited children, except the `spared` ones. Nothing else would reap adopted orphans.
@@ -111,12 +111,14 @@ pub(crate) fn reap(spared: &[Pid]) {
 
 /// The living processes below `root`. Unwanted ones are left out with their descendants.
 fn below(root: Pid, wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
-    let children = process::Children::look();
+    let children = process::Children::snapshot();
     let (mut found, mut parents) = (Vec::<Process>::new(), vec![root]);
     while let Some(parent) = parents.pop() {
         for pid in children.of(parent) {
             let known = found.iter().any(|process| process.pid == pid);
-            if let Some(process) = Process::look(pid).filter(|process| !known && !process.is_dead && wanted(process)) {
+            if let Some(process) =
+                Process::snapshot(pid).filter(|process| !known && !process.is_dead && wanted(process))
+            {
                 parents.push(pid);
                 found.push(process);
             }
@@ -149,7 +151,7 @@ mod process {
     }
 
     impl Process {
-        pub(super) fn look(pid: Pid) -> Option<Process> {
+        pub(super) fn snapshot(pid: Pid) -> Option<Process> {
             let text = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
             let text = String::from_utf8_lossy(&text);
             // The name may contain any character, including parentheses.
@@ -173,7 +175,7 @@ mod process {
             // A pidfd always refers to the same process, so open it first and check the identity afterwards.
             #[cfg(target_os = "linux")]
             let handle = rustix::process::pidfd_open(self.pid, rustix::process::PidfdFlags::empty());
-            if Process::look(self.pid).is_none_or(|process| process.started != self.started) {
+            if Process::snapshot(self.pid).is_none_or(|process| process.started != self.started) {
                 return;
             }
             #[cfg(target_os = "linux")]
@@ -194,7 +196,7 @@ mod process {
     }
 
     impl Children {
-        pub(super) fn look() -> Children {
+        pub(super) fn snapshot() -> Children {
             if Path::new("/proc/thread-self/children").exists() { Children::Listed } else { Children::find() }
         }
 
@@ -202,7 +204,9 @@ mod process {
             let pid = |name: &str| Pid::from_raw(name.parse().ok()?);
             let mut children = HashMap::<_, Vec<_>>::new();
             for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
-                let Some(process) = entry.file_name().to_str().and_then(pid).and_then(Process::look) else { continue };
+                let Some(process) = entry.file_name().to_str().and_then(pid).and_then(Process::snapshot) else {
+                    continue;
+                };
                 if let Some(parent) = process.parent {
                     children.entry(parent).or_default().push(process.pid);
                 }
@@ -251,7 +255,7 @@ mod tests {
             pids
         };
         let found = sorted(process::Children::find());
-        assert_eq!((found.len(), sorted(process::Children::look())), (2, found.clone()));
+        assert_eq!((found.len(), sorted(process::Children::snapshot())), (2, found.clone()));
         assert!(!is_empty(root, &found[..1]) && is_empty(root, &found));
         kill(root, &[]);
         shell.wait().unwrap();
@@ -261,11 +265,11 @@ mod tests {
     #[test]
     fn reused_pid_is_not_signalled() {
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
-        let process = Process::look(Pid::from_child(&child)).unwrap();
+        let process = Process::snapshot(Pid::from_child(&child)).unwrap();
         let earlier = Process { started: process.started - 1, ..process };
         earlier.signal(Signal::KILL);
         assert!(child.try_wait().unwrap().is_none());
-        let process = Process::look(Pid::from_child(&child)).unwrap();
+        let process = Process::snapshot(Pid::from_child(&child)).unwrap();
         process.signal(Signal::KILL);
         child.wait().unwrap();
     }

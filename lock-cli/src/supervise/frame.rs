@@ -1,4 +1,4 @@
-//! [`Order`] and [`Report`]: the messages between supervisor and watchdog.
+//! [`Instruction`] and [`Report`]: the messages between supervisor and watchdog.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use tokio::net::UnixStream;
 
 /// A message from the supervisor to the watchdog. Times are on the [`boot_time`](super::boot_time) clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum Instruction {
     /// Start the command with this deadline. The message carries the standard streams, and the deadline file of the
     /// enclosing `leasehold run` if there is one.
     Start(u64),
@@ -58,24 +58,24 @@ fn decode(frame: Frame) -> (u8, u64) {
     (frame[0], u64::from_le_bytes(number))
 }
 
-impl Order {
+impl Instruction {
     pub(crate) fn to_frame(self) -> Frame {
         match self {
-            Order::Start(until) => encode(b'b', until),
-            Order::Extend(until) => encode(b'e', until),
-            Order::Signal(signal) => encode(b'k', u64::from(signal.unsigned_abs())),
-            Order::Stop => encode(b's', 0),
-            Order::Exit => encode(b'g', 0),
+            Instruction::Start(until) => encode(b'b', until),
+            Instruction::Extend(until) => encode(b'e', until),
+            Instruction::Signal(signal) => encode(b'k', u64::from(signal.unsigned_abs())),
+            Instruction::Stop => encode(b's', 0),
+            Instruction::Exit => encode(b'g', 0),
         }
     }
 
-    pub(crate) fn from_frame(frame: Frame) -> io::Result<Order> {
+    pub(crate) fn from_frame(frame: Frame) -> io::Result<Instruction> {
         match decode(frame) {
-            (b'b', until) => Ok(Order::Start(until)),
-            (b'e', until) => Ok(Order::Extend(until)),
-            (b'k', signal) => Ok(Order::Signal(i32::try_from(signal).map_err(|_| io::ErrorKind::InvalidData)?)),
-            (b's', _) => Ok(Order::Stop),
-            (b'g', _) => Ok(Order::Exit),
+            (b'b', until) => Ok(Instruction::Start(until)),
+            (b'e', until) => Ok(Instruction::Extend(until)),
+            (b'k', signal) => Ok(Instruction::Signal(i32::try_from(signal).map_err(|_| io::ErrorKind::InvalidData)?)),
+            (b's', _) => Ok(Instruction::Stop),
+            (b'g', _) => Ok(Instruction::Exit),
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }
@@ -164,8 +164,14 @@ mod tests {
 
     #[test]
     fn frames_round_trip() {
-        for order in [Order::Start(1), Order::Extend(u64::MAX), Order::Signal(15), Order::Stop, Order::Exit] {
-            assert_eq!(Order::from_frame(order.to_frame()).unwrap(), order);
+        for instruction in [
+            Instruction::Start(1),
+            Instruction::Extend(u64::MAX),
+            Instruction::Signal(15),
+            Instruction::Stop,
+            Instruction::Exit,
+        ] {
+            assert_eq!(Instruction::from_frame(instruction.to_frame()).unwrap(), instruction);
         }
         let stopping = [true, false].map(|by_outer| Report::Stopping { by_outer });
         let reports = [Report::Started(i32::MAX), Report::NotStarted(2), Report::Suspended(20), Report::Draining];
@@ -174,14 +180,14 @@ mod tests {
         {
             assert_eq!(Report::from_frame(report.to_frame()).unwrap(), report);
         }
-        assert!(Order::from_frame([0; FRAME_BYTES]).is_err() && Report::from_frame([b'S'; FRAME_BYTES]).is_err());
+        assert!(Instruction::from_frame([0; FRAME_BYTES]).is_err() && Report::from_frame([b'S'; FRAME_BYTES]).is_err());
     }
 
     #[tokio::test(flavor = "current_thread")]
     async fn socket_joins_partial_frames_and_reports_eof() {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
         let mut link = FrameSocket::new(ours).unwrap();
-        let frame = Order::Extend(7).to_frame();
+        let frame = Instruction::Extend(7).to_frame();
         io::Write::write_all(&mut &theirs, &frame[..4]).unwrap();
         let early = tokio::time::timeout(std::time::Duration::from_millis(20), link.next()).await;
         assert!(early.is_err());

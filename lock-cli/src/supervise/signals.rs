@@ -1,4 +1,4 @@
-//! [`Signals`]: the signals that `leasehold` forwards.
+//! [`Signals`]: the signals that `leasehold` forwards; [`InheritedMask`]: those blocked at startup.
 
 use std::future::poll_fn;
 use std::io;
@@ -6,10 +6,10 @@ use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::task::Poll;
 
+use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
 
-use super::mask::InheritedMask;
 use crate::failure::Failure;
 
 /// The forwarded signals. Until the command runs they end `leasehold`, as they would without it.
@@ -18,6 +18,26 @@ const FORWARDED: [Signal; 7] =
 
 /// The signals that users and service managers send to request a stop.
 pub(super) const STOP_SIGNALS: [Signal; 3] = [Signal::INT, Signal::TERM, Signal::QUIT];
+
+/// The signal mask inherited from the parent. It is restored for the command, but cleared for `leasehold`, which needs
+/// SIGCHLD to notice the command's exit.
+#[derive(Debug)]
+pub(crate) struct InheritedMask(SigSet);
+
+impl InheritedMask {
+    /// Unblocks all signals in this thread and in the threads that it spawns.
+    pub(crate) fn unblock() -> io::Result<InheritedMask> {
+        Ok(InheritedMask(SigSet::empty().thread_swap_mask(SigmaskHow::SIG_SETMASK)?))
+    }
+
+    /// Spawns a process with the inherited mask.
+    pub(crate) fn restored_for<T>(&self, start: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let ours = self.0.thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
+        let started = start();
+        ours.thread_set_mask()?;
+        started
+    }
+}
 
 /// Handles the signals that would otherwise terminate this process.
 #[derive(Debug)]
@@ -63,7 +83,7 @@ impl Signals {
     }
 
     fn receive(&mut self, number: i32) -> Result<(), Failure> {
-        if self.streams.iter().any(|(there, _)| *there == number) {
+        if self.streams.iter().any(|(known, _)| *known == number) {
             return Ok(());
         }
         let stream = signal(SignalKind::from_raw(number))

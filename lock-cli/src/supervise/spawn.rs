@@ -7,8 +7,8 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command};
 
 use super::deadline_file::DeadlineFile;
-use super::mask::InheritedMask;
 use super::program;
+use super::signals::InheritedMask;
 
 /// Starts the command in its own process group, with these streams.
 pub(super) fn spawn(

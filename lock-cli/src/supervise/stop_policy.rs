@@ -1,6 +1,8 @@
-//! [`StopPolicy`]: when a command is stopped.
+//! [`StopPolicy`] and [`RunLimit`]: when a command is stopped.
 
 use std::time::Duration;
+
+use super::deadline_file::OuterDeadline;
 
 /// How long to wait for killed processes. They normally exit at once; otherwise they are stuck in the kernel.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -20,4 +22,34 @@ impl StopPolicy {
     pub(crate) fn new(ttl: Duration, grace: Duration) -> StopPolicy {
         StopPolicy { grace, lead: (ttl / 20).clamp(Duration::from_millis(5), Duration::from_millis(500)) }
     }
+}
+
+/// The deadlines of a command: that of its own lease, and that of the enclosing `leasehold run`.
+#[derive(Debug)]
+pub(super) struct RunLimit {
+    pub(super) deadline: u64,
+    pub(super) outer: Option<OuterDeadline>,
+}
+
+impl RunLimit {
+    /// When to send SIGTERM.
+    pub(super) fn term_at(&self, policy: StopPolicy) -> u64 {
+        let outer = self.outer.as_ref().map_or(u64::MAX, |outer| outer.until().saturating_sub(outer.lead()));
+        self.deadline.saturating_sub(nanos(policy.grace.max(policy.lead))).min(outer)
+    }
+
+    /// The latest time for SIGKILL.
+    pub(super) fn kill_at(&self, policy: StopPolicy) -> u64 {
+        self.deadline.saturating_sub(nanos(policy.lead)).min(self.outer())
+    }
+
+    /// The deadline of the enclosing `leasehold run`.
+    pub(super) fn outer(&self) -> u64 {
+        self.outer.as_ref().map_or(u64::MAX, OuterDeadline::until)
+    }
+}
+
+/// Nanoseconds of a duration, saturating.
+pub(super) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

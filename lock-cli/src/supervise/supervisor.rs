@@ -12,14 +12,13 @@ use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg}
 use rustix::process::{Pid, Signal, getpid, kill_process, kill_process_group};
 
 use super::deadline_file::OuterDeadline;
-use super::frame::{FrameSocket, Order, Report};
+use super::frame::{FrameSocket, Instruction, Report};
 use super::job::{Ending, Job, StopReason};
 use super::leases::Leases;
-use super::run_limit::nanos;
 use super::signals::Signals;
-use super::stop_policy::{KILL_TIMEOUT, StopPolicy};
+use super::stop_policy::{KILL_TIMEOUT, StopPolicy, nanos};
 use super::terminal::Terminal;
-use super::watchdog_order::WatchdogOrder;
+use super::watchdog_args::WatchdogArgs;
 use super::{boot_time, descendants};
 use crate::failure::Failure;
 use crate::output;
@@ -81,7 +80,7 @@ fn start_watchdog(job: &Job, policy: StopPolicy, deadline: u64, signals: &Signal
     let outer = OuterDeadline::from_env();
     let (ours, theirs) = UnixStream::pair()?;
     let mut command = Command::new(executable()?);
-    command.arg0("lock-watchdog").args(WatchdogOrder::args(policy, &job.command));
+    command.arg0("lock-watchdog").args(WatchdogArgs::args(policy, &job.command));
     job.apply_env(&mut command);
     command.stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).process_group(0);
     let watchdog = signals.inherited().restored_for(|| command.spawn())?;
@@ -94,7 +93,7 @@ fn start_watchdog(job: &Job, policy: StopPolicy, deadline: u64, signals: &Signal
     if !ancillary.push(SendAncillaryMessage::ScmRights(&descriptors)) {
         return Err(io::ErrorKind::OutOfMemory.into());
     }
-    let frame = Order::Start(deadline).to_frame();
+    let frame = Instruction::Start(deadline).to_frame();
     sendmsg(&ours, &[IoSlice::new(&frame)], &mut ancillary, SendFlags::empty())?;
     Ok((FrameSocket::new(ours)?, watchdog))
 }
@@ -181,7 +180,7 @@ impl Supervisor {
         let deadline = deadline_of(leases);
         if deadline > self.deadline && self.stopped.is_none() {
             self.deadline = deadline;
-            self.link.send(Order::Extend(deadline).to_frame());
+            self.link.send(Instruction::Extend(deadline).to_frame());
         }
     }
 
@@ -210,7 +209,7 @@ impl Supervisor {
     /// Handles a lost lease. The watchdog detects an expiry itself, and earlier.
     fn on_loss(&mut self, reason: LossReason) {
         if reason != LossReason::Expired {
-            self.link.send(Order::Stop.to_frame());
+            self.link.send(Instruction::Stop.to_frame());
         }
     }
 
@@ -270,7 +269,7 @@ impl Supervisor {
             }
             Signal::WINCH => self.signal(signal),
             // The watchdog sends it, so that it cannot see the command end before it knows of the signal.
-            signal => self.link.send(Order::Signal(signal.as_raw()).to_frame()),
+            signal => self.link.send(Instruction::Signal(signal.as_raw()).to_frame()),
         }
     }
 
@@ -286,12 +285,12 @@ impl Supervisor {
             return self.suspend_self();
         }
         let (Some(group), Some(terminal)) = (self.group, &self.terminal) else { return };
-        let asks = [Signal::TTIN, Signal::TTOU].map(Signal::as_raw).contains(&signal);
-        if asks && self.give_terminal() {
+        let wants_terminal = [Signal::TTIN, Signal::TTOU].map(Signal::as_raw).contains(&signal);
+        if wants_terminal && self.give_terminal() {
             self.had_terminal = true;
             return self.signal(Signal::CONT);
         }
-        if !asks && !terminal.is_at(group) && !terminal.is_ours() {
+        if !wants_terminal && !terminal.is_at(group) && !terminal.is_ours() {
             // Another process stopped a command in the background, and will continue it.
             return;
         }
@@ -363,7 +362,7 @@ impl Supervisor {
         if let (Some(group), Some(terminal)) = (self.group.take(), &self.terminal) {
             terminal.take_back(group);
         }
-        self.link.send(Order::Exit.to_frame());
+        self.link.send(Instruction::Exit.to_frame());
         let ended = async { while self.link.next().await.is_some() {} };
         if tokio::time::timeout(WATCHDOG_EXIT_TIMEOUT, ended).await.is_ok() {
             let _ = watchdog.wait();

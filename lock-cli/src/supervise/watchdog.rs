@@ -11,16 +11,16 @@ use tokio::signal::unix::Signal as ChildSignals;
 
 use super::deadline_file::OuterDeadline;
 use super::descendants;
-use super::frame::{FRAME_BYTES, FrameSocket, Order, Report};
-use super::run_limit::RunLimit;
+use super::frame::{FRAME_BYTES, FrameSocket, Instruction, Report};
 use super::signals::Signals;
-use super::watchdog_order::WatchdogOrder;
+use super::stop_policy::RunLimit;
+use super::watchdog_args::WatchdogArgs;
 use super::watched_command::WatchedCommand;
 use crate::failure::Failure;
 
 /// The watchdog's main function. Starts the command when the supervisor says so, and stops it before its lease ends or
 /// when the supervisor dies.
-pub(crate) async fn watch(order: WatchdogOrder) -> Result<ExitCode, Failure> {
+pub(crate) async fn watch(args: WatchdogArgs) -> Result<ExitCode, Failure> {
     let failed = |error: io::Error| Failure::system(format!("the watchdog failed: {error}"));
     // `pkill leasehold` must hit the supervisor and not the watchdog.
     #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -30,12 +30,12 @@ pub(crate) async fn watch(order: WatchdogOrder) -> Result<ExitCode, Failure> {
     let mut children = Signals::child_signals().map_err(failed)?;
     descendants::adopt();
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned().map_err(failed)?);
-    let Some(StartOrder { limit, streams }) = receive_start(&socket).map_err(failed)? else {
+    let Some(StartMessage { limit, streams }) = receive_start(&socket).map_err(failed)? else {
         return Ok(ExitCode::SUCCESS);
     };
     let link = FrameSocket::new(socket).map_err(failed)?;
 
-    let watch = match WatchedCommand::start(&order, limit, streams, signals.inherited()) {
+    let watch = match WatchedCommand::start(&args, limit, streams, signals.inherited()) {
         Ok(watch) => watch,
         Err(error) => {
             link.send(Report::NotStarted(error.raw_os_error().unwrap_or_default()).to_frame());
@@ -56,12 +56,12 @@ async fn serve(
         // Read messages first, because the deadlines are stale after this process was paused.
         tokio::select! {
             biased;
-            frame = link.next() => match frame.map(Order::from_frame) {
-                Some(Ok(Order::Extend(deadline))) => watch.extend(deadline),
-                Some(Ok(Order::Signal(signal))) => watch.forward(signal, &link),
-                Some(Ok(Order::Stop)) => watch.stop_now(&link),
-                Some(Ok(Order::Start(_))) | Some(Err(_)) => {}
-                Some(Ok(Order::Exit)) => return Ok(ExitCode::SUCCESS),
+            frame = link.next() => match frame.map(Instruction::from_frame) {
+                Some(Ok(Instruction::Extend(deadline))) => watch.extend(deadline),
+                Some(Ok(Instruction::Signal(signal))) => watch.forward(signal, &link),
+                Some(Ok(Instruction::Stop)) => watch.stop_now(&link),
+                Some(Ok(Instruction::Start(_))) | Some(Err(_)) => {}
+                Some(Ok(Instruction::Exit)) => return Ok(ExitCode::SUCCESS),
                 None if watch.has_reported => return Ok(ExitCode::SUCCESS),
                 None => {
                     watch.stop_now(&link);
@@ -76,13 +76,13 @@ async fn serve(
 }
 
 /// The first message to a watchdog, with its file descriptors.
-struct StartOrder {
+struct StartMessage {
     limit: RunLimit,
     streams: [OwnedFd; 3],
 }
 
 /// Waits for the first message. Returns `None` if the supervisor has already exited.
-fn receive_start(socket: &UnixStream) -> io::Result<Option<StartOrder>> {
+fn receive_start(socket: &UnixStream) -> io::Result<Option<StartMessage>> {
     let mut frame = [0; FRAME_BYTES];
     let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(4))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
@@ -104,8 +104,10 @@ fn receive_start(socket: &UnixStream) -> io::Result<Option<StartOrder>> {
     let outer = (descriptors.len() == 4).then(|| descriptors.pop()).flatten();
     let outer = outer.and_then(|file| OuterDeadline::from_file(file.into()));
     let streams = descriptors.try_into().map_err(|_| invalid())?;
-    match (received, Order::from_frame(frame)?) {
-        (FRAME_BYTES, Order::Start(deadline)) => Ok(Some(StartOrder { limit: RunLimit { deadline, outer }, streams })),
+    match (received, Instruction::from_frame(frame)?) {
+        (FRAME_BYTES, Instruction::Start(deadline)) => {
+            Ok(Some(StartMessage { limit: RunLimit { deadline, outer }, streams }))
+        }
         _ => Err(invalid()),
     }
 }

@@ -10,12 +10,10 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, getpid, 
 use super::deadline_file::DeadlineFile;
 use super::forwarded::Forwarded;
 use super::frame::{FrameSocket, Report};
-use super::mask::InheritedMask;
-use super::run_limit::{RunLimit, nanos};
-use super::signals::STOP_SIGNALS;
+use super::signals::{InheritedMask, STOP_SIGNALS};
 use super::spawn::spawn;
-use super::stop_policy::{KILL_TIMEOUT, StopPolicy};
-use super::watchdog_order::WatchdogOrder;
+use super::stop_policy::{KILL_TIMEOUT, RunLimit, StopPolicy, nanos};
+use super::watchdog_args::WatchdogArgs;
 use super::{boot_time, descendants};
 use crate::failure::Failure;
 
@@ -56,19 +54,18 @@ pub(super) struct WatchedCommand {
 impl WatchedCommand {
     /// Starts the command in a new process group.
     pub(super) fn start(
-        order: &WatchdogOrder,
+        args: &WatchdogArgs,
         limit: RunLimit,
         streams: [OwnedFd; 3],
         mask: &InheritedMask,
     ) -> io::Result<WatchedCommand> {
-        if boot_time::until(limit.kill_at(order.policy)).is_zero() {
+        if boot_time::until(limit.kill_at(args.policy)).is_zero() {
             return Err(rustix::io::Errno::TIMEDOUT.into());
         }
-        let inner_deadline =
-            if limit.deadline == u64::MAX { None } else { DeadlineFile::new(nanos(order.policy.lead)) };
+        let inner_deadline = if limit.deadline == u64::MAX { None } else { DeadlineFile::new(nanos(args.policy.lead)) };
         let group = getpid();
         let mut watch = WatchedCommand {
-            policy: order.policy,
+            policy: args.policy,
             group,
             limit,
             inner_deadline,
@@ -80,7 +77,7 @@ impl WatchedCommand {
             has_reported: false,
         };
         watch.publish_deadline();
-        let child = spawn(&order.command, &streams, watch.inner_deadline.as_ref(), mask)?;
+        let child = spawn(&args.command, &streams, watch.inner_deadline.as_ref(), mask)?;
         // Do not wait on this handle: reaping the child would free the group ID.
         watch.group = Pid::from_child(&child);
         Ok(watch)

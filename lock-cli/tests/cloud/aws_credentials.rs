@@ -67,7 +67,7 @@ fn s3_never_falls_back_to_the_role_of_the_host() {
          [profile assumed]\nrole_arn = arn:aws:iam::1:role/a\nsource_profile = assumed\n",
     );
     host.write(".aws/credentials", &format!("[assumed]\n{KEY}"));
-    for (variable, says) in [
+    for (variable, expected) in [
         (("AWS_PROFILE", "missing"), "\"missing\" is not in"),
         (("AWS_PROFILE", "empty"), "has no credentials"),
         (("AWS_PROFILE", "half"), "half a key"),
@@ -78,7 +78,7 @@ fn s3_never_falls_back_to_the_role_of_the_host() {
         (("AWS_WEB_IDENTITY_TOKEN_FILE", "token"), "needs AWS_ROLE_ARN"),
         (("AWS_EC2_METADATA_DISABLED", "true"), ".aws/credentials"),
     ] {
-        host.assert_refused(&[variable], says);
+        host.assert_refused(&[variable], expected);
     }
     assert_eq!(host.metadata.requests(), [""; 0]);
     host.lock(&[]).unwrap();

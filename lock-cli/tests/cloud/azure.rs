@@ -11,8 +11,8 @@ static AZURITE: LazyLock<Azurite> = LazyLock::new(Azurite::start);
 const CONNECTION_STRING: &str = "AZURE_STORAGE_CONNECTION_STRING";
 const ACCOUNT: (&str, &str) = ("AZURE_STORAGE_ACCOUNT", "testaccount");
 
-fn host(place: &str, endpoint: &str) -> Host {
-    Host::new(&format!("az://{place}?endpoint={endpoint}&connect_timeout=30s"))
+fn host(location: &str, endpoint: &str) -> Host {
+    Host::new(&format!("az://{location}?endpoint={endpoint}&connect_timeout=30s"))
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn azure_mistakes_are_one_line_without_secrets() {
     let (endpoint, key) = (AZURITE.endpoint(), Azurite::LOGIN.split_once(':').unwrap().1);
     host("missing", &endpoint).assert_refused(&[ACCOUNT, ("AZURE_STORAGE_KEY", key)], "create the container");
     let (host, other) = (host("locks", &endpoint), format!("az://locks?endpoint={endpoint}&account=other"));
-    for (variables, says) in [
+    for (variables, expected) in [
         (&[][..], "no storage account"),
         (&[ACCOUNT, ("AZURE_STORAGE_KEY", "s3cretAA")], "check the credentials"),
         (&[ACCOUNT, ("AZURE_STORAGE_KEY", "s3cret!")], "AZURE_ variables"),
@@ -50,7 +50,7 @@ fn azure_mistakes_are_one_line_without_secrets() {
         (&[(CONNECTION_STRING, "AccountKey=s3cret")], "invalid connection string"),
         (&[("LEASEHOLD_STORE", "AccountName=a;AccountKey=s3cret")], CONNECTION_STRING),
     ] {
-        host.assert_refused(variables, says);
+        host.assert_refused(variables, expected);
     }
     assert_eq!(host.metadata.requests(), [""; 0]);
 }

@@ -96,9 +96,12 @@ impl Host {
     }
 
     #[track_caller]
-    pub(crate) fn assert_refused(&self, variables: Variables<'_>, says: &str) {
+    pub(crate) fn assert_refused(&self, variables: Variables<'_>, expected: &str) {
         let errors = self.lock(variables).unwrap_err();
-        assert!(errors.contains(says) && !errors.contains("s3cret") && errors.lines().count() == 1, "{says}: {errors}");
+        assert!(
+            errors.contains(expected) && !errors.contains("s3cret") && errors.lines().count() == 1,
+            "{expected}: {errors}"
+        );
     }
 
     /// Holds the lock while `meanwhile` runs, and returns the command's error output.

@@ -2,59 +2,62 @@
 
 use rustix::process::Signal;
 
-use crate::place::{Place, UNTIL_GO, until};
+use crate::sandbox::{Sandbox, UNTIL_GO, until};
 
 const REPORT: &str = "echo \"${LEASEHOLD_ABANDONED_BY-nobody}\"";
 
 /// Kills a holder during its work, and returns its process ID.
-fn kill_holder(place: &Place, options: &[&str]) -> String {
+fn kill_holder(sandbox: &Sandbox, options: &[&str]) -> String {
     let args = [&["--on-abandoned", "warn", "--ttl", "8s", "--info", "victim"], options, &["ledger"]].concat();
-    let victim = place.run(&args, &format!("echo yes > started; {UNTIL_GO}"));
-    place.line("started");
+    let victim = sandbox.run(&args, &format!("echo yes > started; {UNTIL_GO}"));
+    sandbox.line("started");
     let pid = victim.pid().as_raw_nonzero().to_string();
     victim.signal(Signal::KILL);
     victim.end();
     pid
 }
 
-fn check(place: &Place) {
-    let next = || place.run(&["--on-abandoned", "warn", "ledger"], REPORT).end();
+fn check(sandbox: &Sandbox) {
+    let next = || sandbox.run(&["--on-abandoned", "warn", "ledger"], REPORT).end();
     assert_eq!(next().out, "nobody\n");
-    let pid = kill_holder(place, &[]);
-    let told = next();
-    assert!(told.out.ends_with(&format!(" pid {pid} (victim)\n")) && told.err.contains("abandoned by"), "{told:?}");
+    let pid = kill_holder(sandbox, &[]);
+    let warned = next();
+    assert!(
+        warned.out.ends_with(&format!(" pid {pid} (victim)\n")) && warned.err.contains("abandoned by"),
+        "{warned:?}"
+    );
     let after_release = next();
     assert_eq!((after_release.code, after_release.out.as_str()), (Some(0), "nobody\n"), "{after_release:?}");
 }
 
 #[test]
 fn next_holder_is_told_on_sqlite() {
-    check(&Place::new());
+    check(&Sandbox::new());
 }
 
 #[test]
 fn fail_refuses_until_the_mark_is_cleared() {
-    let place = Place::new();
-    let pid = kill_holder(&place, &["--once-for", "monday"]);
+    let sandbox = Sandbox::new();
+    let pid = kill_holder(&sandbox, &["--once-for", "monday"]);
     for options in [&[][..], &["--once-for", "tuesday"], &["--also", "other"], &["--write"]] {
-        let refused = place.run(&[&["--on-abandoned", "fail"], options, &["ledger"]].concat(), "echo ran").end();
+        let refused = sandbox.run(&[&["--on-abandoned", "fail"], options, &["ledger"]].concat(), "echo ran").end();
         assert_eq!((refused.code, refused.out.as_str()), (Some(65), ""), "{refused:?}");
         assert!(
             refused.err.contains(&format!("pid {pid} ")) && refused.err.contains("clear --abandoned"),
             "{refused:?}"
         );
     }
-    assert_eq!(place.run(&["ledger"], REPORT).end().out, "nobody\n");
-    assert_eq!(place.say(&["run", "--on-abandoned", "warn", "ledger", "./missing"]).code, Some(127));
+    assert_eq!(sandbox.run(&["ledger"], REPORT).end().out, "nobody\n");
+    assert_eq!(sandbox.exec(&["run", "--on-abandoned", "warn", "ledger", "./missing"]).code, Some(127));
 
     // Pruning removes the job's record, and the mark that remains is no job.
-    until("a pruned record", || place.say(&["prune", "--idle", "1ms"]).out.contains("1 job").then_some(()));
-    assert_eq!(place.say(&["jobs", "--json"]).out, "[]\n");
-    assert_eq!(place.say(&["status", "--json", "ledger"]).json()["abandoned_by"]["pid"].to_string(), pid);
+    until("a pruned record", || sandbox.exec(&["prune", "--idle", "1ms"]).out.contains("1 job").then_some(()));
+    assert_eq!(sandbox.exec(&["jobs", "--json"]).out, "[]\n");
+    assert_eq!(sandbox.exec(&["status", "--json", "ledger"]).json()["abandoned_by"]["pid"].to_string(), pid);
 
-    assert_eq!(place.say(&["clear", "--abandoned", "ledger"]).code, Some(0));
-    assert_eq!(place.say(&["clear", "--abandoned", "ledger"]).code, Some(1));
-    let ran = place.run(&["--on-abandoned", "fail", "--once-for", "tuesday", "ledger"], REPORT).end();
+    assert_eq!(sandbox.exec(&["clear", "--abandoned", "ledger"]).code, Some(0));
+    assert_eq!(sandbox.exec(&["clear", "--abandoned", "ledger"]).code, Some(1));
+    let ran = sandbox.run(&["--on-abandoned", "fail", "--once-for", "tuesday", "ledger"], REPORT).end();
     assert_eq!((ran.code, ran.out.as_str()), (Some(0), "nobody\n"), "{ran:?}");
 }
 
@@ -66,9 +69,9 @@ macro_rules! on_server {
         #[ignore = "full tier"]
         fn $test() {
             let $server = $start;
-            let place = Place::at($url);
-            assert_eq!(place.say(&["init"]).code, Some(0));
-            check(&place);
+            let sandbox = Sandbox::at($url);
+            assert_eq!(sandbox.exec(&["init"]).code, Some(0));
+            check(&sandbox);
         }
     )*};
 }
@@ -78,15 +81,15 @@ on_server! {
     "consul" next_holder_is_told_on_consul: server = lock_testkit::Consul::start(1) =>
         format!("consul://{}/app?response_timeout=10s", server.endpoints()[0]);
     "etcd" next_holder_is_told_on_etcd: server = lock_testkit::Etcd::start(1) =>
-        crate::place::patient(format!("etcd://{}", server.endpoints()[0]));
+        crate::sandbox::with_long_timeouts(format!("etcd://{}", server.endpoints()[0]));
     "kubernetes" next_holder_is_told_on_kubernetes: server = lock_testkit::Kubernetes::start() =>
         server.deploy("locks", include_str!("../../../docs/deploy/kubernetes-role.yaml")).0 + "&response_timeout=30s";
     "mysql" next_holder_is_told_on_mysql: server = lock_testkit::MariaDb::start(&[]) =>
-        crate::place::patient(server.url());
+        crate::sandbox::with_long_timeouts(server.url());
     "postgres" next_holder_is_told_on_postgres: server = lock_testkit::PostgresServer::start(&[]) =>
-        crate::place::patient(server.url());
+        crate::sandbox::with_long_timeouts(server.url());
     "redis" next_holder_is_told_on_redis: server = lock_testkit::RedisServer::start(&[]) =>
-        crate::place::patient(server.url());
+        crate::sandbox::with_long_timeouts(server.url());
     "s3" next_holder_is_told_on_s3: server = lock_testkit::Minio::start() =>
         server.url("app") + "&connect_timeout=30s&response_timeout=30s";
     "zk" next_holder_is_told_on_zk: server = lock_testkit::ZooKeeper::start(1) =>

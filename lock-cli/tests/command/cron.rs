@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use lock_testkit::{Process, RedisServer, wait_at_most};
 
-use crate::place::Place;
+use crate::sandbox::Sandbox;
 
 /// Gives cron a host name, a user `report`, a crontab and programs that only this namespace sees.
 const HOST: &str = r#"
@@ -26,13 +26,13 @@ const HOST: &str = r#"
 #[test]
 #[ignore = "full tier"]
 fn shipped_crontab_runs_the_job_once_on_two_hosts() {
-    let (redis, place) = (RedisServer::start(&[]), Place::new());
+    let (redis, sandbox) = (RedisServer::start(&[]), Sandbox::new());
     let write = |name: &str, text: &str, mode| {
-        std::fs::create_dir_all(place.path(name).parent().unwrap()).unwrap();
-        std::fs::write(place.path(name), text).unwrap();
-        std::fs::set_permissions(place.path(name), std::fs::Permissions::from_mode(mode)).unwrap();
+        std::fs::create_dir_all(sandbox.path(name).parent().unwrap()).unwrap();
+        std::fs::write(sandbox.path(name), text).unwrap();
+        std::fs::set_permissions(sandbox.path(name), std::fs::Permissions::from_mode(mode)).unwrap();
     };
-    let home = place.path("").display().to_string();
+    let home = sandbox.path("").display().to_string();
     std::fs::set_permissions(&home, std::fs::Permissions::from_mode(0o777)).unwrap();
     let crontab = include_str!("../../../docs/deploy/nightly-report.cron");
     let store = crontab.lines().find_map(|line| line.strip_prefix("LEASEHOLD_STORE=")).unwrap();
@@ -42,10 +42,9 @@ fn shipped_crontab_runs_the_job_once_on_two_hosts() {
     write("shadow", "report:*:20000:0:99999:7:::\n", 0o600);
     write("bin/build-report", "#!/bin/sh\necho $LEASEHOLD_SCHEDULED_TIME >> runs\n", 0o755);
     // Notes the minute, the exit code and whatever cron would mail.
-    let wrapper =
-        "#!/bin/sh\nminute=$(date +%FT%R)\nsaid=$(/usr/local/bin/real \"$@\" 2>&1)\necho $minute $? $said >> starts\n";
+    let wrapper = "#!/bin/sh\nminute=$(date +%FT%R)\noutput=$(/usr/local/bin/real \"$@\" 2>&1)\necho $minute $? $output >> starts\n";
     write("bin/leasehold", wrapper, 0o755);
-    std::fs::copy(env!("CARGO_BIN_EXE_leasehold"), place.path("bin/real")).unwrap();
+    std::fs::copy(env!("CARGO_BIN_EXE_leasehold"), sandbox.path("bin/real")).unwrap();
 
     let _hosts = ["first", "second"].map(|name| {
         let mut cron = Command::new("unshare");
@@ -53,11 +52,11 @@ fn shipped_crontab_runs_the_job_once_on_two_hosts() {
         Process::start(cron.current_dir(&home).env_remove("TZ"))
     });
     let minute = wait_at_most(Duration::from_secs(200), "a start on both hosts in one minute", || {
-        let starts = place.read("starts");
+        let starts = sandbox.read("starts");
         let minutes: Vec<_> = starts.lines().filter_map(|line| line.split(' ').next()).collect();
         minutes.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0].to_owned()).ok_or(starts.clone())
     });
-    let (starts, runs) = (place.read("starts"), place.read("runs"));
+    let (starts, runs) = (sandbox.read("starts"), sandbox.read("runs"));
     assert!(starts.lines().all(|line| line.split(' ').skip(1).eq(["0"])), "{starts}");
     assert_eq!(runs.lines().filter(|time| time.starts_with(&minute)).count(), 1, "{runs}");
 }

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::place::Place;
+use crate::sandbox::Sandbox;
 
 fn files(endings: &[&str]) -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/deploy");
-    let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/deploy");
+    let files = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     let files: Vec<_> =
         files.filter(|file| endings.iter().any(|ending| file.extension().is_some_and(|of| of == *ending))).collect();
     assert!(!files.is_empty(), "{endings:?}");
@@ -17,26 +17,26 @@ fn files(endings: &[&str]) -> Vec<PathBuf> {
 #[test]
 #[ignore = "full tier"]
 fn systemd_accepts_its_units() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     let mut verify = Command::new("systemd-analyze");
     verify.args(["verify", "--man=no"]);
     for file in files(&["service", "timer"]) {
-        let (unit, there) =
-            (std::fs::read_to_string(&file).unwrap(), place.path(file.file_name().unwrap().to_str().unwrap()));
+        let (unit, copy) =
+            (std::fs::read_to_string(&file).unwrap(), sandbox.path(file.file_name().unwrap().to_str().unwrap()));
         // systemd checks that the program exists.
-        let here = assert_cmd::cargo::cargo_bin!("leasehold").display().to_string();
-        std::fs::write(&there, unit.replace("/usr/local/bin/leasehold", &here)).unwrap();
-        verify.arg(there);
+        let program = assert_cmd::cargo::cargo_bin!("leasehold").display().to_string();
+        std::fs::write(&copy, unit.replace("/usr/local/bin/leasehold", &program)).unwrap();
+        verify.arg(copy);
     }
-    let said = verify.output().unwrap();
+    let output = verify.output().unwrap();
     // An unknown key is a warning.
-    assert!(said.status.success() && said.stderr.is_empty(), "{}", String::from_utf8_lossy(&said.stderr));
+    assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
 #[ignore = "full tier"]
 fn manifests_are_valid_yaml() {
     let read = "import sys, yaml; [list(yaml.safe_load_all(open(file))) for file in sys.argv[1:]]";
-    let said = Command::new("/usr/bin/python3").args(["-c", read]).args(files(&["yaml"])).output().unwrap();
-    assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
+    let output = Command::new("/usr/bin/python3").args(["-c", read]).args(files(&["yaml"])).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

@@ -7,7 +7,7 @@ use std::thread;
 use lock_testkit::{Etcd, PostgresServer, RedisServer};
 use rustix::process::Signal;
 
-use crate::place::{Place, Said, UNTIL_GO, patient, until};
+use crate::sandbox::{CommandOutput, Sandbox, UNTIL_GO, until, with_long_timeouts};
 
 const HOSTS: usize = 2;
 const STEPS: usize = 5;
@@ -30,7 +30,7 @@ const PERMIT: (&[&str], &str) =
 const COUNT: &str = r#"n=$(wc -l < counter); sleep 0.1; echo "$n $LEASEHOLD_SEQUENCER" >> counter"#;
 
 struct Fleet {
-    place: Place,
+    sandbox: Sandbox,
     old: String,
     new: String,
     /// The step that each host should be in.
@@ -58,17 +58,17 @@ impl Fleet {
         }
     }
 
-    fn say(&self, step: usize, args: &[&str]) -> Said {
-        self.place.say(&[&self.options(step)[..], args].concat())
+    fn exec(&self, step: usize, args: &[&str]) -> CommandOutput {
+        self.sandbox.exec(&[&self.options(step)[..], args].concat())
     }
 
     fn work(&self, host: usize, role: usize) {
         let (args, script) = ROLES[role];
         while !self.is_over.load(SeqCst) {
             let step = self.wanted[host].load(SeqCst);
-            let said = self.say(step, &[args, &["--", "sh", "-c", script]].concat());
-            let is_skipped = args.contains(&"--once-per") && said.code == Some(75);
-            assert!(said.code == Some(0) || is_skipped, "{args:?} in step {step}: {said:?}");
+            let result = self.exec(step, &[args, &["--", "sh", "-c", script]].concat());
+            let is_skipped = args.contains(&"--once-per") && result.code == Some(75);
+            assert!(result.code == Some(0) || is_skipped, "{args:?} in step {step}: {result:?}");
             self.finished[host][role].store(step + 1, SeqCst);
             if is_skipped {
                 // Cron does not start a job again at once.
@@ -90,24 +90,24 @@ impl Fleet {
         let id = step.to_string();
         let args =
             [&self.options(step)[..], &["--ttl", "8s", "--once-for", &id, "--also", "counter", "killed"]].concat();
-        let victim = self.place.run(&args, &format!("echo $LEASEHOLD_HELD > victim{step}; {UNTIL_GO}"));
-        let held = self.place.line(&format!("victim{step}"));
+        let victim = self.sandbox.run(&args, &format!("echo $LEASEHOLD_HELD > victim{step}; {UNTIL_GO}"));
+        let held = self.sandbox.line(&format!("victim{step}"));
         victim.signal(Signal::KILL);
         victim.end();
-        let write = self.say(step, &[ROLES[0].0, &["--", "sh", "-c", ROLES[0].1]].concat());
+        let write = self.exec(step, &[ROLES[0].0, &["--", "sh", "-c", ROLES[0].1]].concat());
         assert_eq!(write.code, Some(0), "{write:?}");
-        assert_eq!(self.say(step, &["wait", "killed"]).code, Some(0));
-        self.expect_stale(held.split(' ').find(|proof| proof.contains(".counter.")).unwrap());
+        assert_eq!(self.exec(step, &["wait", "killed"]).code, Some(0));
+        self.expect_stale(held.split(' ').find(|sequencer| sequencer.contains(".counter.")).unwrap());
     }
 
     fn expect_stale(&self, sequencer: &str) {
-        let said = self.place.say(&["fence", "run", "--file", "fence", "--sequencer", sequencer, "--", "true"]);
-        assert_eq!(said.code, Some(77), "{sequencer}: {said:?}");
+        let result = self.sandbox.exec(&["fence", "run", "--file", "fence", "--sequencer", sequencer, "--", "true"]);
+        assert_eq!(result.code, Some(77), "{sequencer}: {result:?}");
     }
 
     /// Replays the first write and the latest ones that have a successor.
     fn expect_old_writes_refused(&self) {
-        let counter = self.place.read("counter");
+        let counter = self.sandbox.read("counter");
         let writes: Vec<_> = counter.lines().filter_map(|line| Some(line.split_once(' ')?.1)).collect();
         writes.iter().rev().skip(1).take(3).chain(writes.first()).for_each(|sequencer| self.expect_stale(sequencer));
     }
@@ -120,19 +120,23 @@ impl Fleet {
             // Every host uses both stores now.
             if let Some(next) = [(1, &self.new), (3, &self.old)].iter().find(|(at, _)| *at == step).map(|it| it.1) {
                 until("the end of the carry-over", || {
-                    let found = self.say(step, &["doctor", "--json"]).json();
+                    let found = self.exec(step, &["doctor", "--json"]).json();
                     let is_done = |it: &serde_json::Value| it["code"] == "carry-over" && it["severity"] == "info";
                     found["findings"].as_array().unwrap().iter().any(is_done).then_some(())
                 });
-                let realm = self.place.say(&["realm", "--store", next]).out;
-                assert_eq!(self.place.say(&["fence", "adopt", "--file", "fence", realm.trim()]).code, Some(0));
+                let realm = self.sandbox.exec(&["realm", "--store", next]).out;
+                assert_eq!(self.sandbox.exec(&["fence", "adopt", "--file", "fence", realm.trim()]).code, Some(0));
             }
             self.expect_old_writes_refused();
             // These jobs start only in the steps with one store.
             if step % 2 == 0 {
                 for earlier in (0..=step).step_by(2) {
-                    let said = self.say(step, &["run", "--once-for", &earlier.to_string(), "rare", "true"]);
-                    assert_eq!(said.code, Some(if earlier == step { 0 } else { 75 }), "{earlier} in {step}: {said:?}");
+                    let result = self.exec(step, &["run", "--once-for", &earlier.to_string(), "rare", "true"]);
+                    assert_eq!(
+                        result.code,
+                        Some(if earlier == step { 0 } else { 75 }),
+                        "{earlier} in {step}: {result:?}"
+                    );
                 }
             }
         }
@@ -141,12 +145,12 @@ impl Fleet {
 
 fn check(old: String, new: String) {
     let (wanted, finished, is_over) = Default::default();
-    let fleet = &Fleet { place: Place::new(), old, new, wanted, finished, is_over };
+    let fleet = &Fleet { sandbox: Sandbox::new(), old, new, wanted, finished, is_over };
     for url in [&fleet.old, &fleet.new] {
-        assert_eq!(fleet.place.say(&["init", url]).code, Some(0));
+        assert_eq!(fleet.sandbox.exec(&["init", url]).code, Some(0));
     }
-    std::fs::write(fleet.place.path("count.sh"), COUNT).unwrap();
-    std::fs::write(fleet.place.path("counter"), "").unwrap();
+    std::fs::write(fleet.sandbox.path("count.sh"), COUNT).unwrap();
+    std::fs::write(fleet.sandbox.path("counter"), "").unwrap();
     thread::scope(|scope| {
         let _stop = Stop(fleet);
         let roles = (0..HOSTS).flat_map(|host| (0..ROLES.len()).map(move |role| (host, role)));
@@ -154,13 +158,13 @@ fn check(old: String, new: String) {
         fleet.run_steps();
     });
 
-    let counter = fleet.place.read("counter");
+    let counter = fleet.sandbox.read("counter");
     let is_exact = counter.lines().enumerate().all(|(at, line)| line.starts_with(&format!("{at} ")));
     assert!(is_exact && counter.lines().count() >= HOSTS * STEPS, "{counter}");
-    let periods = fleet.place.read("periods");
+    let periods = fleet.sandbox.read("periods");
     assert_eq!(periods.lines().collect::<HashSet<_>>().len(), periods.lines().count(), "{periods}");
     for step in 0..STEPS {
-        let again = fleet.say(STEPS - 1, &["run", "--once-for", &step.to_string(), "killed", "true"]);
+        let again = fleet.exec(STEPS - 1, &["run", "--once-for", &step.to_string(), "killed", "true"]);
         assert_eq!(again.code, Some(75), "the job killed in step {step} ran again: {again:?}");
     }
 }
@@ -169,12 +173,12 @@ fn check(old: String, new: String) {
 #[ignore = "full tier"]
 fn from_redis_to_postgres_and_back() {
     let (redis, postgres) = (RedisServer::start(&[]), PostgresServer::start(&[]));
-    check(patient(redis.url()), patient(postgres.url()));
+    check(with_long_timeouts(redis.url()), with_long_timeouts(postgres.url()));
 }
 
 #[test]
 #[ignore = "full tier"]
 fn from_postgres_to_etcd_and_back() {
     let (postgres, etcd) = (PostgresServer::start(&[]), Etcd::start(1));
-    check(patient(postgres.url()), patient(format!("etcd://{}", etcd.endpoints()[0])));
+    check(with_long_timeouts(postgres.url()), with_long_timeouts(format!("etcd://{}", etcd.endpoints()[0])));
 }

@@ -1,10 +1,10 @@
 //! The options of flock(1).
 
-use crate::place::Place;
+use crate::sandbox::Sandbox;
 
 #[test]
 fn options_behave_as_in_flock() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     for (outer, inner, code) in [
         ("-x", "-n", 75),
         ("--exclusive", "--nonblock -E 9", 9),
@@ -14,13 +14,13 @@ fn options_behave_as_in_flock() {
         ("-s", "-sw 60", 3),
     ] {
         let line = format!("$LEASEHOLD run {inner} job -c 'exit 3'");
-        let output = place.leasehold(&["run", outer, "job", "-c", &line]).env("SHELL", "").output().unwrap();
+        let output = sandbox.leasehold(&["run", outer, "job", "-c", &line]).env("SHELL", "").output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{outer} {inner}: {output:?}");
     }
 }
 
 #[test]
 fn command_keeps_its_short_options() {
-    let said = Place::new().say(&["run", "job", "echo", "a", "-n", "-c", "-w", "-x"]);
-    assert_eq!(said.out, "a -n -c -w -x\n", "{said:?}");
+    let result = Sandbox::new().exec(&["run", "job", "echo", "a", "-n", "-c", "-w", "-x"]);
+    assert_eq!(result.out, "a -n -c -w -x\n", "{result:?}");
 }

@@ -3,15 +3,15 @@
 use lock_testkit::{Consul, Etcd, MariaDb, PostgresServer, RedisServer, ZooKeeper};
 use rustix::process::Signal;
 
-use crate::place::{Place, patient, runs};
+use crate::sandbox::{Sandbox, is_running, with_long_timeouts};
 
 /// A script that counts its starts and then runs until it is stopped.
 const LEAD: &str = "echo $$ >> terms; exec sleep 600";
 
 /// A job that several hosts start at about the same time runs once, even after its process has exited.
 fn runs_a_job_once(url: &str) {
-    let hosts = [Place::at(url.to_owned()), Place::at(url.to_owned())];
-    let start = |host: &Place| host.run(&["--try", "--hold-at-least", "23h", "nightly"], "echo ran >> log");
+    let hosts = [Sandbox::at(url.to_owned()), Sandbox::at(url.to_owned())];
+    let start = |host: &Sandbox| host.run(&["--try", "--hold-at-least", "23h", "nightly"], "echo ran >> log");
     let first = start(&hosts[0]);
     let second = start(&hosts[1]);
     let ends = [first.end(), second.end(), start(&hosts[0]).end(), start(&hosts[1]).end()];
@@ -23,14 +23,14 @@ fn runs_a_job_once(url: &str) {
 
 /// A candidate on another host takes over from a killed leader.
 fn replaces_a_killed_leader(url: &str) {
-    let hosts = [Place::at(url.to_owned()), Place::at(url.to_owned())];
-    let campaign = |host: &Place| host.elect(&["--ttl", "6s", "scheduler"], LEAD);
+    let hosts = [Sandbox::at(url.to_owned()), Sandbox::at(url.to_owned())];
+    let campaign = |host: &Sandbox| host.elect(&["--ttl", "6s", "scheduler"], LEAD);
     let leader = campaign(&hosts[0]);
     let command = hosts[0].line("terms").parse().unwrap();
     let _candidate = campaign(&hosts[1]);
     leader.signal(Signal::KILL);
     hosts[1].line("terms");
-    assert!(!runs(command), "the old leader is still running");
+    assert!(!is_running(command), "the old leader is still running");
 }
 
 fn check(url: &str) {
@@ -40,20 +40,20 @@ fn check(url: &str) {
 
 #[test]
 fn hosts_share_jobs_and_leaders_in_a_file() {
-    let folder = tempfile::tempdir().unwrap();
-    check(&format!("sqlite:{}", folder.path().join("locks.db").display()));
+    let directory = tempfile::tempdir().unwrap();
+    check(&format!("sqlite:{}", directory.path().join("locks.db").display()));
 }
 
 #[test]
 fn hosts_share_jobs_and_leaders_in_redis() {
     let redis = RedisServer::start(&[]);
-    check(&patient(redis.url()));
+    check(&with_long_timeouts(redis.url()));
 }
 
 #[test]
 fn hosts_share_jobs_and_leaders_in_etcd() {
     let etcd = Etcd::start(1);
-    check(&patient(format!("etcd://{}", etcd.endpoints().join(","))));
+    check(&with_long_timeouts(format!("etcd://{}", etcd.endpoints().join(","))));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn hosts_share_jobs_and_leaders_in_consul() {
 
 /// Like `check`, but creates the tables first.
 fn check_tables(url: &str) {
-    let init = Place::at(url.to_owned()).say(&["init"]);
+    let init = Sandbox::at(url.to_owned()).exec(&["init"]);
     assert_eq!(init.code, Some(0), "{init:?}");
     check(url);
 }
@@ -72,13 +72,13 @@ fn check_tables(url: &str) {
 #[test]
 fn hosts_share_jobs_and_leaders_in_postgres() {
     let postgres = PostgresServer::start(&[]);
-    check_tables(&patient(postgres.url()));
+    check_tables(&with_long_timeouts(postgres.url()));
 }
 
 #[test]
 fn hosts_share_jobs_and_leaders_in_mysql() {
     let mariadb = MariaDb::start(&[]);
-    check_tables(&patient(mariadb.url()));
+    check_tables(&with_long_timeouts(mariadb.url()));
 }
 
 #[test]

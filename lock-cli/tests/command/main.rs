@@ -54,12 +54,12 @@ mod outages;
 ))]
 mod periods;
 mod phases;
-mod place;
 mod quorum;
 mod recipes;
 #[cfg(feature = "redis")]
 mod redis;
 mod run;
+mod sandbox;
 mod schedules;
 mod secrets;
 #[cfg(any(feature = "consul", feature = "etcd", feature = "redis"))]

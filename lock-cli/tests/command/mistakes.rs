@@ -2,24 +2,24 @@
 
 use leasehold::Registry;
 
-use crate::place::Place;
+use crate::sandbox::Sandbox;
 
 /// The arguments, the exit code and the expected message, in which `…` matches any text.
 type Mistake<'a> = (&'a [&'a str], i32, &'a str);
 
 /// Runs every case, and reports all that do not produce the expected error.
-fn assert_errors(place: &Place, mistakes: &[Mistake<'_>]) {
+fn assert_errors(sandbox: &Sandbox, mistakes: &[Mistake<'_>]) {
     let mismatches = |(words, status, line): &Mistake<'_>| {
-        let said = place.say(words);
-        let is_expected = said.code == Some(*status)
-            && said.err.strip_prefix("leasehold: ").is_some_and(|said| matches_pattern(line, said))
-            && (said.err.lines().count(), said.out.as_str()) == (1, "")
-            && !said.err.contains("hunter2");
-        (!is_expected).then(|| format!("{words:?}\n  expected {status}, {line}\n  got {said:?}"))
+        let result = sandbox.exec(words);
+        let is_expected = result.code == Some(*status)
+            && result.err.strip_prefix("leasehold: ").is_some_and(|message| matches_pattern(line, message))
+            && (result.err.lines().count(), result.out.as_str()) == (1, "")
+            && !result.err.contains("hunter2");
+        (!is_expected).then(|| format!("{words:?}\n  expected {status}, {line}\n  got {result:?}"))
     };
     let mismatches: Vec<_> = mistakes.iter().filter_map(mismatches).collect();
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
-    assert!(!place.path("bad").exists(), "a command was run");
+    assert!(!sandbox.path("bad").exists(), "a command was run");
 }
 
 /// Returns true if `text` starts with the pattern `line`, in which `…` matches any text.
@@ -36,17 +36,17 @@ fn matches_pattern(line: &str, text: &str) -> bool {
 }
 
 /// Checks the errors for a list of store URLs.
-fn assert_url_errors(place: &Place, status: i32, urls: &[(&str, &str)]) {
+fn assert_url_errors(sandbox: &Sandbox, status: i32, urls: &[(&str, &str)]) {
     let commands: Vec<_> = urls.iter().map(|(url, _)| ["run", "--store", url, "demo", "--", "touch", "bad"]).collect();
     let mistakes = commands.iter().zip(urls).map(|(command, (_, line))| (&command[..], status, *line));
-    assert_errors(place, &mistakes.collect::<Vec<_>>());
+    assert_errors(sandbox, &mistakes.collect::<Vec<_>>());
 }
 
 #[test]
 fn invalid_arguments_are_explained() {
     let long = "x".repeat(513);
     assert_errors(
-        &Place::new(),
+        &Sandbox::new(),
         &[
             // Subcommands and required arguments.
             (&["lock", "demo"], 64, "unrecognized subcommand 'lock'…use: leasehold run NAME -- COMMAND"),
@@ -169,11 +169,11 @@ fn compiled_in<'a>(cases: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
 
 #[test]
 fn invalid_urls_are_explained() {
-    let place = Place::new();
-    std::fs::write(place.path("junk.db"), [b'x'; 5000]).unwrap();
-    std::fs::create_dir(place.path("folder")).unwrap();
+    let sandbox = Sandbox::new();
+    std::fs::write(sandbox.path("junk.db"), [b'x'; 5000]).unwrap();
+    std::fs::create_dir(sandbox.path("folder")).unwrap();
     assert_url_errors(
-        &place,
+        &sandbox,
         78,
         &compiled_in(&[
             // Missing or unknown schemes.
@@ -232,8 +232,8 @@ fn invalid_urls_are_explained() {
 
 #[test]
 fn invalid_configuration_is_explained() {
-    let place = Place::new();
-    let write = |name: &str, text: &str| std::fs::write(place.path(name), text).unwrap();
+    let sandbox = Sandbox::new();
+    let write = |name: &str, text: &str| std::fs::write(sandbox.path(name), text).unwrap();
     write("two", "port = 80\n[locks.reports]\nurl = 'sqlite:reports.db'\n[locks.ledger]\nurl = 'sqlite:ledger.db'\n");
     write("key", "[locks.a]\nurl = 'redis://:hunter2@h'\npasword = 'hunter2'\n");
     write("time", "[locks.a]\nurl = 'redis://h'\nttl = 30\n");
@@ -245,7 +245,7 @@ fn invalid_configuration_is_explained() {
     write("variable", "[locks.a]\nurl-env = 'REPORTS_STORE'\n");
     write("secret", "[locks.a]\nurl = 'redis://h'\npassword-file = 'missing'\n");
     assert_errors(
-        &place,
+        &sandbox,
         &[
             (&["--config", "store", "list"], 78, "configuration file store: line 2: …write url = "),
             (&["--config", "huge", "list"], 78, "configuration file huge: it exceeds the limit of 1024 KiB"),
@@ -322,7 +322,7 @@ fn missing_store_names_its_feature() {
     feature = "redis",
     feature = "zk"
 ))]
-mod at_a_server {
+mod with_servers {
     use lock_testkit::{MariaDb, PostgresServer, RedisServer, free_port};
 
     use super::*;
@@ -333,7 +333,7 @@ mod at_a_server {
         let url = |scheme: &str| format!("{scheme}://127.0.0.1:{port}/0?connect_timeout=4s");
         let refused = format!("…127.0.0.1:{port}…");
         let urls = ["redis", "postgres", "mysql", "etcd", "consul", "zk"].map(url);
-        assert_url_errors(&Place::new(), 69, &urls.each_ref().map(|url| (url.as_str(), refused.as_str())));
+        assert_url_errors(&Sandbox::new(), 69, &urls.each_ref().map(|url| (url.as_str(), refused.as_str())));
     }
 
     #[test]
@@ -343,7 +343,7 @@ mod at_a_server {
         mariadb.sql("create user app identified by 'right'");
         let (redis, mariadb) = (format!("127.0.0.1:{}", redis.port()), format!("127.0.0.1:{}", mariadb.port()));
         assert_url_errors(
-            &Place::new(),
+            &Sandbox::new(),
             78,
             &[
                 (
@@ -370,9 +370,9 @@ mod at_a_server {
     fn wrong_protocol_is_explained() {
         let (redis, postgres) = (RedisServer::start(&[]), PostgresServer::start(&[]));
         let (redis, postgres) = (format!("127.0.0.1:{}", redis.port()), format!("127.0.0.1:{}", postgres.port()));
-        let place = Place::new();
+        let sandbox = Sandbox::new();
         assert_url_errors(
-            &place,
+            &sandbox,
             69,
             &[
                 (
@@ -389,7 +389,7 @@ mod at_a_server {
             ],
         );
         assert_url_errors(
-            &place,
+            &sandbox,
             78,
             &[
                 (&format!("postgres://postgres@{postgres}/postgres?sslmode=require"), &format!("postgres {postgres}")),

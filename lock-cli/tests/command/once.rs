@@ -3,44 +3,44 @@
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::place::{Place, until};
+use crate::sandbox::{Sandbox, until};
 
-fn last_run(place: &Place) -> Value {
-    place.say(&["status", "--json", "job"]).json()["runs"][0].clone()
+fn last_run(sandbox: &Sandbox) -> Value {
+    sandbox.exec(&["status", "--json", "job"]).json()["runs"][0].clone()
 }
 
 #[test]
 fn period_runs_once_until_cleared() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     let options = ["--once-per", "100y", "--time-zone", "Europe/Berlin", "job"];
-    let start = || place.run(&options, "echo $LEASEHOLD_PERIOD >> log").end();
+    let start = || sandbox.run(&options, "echo $LEASEHOLD_PERIOD >> log").end();
     let (first, second) = (start(), start());
     assert_eq!((first.code, second.code), (Some(0), Some(75)), "{first:?} {second:?}");
     assert!(second.err.contains("already started for 2000-01-01") && second.err.contains("succeeded"), "{second:?}");
-    assert_eq!(place.read("log"), "2000-01-01\n");
-    let quiet = place.say(&["run", "-q", "--once-per", "100y", "--conflict-exit-code", "0", "job", "false"]);
+    assert_eq!(sandbox.read("log"), "2000-01-01\n");
+    let quiet = sandbox.exec(&["run", "-q", "--once-per", "100y", "--conflict-exit-code", "0", "job", "false"]);
     assert_eq!((quiet.code, quiet.err.as_str()), (Some(0), ""));
 
-    let (run, text) = (last_run(&place), place.say(&["status", "job"]).out);
+    let (run, text) = (last_run(&sandbox), sandbox.exec(&["status", "job"]).out);
     assert!(run["outcome"] == "succeeded" && run["duration_ms"].is_u64() && run["token"].is_u64(), "{run}");
     assert!(text.starts_with("free\n\nPERIOD") && text.contains(run["host"].as_str().unwrap()), "{text}");
 
-    assert_eq!(place.say(&["clear", "job", "1999-01-01"]).code, Some(1));
-    assert_eq!(place.say(&["clear", "job", "2000-01-01"]).code, Some(0));
+    assert_eq!(sandbox.exec(&["clear", "job", "1999-01-01"]).code, Some(1));
+    assert_eq!(sandbox.exec(&["clear", "job", "2000-01-01"]).code, Some(0));
     assert_eq!(start().code, Some(0));
 }
 
 #[test]
 fn only_retry_repeats_an_unsuccessful_run() {
-    let place = Place::new();
-    let start = |id, options: &[&str], script| place.run(&[&["--once-for", id], options, &["job"]].concat(), script);
+    let sandbox = Sandbox::new();
+    let start = |id, options: &[&str], script| sandbox.run(&[&["--once-for", id], options, &["job"]].concat(), script);
     let check = |id, outcome: &str, reason: Option<&str>| {
-        let run = until(outcome, || Some(last_run(&place)).filter(|run| run["outcome"] == outcome));
+        let run = until(outcome, || Some(last_run(&sandbox)).filter(|run| run["outcome"] == outcome));
         assert_eq!(run["reason"].as_str(), reason, "{run}");
         assert_eq!(start(id, &[], "true").end().code, Some(75));
         assert_eq!(start(id, &["--retry"], "true").end().code, Some(0));
         assert_eq!(start(id, &["--retry"], "true").end().code, Some(75));
-        assert_eq!(last_run(&place)["attempt"], 2);
+        assert_eq!(last_run(&sandbox)["attempt"], 2);
     };
     assert_eq!(start("a", &[], "exit 3").end().code, Some(3));
     check("a", "failed", Some("exit code 3"));
@@ -48,8 +48,8 @@ fn only_retry_repeats_an_unsuccessful_run() {
     check("b", "failed", Some("time limit"));
 
     let killed = start("c", &["--ttl", "4s"], "echo up > up; exec sleep 600");
-    place.line("up");
-    assert_eq!(last_run(&place)["outcome"], "running");
+    sandbox.line("up");
+    assert_eq!(last_run(&sandbox)["outcome"], "running");
     assert_eq!(start("c", &[], "true").end().code, Some(75));
     killed.signal(Signal::KILL);
     check("c", "abandoned", None);
@@ -57,24 +57,24 @@ fn only_retry_repeats_an_unsuccessful_run() {
 
 #[test]
 fn spawn_failure_leaves_the_period_to_other_hosts() {
-    let place = Place::new();
-    assert_eq!(place.say(&["run", "--once-for", "a", "job", "./missing"]).code, Some(127));
-    assert_eq!(place.say(&["run", "--once-for", "a", "job", "true"]).code, Some(0));
+    let sandbox = Sandbox::new();
+    assert_eq!(sandbox.exec(&["run", "--once-for", "a", "job", "./missing"]).code, Some(127));
+    assert_eq!(sandbox.exec(&["run", "--once-for", "a", "job", "true"]).code, Some(0));
 }
 
 #[test]
 fn prune_deletes_the_records_of_idle_jobs() {
-    let place = Place::new();
-    place.say(&["run", "--once-for", "a", "job", "true"]);
-    assert_eq!(place.say(&["prune"]).out, "");
-    assert_eq!(place.say(&["prune", "--idle", "0s"]).out, "1 job records removed\n");
-    assert_eq!(last_run(&place), Value::Null);
+    let sandbox = Sandbox::new();
+    sandbox.exec(&["run", "--once-for", "a", "job", "true"]);
+    assert_eq!(sandbox.exec(&["prune"]).out, "");
+    assert_eq!(sandbox.exec(&["prune", "--idle", "0s"]).out, "1 job records removed\n");
+    assert_eq!(last_run(&sandbox), Value::Null);
 }
 
 #[test]
 fn bad_options_are_refused_with_the_remedy() {
-    let place = Place::new();
-    for (options, code, says) in [
+    let sandbox = Sandbox::new();
+    for (options, code, expected) in [
         (&["--once-per", "23h"][..], 64, "divide a day"),
         (&["--once-per", "1d", "--time-zone", "Berlin"], 64, "Europe/Berlin"),
         (&["--once-per", "1d", "--once-for", "a"], 64, "--once-for"),
@@ -83,7 +83,7 @@ fn bad_options_are_refused_with_the_remedy() {
         (&["--retry"], 64, "--once-per"),
         (&["--once-for", ""], 78, "is empty"),
     ] {
-        let said = place.say(&[&["run"], options, &["job", "true"]].concat());
-        assert!(said.code == Some(code) && said.err.contains(says), "{options:?}: {said:?}");
+        let result = sandbox.exec(&[&["run"], options, &["job", "true"]].concat());
+        assert!(result.code == Some(code) && result.err.contains(expected), "{options:?}: {result:?}");
     }
 }

@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use lock_testkit::{Consul, Etcd, MariaDb, PostgresServer, RedisServer, Server, ZooKeeper};
 use rustix::process::Signal;
 
-use crate::place::{Place, Running, patient, until};
+use crate::sandbox::{Running, Sandbox, until, with_long_timeouts};
 
 #[path = "repeating.rs"]
 mod repeating;
@@ -27,21 +27,21 @@ fn second() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }
 
-fn start(place: &Place, job: &str, round: usize, host: usize) -> Running {
+fn start(sandbox: &Sandbox, job: &str, round: usize, host: usize) -> Running {
     // An ID keeps the hosts that retry in the period of the runner that they replace, however late they start.
     let id = round.to_string();
     let once = if job == "once" { &["--once-per", "1s"][..] } else { &["--once-for", &id, "--retry"] };
     let options = [once, &["--ttl", "6s", "--wait", "2m", job]].concat();
-    place.run(&options, &format!("round={round} host={host}{SCRIPT}"))
+    sandbox.run(&options, &format!("round={round} host={host}{SCRIPT}"))
 }
 
-fn check(place: &Place, mut server: Option<&mut dyn Server>) {
-    repeating::check(&place.store());
+fn check(sandbox: &Sandbox, mut server: Option<&mut dyn Server>) {
+    repeating::check(&sandbox.store());
     for round in 0..PERIODS {
         let last = second();
         until("the next period", || (second() > last).then_some(()));
-        let hosts = JOBS.map(|job| [0, 1, 2].map(|host| start(place, job, round, host)));
-        let runner = |job: &str| place.line(&format!("{job}.{round}/host")).parse::<usize>().unwrap();
+        let hosts = JOBS.map(|job| [0, 1, 2].map(|host| start(sandbox, job, round, host)));
+        let runner = |job: &str| sandbox.line(&format!("{job}.{round}/host")).parse::<usize>().unwrap();
         match (round % 15, &mut server) {
             (4, _) => JOBS.iter().zip(&hosts).for_each(|(job, hosts)| hosts[runner(job)].signal(Signal::KILL)),
             (9, Some(server)) => {
@@ -52,16 +52,16 @@ fn check(place: &Place, mut server: Option<&mut dyn Server>) {
         }
         // A killed runner must not complete in the moment before its watchdog stops it.
         if round % 15 != 4 {
-            std::fs::write(place.path(&format!("go.{round}")), "").unwrap();
+            std::fs::write(sandbox.path(&format!("go.{round}")), "").unwrap();
         }
         let ends = hosts.map(|hosts| hosts.map(Running::end));
-        assert!(place.read("retried.completed").lines().any(|id| id == round.to_string()), "{round}: {ends:?}");
+        assert!(sandbox.read("retried.completed").lines().any(|id| id == round.to_string()), "{round}: {ends:?}");
     }
-    let started = place.read("once.started");
+    let started = sandbox.read("once.started");
     let distinct: HashSet<_> = started.lines().collect();
     assert!(distinct.len() == started.lines().count() && distinct.len() >= PERIODS, "{started}");
 
-    let runs = |job| place.say(&["status", "--json", job]).json()["runs"].as_array().unwrap().clone();
+    let runs = |job| sandbox.exec(&["status", "--json", job]).json()["runs"].as_array().unwrap().clone();
     let abandoned = runs("once").iter().filter(|run| run["outcome"] == "abandoned").count();
     let retried = runs("retried").iter().filter(|run| run["attempt"] != 1).count();
     assert!(abandoned >= 2 && retried >= 2 && runs("retried").len() == PERIODS, "{:?}", JOBS.map(runs));
@@ -70,47 +70,50 @@ fn check(place: &Place, mut server: Option<&mut dyn Server>) {
 #[test]
 #[ignore = "full tier"]
 fn no_period_runs_twice_on_sqlite() {
-    check(&Place::new(), None);
+    check(&Sandbox::new(), None);
 }
 
 #[test]
 #[ignore = "full tier"]
 fn no_period_runs_twice_on_redis() {
     let mut redis = RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]);
-    check(&Place::at(patient(redis.url())), Some(&mut redis));
+    check(&Sandbox::at(with_long_timeouts(redis.url())), Some(&mut redis));
 }
 
 #[test]
 #[ignore = "full tier"]
 fn no_period_runs_twice_on_postgres() {
     let mut postgres = PostgresServer::start(&[]);
-    check(&Place::at(patient(postgres.url())), Some(&mut postgres));
+    check(&Sandbox::at(with_long_timeouts(postgres.url())), Some(&mut postgres));
 }
 
 #[test]
 #[ignore = "full tier"]
 fn no_period_runs_twice_on_mysql() {
     let mut mariadb = MariaDb::start(&[]);
-    check(&Place::at(patient(mariadb.url())), Some(&mut mariadb));
+    check(&Sandbox::at(with_long_timeouts(mariadb.url())), Some(&mut mariadb));
 }
 
 #[test]
 #[ignore = "full tier"]
 fn no_period_runs_twice_on_etcd() {
     let mut etcd = Etcd::start(1);
-    check(&Place::at(patient(format!("etcd://{}", etcd.endpoints().join(",")))), Some(&mut etcd));
+    check(&Sandbox::at(with_long_timeouts(format!("etcd://{}", etcd.endpoints().join(",")))), Some(&mut etcd));
 }
 
 #[test]
 #[ignore = "full tier"]
 fn no_period_runs_twice_on_zk() {
     let mut ensemble = ZooKeeper::start(1);
-    check(&Place::at(format!("zk://{}/app?tick=500ms", ensemble.endpoints().join(","))), Some(&mut ensemble));
+    check(&Sandbox::at(format!("zk://{}/app?tick=500ms", ensemble.endpoints().join(","))), Some(&mut ensemble));
 }
 
 #[test]
 #[ignore = "full tier"]
 fn no_period_runs_twice_on_consul() {
     let mut consul = Consul::start(1);
-    check(&Place::at(patient(format!("consul://{}/app", consul.endpoints().join(",")))), Some(&mut consul));
+    check(
+        &Sandbox::at(with_long_timeouts(format!("consul://{}/app", consul.endpoints().join(",")))),
+        Some(&mut consul),
+    );
 }

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt as _;
 
 use rustix::process::{Signal, kill_process_group};
 
-use crate::place::{Place, Running, UNTIL_GO, is_ignored, runs, until};
+use crate::sandbox::{Running, Sandbox, UNTIL_GO, is_ignored, is_running, until};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Phase {
@@ -70,24 +70,24 @@ impl Case {
         }
     }
 
-    fn start(&self, place: &Place) -> Running {
-        let profile = format!("{PROFILE}\nurl = '{}?busy_timeout=1m'", place.store());
-        std::fs::write(place.path("profile"), profile).unwrap();
-        let mut command = place.leasehold(&["-v", "--config", "profile"]);
+    fn start(&self, sandbox: &Sandbox) -> Running {
+        let profile = format!("{PROFILE}\nurl = '{}?busy_timeout=1m'", sandbox.store());
+        std::fs::write(sandbox.path("profile"), profile).unwrap();
+        let mut command = sandbox.leasehold(&["-v", "--config", "profile"]);
         command.args(self.command).args(["demo", "--", "sh", "-c", &self.script()]).process_group(0);
-        Running::begin_saying(&mut command, std::fs::File::create(place.path("log")).unwrap().into())
+        Running::spawn_with_stderr(&mut command, std::fs::File::create(sandbox.path("log")).unwrap().into())
     }
 
     fn check(&self) {
-        let place = if self.phase == Phase::Connecting { Place::new() } else { Place::used() };
+        let sandbox = if self.phase == Phase::Connecting { Sandbox::new() } else { Sandbox::initialized() };
         let logs =
-            |text: &str| until(&format!("{text} in {self:?}"), || place.read("log").contains(text).then_some(()));
-        let pid = || place.line("pid").parse::<i32>().unwrap();
-        let ends = |pid| until("the end of the command", || (!runs(pid)).then_some(()));
-        let holder = (self.phase == Phase::Waiting).then(|| place.say(&["acquire", "--ttl", "1h", "demo"]).out);
-        let mut blocker = matches!(self.phase, Phase::Connecting | Phase::Granting).then(|| place.block_store());
+            |text: &str| until(&format!("{text} in {self:?}"), || sandbox.read("log").contains(text).then_some(()));
+        let pid = || sandbox.line("pid").parse::<i32>().unwrap();
+        let ends = |pid| until("the end of the command", || (!is_running(pid)).then_some(()));
+        let holder = (self.phase == Phase::Waiting).then(|| sandbox.exec(&["acquire", "--ttl", "1h", "demo"]).out);
+        let mut blocker = matches!(self.phase, Phase::Connecting | Phase::Granting).then(|| sandbox.block_store());
 
-        let running = self.start(&place);
+        let running = self.start(&sandbox);
         match self.phase {
             Phase::Connecting => logs("phase=Connecting"),
             Phase::Waiting => logs("waiting name=demo"),
@@ -96,13 +96,13 @@ impl Case {
             Phase::Exited => {
                 let command = pid();
                 running.suspend();
-                place.go();
+                sandbox.go();
                 ends(command);
             }
             Phase::Releasing => {
                 pid();
-                blocker = Some(place.block_store());
-                place.go();
+                blocker = Some(sandbox.block_store());
+                sandbox.go();
                 logs("phase=Releasing");
             }
         }
@@ -120,27 +120,27 @@ impl Case {
             send();
         }
         if matches!(self.phase, Phase::Handling | Phase::Draining) {
-            place.line("handled");
+            sandbox.line("handled");
             if self.phase == Phase::Draining {
                 ends(pid());
-                assert_eq!(place.say(&["status", "--json", "demo"]).json()["held"], true, "{self:?}");
+                assert_eq!(sandbox.exec(&["status", "--json", "demo"]).json()["held"], true, "{self:?}");
             }
-            place.go();
+            sandbox.go();
         }
         drop(blocker);
 
         let code = running.end().code;
-        let context = format!("{self:?}\n{}", place.read("log"));
+        let context = format!("{self:?}\n{}", sandbox.read("log"));
         if let Some(holder) = holder {
-            assert_eq!(place.say(&["release", "demo", "--holder", holder.trim()]).code, Some(0), "{context}");
+            assert_eq!(sandbox.exec(&["release", "demo", "--holder", holder.trim()]).code, Some(0), "{context}");
         }
         if self.phase == Phase::Connecting {
-            assert_eq!(place.say(&["init"]).code, Some(0), "{context}");
+            assert_eq!(sandbox.exec(&["init"]).code, Some(0), "{context}");
         }
-        let status = place.say(&["status", "--json", "demo"]).json();
+        let status = sandbox.exec(&["status", "--json", "demo"]).json();
         let (expected_code, outcome) = self.expected();
         assert_eq!(code, Some(expected_code), "{context}");
-        assert_eq!(place.path("pid").exists(), outcome.is_some(), "whether the command started: {context}");
+        assert_eq!(sandbox.path("pid").exists(), outcome.is_some(), "whether the command started: {context}");
         let outcome = outcome.filter(|_| self.command.contains(&"--once-for"));
         assert_eq!(status["runs"][0]["outcome"].as_str(), outcome, "{context}");
         let is_free = status["held"] == false && status["vacant"] == false && status["waiters"][0].is_null();

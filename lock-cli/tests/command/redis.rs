@@ -2,11 +2,11 @@
 
 use lock_testkit::{Proxy, RedisServer, free_port, redlock_url, until};
 
-use crate::place::{Place, Running, patient};
+use crate::sandbox::{Running, Sandbox, with_long_timeouts};
 use crate::servers;
 
 fn url(redis: &RedisServer) -> String {
-    patient(redis.url())
+    with_long_timeouts(redis.url())
 }
 
 const PERSISTENT: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
@@ -14,59 +14,59 @@ const PERSISTENT: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 #[test]
 fn locks_in_redis_exclude_between_processes() {
     let redis = RedisServer::start(PERSISTENT);
-    servers::exclude(&Place::at(url(&redis)));
+    servers::exclude(&Sandbox::at(url(&redis)));
 }
 
 #[test]
 fn locks_in_redis_are_shown_and_broken() {
     let redis = RedisServer::start(PERSISTENT);
-    servers::show_and_break(&Place::at(url(&redis)));
+    servers::show_and_break(&Sandbox::at(url(&redis)));
 }
 
 #[test]
 fn redis_supports_shared_modes() {
     let redis = RedisServer::start(PERSISTENT);
-    servers::share(&Place::at(url(&redis)));
+    servers::share(&Sandbox::at(url(&redis)));
 }
 
 #[test]
 fn unreachable_redis_exits_with_69() {
-    servers::cannot_be_reached(format!("redis://127.0.0.1:{}", free_port()));
+    servers::check_unreachable(format!("redis://127.0.0.1:{}", free_port()));
 }
 
 #[test]
 fn redis_crash_stops_holder_and_waiter() {
     let mut redis = RedisServer::start(PERSISTENT);
-    let place = Place::at(url(&redis));
-    servers::dies(&place, || redis.kill());
+    let sandbox = Sandbox::at(url(&redis));
+    servers::check_crash(&sandbox, || redis.kill());
 }
 
 #[test]
 fn redis_without_persistence_is_rejected_for_correctness() {
-    let forgetful = RedisServer::start(&[]);
-    let why = servers::is_enough_for_correctness(&Place::at(url(&forgetful))).unwrap();
+    let volatile = RedisServer::start(&[]);
+    let why = servers::correctness_error(&Sandbox::at(url(&volatile))).unwrap();
     assert!(why.contains("its fencing tokens do not survive") && why.contains("crash"), "{why}");
 }
 
 #[test]
 fn quorum_of_five_tolerates_two_failures_but_not_three() {
     let mut servers: Vec<_> = (0..5).map(|_| RedisServer::start(PERSISTENT)).collect();
-    let place = Place::at(patient(redlock_url(&servers)) + "&member_timeout=4s");
-    let run = |wait| place.say(&["run", "--wait", wait, "q", "--", "echo", "held"]);
+    let sandbox = Sandbox::at(with_long_timeouts(redlock_url(&servers)) + "&member_timeout=4s");
+    let run = |wait| sandbox.exec(&["run", "--wait", wait, "q", "--", "echo", "held"]);
     for (dead, next) in servers[..3].iter_mut().enumerate() {
-        let said = run("30s");
-        assert_eq!((said.code, said.out.as_str()), (Some(0), "held\n"), "{dead} dead: {said:?}");
+        let result = run("30s");
+        assert_eq!((result.code, result.out.as_str()), (Some(0), "held\n"), "{dead} dead: {result:?}");
         next.kill();
     }
-    let said = run("5s");
-    assert_eq!((said.code, said.out.as_str(), said.err.lines().count()), (Some(69), "", 1), "{said:?}");
-    assert!(said.err.contains("of 5 members responded, 3 required"), "{said:?}");
+    let result = run("5s");
+    assert_eq!((result.code, result.out.as_str(), result.err.lines().count()), (Some(69), "", 1), "{result:?}");
+    assert!(result.err.contains("of 5 members responded, 3 required"), "{result:?}");
 }
 
 #[test]
 fn wait_covers_a_store_that_is_down_at_startup() {
     let mut redis = RedisServer::start(&[]);
-    let place = Place::at(redis.url());
+    let sandbox = Sandbox::at(redis.url());
     redis.kill();
     let commands = [
         &["run", "--wait", "3m", "a", "--", "true"][..],
@@ -75,12 +75,12 @@ fn wait_covers_a_store_that_is_down_at_startup() {
         &["wait", "--wait", "3m", "d"],
     ];
     let waiting = commands.map(|args| {
-        let said = std::fs::File::create(place.path(args[0])).unwrap();
-        let running = Running::begin_saying(&mut place.leasehold(&[&["-v"], args].concat()), said.into());
-        until("a failed connection", || place.read(args[0]).contains("waiting for the store").then_some(()));
+        let log = std::fs::File::create(sandbox.path(args[0])).unwrap();
+        let running = Running::spawn_with_stderr(&mut sandbox.leasehold(&[&["-v"], args].concat()), log.into());
+        until("a failed connection", || sandbox.read(args[0]).contains("waiting for the store").then_some(()));
         running
     });
-    assert_eq!(place.say(&["run", "--wait", "200ms", "a", "--", "true"]).code, Some(69));
+    assert_eq!(sandbox.exec(&["run", "--wait", "200ms", "a", "--", "true"]).code, Some(69));
     redis.start_again();
     assert_eq!(waiting.map(|running| running.end().code), [Some(0); 4]);
 }
@@ -89,13 +89,13 @@ fn wait_covers_a_store_that_is_down_at_startup() {
 fn waiters_outlast_a_restart_and_a_refused_login() {
     let mut redis =
         RedisServer::start(&[PERSISTENT, &["--user", "app", "on", ">secret", "~*", "&*", "+@all"]].concat());
-    let place = Place::at(url(&redis).replace("redis://", "redis://app:secret@"));
-    let logs = |log: &str, text: &str| until(text, || place.read(log).contains(text).then_some(()));
+    let sandbox = Sandbox::at(url(&redis).replace("redis://", "redis://app:secret@"));
+    let logs = |log: &str, text: &str| until(text, || sandbox.read(log).contains(text).then_some(()));
     let start = |args: &[&str]| {
-        let log = std::fs::File::create(place.path(args[0])).unwrap();
-        Running::begin_saying(&mut place.leasehold(&[&["-v"], args].concat()), log.into())
+        let log = std::fs::File::create(sandbox.path(args[0])).unwrap();
+        Running::spawn_with_stderr(&mut sandbox.leasehold(&[&["-v"], args].concat()), log.into())
     };
-    let holder = place.say(&["acquire", "--ttl", "1h", "demo"]).out;
+    let holder = sandbox.exec(&["acquire", "--ttl", "1h", "demo"]).out;
     let standby = start(&["elect", "demo", "true"]);
     logs("elect", "waiting for \"demo\"");
     redis.cli(&["acl", "setuser", "app", "off"]);
@@ -109,9 +109,9 @@ fn waiters_outlast_a_restart_and_a_refused_login() {
     logs("wait", "waiting for the store");
     redis.start_again();
     until("the release", || {
-        (place.say(&["release", "demo", "--holder", holder.trim()]).code != Some(69)).then_some(())
+        (sandbox.exec(&["release", "demo", "--holder", holder.trim()]).code != Some(69)).then_some(())
     });
-    assert_eq!([standby.end().code, observer.end().code], [Some(0); 2], "{}", place.read("elect"));
+    assert_eq!([standby.end().code, observer.end().code], [Some(0); 2], "{}", sandbox.read("elect"));
 }
 
 #[test]
@@ -119,19 +119,19 @@ fn signal_while_recording_a_start_frees_the_period() {
     // Only the write of the record contains this ID.
     const ID: &str = "batch-of-today";
     let redis = RedisServer::start(&[]);
-    let (place, proxy) = (Place::at(url(&redis)), Proxy::to(redis.port()));
-    let store = patient(format!("redis://127.0.0.1:{}", proxy.port()));
-    std::fs::write(place.path("profile"), format!("[locks.a]\nurl = '{store}'\ncall-timeout = '1m'")).unwrap();
+    let (sandbox, proxy) = (Sandbox::at(url(&redis)), Proxy::to(redis.port()));
+    let store = with_long_timeouts(format!("redis://127.0.0.1:{}", proxy.port()));
+    std::fs::write(sandbox.path("profile"), format!("[locks.a]\nurl = '{store}'\ncall-timeout = '1m'")).unwrap();
     proxy.hold_at(ID);
-    let log = std::fs::File::create(place.path("log")).unwrap();
+    let log = std::fs::File::create(sandbox.path("log")).unwrap();
     let options = ["-v", "--config", "profile", "--ttl", "1h", "--once-for", ID, "job"];
-    let running = place.run_saying(&options, "exec sleep 600", log.into());
+    let running = sandbox.run_with_stderr(&options, "exec sleep 600", log.into());
     until("the write of the record", || proxy.is_holding().then_some(()));
     running.signal(rustix::process::Signal::TERM);
-    until("the signal", || place.read("log").contains("received a signal").then_some(()));
+    until("the signal", || sandbox.read("log").contains("received a signal").then_some(()));
     proxy.forward();
     let code = running.end().code;
-    let (status, log) = (place.say(&["status", "--json", "job"]).json(), place.read("log"));
+    let (status, log) = (sandbox.exec(&["status", "--json", "job"]).json(), sandbox.read("log"));
     assert!(code == Some(143) && !log.contains("phase=Running"), "{code:?}: {log}");
     assert!(status["held"] == false && status["runs"][0].is_null(), "{status}: {log}");
 }

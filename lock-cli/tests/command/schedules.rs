@@ -7,21 +7,21 @@ use lock_testkit::WallClock;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::place::{Place, Running, Said, until};
+use crate::sandbox::{CommandOutput, Running, Sandbox, until};
 
 const NIGHTLY: &str = "0 3 * * *";
 const LOG_START: &str = "echo $LEASEHOLD_SCHEDULED_TIME $LEASEHOLD_ATTEMPT >> log";
 
 /// A host whose clock runs from a given time.
 struct Host<'a> {
-    place: &'a Place,
+    sandbox: &'a Sandbox,
     clock: WallClock,
     zone: &'a str,
 }
 
 impl<'a> Host<'a> {
-    fn new(place: &'a Place, zone: &'a str) -> Host<'a> {
-        Host { place, clock: WallClock::new(), zone }
+    fn new(sandbox: &'a Sandbox, zone: &'a str) -> Host<'a> {
+        Host { sandbox, clock: WallClock::new(), zone }
     }
 
     fn at(&self, time: &str) -> &Self {
@@ -30,177 +30,179 @@ impl<'a> Host<'a> {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = self.place.leasehold(args);
+        let mut command = self.sandbox.leasehold(args);
         self.clock.preload_into(command.env("TZ", self.zone));
         command
     }
 
-    fn say(&self, args: &[&str]) -> Said {
-        Said::of(self.command(args).output().unwrap())
+    fn exec(&self, args: &[&str]) -> CommandOutput {
+        CommandOutput::of(self.command(args).output().unwrap())
     }
 
     fn start(&self, options: &[&str], script: &str) -> Running {
-        Running::begin(&mut self.command(&[&["run"], options, &["job", "--", "sh", "-c", script]].concat()))
+        Running::spawn(&mut self.command(&[&["run"], options, &["job", "--", "sh", "-c", script]].concat()))
     }
 
-    fn run(&self, options: &[&str], script: &str) -> Said {
+    fn run(&self, options: &[&str], script: &str) -> CommandOutput {
         self.start(options, script).end()
     }
 }
 
 #[track_caller]
-fn assert_silent(said: Said) {
-    assert_eq!((said.code, said.out.as_str(), said.err.as_str()), (Some(0), "", ""));
+fn assert_silent(result: CommandOutput) {
+    assert_eq!((result.code, result.out.as_str(), result.err.as_str()), (Some(0), "", ""));
 }
 
 #[track_caller]
-fn assert_says(said: Said, code: i32, text: &str) {
-    assert!(said.code == Some(code) && said.err.contains(text) && said.err.lines().count() == 1, "{said:?}");
+fn assert_message(result: CommandOutput, code: i32, text: &str) {
+    assert!(result.code == Some(code) && result.err.contains(text) && result.err.lines().count() == 1, "{result:?}");
 }
 
 #[test]
 fn planned_time_runs_once_and_skips_are_silent() {
-    let place = Place::new();
-    let host = Host::new(&place, "Europe/London");
+    let sandbox = Sandbox::new();
+    let host = Host::new(&sandbox, "Europe/London");
     for time in ["2027-03-27T03:00:01Z", "2027-03-27T15:00:00Z", "2027-03-28T01:59:57Z", "2027-03-28T02:00:01Z"] {
         assert_silent(host.at(time).run(&["--schedule", NIGHTLY], LOG_START));
     }
-    assert_eq!(place.read("log"), "2027-03-27T03:00:00+00:00 1\n2027-03-28T03:00:00+01:00 1\n");
+    assert_eq!(sandbox.read("log"), "2027-03-27T03:00:00+00:00 1\n2027-03-28T03:00:00+01:00 1\n");
     assert_eq!(host.run(&["--schedule", NIGHTLY, "-E", "7"], "true").code, Some(7));
 }
 
 #[test]
 fn host_in_another_zone_warns_and_skips_the_run() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     assert_silent(
-        Host::new(&place, "Europe/Berlin").at("2027-03-01T02:00:01Z").run(&["--schedule", NIGHTLY], LOG_START),
+        Host::new(&sandbox, "Europe/Berlin").at("2027-03-01T02:00:01Z").run(&["--schedule", NIGHTLY], LOG_START),
     );
-    let host = Host::new(&place, "UTC");
-    let said = host.at("2027-03-01T03:00:01Z").run(&["-q", "--schedule", NIGHTLY], LOG_START);
-    assert_says(said, 0, "in the time zone Europe/Berlin, but this host uses UTC");
+    let host = Host::new(&sandbox, "UTC");
+    let result = host.at("2027-03-01T03:00:01Z").run(&["-q", "--schedule", NIGHTLY], LOG_START);
+    assert_message(result, 0, "in the time zone Europe/Berlin, but this host uses UTC");
     assert_silent(host.run(&["--schedule", NIGHTLY, "--time-zone", "Europe/Berlin"], LOG_START));
-    assert_eq!(place.read("log").lines().count(), 1);
+    assert_eq!(sandbox.read("log").lines().count(), 1);
 }
 
 #[test]
 fn default_store_fails_a_schedule_and_warns_other_jobs() {
-    let place = Place::new();
-    let say = |args: &[&str]| {
-        let mut command = place.leasehold(&[args, &["-q", "job", "true"]].concat());
-        Said::of(command.env_remove("LEASEHOLD_STORE").env("XDG_STATE_HOME", place.path("state")).output().unwrap())
+    let sandbox = Sandbox::new();
+    let exec = |args: &[&str]| {
+        let mut command = sandbox.leasehold(&[args, &["-q", "job", "true"]].concat());
+        CommandOutput::of(
+            command.env_remove("LEASEHOLD_STORE").env("XDG_STATE_HOME", sandbox.path("state")).output().unwrap(),
+        )
     };
-    assert_says(say(&["run", "--schedule", NIGHTLY]), 78, "set LEASEHOLD_STORE");
-    assert!(!place.path("state").exists());
+    assert_message(exec(&["run", "--schedule", NIGHTLY]), 78, "set LEASEHOLD_STORE");
+    assert!(!sandbox.path("state").exists());
     for args in [&["run", "--once-per", "1d"][..], &["run", "--once-for", "a"], &["elect"]] {
-        assert_says(say(args), 0, "no store is named");
+        assert_message(exec(args), 0, "no store is named");
     }
 }
 
 #[test]
 fn run_blocked_by_a_hung_run_fails_the_check() {
-    let place = Place::new();
-    let (hung_host, host) = (Host::new(&place, "UTC"), Host::new(&place, "UTC"));
+    let sandbox = Sandbox::new();
+    let (hung_host, host) = (Host::new(&sandbox, "UTC"), Host::new(&sandbox, "UTC"));
     // SQLite's leases do not follow the wall clock, so the hosts can be a day apart.
     let hung = hung_host.at("2027-03-01T03:00:01Z").start(&["--schedule", NIGHTLY], "echo up > up; exec sleep 600");
-    place.line("up");
-    assert_silent(hung_host.say(&["jobs", "--check"]));
+    sandbox.line("up");
+    assert_silent(hung_host.exec(&["jobs", "--check"]));
 
-    let said =
+    let result =
         host.at("2027-03-02T03:00:01Z").run(&["--schedule", NIGHTLY, "--wait", "1s", "-q", "-E", "0"], LOG_START);
-    assert_says(said, 75, "missed its run for 2027-03-02T03:00:00+00:00");
-    assert_eq!(host.say(&["status", "--json", "job"]).json()["runs"][0]["outcome"], "missed");
-    assert_says(host.say(&["jobs", "--check", "job"]), 1, "an earlier run still holds the lock");
+    assert_message(result, 75, "missed its run for 2027-03-02T03:00:00+00:00");
+    assert_eq!(host.exec(&["status", "--json", "job"]).json()["runs"][0]["outcome"], "missed");
+    assert_message(host.exec(&["jobs", "--check", "job"]), 1, "an earlier run still holds the lock");
 
     // Without a limit, a start ends at the next planned time.
-    assert_says(host.run(&["--schedule", "*/2 * * * * *"], LOG_START), 75, "missed its run");
-    assert_eq!(place.read("log"), "");
+    assert_message(host.run(&["--schedule", "*/2 * * * * *"], LOG_START), 75, "missed its run");
+    assert_eq!(sandbox.read("log"), "");
     hung.signal(Signal::TERM);
     hung.end();
 }
 
 #[test]
 fn failed_run_is_retried_up_to_its_limit() {
-    let place = Place::new();
-    let host = Host::new(&place, "UTC");
+    let sandbox = Sandbox::new();
+    let host = Host::new(&sandbox, "UTC");
     let options = ["--schedule", NIGHTLY, "--max-attempts", "2", "--retry-delay", "100ms"];
     let script = "echo $LEASEHOLD_ATTEMPT >> log; exit 3";
     assert_eq!(host.at("2027-03-01T03:00:01Z").run(&options, script).code, Some(3));
     assert_silent(host.run(&options, script));
-    assert_eq!(place.read("log"), "1\n2\n");
-    assert_says(host.say(&["jobs", "--check"]), 1, "failed: exit code 3 (attempt 2)");
+    assert_eq!(sandbox.read("log"), "1\n2\n");
+    assert_message(host.exec(&["jobs", "--check"]), 1, "failed: exit code 3 (attempt 2)");
 
     assert_silent(host.at("2027-03-02T03:00:01Z").run(&options, "[ $LEASEHOLD_ATTEMPT = 2 ]"));
-    assert_silent(host.say(&["jobs", "--check"]));
+    assert_silent(host.exec(&["jobs", "--check"]));
 }
 
 #[test]
 fn job_also_holds_additional_names() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     let script = "$LEASEHOLD run --try database true; echo $? $LEASEHOLD_NAME $(echo $LEASEHOLD_HELD | wc -w) > log";
     for once in [["--schedule", "@yearly"], ["--once-per", "100y"]] {
-        assert_eq!(place.run(&[&once[..], &["--also", "database", "job"]].concat(), script).end().code, Some(0));
-        assert_eq!(place.read("log"), "75 job 2\n");
-        std::fs::remove_file(place.path("log")).unwrap();
+        assert_eq!(sandbox.run(&[&once[..], &["--also", "database", "job"]].concat(), script).end().code, Some(0));
+        assert_eq!(sandbox.read("log"), "75 job 2\n");
+        std::fs::remove_file(sandbox.path("log")).unwrap();
     }
-    assert_eq!(place.say(&["list"]).out, "");
+    assert_eq!(sandbox.exec(&["list"]).out, "");
 }
 
 #[test]
 fn unstartable_program_is_refused_before_connecting() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     for (name, text, mode) in
         [("no-interpreter", "#!/missing/sh\n", 0o755), ("crlf", "#!/bin/sh\r\n", 0o755), ("plain", "", 0o644)]
     {
-        std::fs::write(place.path(name), text).unwrap();
-        std::fs::set_permissions(place.path(name), std::fs::Permissions::from_mode(mode)).unwrap();
+        std::fs::write(sandbox.path(name), text).unwrap();
+        std::fs::set_permissions(sandbox.path(name), std::fs::Permissions::from_mode(mode)).unwrap();
     }
     for (program, code) in
         [("missing", 127), ("./missing", 127), ("./no-interpreter", 127), ("./crlf", 127), ("./plain", 126), ("/", 126)]
     {
-        assert_says(place.say(&["run", "--schedule", NIGHTLY, "job", program]), code, "cannot run");
+        assert_message(sandbox.exec(&["run", "--schedule", NIGHTLY, "job", program]), code, "cannot run");
     }
-    assert!(!place.path("locks.db").exists());
+    assert!(!sandbox.path("locks.db").exists());
 }
 
 #[test]
 fn period_is_chosen_before_waiting_for_the_store() {
-    let place = Place::used();
-    let host = Host::new(&place, "UTC");
-    assert!(Command::new("mkfifo").arg(place.path("config")).status().unwrap().success());
+    let sandbox = Sandbox::initialized();
+    let host = Host::new(&sandbox, "UTC");
+    assert!(Command::new("mkfifo").arg(sandbox.path("config")).status().unwrap().success());
     let start = host
         .at("2027-03-01T23:00:00Z")
         .start(&["--config", "config", "--once-per", "1d"], "echo $LEASEHOLD_PERIOD > log");
     // Opening the pipe waits for the command to read it.
-    let mut config = std::fs::File::create(place.path("config")).unwrap();
+    let mut config = std::fs::File::create(sandbox.path("config")).unwrap();
     host.at("2027-03-02T01:00:00Z");
-    std::io::Write::write_all(&mut config, format!("[locks.a]\nurl = {:?}", place.store()).as_bytes()).unwrap();
+    std::io::Write::write_all(&mut config, format!("[locks.a]\nurl = {:?}", sandbox.store()).as_bytes()).unwrap();
     drop(config);
     assert_silent(start.end());
-    assert_eq!(place.read("log"), "2027-03-01\n");
+    assert_eq!(sandbox.read("log"), "2027-03-01\n");
 }
 
 #[test]
 fn once_per_names_the_host_zone_when_it_skips() {
-    let place = Place::new();
-    let host = Host::new(&place, "Europe/London");
+    let sandbox = Sandbox::new();
+    let host = Host::new(&sandbox, "Europe/London");
     let quiet = ["-q", "-E", "0", "--once-per", "1mo"];
     assert_silent(host.at("2027-03-01T00:00:01Z").run(&quiet, "true"));
     assert_silent(host.run(&quiet, "true"));
-    assert_says(host.run(&quiet[3..], "true"), 75, "--time-zone Europe/London");
-    assert_says(host.at("2027-03-31T23:00:01Z").run(&quiet, "true"), 0, "skips a run");
+    assert_message(host.run(&quiet[3..], "true"), 75, "--time-zone Europe/London");
+    assert_message(host.at("2027-03-31T23:00:01Z").run(&quiet, "true"), 0, "skips a run");
     assert_silent(host.run(&["--once-per", "1mo", "--time-zone", "local"], "echo $LEASEHOLD_PERIOD > log"));
-    assert_eq!(place.read("log"), "2027-04-01\n");
+    assert_eq!(sandbox.read("log"), "2027-04-01\n");
 }
 
 #[test]
 fn jobs_lists_each_schedule_and_check_needs_a_known_job() {
-    let place = Place::used();
-    let host = Host::new(&place, "Europe/Berlin");
-    assert_says(host.say(&["jobs", "--check"]), 1, "no job has run records");
+    let sandbox = Sandbox::initialized();
+    let host = Host::new(&sandbox, "Europe/Berlin");
+    assert_message(host.exec(&["jobs", "--check"]), 1, "no job has run records");
     assert_silent(host.at("2027-03-07T03:00:01Z").run(&["--schedule", NIGHTLY], "true"));
     assert_eq!(host.run(&["--schedule", "0 4 * * 7"], "exit 3").code, Some(3));
 
-    let jobs = host.say(&["jobs", "--json"]).json();
+    let jobs = host.exec(&["jobs", "--json"]).json();
     let summary = |at: usize| {
         let job = &jobs[at];
         json!([
@@ -216,15 +218,19 @@ fn jobs_lists_each_schedule_and_check_needs_a_known_job() {
     let nightly =
         json!([NIGHTLY, "Europe/Berlin", true, "succeeded", "2027-03-07T03:00:00+01:00", "2027-03-08T02:00:00Z"]);
     assert_eq!(summary(1), nightly);
-    let text = host.say(&["jobs"]);
+    let text = host.exec(&["jobs"]);
     let first = "job\t0 4 * * 7 Europe/Berlin\tfailed\tfailed: exit code 3\t–\t2027-03-14T04:00:00+01:00";
     assert_eq!((text.code, text.out.lines().next()), (Some(0), Some(first)));
 
-    assert_eq!(host.say(&["clear", "job", "--schedule", "0 4 * * sun"]).code, Some(0));
-    assert_silent(host.say(&["jobs", "--check", "job"]));
-    assert_says(host.say(&["jobs", "--check", "jbo"]), 1, "\"jbo\" has no run records");
-    assert_says(host.at("2027-03-08T02:10:00Z").say(&["jobs", "--check"]), 1, "2027-03-08T03:00:00+01:00 was missed");
-    assert_silent(host.say(&["jobs", "--check", "--grace", "1h"]));
+    assert_eq!(host.exec(&["clear", "job", "--schedule", "0 4 * * sun"]).code, Some(0));
+    assert_silent(host.exec(&["jobs", "--check", "job"]));
+    assert_message(host.exec(&["jobs", "--check", "jbo"]), 1, "\"jbo\" has no run records");
+    assert_message(
+        host.at("2027-03-08T02:10:00Z").exec(&["jobs", "--check"]),
+        1,
+        "2027-03-08T03:00:00+01:00 was missed",
+    );
+    assert_silent(host.exec(&["jobs", "--check", "--grace", "1h"]));
 }
 
 #[test]
@@ -233,43 +239,43 @@ fn outage_fails_the_check_and_the_planned_run() {
     use lock_testkit::Server as _;
 
     let mut redis = lock_testkit::RedisServer::start(&[]);
-    let place = Place::at(redis.url());
-    assert_silent(place.say(&["run", "--schedule", "@yearly", "job", "true"]));
+    let sandbox = Sandbox::at(redis.url());
+    assert_silent(sandbox.exec(&["run", "--schedule", "@yearly", "job", "true"]));
     redis.crash();
-    assert_eq!(place.say(&["jobs", "--check", "job"]).code, Some(69));
-    assert_says(place.say(&["run", "--schedule", "2s", "-E", "0", "job", "true"]), 69, "may have missed its run");
+    assert_eq!(sandbox.exec(&["jobs", "--check", "job"]).code, Some(69));
+    assert_message(sandbox.exec(&["run", "--schedule", "2s", "-E", "0", "job", "true"]), 69, "may have missed its run");
 }
 
 #[test]
 fn repeat_catches_up_survives_a_failure_and_stops_on_a_signal() {
-    let place = Place::new();
-    let host = Host::new(&place, "UTC");
+    let sandbox = Sandbox::new();
+    let host = Host::new(&sandbox, "UTC");
     let script = format!("{LOG_START}; [ $(wc -l < log) -gt 1 ]");
     let repeating = host.at("2027-03-01T12:00:00Z").start(&["--schedule", NIGHTLY, "--repeat", "--catch-up"], &script);
-    place.line("log");
+    sandbox.line("log");
     host.at("2027-03-02T03:00:01Z");
     until("the second run's success", || {
-        (host.say(&["jobs", "--json"]).json()[0]["state"] == "succeeded").then_some(())
+        (host.exec(&["jobs", "--json"]).json()[0]["state"] == "succeeded").then_some(())
     });
     repeating.signal(Signal::TERM);
-    let said = repeating.end();
+    let result = repeating.end();
     // The signal may arrive while the lock is still being released.
-    assert!(matches!(said.code, Some(0 | 143)) && said.err.contains("the run of \"job\" failed"), "{said:?}");
-    assert_eq!(place.read("log"), "2027-03-01T03:00:00+00:00 1\n2027-03-02T03:00:00+00:00 1\n");
-    assert_eq!(place.say(&["list"]).out, "");
+    assert!(matches!(result.code, Some(0 | 143)) && result.err.contains("the run of \"job\" failed"), "{result:?}");
+    assert_eq!(sandbox.read("log"), "2027-03-01T03:00:00+00:00 1\n2027-03-02T03:00:00+00:00 1\n");
+    assert_eq!(sandbox.exec(&["list"]).out, "");
 }
 
 #[test]
 fn prune_can_keep_job_records_for_longer_than_locks() {
-    let place = Place::new();
-    place.say(&["run", "--once-for", "a", "job", "true"]);
-    assert_eq!(place.say(&["prune", "--idle", "0s", "--jobs-idle", "1y"]).out, "");
-    assert_eq!(place.say(&["prune", "--jobs-idle", "0s"]).out, "1 job records removed\n");
+    let sandbox = Sandbox::new();
+    sandbox.exec(&["run", "--once-for", "a", "job", "true"]);
+    assert_eq!(sandbox.exec(&["prune", "--idle", "0s", "--jobs-idle", "1y"]).out, "");
+    assert_eq!(sandbox.exec(&["prune", "--jobs-idle", "0s"]).out, "1 job records removed\n");
 }
 
 #[test]
 fn bad_schedule_options_are_refused_in_one_line() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     for (options, text) in [
         (&["--schedule", "0 3 * *"][..], "4 fields instead of 5"),
         (&["--schedule", "0 0 31 2 *"], "no such date"),
@@ -280,7 +286,7 @@ fn bad_schedule_options_are_refused_in_one_line() {
         (&["--repeat"], "--schedule"),
         (&["--repeat", "--once-per", "1d"], "--repeat"),
     ] {
-        assert_says(place.say(&[&["run"], options, &["job", "true"]].concat()), 64, text);
+        assert_message(sandbox.exec(&[&["run"], options, &["job", "true"]].concat()), 64, text);
     }
-    assert_says(Host::new(&place, "Mars/Olympus").run(&["--schedule", NIGHTLY], "true"), 78, "in TZ");
+    assert_message(Host::new(&sandbox, "Mars/Olympus").run(&["--schedule", NIGHTLY], "true"), 78, "in TZ");
 }

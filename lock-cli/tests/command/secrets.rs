@@ -1,6 +1,6 @@
 //! No output shows a password, wherever the user has put it.
 
-use crate::place::{Place, Said};
+use crate::sandbox::{CommandOutput, Sandbox};
 
 /// Positions of `URL` on a command line or in a variable.
 const LINES: [&str; 22] = [
@@ -49,8 +49,8 @@ const FILES: [&str; 16] = [
 ];
 
 /// The URL for a seed. Each form is refused before connecting, or names a missing socket in the sandbox.
-fn url(place: &Place, seed: usize) -> String {
-    let socket = place.path("none").display().to_string();
+fn url(sandbox: &Sandbox, seed: usize) -> String {
+    let socket = sandbox.path("none").display().to_string();
     let password = format!("S3c{}S3c", ["", " ", "@", "\"", "#", ":", "\\"][seed % 7]);
     [
         format!("redis+unix://:{password}@{socket}"),
@@ -62,17 +62,17 @@ fn url(place: &Place, seed: usize) -> String {
         .clone()
 }
 
-fn assert_hidden(said: &Said, position: &str, url: &str) {
-    assert!(!said.out.contains("S3c") && !said.err.contains("S3c"), "{position} with {url}: {said:?}");
-    assert!(!said.out.is_empty() || !said.err.is_empty(), "{position} printed nothing");
+fn assert_hidden(result: &CommandOutput, position: &str, url: &str) {
+    assert!(!result.out.contains("S3c") && !result.err.contains("S3c"), "{position} with {url}: {result:?}");
+    assert!(!result.out.is_empty() || !result.err.is_empty(), "{position} printed nothing");
 }
 
 fn try_all_positions(seed: usize) {
-    let place = Place::used();
-    std::fs::write(place.path("good.toml"), format!("[locks.a]\nurl = {:?}", place.store())).unwrap();
+    let sandbox = Sandbox::initialized();
+    std::fs::write(sandbox.path("good.toml"), format!("[locks.a]\nurl = {:?}", sandbox.store())).unwrap();
     for (at, line) in LINES.iter().enumerate() {
-        let url = url(&place, seed + at);
-        let mut command = place.leasehold(&[]);
+        let url = url(&sandbox, seed + at);
+        let mut command = sandbox.leasehold(&[]);
         for word in line.split(' ') {
             match (word, word.strip_suffix("=URL")) {
                 (_, Some(variable)) => command.env(variable, &url),
@@ -81,12 +81,12 @@ fn try_all_positions(seed: usize) {
                 _ => command.arg(word),
             };
         }
-        assert_hidden(&Said::of(command.output().unwrap()), line, &url);
+        assert_hidden(&CommandOutput::of(command.output().unwrap()), line, &url);
     }
     for (at, file) in FILES.iter().enumerate() {
-        let url = url(&place, seed + at);
-        std::fs::write(place.path("c.toml"), file.replace("URL", &format!("{url:?}"))).unwrap();
-        assert_hidden(&place.say(&["--config", "c.toml", "doctor", "--json"]), file, &url);
+        let url = url(&sandbox, seed + at);
+        std::fs::write(sandbox.path("c.toml"), file.replace("URL", &format!("{url:?}"))).unwrap();
+        assert_hidden(&sandbox.exec(&["--config", "c.toml", "doctor", "--json"]), file, &url);
     }
 }
 
@@ -103,14 +103,14 @@ fn every_secret_url_form_is_hidden_in_every_position() {
 
 #[test]
 fn ordinary_names_and_published_values_are_printed_whole() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     let (name, value) = ("user:alice@example.com/?token=a", "redis://:shared@h\u{7f}\u{9b}\u{202e}");
     let script = r#"$LEASEHOLD list; $LEASEHOLD leader "$LEASEHOLD_NAME"; $LEASEHOLD leader --json "$LEASEHOLD_NAME""#;
-    let said = place.say(&["elect", "--value", value, name, "sh", "-c", script]);
-    let lines: Vec<_> = said.out.lines().collect();
-    assert!(lines[0].starts_with(name) && lines[1].starts_with("redis://:shared@h"), "{said:?}");
+    let result = sandbox.exec(&["elect", "--value", value, name, "sh", "-c", script]);
+    let lines: Vec<_> = result.out.lines().collect();
+    assert!(lines[0].starts_with(name) && lines[1].starts_with("redis://:shared@h"), "{result:?}");
     let json: serde_json::Value = lines[2].parse().unwrap();
     assert_eq!((json["name"].as_str(), json["value"].as_str()), (Some(name), Some(value)));
-    assert!(lines[2].is_ascii(), "{said:?}");
-    assert!(!place.say(&["-vv", "run", "a\u{202e}", "true"]).err.contains('\u{202e}'));
+    assert!(lines[2].is_ascii(), "{result:?}");
+    assert!(!sandbox.exec(&["-vv", "run", "a\u{202e}", "true"]).err.contains('\u{202e}'));
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 use rustix::process::Signal;
 
-use crate::place::{Place, runs, state, until};
+use crate::sandbox::{Sandbox, is_running, state, until};
 
 /// A pseudo-terminal with a process attached.
 pub(crate) struct Screen {
@@ -18,13 +18,13 @@ pub(crate) struct Screen {
 
 impl Screen {
     /// Runs a program on a new terminal, with the test's directory and environment.
-    pub(crate) fn run(place: &Place, program: &str, args: &[&str]) -> Screen {
+    pub(crate) fn run(sandbox: &Sandbox, program: &str, args: &[&str]) -> Screen {
         let size = PtySize { rows: 24, cols: 100, ..PtySize::default() };
         let pair = native_pty_system().openpty(size).unwrap();
         let mut command = CommandBuilder::new(program);
         command.args(args);
-        command.cwd(place.path(""));
-        for (name, value) in place.leasehold(&[]).get_envs() {
+        command.cwd(sandbox.path(""));
+        for (name, value) in sandbox.leasehold(&[]).get_envs() {
             match value {
                 Some(value) => command.env(name, value),
                 None => command.env_remove(name),
@@ -45,8 +45,8 @@ impl Screen {
         Screen { parser, keys: pair.master.take_writer().unwrap(), child, _master: pair.master }
     }
 
-    fn leasehold(place: &Place, args: &[&str]) -> Screen {
-        Screen::run(place, assert_cmd::cargo::cargo_bin!("leasehold").to_str().unwrap(), args)
+    fn leasehold(sandbox: &Sandbox, args: &[&str]) -> Screen {
+        Screen::run(sandbox, assert_cmd::cargo::cargo_bin!("leasehold").to_str().unwrap(), args)
     }
 
     pub(crate) fn text(&self) -> String {
@@ -79,15 +79,15 @@ impl Screen {
 
 #[test]
 fn waiter_shows_the_holder_and_erases_its_line() {
-    let place = Place::new();
-    let holder = place.run(&["--info", "nightly", "demo"], "echo > held; while ! test -e go; do sleep 0.02; done");
-    place.line("held");
-    let screen = Screen::leasehold(&place, &["run", "demo", "--", "echo", "entered"]);
+    let sandbox = Sandbox::new();
+    let holder = sandbox.run(&["--info", "nightly", "demo"], "echo > held; while ! test -e go; do sleep 0.02; done");
+    sandbox.line("held");
+    let screen = Screen::leasehold(&sandbox, &["run", "demo", "--", "echo", "entered"]);
     screen.shows("waiting for \"demo\": held by ");
     screen.shows(&format!("pid {} (nightly) for ", holder.pid()));
     let seconds = screen.counts_on("; waited ", 0);
     screen.counts_on("; waited ", seconds);
-    std::fs::write(place.path("go"), "").unwrap();
+    std::fs::write(sandbox.path("go"), "").unwrap();
     holder.end();
     screen.shows("entered");
     assert!(!screen.text().contains("waiting"), "{}", screen.text());
@@ -96,10 +96,10 @@ fn waiter_shows_the_holder_and_erases_its_line() {
 
 #[test]
 fn status_watch_updates_its_last_line() {
-    let place = Place::used();
-    let mut screen = Screen::leasehold(&place, &["status", "--watch", "demo"]);
+    let sandbox = Sandbox::initialized();
+    let mut screen = Screen::leasehold(&sandbox, &["status", "--watch", "demo"]);
     screen.shows("\"demo\" is free");
-    assert_eq!(place.say(&["acquire", "demo", "--ttl", "1h", "--info", "by hand"]).code, Some(0));
+    assert_eq!(sandbox.exec(&["acquire", "demo", "--ttl", "1h", "--info", "by hand"]).code, Some(0));
     let seconds = screen.counts_on("(by hand) for ", 0);
     screen.counts_on("(by hand) for ", seconds);
     assert_eq!(screen.text().trim_end().lines().count(), 2, "{}", screen.text());
@@ -109,41 +109,41 @@ fn status_watch_updates_its_last_line() {
 
 #[test]
 fn doctor_uses_colour_only_on_a_terminal() {
-    let (place, memory) = (Place::new(), tempfile::tempdir_in("/dev/shm").unwrap());
+    let (sandbox, memory) = (Sandbox::new(), tempfile::tempdir_in("/dev/shm").unwrap());
     let store = format!("sqlite:{}/locks.db", memory.path().display());
-    assert_eq!(place.say(&["run", "--store", &store, "made", "--", "true"]).code, Some(0));
+    assert_eq!(sandbox.exec(&["run", "--store", &store, "made", "--", "true"]).code, Some(0));
     let colours = |screen: &Screen| {
         let parser = screen.parser.lock().unwrap();
         let cells = (0..24).filter_map(|row| parser.screen().cell(row, 0).map(vt100::Cell::fgcolor));
         cells.filter(|colour| *colour != vt100::Color::Default).count()
     };
-    let screen = Screen::leasehold(&place, &["doctor", &store]);
+    let screen = Screen::leasehold(&sandbox, &["doctor", &store]);
     screen.shows("round-trip");
     assert!(colours(&screen) > 0, "{}", screen.text());
     screen.end();
-    let piped = place.say(&["doctor", &store]).out;
+    let piped = sandbox.exec(&["doctor", &store]).out;
     assert!(piped.contains("warning") && !piped.contains('\x1b'), "{piped:?}");
 }
 
 #[test]
 fn command_reads_the_terminal_until_ctrl_c() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     let mut screen =
-        Screen::leasehold(&place, &["run", "demo", "--", "sh", "-c", "read line; echo \"read $line\"; exec cat"]);
+        Screen::leasehold(&sandbox, &["run", "demo", "--", "sh", "-c", "read line; echo \"read $line\"; exec cat"]);
     screen.press("some words\n");
     screen.shows("read some words");
     screen.press("\x03");
     assert_eq!(screen.end(), 130);
-    assert_eq!(place.say(&["status", "demo"]).out, "free\n");
+    assert_eq!(sandbox.exec(&["status", "demo"]).out, "free\n");
 }
 
 #[test]
 fn ctrl_z_suspends_and_fg_resumes() {
-    let place = Place::new();
-    let mut screen = Screen::run(&place, "bash", &["--norc", "--noprofile", "-i"]);
+    let sandbox = Sandbox::new();
+    let mut screen = Screen::run(&sandbox, "bash", &["--norc", "--noprofile", "-i"]);
     screen.shows("$ ");
     screen.press("\"$LEASEHOLD\" run demo -- sh -c 'echo $$ > pid; exec cat'\n");
-    let pid: i32 = place.line("pid").parse().unwrap();
+    let pid: i32 = sandbox.line("pid").parse().unwrap();
     screen.press("one\n");
     screen.shows("one\none");
     screen.press("\x1a");
@@ -158,7 +158,7 @@ fn ctrl_z_suspends_and_fg_resumes() {
     screen.shows("two\ntwo");
     screen.press("\x03");
     // Ctrl-C throws away what was typed ahead.
-    until("the end of the command", || (!runs(pid)).then_some(()));
+    until("the end of the command", || (!is_running(pid)).then_some(()));
     screen.press("echo ended\"\"with $?; \"$LEASEHOLD\" status demo\n");
     screen.shows("endedwith 130");
     screen.shows("\nfree");
@@ -168,35 +168,35 @@ fn ctrl_z_suspends_and_fg_resumes() {
 
 #[test]
 fn hangup_ends_the_command() {
-    let place = Place::new();
-    let screen = Screen::leasehold(&place, &["run", "demo", "--", "sh", "-c", "echo $$ > pid; exec sleep 600"]);
-    let pid: i32 = place.line("pid").parse().unwrap();
+    let sandbox = Sandbox::new();
+    let screen = Screen::leasehold(&sandbox, &["run", "demo", "--", "sh", "-c", "echo $$ > pid; exec sleep 600"]);
+    let pid: i32 = sandbox.line("pid").parse().unwrap();
     let leasehold = screen.child.process_id().unwrap() as i32;
     rustix::process::kill_process(rustix::process::Pid::from_raw(leasehold).unwrap(), Signal::HUP).unwrap();
     assert_eq!(screen.end(), 129);
-    assert!(!runs(pid));
+    assert!(!is_running(pid));
 }
 
 #[test]
 fn status_and_an_empty_list_name_the_store() {
-    let place = Place::used();
+    let sandbox = Sandbox::initialized();
     for args in [&["status", "demo"][..], &["list"]] {
-        let screen = Screen::leasehold(&place, args);
-        screen.shows(&place.store());
+        let screen = Screen::leasehold(&sandbox, args);
+        screen.shows(&sandbox.store());
         assert_eq!(screen.end(), 0);
     }
 }
 
 #[test]
 fn help_and_tables_fit_eighty_columns() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     let (name, info) = ("請求書/".repeat(8), "a long description ".repeat(6));
-    assert_eq!(place.say(&["acquire", &name, "--ttl", "1h", "--info", &info]).code, Some(0));
+    assert_eq!(sandbox.exec(&["acquire", &name, "--ttl", "1h", "--info", &info]).code, Some(0));
     for args in [&["--help"][..], &["run", "-h"], &["run", "--help"], &["stores"], &["list"]] {
         let pair = native_pty_system().openpty(PtySize { rows: 24, cols: 80, ..PtySize::default() }).unwrap();
         let mut command = CommandBuilder::new(assert_cmd::cargo::cargo_bin!("leasehold"));
         command.args(args);
-        command.env("LEASEHOLD_STORE", place.store());
+        command.env("LEASEHOLD_STORE", sandbox.store());
         let mut child = pair.slave.spawn_command(command).unwrap();
         drop(pair.slave);
         let mut bytes = Vec::new();

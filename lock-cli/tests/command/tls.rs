@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use lock_testkit::{MariaDb, PostgresServer, Process, RedisServer, ZooKeeper, free_port, until};
 
 use self::Outcome::{Locked, Refused, Suspected, Unavailable};
-use crate::place::{Place, patient};
+use crate::sandbox::{Sandbox, with_long_timeouts};
 
 /// A CA and its certificates, in a temporary directory.
 struct Authority(tempfile::TempDir);
@@ -68,67 +68,67 @@ enum Outcome {
 }
 
 /// Runs the command, and checks that a failure is reported in one line.
-fn run(place: &Place, url: &str) -> Outcome {
-    let said = place.say(&["run", "--store", url, "demo", "--", "echo", "held"]);
-    if said.code == Some(0) {
-        assert_eq!((said.out.as_str(), said.err.as_str()), ("held\n", ""), "{url}");
+fn run(sandbox: &Sandbox, url: &str) -> Outcome {
+    let result = sandbox.exec(&["run", "--store", url, "demo", "--", "echo", "held"]);
+    if result.code == Some(0) {
+        assert_eq!((result.out.as_str(), result.err.as_str()), ("held\n", ""), "{url}");
         return Locked;
     }
-    println!("{said:?}");
-    assert!(said.err.starts_with("leasehold: ") && said.err.lines().count() == 1, "{url}");
-    assert!(!said.err.contains('{'), "{url}: a structure is dumped");
-    match said.code {
-        Some(78) if said.err.contains("TLS") || said.err.contains("certificate") => Refused,
-        Some(69) if said.err.contains("certificate") => Suspected,
+    println!("{result:?}");
+    assert!(result.err.starts_with("leasehold: ") && result.err.lines().count() == 1, "{url}");
+    assert!(!result.err.contains('{'), "{url}: a structure is dumped");
+    match result.code {
+        Some(78) if result.err.contains("TLS") || result.err.contains("certificate") => Refused,
+        Some(69) if result.err.contains("certificate") => Suspected,
         Some(69) => Unavailable,
         _ => panic!("{url}: the error gives no reason"),
     }
 }
 
 /// Expects these outcomes. `Suspected` is for clients that often lose the alert; a refusal is as good.
-fn each(place: &Place, cases: &[(&str, String, Outcome)]) {
+fn assert_outcomes(sandbox: &Sandbox, cases: &[(&str, String, Outcome)]) {
     for (what, url, expected) in cases {
         // A server may still be starting, and its reset of a connection may overtake its alert.
         let is_early = |outcome: &Outcome| *expected == Refused && matches!(outcome, Suspected | Unavailable);
-        let outcome = until(what, || Some(run(place, url)).filter(|outcome| !is_early(outcome)));
+        let outcome = until(what, || Some(run(sandbox, url)).filter(|outcome| !is_early(outcome)));
         assert!(outcome == *expected || (outcome, *expected) == (Refused, Suspected), "{what}: {url}: {outcome:?}");
     }
 }
 
 #[test]
 fn mismatched_key_and_certificate_are_reported() {
-    let (place, ours) = (Place::new(), Authority::new());
+    let (sandbox, ours) = (Sandbox::new(), Authority::new());
     let (certificate, key) = (ours.file("client.pem"), ours.file("server.key"));
     for scheme in ["rediss", "consuls"] {
         let url = format!("{scheme}://127.0.0.1:{}?certificate={certificate}&key={key}{}", free_port(), ca(&ours));
-        let said = place.say(&["status", "--store", &url, "demo"]);
+        let result = sandbox.exec(&["status", "--store", &url, "demo"]);
         let expected = format!("key={key} is invalid: the key does not match the certificate {certificate}");
-        assert!(said.code == Some(78) && said.err.contains(&expected), "{said:?}");
+        assert!(result.code == Some(78) && result.err.contains(&expected), "{result:?}");
     }
 }
 
 #[test]
 fn postgresql_tls_modes_work() {
-    let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
-    let folder: std::fs::Permissions = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    std::fs::set_permissions(ours.0.path(), folder).unwrap();
+    let (sandbox, ours, theirs) = (Sandbox::new(), Authority::new(), Authority::new());
+    let directory: std::fs::Permissions = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+    std::fs::set_permissions(ours.0.path(), directory).unwrap();
     let start = |certificate: &str| {
         PostgresServer::give_to_server_user(Path::new(&ours.file(&format!("{certificate}.key"))));
         let file = |setting: &str, name: &str| format!("{setting}={}", ours.file(name));
         let certificate_file = file("ssl_cert_file", &format!("{certificate}.pem"));
         let key_file = file("ssl_key_file", &format!("{certificate}.key"));
         let server = PostgresServer::start(&["ssl=on", &certificate_file, &key_file, &file("ssl_ca_file", "ca.pem")]);
-        assert_eq!(place.say(&["init", &patient(server.url())]).code, Some(0));
+        assert_eq!(sandbox.exec(&["init", &with_long_timeouts(server.url())]).code, Some(0));
         server
     };
     let (right, elsewhere, plain) = (start("server"), start("elsewhere"), PostgresServer::start(&[]));
-    assert_eq!(place.say(&["init", &patient(plain.url())]).code, Some(0));
-    let url = |server: &PostgresServer, keys: &str| format!("{}&{keys}", patient(server.url()));
+    assert_eq!(sandbox.exec(&["init", &with_long_timeouts(plain.url())]).code, Some(0));
+    let url = |server: &PostgresServer, keys: &str| format!("{}&{keys}", with_long_timeouts(server.url()));
     let (ca, other) =
         (format!("sslrootcert={}", ours.file("ca.pem")), format!("sslrootcert={}", theirs.file("ca.pem")));
     let identity = |of: &Authority| format!("sslcert={}&sslkey={}", of.file("client.pem"), of.file("client.key"));
-    each(
-        &place,
+    assert_outcomes(
+        &sandbox,
         &[
             ("disable", url(&right, "sslmode=disable"), Locked),
             ("allow", url(&right, "sslmode=allow"), Locked),
@@ -155,21 +155,21 @@ fn postgresql_tls_modes_work() {
 
 #[test]
 fn mysql_tls_modes_work() {
-    let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
+    let (sandbox, ours, theirs) = (Sandbox::new(), Authority::new(), Authority::new());
     std::fs::set_permissions(ours.0.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let start = |certificate: &str| {
         PostgresServer::give_to_server_user(Path::new(&ours.file(&format!("{certificate}.key"))));
         let file = |setting: &str, ending: &str| format!("--ssl-{setting}={}.{ending}", ours.file(certificate));
         let server = MariaDb::start(&[&file("cert", "pem"), &file("key", "key")]);
-        assert_eq!(place.say(&["init", &patient(server.url())]).code, Some(0));
+        assert_eq!(sandbox.exec(&["init", &with_long_timeouts(server.url())]).code, Some(0));
         server
     };
     let (right, elsewhere) = (start("server"), start("elsewhere"));
     let url = |server: &MariaDb, mode: &str, of: &Authority| {
-        format!("{}&sslmode={mode}&ca={}", patient(server.url()), of.file("ca.pem"))
+        format!("{}&sslmode={mode}&ca={}", with_long_timeouts(server.url()), of.file("ca.pem"))
     };
-    each(
-        &place,
+    assert_outcomes(
+        &sandbox,
         &[
             ("disable", url(&right, "disable", &ours), Locked),
             ("prefer", url(&right, "prefer", &ours), Locked),
@@ -187,7 +187,7 @@ fn mysql_tls_modes_work() {
 
 #[test]
 fn redis_tls_modes_work() {
-    let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
+    let (sandbox, ours, theirs) = (Sandbox::new(), Authority::new(), Authority::new());
     let start = |certificate: &str, clients: &str| {
         let port = free_port();
         let (pem, key) = (ours.file(&format!("{certificate}.pem")), ours.file(&format!("{certificate}.key")));
@@ -198,8 +198,8 @@ fn redis_tls_modes_work() {
     };
     let ((_strict, strict), (_open, open)) = (start("server", "yes"), start("server", "no"));
     let (_elsewhere, elsewhere) = start("elsewhere", "no");
-    each(
-        &place,
+    assert_outcomes(
+        &sandbox,
         &[
             ("an authority", format!("{open}{}", ca(&ours)), Locked),
             ("a client's certificate", format!("{strict}{}{}", ca(&ours), identity(&ours)), Locked),
@@ -214,7 +214,7 @@ fn redis_tls_modes_work() {
 
 #[test]
 fn etcd_tls_modes_work() {
-    let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
+    let (sandbox, ours, theirs) = (Sandbox::new(), Authority::new(), Authority::new());
     let start = |certificate: &str, more: &[&str]| {
         let (port, peer) = (free_port(), format!("http://127.0.0.1:{}", free_port()));
         let url = format!("https://127.0.0.1:{port}");
@@ -235,10 +235,10 @@ fn etcd_tls_modes_work() {
     let (_elsewhere, elsewhere) = start("elsewhere", &[]);
     let good = [format!("{open}{}", ca(&ours)), format!("{strict}{}{}", ca(&ours), identity(&ours))];
     for url in &good {
-        until("a lock over TLS", || (run(&place, url) == Locked).then_some(()));
+        until("a lock over TLS", || (run(&sandbox, url) == Locked).then_some(()));
     }
-    each(
-        &place,
+    assert_outcomes(
+        &sandbox,
         &[
             ("another authority", format!("{open}{}", ca(&theirs)), Refused),
             ("the system's authorities", open.clone(), Refused),
@@ -253,7 +253,7 @@ fn etcd_tls_modes_work() {
 #[test]
 #[ignore = "full tier"]
 fn zookeeper_tls_modes_work() {
-    let (place, ours, theirs) = (Place::new(), Authority::new(), Authority::new());
+    let (sandbox, ours, theirs) = (Sandbox::new(), Authority::new(), Authority::new());
     let both = ["server.pem", "server.key"].map(|file| std::fs::read_to_string(ours.file(file)).unwrap());
     std::fs::write(ours.file("both.pem"), both.concat()).unwrap();
     let start = |clients: &str| {
@@ -274,11 +274,11 @@ fn zookeeper_tls_modes_work() {
     let ((_strict, strict), (_open, open)) = (start("need"), start("want"));
     // The TLS port opens later than the plaintext port.
     for url in [format!("{open}{}", ca(&ours)), format!("{strict}{}{}", ca(&ours), identity(&ours))] {
-        until("a lock over TLS", || (run(&place, &url) == Locked).then_some(()));
+        until("a lock over TLS", || (run(&sandbox, &url) == Locked).then_some(()));
     }
     // The ZooKeeper client does not report why a handshake failed.
-    each(
-        &place,
+    assert_outcomes(
+        &sandbox,
         &[
             ("another authority", format!("{open}{}", ca(&theirs)), Suspected),
             ("another name", format!("{open}{}", ca(&ours)).replace("127.0.0.1", "localhost"), Suspected),
@@ -291,7 +291,7 @@ fn zookeeper_tls_modes_work() {
 #[cfg(feature = "consul")]
 #[test]
 fn consul_tls_modes_work() {
-    let (place, ours, theirs, port) = (Place::new(), Authority::new(), Authority::new(), free_port());
+    let (sandbox, ours, theirs, port) = (Sandbox::new(), Authority::new(), Authority::new(), free_port());
     let tls = serde_json::json!({ "https": {
         "verify_incoming": true,
         "ca_file": ours.file("ca.pem"),
@@ -301,9 +301,9 @@ fn consul_tls_modes_work() {
     let _consul = lock_testkit::Consul::start_with_tls(port, &format!(r#""tls": {tls},"#));
     let url = format!("consuls://127.0.0.1:{port}/app?connect_timeout=4s");
     let good = format!("{url}{}{}", ca(&ours), identity(&ours));
-    until("a lock over TLS", || (run(&place, &good) == Locked).then_some(()));
-    each(
-        &place,
+    until("a lock over TLS", || (run(&sandbox, &good) == Locked).then_some(()));
+    assert_outcomes(
+        &sandbox,
         &[
             ("another authority", format!("{url}{}{}", ca(&theirs), identity(&ours)), Refused),
             ("another name", good.replace("127.0.0.1", "localhost"), Refused),

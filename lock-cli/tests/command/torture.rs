@@ -2,36 +2,36 @@
 
 use lock_testkit::{Inconclusive, RedisServer, Release, conclude};
 
-use crate::place::{Place, Said};
+use crate::sandbox::{CommandOutput, Sandbox};
 
 /// A run with too few leases or faults has no verdict. A run that found a violation has one.
-fn verdict(command: &mut std::process::Command) -> Result<Said, Inconclusive> {
-    match Said::of(command.output().unwrap()) {
-        said if said.out.starts_with("inconclusive run") => Err(Inconclusive(said.out.replace('\n', " "))),
-        said => Ok(said),
+fn verdict(command: &mut std::process::Command) -> Result<CommandOutput, Inconclusive> {
+    match CommandOutput::of(command.output().unwrap()) {
+        result if result.out.starts_with("inconclusive run") => Err(Inconclusive(result.out.replace('\n', " "))),
+        result => Ok(result),
     }
 }
 
 /// Runs `leasehold torture`, and returns its output and the report.
-fn torture(place: &Place, words: &[&str]) -> (Said, String) {
-    let report = place.path("report.html");
+fn torture(sandbox: &Sandbox, words: &[&str]) -> (CommandOutput, String) {
+    let report = sandbox.path("report.html");
     let report = report.to_str().unwrap();
     let words = [&["torture", "--report", report, "--ttl", "1s", "--seed", "7"], words].concat();
-    let said = conclude(|| verdict(&mut place.leasehold(&words)));
+    let result = conclude(|| verdict(&mut sandbox.leasehold(&words)));
     let page = std::fs::read_to_string(report).unwrap_or_default();
-    (said, page)
+    (result, page)
 }
 
 #[test]
 #[ignore = "full tier"]
 fn sound_store_passes_and_the_report_shows_the_faults() {
-    let place = Place::new();
-    let history = place.path("history.jsonl");
+    let sandbox = Sandbox::new();
+    let history = sandbox.path("history.jsonl");
     let words = ["--serve", "redis", "--for", "15s", "--history", history.to_str().unwrap()];
-    let (said, page) = torture(&place, &words);
-    assert_eq!(said.code, Some(0), "{said:?}");
-    assert!(said.out.starts_with("no lock violations found\n"), "{said:?}");
-    assert!(said.err.contains("leasehold torture/7/") && said.err.lines().count() == 1, "{said:?}");
+    let (result, page) = torture(&sandbox, &words);
+    assert_eq!(result.code, Some(0), "{result:?}");
+    assert!(result.out.starts_with("no lock violations found\n"), "{result:?}");
+    assert!(result.err.contains("leasehold torture/7/") && result.err.lines().count() == 1, "{result:?}");
     for shown in ["No lock violations found", "Faults: workers paused", "seed 7"] {
         assert!(page.contains(shown), "{shown}");
     }
@@ -45,15 +45,15 @@ fn sound_store_passes_and_the_report_shows_the_faults() {
 #[test]
 #[ignore = "full tier"]
 fn lossy_failover_is_detected() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     // Every run has failovers, but whether one hits a holder depends on timing.
     conclude(|| {
-        let (said, page) = torture(&place, &["--serve", "redis-replica", "--for", "20s"]);
-        if !said.out.starts_with("locks were held twice") {
-            assert!(matches!(said.code, Some(0 | 1)), "{said:?}");
+        let (result, page) = torture(&sandbox, &["--serve", "redis-replica", "--for", "20s"]);
+        if !result.out.starts_with("locks were held twice") {
+            assert!(matches!(result.code, Some(0 | 1)), "{result:?}");
             return Err(Inconclusive("no failover caused two holders".into()));
         }
-        assert!(said.code == Some(1) && said.out.contains("for efficiency locks only"), "{said:?}");
+        assert!(result.code == Some(1) && result.out.contains("for efficiency locks only"), "{result:?}");
         assert!(page.contains("Notable events"));
         Ok(())
     });
@@ -64,41 +64,41 @@ fn lossy_failover_is_detected() {
 fn running_store_gets_no_faults_and_is_left_clean() {
     let server = RedisServer::start(&["--appendonly", "yes"]);
     server.cli(&["SET", "other", "1"]);
-    let place = Place::new();
-    let (said, _) = torture(&place, &[&server.url(), "--for", "15s"]);
-    assert_eq!(said.code, Some(0), "{said:?}");
-    assert!(!said.out.contains("servers") && !said.out.contains("connections"), "{said:?}");
+    let sandbox = Sandbox::new();
+    let (result, _) = torture(&sandbox, &[&server.url(), "--for", "15s"]);
+    assert_eq!(result.code, Some(0), "{result:?}");
+    assert!(!result.out.contains("servers") && !result.out.contains("connections"), "{result:?}");
     assert_eq!(server.cli(&["GET", "other"]), "1");
-    let held = Place::at(server.url()).say(&["list"]);
+    let held = Sandbox::at(server.url()).exec(&["list"]);
     assert_eq!((held.code, held.out.as_str()), (Some(0), ""), "{held:?}");
 }
 
 #[test]
 fn failed_start_leaves_reports_unchanged() {
-    let place = Place::new();
-    std::fs::write(place.path("old.html"), "earlier").unwrap();
+    let sandbox = Sandbox::new();
+    std::fs::write(sandbox.path("old.html"), "earlier").unwrap();
     let nowhere = format!("redis://127.0.0.1:{}", lock_testkit::free_port());
     for report in ["old.html", "new.html"] {
-        assert_eq!(place.say(&["torture", &nowhere, "--report", report]).code, Some(69));
+        assert_eq!(sandbox.exec(&["torture", &nowhere, "--report", report]).code, Some(69));
     }
-    assert_eq!(place.read("old.html"), "earlier");
-    assert!(!place.path("new.html").exists());
+    assert_eq!(sandbox.read("old.html"), "earlier");
+    assert!(!sandbox.path("new.html").exists());
 }
 
 #[test]
 fn invalid_target_is_rejected_in_one_line() {
-    let place = Place::new();
-    let nothing = place.leasehold(&["torture"]).env_remove("LEASEHOLD_STORE").output().unwrap();
+    let sandbox = Sandbox::new();
+    let nothing = sandbox.leasehold(&["torture"]).env_remove("LEASEHOLD_STORE").output().unwrap();
     assert_eq!(nothing.status.code(), Some(64));
     assert!(String::from_utf8_lossy(&nothing.stderr).contains("--serve redis"), "{nothing:?}");
-    for (words, says) in [
+    for (words, expected) in [
         (&["torture", "--serve", "redis:2"][..], "redis supports 1"),
         (&["torture", "memory:"], "memory"),
         (&["torture", "--serve", "redis", "--report", "/missing/report.html"], "/missing/report.html"),
     ] {
-        let said = place.say(words);
-        assert!(said.code.is_some_and(|code| code >= 64) && said.err.contains(says), "{words:?}: {said:?}");
-        assert_eq!(said.err.lines().count(), 1, "{said:?}");
+        let result = sandbox.exec(words);
+        assert!(result.code.is_some_and(|code| code >= 64) && result.err.contains(expected), "{words:?}: {result:?}");
+        assert_eq!(result.err.lines().count(), 1, "{result:?}");
     }
 }
 
@@ -125,14 +125,14 @@ on_current_releases! {
 }
 
 fn keeps_its_locks(release: Release, store: &str) {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     // On a busy machine a restart can take most of a run, so an inconclusive one is repeated for twice as long.
     let mut seconds = 20;
-    let said = conclude(|| {
+    let result = conclude(|| {
         let mut command =
-            place.leasehold(&["torture", "--serve", store, "--for", &format!("{seconds}s"), "--seed", "7"]);
+            sandbox.leasehold(&["torture", "--serve", store, "--for", &format!("{seconds}s"), "--seed", "7"]);
         seconds *= 2;
         verdict(command.env("LEASEHOLD_SERVER", release.name()))
     });
-    assert!(said.code == Some(0) && said.out.starts_with("no lock violations found\n"), "{said:?}");
+    assert!(result.code == Some(0) && result.out.starts_with("no lock violations found\n"), "{result:?}");
 }

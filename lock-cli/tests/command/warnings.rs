@@ -3,34 +3,34 @@
 
 use std::process::Command;
 
-use crate::place::{Place, Said};
+use crate::sandbox::{CommandOutput, Sandbox};
 use crate::terminal::Screen;
 
 /// The command with the words of this line, and only the default store.
-fn leasehold(place: &Place, line: &str) -> Command {
+fn leasehold(sandbox: &Sandbox, line: &str) -> Command {
     let words = shlex::split(line).unwrap();
-    let mut command = place.leasehold(&words.iter().map(String::as_str).collect::<Vec<_>>());
+    let mut command = sandbox.leasehold(&words.iter().map(String::as_str).collect::<Vec<_>>());
     for name in ["LEASEHOLD_STORE", "LEASEHOLD_CONFIG", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"] {
         command.env_remove(name);
     }
-    command.env("XDG_STATE_HOME", place.path("state"));
+    command.env("XDG_STATE_HOME", sandbox.path("state"));
     command
 }
 
-/// Checks that the command has one warning, or none if `says` is empty.
-fn warns(command: &mut Command, says: &str) -> Said {
-    let said = Said::of(command.output().unwrap());
-    let warnings: Vec<_> = said.err.lines().filter(|line| line.starts_with("leasehold: warning: ")).collect();
-    assert_eq!(warnings.len(), usize::from(!says.is_empty()), "{command:?}: {said:?}");
-    assert!(warnings.iter().all(|warning| warning.contains(says)), "{says}: {said:?}");
-    said
+/// Checks that the command has one warning, or none if `expected` is empty.
+fn warns(command: &mut Command, expected: &str) -> CommandOutput {
+    let result = CommandOutput::of(command.output().unwrap());
+    let warnings: Vec<_> = result.err.lines().filter(|line| line.starts_with("leasehold: warning: ")).collect();
+    assert_eq!(warnings.len(), usize::from(!expected.is_empty()), "{command:?}: {result:?}");
+    assert!(warnings.iter().all(|warning| warning.contains(expected)), "{expected}: {result:?}");
+    result
 }
 
 #[test]
 fn suspicious_arguments_warn() {
-    let place = Place::new();
-    let absolute = format!("--store sqlite://{} a", place.path("a.db").display());
-    for (options, name, says) in [
+    let sandbox = Sandbox::new();
+    let absolute = format!("--store sqlite://{} a", sandbox.path("a.db").display());
+    for (options, name, expected) in [
         ("-v redis://h", "redis://h", "use --store"),
         ("-q redis://h", "redis://h", "use --store"),
         ("--wait 1m 30s", "30s", "write 1m30s"),
@@ -43,52 +43,55 @@ fn suspicious_arguments_warn() {
         ("--store sqlite:%23.db /jobs/a", "/jobs/a", ""),
         (absolute.as_str(), "a", ""),
     ] {
-        let said = warns(&mut leasehold(&place, &format!("run {options} -- printenv LEASEHOLD_NAME")), says);
-        assert_eq!((said.code, said.out.trim_end()), (Some(0), name), "{options}: {said:?}");
+        let result = warns(&mut leasehold(&sandbox, &format!("run {options} -- printenv LEASEHOLD_NAME")), expected);
+        assert_eq!((result.code, result.out.trim_end()), (Some(0), name), "{options}: {result:?}");
     }
     for (line, out) in [("list redis://h", ""), ("status redis://h", "free\n")] {
-        let said = warns(&mut leasehold(&place, line), "use --store");
-        assert_eq!((said.code, said.out.as_str()), (Some(0), out));
+        let result = warns(&mut leasehold(&sandbox, line), "use --store");
+        assert_eq!((result.code, result.out.as_str()), (Some(0), out));
     }
     // `init --print` does not open the store.
-    warns(&mut leasehold(&place, "init --print sqlite:///locks.db"), "SQLAlchemy");
-    warns(&mut leasehold(&place, "init --print zk://a/app,b:2181/app"), "list all hosts before the path");
+    warns(&mut leasehold(&sandbox, "init --print sqlite:///locks.db"), "SQLAlchemy");
+    warns(&mut leasehold(&sandbox, "init --print zk://a/app,b:2181/app"), "list all hosts before the path");
 }
 
 #[test]
 fn suspicious_profile_warns() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     for settings in ["url = 'sqlite:a.db'", "store = { scheme = 'sqlite', path = 'a.db' }"] {
-        std::fs::write(place.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
-        assert_eq!(warns(&mut leasehold(&place, "--config c.toml init --print"), "relative SQLite path").code, Some(0));
+        std::fs::write(sandbox.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
+        assert_eq!(
+            warns(&mut leasehold(&sandbox, "--config c.toml init --print"), "relative SQLite path").code,
+            Some(0)
+        );
     }
 }
 
 /// Checks that the line succeeds with this advice on a terminal, and without any when piped or with `-q`.
-fn advises(place: &Place, line: &str, says: &str) {
-    assert_eq!(warns(&mut leasehold(place, line), "").code, Some(0), "{line}");
-    for (quiet, is_shown) in [("", !says.is_empty()), ("-q", false)] {
+fn advises(sandbox: &Sandbox, line: &str, expected: &str) {
+    assert_eq!(warns(&mut leasehold(sandbox, line), "").code, Some(0), "{line}");
+    for (quiet, is_shown) in [("", !expected.is_empty()), ("-q", false)] {
         let screen =
-            Screen::run(place, "sh", &["-c", &format!("\"$LEASEHOLD\" {quiet} {line} >/dev/null; echo \"code $?\"")]);
+            Screen::run(sandbox, "sh", &["-c", &format!("\"$LEASEHOLD\" {quiet} {line} >/dev/null; echo \"code $?\"")]);
         screen.shows("code 0");
         let text = screen.text();
         assert_eq!(text.matches("leasehold: warning: ").count(), usize::from(is_shown), "{quiet} {line}: {text}");
-        assert!(!is_shown || text.contains(says), "{says}: {text}");
+        assert!(!is_shown || text.contains(expected), "{expected}: {text}");
     }
 }
 
 #[test]
 fn advice_is_printed_only_on_a_terminal() {
-    let place = Place::new();
-    for (options, says) in [
+    let sandbox = Sandbox::new();
+    for (options, expected) in [
         ("--wait 5M", "for minutes, write 5m"),
         ("--ttl '6 0s'", "read as 1m"),
         (&format!("--info {}", "x".repeat(257)), "cut from 257 to 256 bytes"),
         ("--store 'sqlite:a.db?busy_timeout=1%200s'", "read as 10s"),
     ] {
-        advises(&place, &format!("run {options} a true"), says);
+        advises(&sandbox, &format!("run {options} a true"), expected);
     }
-    for (settings, password, says) in [
+    for (settings, password, expected) in [
         ("url = 'memory:'\nwait = '5M'", "", "months"),
         ("url = 'memory://default:@h'\npassword-file = 'pw'", "right", "pw is not used"),
         ("url = 'memory:'\npassword-file = 'pw'", "\n", "pw is empty"),
@@ -96,20 +99,20 @@ fn advice_is_printed_only_on_a_terminal() {
         ("url = 'memory:'\npassword-file = 'pw'", "right \n", "whitespace"),
         ("url = 'memory:'\npassword-file = 'pw'", "\u{feff}right\r\n", ""),
     ] {
-        std::fs::write(place.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
-        std::fs::write(place.path("pw"), password).unwrap();
-        advises(&place, "--config c.toml init --print", says);
+        std::fs::write(sandbox.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
+        std::fs::write(sandbox.path("pw"), password).unwrap();
+        advises(&sandbox, "--config c.toml init --print", expected);
     }
 }
 
 #[test]
 fn unintended_default_store_warns() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     for name in ["LEASEHOLD_URL", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"] {
-        assert_eq!(warns(leasehold(&place, "status a").env(name, "unused"), name).out, "free\n");
-        warns(leasehold(&place, "--store sqlite:a.db run a true").env(name, "unused"), "");
+        assert_eq!(warns(leasehold(&sandbox, "status a").env(name, "unused"), name).out, "free\n");
+        warns(leasehold(&sandbox, "--store sqlite:a.db run a true").env(name, "unused"), "");
     }
-    let nested = |outer, inner| leasehold(&place, &format!("{outer} run a sh -c '$LEASEHOLD {inner} status a'"));
+    let nested = |outer, inner| leasehold(&sandbox, &format!("{outer} run a sh -c '$LEASEHOLD {inner} status a'"));
     assert_eq!(warns(&mut nested("--store sqlite:a.db", ""), "enclosing run, sqlite:a.db,").out, "free\n");
     for store in ["", "--store sqlite:a.db"] {
         assert!(warns(&mut nested(store, store), "").out.starts_with("held by"));

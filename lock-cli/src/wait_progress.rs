@@ -1,4 +1,4 @@
-//! [`WaitingLine`]: shows the blocking holder or waiter during a wait.
+//! [`WaitProgress`]: shows the blocking holder or waiter during a wait.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 
 use leasehold::HeldBy;
 
-use crate::{live_line, output};
+use crate::output;
 
 /// A progress line on standard error while the lock is held elsewhere. On a terminal it is updated and finally erased.
 /// Otherwise it is printed once, after a second.
-pub(crate) struct WaitingLine {
+pub(crate) struct WaitProgress {
     /// The names, quoted.
     names: String,
     style: Style,
     since: Instant,
     limit: Option<Duration>,
-    ahead: Ahead,
+    blocker: Blocker,
     drawn: bool,
     /// Printed once if the wait lasts, also with `--quiet`.
     warning: Option<String>,
@@ -24,7 +24,7 @@ pub(crate) struct WaitingLine {
 
 /// The holder or waiter that blocks the request, and when it was reported.
 #[derive(Clone, Default)]
-pub(crate) struct Ahead(Arc<Mutex<Option<(HeldBy, Instant)>>>);
+pub(crate) struct Blocker(Arc<Mutex<Option<(HeldBy, Instant)>>>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Style {
@@ -33,7 +33,7 @@ enum Style {
     Live,
 }
 
-impl Ahead {
+impl Blocker {
     pub(crate) fn set(&self, by: &HeldBy) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((by.clone(), Instant::now()));
     }
@@ -52,39 +52,39 @@ impl Ahead {
     }
 }
 
-impl WaitingLine {
+impl WaitProgress {
     pub(crate) const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 
     /// Shorter waits print no line, unless it can be erased.
     const MIN_WAIT: Duration = Duration::from_secs(1);
 
     /// Creates a line for these quoted names. It prints nothing with `--quiet`.
-    pub(crate) fn new(names: String) -> WaitingLine {
+    pub(crate) fn new(names: String) -> WaitProgress {
         let style = match (output::is_quiet(), io::stderr().is_terminal()) {
             (true, _) => Style::Quiet,
             (false, true) => Style::Live,
             (false, false) => Style::Once,
         };
-        WaitingLine {
+        WaitProgress {
             names,
             style,
             since: Instant::now(),
             limit: None,
-            ahead: Ahead::default(),
+            blocker: Blocker::default(),
             drawn: false,
             warning: None,
         }
     }
 
     /// Reuses `blocker` for another wait on the same lock, and clears it.
-    pub(crate) fn reusing(mut self, ahead: &Ahead) -> WaitingLine {
-        *ahead.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        self.ahead = ahead.clone();
+    pub(crate) fn reusing(mut self, blocker: &Blocker) -> WaitProgress {
+        *blocker.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.blocker = blocker.clone();
         self
     }
 
     /// Prints nothing to a pipe or file, for a wait that is routine under cron.
-    pub(crate) fn only_on_terminal(mut self) -> WaitingLine {
+    pub(crate) fn only_on_terminal(mut self) -> WaitProgress {
         if self.style == Style::Once {
             self.style = Style::Quiet;
         }
@@ -92,13 +92,13 @@ impl WaitingLine {
     }
 
     /// Also shows the limit of the wait.
-    pub(crate) fn up_to(mut self, limit: Option<Duration>) -> WaitingLine {
+    pub(crate) fn up_to(mut self, limit: Option<Duration>) -> WaitProgress {
         self.limit = limit;
         self
     }
 
     /// Also prints this warning, if there is a wait of more than a moment.
-    pub(crate) fn with_warning(mut self, warning: Option<String>) -> WaitingLine {
+    pub(crate) fn with_warning(mut self, warning: Option<String>) -> WaitProgress {
         self.warning = warning;
         self
     }
@@ -109,13 +109,13 @@ impl WaitingLine {
     }
 
     /// The cell that the `on_wait` callback sets.
-    pub(crate) fn ahead(&self) -> Ahead {
-        self.ahead.clone()
+    pub(crate) fn blocker(&self) -> Blocker {
+        self.blocker.clone()
     }
 
     /// Draws or redraws the line.
     pub(crate) fn draw(&mut self) {
-        let Some(by) = self.ahead.now() else { return };
+        let Some(by) = self.blocker.now() else { return };
         if let Some(warning) = self.warning.take_if(|_| self.since.elapsed() >= Self::MIN_WAIT) {
             self.erase();
             output::print_warning(&format!("warning: {warning}"));
@@ -131,7 +131,7 @@ impl WaitingLine {
                 let waited = output::format_duration(whole_seconds(self.since.elapsed()));
                 let limit = self.limit.map(|limit| format!(" of {}", output::format_duration(limit)));
                 let text = format!("{text}; waited {waited}{}", limit.unwrap_or_default());
-                let _ = live_line::redraw(io::stderr(), "", &text);
+                let _ = output::redraw_line(io::stderr(), "", &text);
             }
         }
         self.drawn = true;
@@ -144,7 +144,7 @@ impl WaitingLine {
     }
 }
 
-impl Drop for WaitingLine {
+impl Drop for WaitProgress {
     fn drop(&mut self) {
         self.erase();
     }

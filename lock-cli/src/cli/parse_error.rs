@@ -11,15 +11,15 @@ use crate::secrets;
 pub(super) fn describe(error: &clap::Error, cli: &clap::Command, words: &[OsString]) -> String {
     // Redact first, because joining the lines changes the quoted values.
     let text = secrets::in_message(&error.render().to_string());
-    let (complaint, rest) = text.split_once("\n\n").unwrap_or((&text, ""));
-    let complaint = complaint.lines().map(str::trim).collect::<Vec<_>>().join(" ");
-    let complaint = complaint.strip_prefix("error: ").unwrap_or(&complaint);
+    let (summary, rest) = text.split_once("\n\n").unwrap_or((&text, ""));
+    let summary = summary.lines().map(str::trim).collect::<Vec<_>>().join(" ");
+    let summary = summary.strip_prefix("error: ").unwrap_or(&summary);
     // Drop clap's misleading tip that a mistyped option could be passed as a value.
     let tips =
         rest.lines().map(str::trim).filter(|line| line.starts_with("tip: ") && !line.starts_with("tip: to pass "));
     let (path, command) = subcommand(cli, words);
     let tips = hint(error, command).map_or_else(|| tips.collect(), |hint| vec![hint]);
-    format!("{}; see {path} --help", [vec![complaint], tips].concat().join("; "))
+    format!("{}; see {path} --help", [vec![summary], tips].concat().join("; "))
 }
 
 /// Returns the innermost subcommand in the arguments, and its full name.

@@ -9,34 +9,34 @@ pub(crate) use lock_testkit::{WAIT_TIMEOUT, until};
 pub(crate) const UNTIL_GO: &str = "while ! test -e go; do sleep 0.02; done";
 
 /// A temporary directory with a dedicated store.
-pub(crate) struct Place {
-    folder: tempfile::TempDir,
+pub(crate) struct Sandbox {
+    directory: tempfile::TempDir,
     store: String,
 }
 
-impl Place {
-    pub(crate) fn new() -> Place {
-        let folder = tempfile::tempdir().unwrap();
-        let store = format!("sqlite:{}", folder.path().join("locks.db").display());
-        Place { folder, store }
+impl Sandbox {
+    pub(crate) fn new() -> Sandbox {
+        let directory = tempfile::tempdir().unwrap();
+        let store = format!("sqlite:{}", directory.path().join("locks.db").display());
+        Sandbox { directory, store }
     }
 
     /// Like `new`, but creates the store's file, which the administrative commands require.
-    pub(crate) fn used() -> Place {
-        let place = Place::new();
-        let made = place.say(&["run", "made", "--", "true"]);
-        assert_eq!(made.code, Some(0), "{made:?}");
-        place
+    pub(crate) fn initialized() -> Sandbox {
+        let sandbox = Sandbox::new();
+        let created = sandbox.exec(&["run", "made", "--", "true"]);
+        assert_eq!(created.code, Some(0), "{created:?}");
+        sandbox
     }
 
     /// A temporary directory that uses the store at this URL.
     #[allow(dead_code, reason = "only the tests of some features use it")]
-    pub(crate) fn at(store: String) -> Place {
-        Place { store, ..Place::new() }
+    pub(crate) fn at(store: String) -> Sandbox {
+        Sandbox { store, ..Sandbox::new() }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     pub(crate) fn store(&self) -> String {
@@ -46,7 +46,7 @@ impl Place {
     /// Builds a `leasehold` command that uses this directory and store.
     pub(crate) fn leasehold(&self, args: &[&str]) -> Command {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("leasehold"));
-        command.args(args).current_dir(self.folder.path()).env("LEASEHOLD_STORE", self.store());
+        command.args(args).current_dir(self.directory.path()).env("LEASEHOLD_STORE", self.store());
         for name in
             ["NAME", "HOLDER", "TOKEN", "REALM", "SEQUENCER", "HELD", "DEADLINE", "LOG", "OUTER_STORE", "MOVE_FROM"]
         {
@@ -57,23 +57,23 @@ impl Place {
     }
 
     /// Runs `leasehold`, and returns its output and exit code.
-    pub(crate) fn say(&self, args: &[&str]) -> Said {
-        Said::of(self.leasehold(args).output().unwrap())
+    pub(crate) fn exec(&self, args: &[&str]) -> CommandOutput {
+        CommandOutput::of(self.leasehold(args).output().unwrap())
     }
 
     /// Runs a script under a lock in the background.
     pub(crate) fn run(&self, args: &[&str], script: &str) -> Running {
-        self.run_saying(args, script, Stdio::piped())
+        self.run_with_stderr(args, script, Stdio::piped())
     }
 
     /// Like `run`, but redirects standard error.
-    pub(crate) fn run_saying(&self, args: &[&str], script: &str, there: Stdio) -> Running {
-        Running::begin_saying(&mut self.leasehold(&with_script("run", args, script)), there)
+    pub(crate) fn run_with_stderr(&self, args: &[&str], script: &str, stderr: Stdio) -> Running {
+        Running::spawn_with_stderr(&mut self.leasehold(&with_script("run", args, script)), stderr)
     }
 
     /// Campaigns in the background, and runs a script as the leader.
     pub(crate) fn elect(&self, args: &[&str], script: &str) -> Running {
-        Running::begin(&mut self.leasehold(&with_script("elect", args, script)))
+        Running::spawn(&mut self.leasehold(&with_script("elect", args, script)))
     }
 
     /// Lets [`UNTIL_GO`] end.
@@ -114,22 +114,22 @@ fn with_script<'a>(command: &'a str, args: &[&'a str], script: &'a str) -> Vec<&
 
 /// Adds timeouts that are long enough for a busy machine.
 #[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
-pub(crate) fn patient(url: String) -> String {
+pub(crate) fn with_long_timeouts(url: String) -> String {
     url + "?connect_timeout=30s&response_timeout=30s"
 }
 
 /// A command's output and exit code.
 #[derive(Debug)]
-pub(crate) struct Said {
+pub(crate) struct CommandOutput {
     pub(crate) code: Option<i32>,
     pub(crate) out: String,
     pub(crate) err: String,
 }
 
-impl Said {
-    pub(crate) fn of(output: std::process::Output) -> Said {
+impl CommandOutput {
+    pub(crate) fn of(output: std::process::Output) -> CommandOutput {
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        Said { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
+        CommandOutput { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
     }
 
     pub(crate) fn json(&self) -> serde_json::Value {
@@ -141,13 +141,13 @@ impl Said {
 pub(crate) struct Running(Option<Child>);
 
 impl Running {
-    pub(crate) fn begin(command: &mut Command) -> Running {
-        Running::begin_saying(command, Stdio::piped())
+    pub(crate) fn spawn(command: &mut Command) -> Running {
+        Running::spawn_with_stderr(command, Stdio::piped())
     }
 
     /// Like `spawn`, but redirects standard error.
-    pub(crate) fn begin_saying(command: &mut Command, there: Stdio) -> Running {
-        Running(Some(command.stdout(Stdio::piped()).stderr(there).spawn().unwrap()))
+    pub(crate) fn spawn_with_stderr(command: &mut Command, stderr: Stdio) -> Running {
+        Running(Some(command.stdout(Stdio::piped()).stderr(stderr).spawn().unwrap()))
     }
 
     pub(crate) fn pid(&self) -> rustix::process::Pid {
@@ -165,10 +165,10 @@ impl Running {
     }
 
     /// Waits for the command to exit.
-    pub(crate) fn end(mut self) -> Said {
+    pub(crate) fn end(mut self) -> CommandOutput {
         let child = self.0.as_mut().unwrap();
         until("the end of the command", || child.try_wait().unwrap());
-        Said::of(self.0.take().unwrap().wait_with_output().unwrap())
+        CommandOutput::of(self.0.take().unwrap().wait_with_output().unwrap())
     }
 }
 
@@ -207,7 +207,7 @@ pub(crate) fn children(pid: i32) -> Vec<i32> {
 }
 
 /// Returns true if the process exists and is not a zombie.
-pub(crate) fn runs(pid: i32) -> bool {
+pub(crate) fn is_running(pid: i32) -> bool {
     !matches!(state(pid), None | Some('Z' | 'X'))
 }
 

@@ -1,4 +1,4 @@
-//! [`WatchdogOrder`]: the arguments of a watchdog.
+//! [`WatchdogArgs`]: the arguments of a watchdog.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -11,14 +11,14 @@ const WATCHDOG_FLAG: &str = "--leasehold-watchdog";
 
 /// The arguments of a watchdog.
 #[derive(Debug)]
-pub(crate) struct WatchdogOrder {
+pub(crate) struct WatchdogArgs {
     pub(super) policy: StopPolicy,
     pub(super) command: Vec<OsString>,
 }
 
-impl WatchdogOrder {
+impl WatchdogArgs {
     /// Parses a process's arguments. Returns `None` if it was not started as a watchdog.
-    pub(crate) fn from_args(args: impl Iterator<Item = OsString>) -> Option<WatchdogOrder> {
+    pub(crate) fn from_args(args: impl Iterator<Item = OsString>) -> Option<WatchdogArgs> {
         let mut args = args.skip(1);
         if args.next()?.as_bytes() != WATCHDOG_FLAG.as_bytes() {
             return None;
@@ -26,7 +26,7 @@ impl WatchdogOrder {
         let mut nanos = || args.next()?.to_str()?.parse().ok().map(Duration::from_nanos);
         let policy = StopPolicy { grace: nanos()?, lead: nanos()? };
         let command: Vec<_> = args.collect();
-        (!command.is_empty()).then_some(WatchdogOrder { policy, command })
+        (!command.is_empty()).then_some(WatchdogArgs { policy, command })
     }
 
     /// The arguments for a watchdog.
@@ -44,9 +44,9 @@ mod tests {
     fn watchdog_arguments_round_trip() {
         let policy = StopPolicy { grace: Duration::from_secs(5), lead: Duration::from_nanos(7) };
         let command = ["cat".into(), OsString::from("-")];
-        let args = std::iter::once("leasehold".into()).chain(WatchdogOrder::args(policy, &command));
-        let order = WatchdogOrder::from_args(args).unwrap();
-        assert_eq!((order.policy, order.command.as_slice()), (policy, command.as_slice()));
-        assert!(WatchdogOrder::from_args(["leasehold".into(), "run".into()].into_iter()).is_none());
+        let args = std::iter::once("leasehold".into()).chain(WatchdogArgs::args(policy, &command));
+        let parsed = WatchdogArgs::from_args(args).unwrap();
+        assert_eq!((parsed.policy, parsed.command.as_slice()), (policy, command.as_slice()));
+        assert!(WatchdogArgs::from_args(["leasehold".into(), "run".into()].into_iter()).is_none());
     }
 }
